@@ -104,7 +104,8 @@ fn who_joins_without_a_token_has_to_say_insecure() {
     let address = LoopbackAddress::next();
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().display().to_string();
-    let (api, rpc) = (address.port(7400).to_string(), address.port(7401).to_string());
+    let api = address.port(7400).to_string();
+    let rpc = address.port(7401).to_string();
     let server = ["server", "--name", "s1", "--data-dir", &path, "--api-addr", &api, "--rpc-addr"];
     let output = orch(&[&server[..], &[&rpc, "--join", &rpc]].concat());
     assert_ne!(output.code, 0, "{output}");
@@ -117,7 +118,8 @@ fn who_joins_without_a_token_has_to_say_insecure() {
 #[test]
 fn a_taken_port_and_a_bad_directory_are_named() {
     let address = LoopbackAddress::next();
-    let (api, rpc) = (address.port(7400).to_string(), address.port(7401).to_string());
+    let api = address.port(7400).to_string();
+    let rpc = address.port(7401).to_string();
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("a-file");
     std::fs::write(&file, "x").unwrap();

@@ -199,7 +199,8 @@ async fn three_servers_replicate_forward_and_outlive_their_leader() {
     .await;
     // Any server takes a write, and any server reads it at once.
     for (i, server) in servers.iter().enumerate() {
-        let (key, value) = (format!("by/{i}"), format!("value-{i}"));
+        let key = format!("by/{i}");
+        let value = format!("value-{i}");
         server.put(&key, &value).await.unwrap();
         for reader in &servers {
             assert_eq!(reader.get(&key).await.as_deref(), Some(value.as_str()));
@@ -413,7 +414,8 @@ fn is_replaced_at_once() -> bool {
     let mut servers: Vec<TestServer> = Vec::new();
     for (number, runtime) in runtimes.iter().enumerate() {
         let join: Vec<_> = servers.iter().map(|server| server.addr.clone()).take(1).collect();
-        let (dir, name) = (dirs[number].path(), format!("s{}", number + 1));
+        let dir = dirs[number].path();
+        let name = format!("s{}", number + 1);
         servers.push(runtime.block_on(open(dir, &name, &join, slow.clone())));
     }
     let put = |runtime: &tokio::runtime::Runtime, server: &TestServer, key: &str| {

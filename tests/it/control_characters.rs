@@ -26,7 +26,8 @@ fn text_of_others_is_never_printed_raw() {
         let kind = [("content-type", "application/json")];
         http.send("POST", "/v1/jobs", &kind, encoded(job).into()).unwrap().ok();
     };
-    let (labels, environment) = (json!({ "team": TEXT }), json!({ "A": TEXT }));
+    let labels = json!({ "team": TEXT });
+    let environment = json!({ "A": TEXT });
     let job = json!({
         "job": "web", "replicas": 1, "command": [TEXT], "labels": labels, "environment": environment,
     });

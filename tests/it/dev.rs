@@ -20,7 +20,8 @@ impl Dev {
 
     /// With `directory` for its log and for what is thrown away.
     fn start_in(directory: tempfile::TempDir, address: LoopbackAddress, more: &[&str]) -> Self {
-        let (api, rpc) = (address.port(7400).to_string(), address.port(7401).to_string());
+        let api = address.port(7400).to_string();
+        let rpc = address.port(7401).to_string();
         let mut command = Command::new(crate::support::program());
         command.args(["dev", "--api-addr", &api, "--rpc-addr", &rpc]).args(more);
         command.env("TMPDIR", directory.path()).current_dir(directory.path());

@@ -127,7 +127,8 @@ fn a_second_process_on_the_same_directory_is_refused() {
     let cluster = Cluster::start(1);
     let directory = cluster.member("s1").data_dir.display().to_string();
     let other = crate::support::LoopbackAddress::next();
-    let (api, rpc) = (other.port(7400).to_string(), other.port(7401).to_string());
+    let api = other.port(7400).to_string();
+    let rpc = other.port(7401).to_string();
     let second = orch(&[
         "server",
         "--name",
@@ -252,7 +253,8 @@ fn a_server_whose_log_nobody_takes_serves_and_stops_in_order() {
     let directory = tempfile::tempdir().unwrap();
     let data = directory.path().join("s1").display().to_string();
     let address = LoopbackAddress::next();
-    let (api, rpc) = (address.port(7400).to_string(), address.port(7401).to_string());
+    let api = address.port(7400).to_string();
+    let rpc = address.port(7401).to_string();
     let words = ["server", "--name", "s1", "--insecure", "--data-dir", &data];
     let words = [&words[..], &["--api-addr", &api, "--rpc-addr", &rpc]].concat();
     let full = std::fs::File::options().write(true).open("/dev/full").unwrap();

@@ -138,7 +138,8 @@ fn a_release_waits_for_approval_and_comes_back_if_it_is_not_healthy() {
         .replace("every: 10s", "every: 1s");
     assert_eq!(text.matches("gate: check").count(), 11);
     let release = |file: &str, version: &str, state: &str| {
-        let (file, input) = (cluster.job_file(file), format!("version={version}"));
+        let file = cluster.job_file(file);
+        let input = format!("version={version}");
         cluster.orch(&["run", "--detach", &file, "-i", &input]).ok();
         cluster.wait_healthy("portal", 1);
         for (step, answer) in [("quality", "ticket=HP-812"), ("safety", "replicas=1")] {

@@ -230,7 +230,9 @@ fn targets_and_tags_of_backups() {
 #[test]
 fn saved_volumes() {
     use orch::archive::volume::{VolumeOrigin, write};
-    let (directory, mut tar, mut file) = (tempfile::tempdir().unwrap(), Vec::new(), Vec::new());
+    let directory = tempfile::tempdir().unwrap();
+    let mut tar = Vec::new();
+    let mut file = Vec::new();
     std::fs::write(directory.path().join("long".repeat(40)), "rows").unwrap();
     orch::archive::pack(directory.path(), "volume".as_ref(), &mut tar).unwrap();
     write(&VolumeOrigin { project: "a".into(), name: "b".into() }, &tar[..], &mut file).unwrap();
@@ -321,7 +323,8 @@ async fn files_of_the_audit_log() {
         let log = AuditLog::start(dir.path().to_owned(), "s1".to_owned(), clock, metrics).unwrap();
         for status in [200, 403] {
             let row = log.request();
-            let (what, status) = (what.to_owned(), Some(status));
+            let what = what.to_owned();
+            let status = Some(status);
             log.record(orch::view::audit::AuditRow { what, status, ..row }).await;
         }
         log.stop().await;
@@ -361,7 +364,8 @@ fn dns_questions() {
 #[test]
 fn certificates() {
     let made = rcgen::generate_simple_self_signed(["a.example".to_owned()]).unwrap();
-    let (certificate, key) = (made.cert.pem(), made.signing_key.serialize_pem());
+    let certificate = made.cert.pem();
+    let key = made.signing_key.serialize_pem();
     let inputs = [format!("{certificate}{key}"), format!("{key}{certificate}{certificate}"), key];
     feed(&inputs.map(String::into_bytes), readers::certificate::feed);
 }

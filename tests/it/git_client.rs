@@ -31,7 +31,8 @@ fn fails<T: std::fmt::Debug>(result: Result<T, GitError>, text: &str) {
 #[tokio::test]
 async fn both_protocols_fetch_deltas_peel_tags_and_poll_with_one_request() {
     let long = (0..20_000).map(|i| format!("line {i}")).collect::<Vec<_>>().join("\n");
-    let (second, third) = (format!("{long}end"), long.replace("line 19000", "other"));
+    let second = format!("{long}end");
+    let third = long.replace("line 19000", "other");
     let files =
         [("a", long.as_str()), ("d/ä b", second.as_str()), ("d/c", third.as_str()), ("e", "")];
     for is_version_0 in [false, true] {
@@ -154,7 +155,8 @@ async fn large_files_are_left_out_where_the_server_can_filter() {
 #[tokio::test]
 async fn a_faulty_server_gives_errors_until_it_recovers() {
     let server = GitServer::start();
-    let (first, last) = (server.commit("one", &[]), server.commit("two", &[]));
+    let first = server.commit("one", &[]);
+    let last = server.commit("two", &[]);
     let remote = connect(&server.url, None);
     for (fault, text) in [
         (GitFault::Page, "smart HTTP"),
@@ -195,7 +197,8 @@ async fn links_work_inside_the_repository_and_in_its_archive() {
     fails(checkout.read("prod/out"), "out of the repository");
     fails(checkout.read("prod/loop"), "too many levels");
 
-    let (mut archive, copy) = (Vec::<u8>::new(), tempfile::tempdir().unwrap());
+    let mut archive = Vec::<u8>::new();
+    let copy = tempfile::tempdir().unwrap();
     checkout.write_tar(&mut archive).unwrap();
     tar::Archive::new(archive.as_slice()).unpack(copy.path()).unwrap();
     assert_eq!(server.git(&["--work-tree", copy.path().to_str().unwrap(), "status", "-s"]), "");
@@ -249,7 +252,8 @@ fn git_accepts_the_pack_of_a_repository_in_memory() {
     let mut repository = MemoryRepository::default();
     let id = repository.commit("main", "one", &[("a/b", "1"), ("a.b", "2"), ("a0", "1")]);
     let response = repository.answer(format!("0032want {id}\n0000").as_bytes()).1;
-    let (server, path) = (GitServer::start(), ".git/objects/pack/pack-a.pack");
+    let server = GitServer::start();
+    let path = ".git/objects/pack/pack-a.pack";
     let pack = orch::git::protocol::extract_pack(&response).unwrap();
     std::fs::write(server.directory().join(path), pack).unwrap();
     server.git(&["index-pack", "--strict", path]);

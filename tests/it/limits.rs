@@ -59,7 +59,8 @@ fn a_schema_is_set_and_kept_while_others_write() {
     let done = AtomicBool::new(false);
     std::thread::scope(|scope| {
         for project in ["a", "a", "a", "b"] {
-            let (http, done) = (cluster.http("s1"), &done);
+            let http = cluster.http("s1");
+            let done = &done;
             scope.spawn(move || {
                 while !done.load(Ordering::Relaxed) {
                     put(&http, &format!("busy?project={project}"), "1");

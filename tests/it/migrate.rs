@@ -141,7 +141,8 @@ fn containers_are_taken_over_where_they_run() {
     // One with the label and one of an older Mesos, which has the variable alone.
     let one = Container::of_mesos(&format!("mesos-{mark}-a"), &task(1), true, &address, 31_001);
     let two = Container::of_mesos(&format!("mesos-{mark}-b"), &task(2), false, &address, 31_002);
-    let (first, second) = (one.restart_fingerprint(), two.restart_fingerprint());
+    let first = one.restart_fingerprint();
+    let second = two.restart_fingerprint();
     let running = |i: u32, host: &str, port: u16| json!({"id": task(i), "appId": "/shop/web", "host": host, "ports": [port], "state": "TASK_RUNNING"});
     let app = |instances: u32, tasks: &[Value]| {
         json!({"apps": [{
@@ -157,7 +158,8 @@ fn containers_are_taken_over_where_they_run() {
     };
 
     // What can't be found is told, and stops everything.
-    let (there, gone) = (running(1, "n1", 31_001), running(3, "n1", 31_003));
+    let there = running(1, "n1", 31_001);
+    let gone = running(3, "n1", 31_003);
     let file = source(&cluster, "gone.json", &app(2, &[there.clone(), gone]));
     let nowhere = cluster.orch(&["migrate", "marathon", &file, "--adopt"]).code(4);
     nowhere.says(&["no container with MESOS_TASK_ID=", "once orch runs a new one"]);
@@ -425,8 +427,8 @@ fn a_survey_names_each_way_out_and_takes_nothing_unread_for_done() {
         { "id": "/web", "cmd": "x", "instances": 0, "constraints": [["rack_id", "GROUP_BY"]], "tasks": [] },
         { "id": "/cron", "cmd": "x", "labels": { "DCOS_PACKAGE_FRAMEWORK_NAME": "chronos" }, "tasks": [] },
     ] });
-    let (master, apps) =
-        (source(&cluster, "state.json", &state), source(&cluster, "apps.json", &apps));
+    let master = source(&cluster, "state.json", &state);
+    let apps = source(&cluster, "apps.json", &apps);
     let survey = || cluster.orch(&["migrate", "survey", &master, "--marathon", &apps]);
     survey().ok().says(&[
         "--class=slave_public --attr=hostname=h1 '--attr=os=a b' --attr=rack_id=7 --cpu=4",

@@ -15,7 +15,8 @@ pub(crate) struct Webhook(Arc<Mutex<Vec<(String, Value)>>>);
 
 impl Webhook {
     pub(crate) fn start(address: SocketAddr) -> Self {
-        let (listener, webhook) = (TcpListener::bind(address).unwrap(), Self::default());
+        let listener = TcpListener::bind(address).unwrap();
+        let webhook = Self::default();
         let own = webhook.clone();
         std::thread::spawn(move || {
             for stream in listener.incoming().flatten() {
@@ -90,7 +91,8 @@ fn all_receivers_get_an_alert_despite_an_outage_and_a_leader_kill() {
     let host = LoopbackAddress::next();
     let [up, down, stuck, manager, smtp] =
         [19001, 19002, 19003, 19093, 19025].map(|port| host.port(port));
-    let (webhook, _never_accepts) = (Webhook::start(up), TcpListener::bind(stuck).unwrap());
+    let webhook = Webhook::start(up);
+    let _never_accepts = TcpListener::bind(stuck).unwrap();
     let _manager = start_alertmanager(&cluster, manager);
     let mut command = Command::new("/usr/bin/python3");
     command.args(["-u", "-m", "aiosmtpd", "-n", "-l"]).arg(smtp.to_string());
@@ -213,9 +215,11 @@ fn manual_templates() -> Vec<&'static str> {
 
 #[test]
 fn people_are_paged_with_current_values_and_one_bad_recipient_stops_no_other() {
-    let (cluster, host) = (Cluster::start(1), LoopbackAddress::next());
+    let cluster = Cluster::start(1);
+    let host = LoopbackAddress::next();
     cluster.check_leaks_on_drop();
-    let (hook, webhook) = (host.port(19001), Webhook::start(host.port(19001)));
+    let hook = host.port(19001);
+    let webhook = Webhook::start(host.port(19001));
     let mut command = Command::new("/usr/bin/python3");
     command.args(["-u", "-c", MAIL_SERVER]).arg(host.to_string());
     let mail = Process::start("aiosmtpd", &mut command, &cluster.path().join("mail.log"));
@@ -224,8 +228,8 @@ fn people_are_paged_with_current_values_and_one_bad_recipient_stops_no_other() {
         std::fs::write(files.path().join(name), text).unwrap();
         files.path().join(name).display().to_string()
     };
-    let (key, header) =
-        (file("key", "hush-key"), file("header", "Authorization: GenieKey hush-key"));
+    let key = file("key", "hush-key");
+    let header = file("header", "Authorization: GenieKey hush-key");
     let [opsgenie, teams] = [0, 1].map(|at| file(&at.to_string(), manual_templates()[at]));
     let unescaped = file("unescaped", r#"{ "text": "{{ .Text }}" }"#);
     let put = |flags: &str| orch(&cluster, &format!("alert receiver put {flags} --group-wait 0s"));

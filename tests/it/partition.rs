@@ -30,7 +30,8 @@ struct Split {
 impl Split {
     /// The server and `far`; `near` comes later, so that work begins on `far`.
     fn start() -> Self {
-        let (core, edge) = (Namespace::new("core"), Namespace::new("edge"));
+        let core = Namespace::new("core");
+        let edge = Namespace::new("edge");
         core.ip(&[
             "link",
             "add",
@@ -51,7 +52,8 @@ impl Split {
         let mark = format!("{}{:03}", 10_000_000 + std::process::id(), number(core.name()));
         let api = Http::new(format!("{CORE}:7400")).within(&core);
         let mut split = Self { api, core, edge, processes: Vec::new(), directory, mark };
-        let (api, rpc) = (format!("{CORE}:7400"), format!("{CORE}:7401"));
+        let api = format!("{CORE}:7400");
+        let rpc = format!("{CORE}:7401");
         split.spawn(
             true,
             "server",

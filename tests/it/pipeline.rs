@@ -46,7 +46,8 @@ fn webhook(runtime: &tokio::runtime::Runtime) -> (String, mpsc::Receiver<Value>)
 
 #[test]
 fn signed_commits_are_built_tested_deployed_and_reported() {
-    let (git, runtime) = (GitServer::start(), tokio::runtime::Runtime::new().unwrap());
+    let git = GitServer::start();
+    let runtime = tokio::runtime::Runtime::new().unwrap();
     let (url, posts) = webhook(&runtime);
     let expect = |state: &str, run: Option<&str>, commit: &str| {
         let mut all = std::iter::repeat_with(|| posts.recv_timeout(LONG).expect(state));

@@ -24,7 +24,8 @@ fn a_matrix_grows_a_pool_from_1_to_8_and_it_shrinks_with_no_step_lost() {
     let put = "pool put workers --class worker --min 1 --max 10 --grow-after 0s --shrink-after 1s";
     orch(&cluster, &format!("{put} --webhook http://{address}/hosts")).ok();
 
-    let (mut started, mut stopped) = (BTreeSet::new(), BTreeSet::new());
+    let mut started = BTreeSet::new();
+    let mut stopped = BTreeSet::new();
     let mut provide_until = |cluster: &mut Cluster, size: usize| {
         wait_until(&format!("{size} nodes"), LONG, || {
             for call in webhook.messages("/hosts") {

@@ -10,7 +10,8 @@ const WEB: &str = "job: web\nimage: web:1\nreplicas: 1\nlabels: { team: a }\npor
 
 #[test]
 fn a_branch_runs_within_its_template_until_it_is_deleted() {
-    let (cluster, git) = (Cluster::secure(1), GitServer::start());
+    let cluster = Cluster::secure(1);
+    let git = GitServer::start();
     let http = cluster.http("s1");
     let orch = |line: &str| cluster.orch(&line.split(' ').collect::<Vec<_>>());
     let until = |pointer: &str, part: &str| -> Value {

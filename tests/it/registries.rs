@@ -146,7 +146,8 @@ fn the_nodes_own_credentials_open_a_private_registry() {
 #[test]
 fn credentials_in_a_secret_open_it_too() {
     require_image();
-    let (registry, cluster) = (Registry::start(), Cluster::single("docker"));
+    let registry = Registry::start();
+    let cluster = Cluster::single("docker");
     cluster.put_secret(&["password"], "s:ecret\n").ok();
     cluster.orch(&["secret", "put", "login", &registry.login()]).ok();
     let forms = ["{ username: me, password: { secret: password } }", "{ secret: login }"];
@@ -170,12 +171,15 @@ impl Gate {
         let listener = TcpListener::bind(LoopbackAddress::next().port(5000)).unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let gate = Self { address, open: Arc::default(), waiting: Arc::default() };
-        let (open, waiting) = (gate.open.clone(), gate.waiting.clone());
+        let open = gate.open.clone();
+        let waiting = gate.waiting.clone();
         let registry = registry.to_owned();
         std::thread::spawn(move || {
             for inside in listener.incoming() {
                 let Ok(inside) = inside else { return };
-                let (open, waiting, registry) = (open.clone(), waiting.clone(), registry.clone());
+                let open = open.clone();
+                let waiting = waiting.clone();
+                let registry = registry.clone();
                 std::thread::spawn(move || {
                     waiting.fetch_add(1, Ordering::Relaxed);
                     while !open.load(Ordering::Relaxed) {

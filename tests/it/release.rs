@@ -27,7 +27,8 @@ fn call(program: &str, environment: &[(&str, &str)], arguments: &[&str]) -> Stri
         .stdin(Stdio::null())
         .output()
         .unwrap_or_else(|error| panic!("{program} can't be run: {error}"));
-    let (out, err) = (String::from_utf8_lossy(&stdout), String::from_utf8_lossy(&stderr));
+    let out = String::from_utf8_lossy(&stdout);
+    let err = String::from_utf8_lossy(&stderr);
     assert!(status.success(), "{program} {arguments:?} ended with {status}\n{out}\n{err}");
     out.into_owned()
 }
@@ -40,7 +41,8 @@ fn script(name: &str) -> String {
 fn quickstart_shows_a_healthy_service_and_leaves_nothing_running() {
     assert!(handed_out().exists());
     let address = LoopbackAddress::next();
-    let (api, rpc) = (address.port(7400).to_string(), address.port(7401).to_string());
+    let api = address.port(7400).to_string();
+    let rpc = address.port(7401).to_string();
     let environment = [("ORCH_API_ADDR", api.as_str()), ("ORCH_RPC_ADDR", rpc.as_str())];
     let output = call(&script("quickstart"), &environment, &["--once"]);
     for part in ["hello from replica 0 of hello", "hello from replica 1 of hello", &api, "healthy"]
@@ -81,7 +83,8 @@ fn the_compose_demo_comes_up_runs_a_job_survives_a_server_and_goes_down() {
         if servers.code != 0 || nodes.code != 0 {
             return Err(format!("{servers}{nodes}"));
         }
-        let (servers, nodes) = (servers.json(), nodes.json());
+        let servers = servers.json();
+        let nodes = nodes.json();
         let ready = |node: &&serde_json::Value| node["state"] == "ready";
         let nodes = nodes.as_array().map_or(0, |nodes| nodes.iter().filter(ready).count());
         match servers.as_array().map(Vec::len) {
@@ -150,7 +153,8 @@ impl Demo {
     /// The administrator's command line, against the server with this port.
     fn orch(&self, port: u16, arguments: &[&str]) -> support::Output {
         let address = format!("https://{}", self.address.port(port));
-        let (authorities, token) = (self.secret("ca.pem"), self.secret("admin"));
+        let authorities = self.secret("ca.pem");
+        let token = self.secret("admin");
         let environment = [
             ("ORCH_ADDR", address.as_str()),
             ("ORCH_CACERT", authorities.as_str()),
@@ -160,7 +164,8 @@ impl Demo {
     }
 
     fn compose(&self, arguments: &[&str]) -> String {
-        let (address, file) = (self.address.to_string(), self.file.display().to_string());
+        let address = self.address.to_string();
+        let file = self.file.display().to_string();
         let mut all = vec!["-p", self.project.as_str(), "-f", file.as_str()];
         all.extend(arguments);
         let secrets = self.secrets();

@@ -54,8 +54,9 @@ impl Watch {
     }
 
     fn thread(&mut self, count: impl Fn() -> Option<usize> + Send + 'static) {
-        let (stop, fewest, samples) =
-            (self.stop.clone(), self.fewest.clone(), self.samples.clone());
+        let stop = self.stop.clone();
+        let fewest = self.fewest.clone();
+        let samples = self.samples.clone();
         self.threads.push(std::thread::spawn(move || {
             while !stop.load(Ordering::Relaxed) {
                 if let Some(count) = count() {

@@ -206,7 +206,8 @@ fn a_flood_holds_up_nothing(cluster: &Cluster, zookeeper: SocketAddr) {
         // Also dropped by a panic.
         let running = std::sync::Arc::new(());
         for server in ["s1", "s2", "s3"] {
-            let (http, running) = (cluster.http(server), std::sync::Arc::downgrade(&running));
+            let http = cluster.http(server);
+            let running = std::sync::Arc::downgrade(&running);
             scope.spawn(move || {
                 while running.strong_count() > 0 {
                     http.json("POST", "/v1/topics/flood@noisy/messages", batch).ok();

@@ -117,7 +117,9 @@ impl Traffic {
         let began = Instant::now();
         let callers = (0..CALLERS)
             .map(|first| {
-                let (find, stop, tally) = (find.clone(), stop.clone(), tally.clone());
+                let find = find.clone();
+                let stop = stop.clone();
+                let tally = tally.clone();
                 std::thread::spawn(move || {
                     let mut turn = first;
                     while !stop.load(Ordering::Relaxed) {

@@ -86,7 +86,8 @@ impl Administrator {
             revoked: Vec::new(),
             counts: BTreeMap::from([("clusters with certificates", 1)]),
         };
-        let (calm, counts) = (this.calm.clone(), this.counts.clone());
+        let calm = this.calm.clone();
+        let counts = this.counts.clone();
         cluster.kernel.start(host, async move {
             let done = work.run(&calm).await;
             *counts.lock().unwrap() = Some(done);
@@ -117,7 +118,8 @@ struct AdminTask {
 
 impl AdminTask {
     async fn run(mut self, calm: &AtomicBool) -> BTreeMap<&'static str, u64> {
-        let (servers, mut rotations) = (self.lives.servers(), 0);
+        let servers = self.lives.servers();
+        let mut rotations = 0;
         while !calm.load(Ordering::Relaxed) {
             sleep(between(100, 2000)).await;
             match below(10) {
@@ -182,7 +184,8 @@ impl AdminTask {
 
     /// Whether the server's answer was conclusive.
     async fn check_refused(&mut self, token: usize, server: usize) -> bool {
-        let (life, addr) = (self.lives.of(server), server_addr(server, API));
+        let life = self.lives.of(server);
+        let addr = server_addr(server, API);
         // After a linearizable read it has applied the revocation.
         let read = http::send(&self.client, addr, ("GET", "/v1/nodes"), &[], REQUEST_TIMEOUT).await;
         if !read.is_ok_and(|answer| answer.status == 200) {
@@ -199,12 +202,15 @@ impl AdminTask {
 
     async fn rotate_join_token(&mut self) {
         let role = if below(2) == 0 { MemberRole::Server } else { MemberRole::Agent };
-        let (servers, old) = (self.lives.servers(), self.access.join_token(role));
+        let servers = self.lives.servers();
+        let old = self.access.join_token(role);
         self.access.set_join_token(role, join_token(&self.client, servers, role).await);
         self.count("join tokens rotated");
-        let (member, key) = (MemberId { role, name: "late".to_owned() }, MemberKey::generate());
+        let member = MemberId { role, name: "late".to_owned() };
+        let key = MemberKey::generate();
         let addrs = [server_addr(below(servers as u64) as usize, RPC).to_string()];
-        let (Env { net, clock, .. }, key) = (&self.env, key.unwrap());
+        let Env { net, clock, .. } = &self.env;
+        let key = key.unwrap();
         if let Ok(joined) =
             timeout(REQUEST_TIMEOUT, join::admit(net, &addrs, &old, &member, &key, clock)).await
         {

@@ -254,7 +254,8 @@ impl Fleet {
 
     /// Revokes the certificate of a node. Its agent keeps using it for a while.
     fn revoke(&mut self, cluster: &Cluster, number: usize) {
-        let (api, servers) = (cluster.client(self.user), cluster.servers.len());
+        let api = cluster.client(self.user);
+        let servers = cluster.servers.len();
         let path = format!("/v1/nodes/{}/revoke", host_name(number as u64));
         let done = Arc::<AtomicBool>::default();
         self.revoked.push(number);
@@ -503,7 +504,8 @@ impl Fleet {
         let deployments = state.and_then(|state| state.deployments().map(|of| of.id.0).max());
         counts.insert("deployments", deployments.unwrap_or_default());
         let runs = state.into_iter().flat_map(|state| state.runs().all());
-        let (mut ended, mut again) = (0, 0);
+        let mut ended = 0;
+        let mut again = 0;
         for run in runs {
             ended += u64::from(run.status == RunStatus::Succeeded);
             let cells = run.steps.iter().flat_map(|step| step.cells.values());

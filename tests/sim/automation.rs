@@ -198,7 +198,8 @@ pub fn run(cluster: &mut Cluster) -> bool {
     if cluster.access.is_some() || !has_workload("automation", 3) {
         return false;
     }
-    let (id, servers) = (id(), cluster.servers.len());
+    let id = id();
+    let servers = cluster.servers.len();
     LOAD.set(FULL_LOAD);
     let hosts = [("busy", BUSY_PROXY), ("idle", [10, 0, 24, 2])].map(|(name, ip)| {
         let host = cluster.kernel.host(name, ip);

@@ -66,7 +66,8 @@ async fn create(api: Client, servers: usize) {
         "reschedule": { "delay": "500ms..8s" },
         "autoscale": policy,
     });
-    let (request, body) = (("POST", "/v1/jobs"), job.to_string());
+    let request = ("POST", "/v1/jobs");
+    let body = job.to_string();
     loop {
         let addr = server_addr(below(servers as u64) as usize, API);
         let answer =
@@ -84,7 +85,8 @@ async fn create(api: Client, servers: usize) {
 /// Checks that it does not oscillate under a steady load, and deletes its project.
 pub fn end(cluster: &mut Cluster) {
     IS_STEADY.set(true);
-    let (id, since) = (id(), Cell::new(cluster.kernel.now));
+    let id = id();
+    let since = Cell::new(cluster.kernel.now);
     cluster.until("the autoscaled service to stay at 3 replicas", TIMEOUT, |cluster| {
         let invariants = cluster.invariants();
         let job = invariants.jobs().state().and_then(|state| state.job(&id));
@@ -93,7 +95,8 @@ pub fn end(cluster: &mut Cluster) {
         }
         cluster.kernel.now >= since.get() + STEADY_TIME
     });
-    let (access, servers) = (cluster.access.clone(), cluster.servers.len());
+    let access = cluster.access.clone();
+    let servers = cluster.servers.len();
     start_clients(cluster, "cleanup", 22, 1, |_, net| {
         let path = format!("/v1/projects/{PROJECT}?cascade=true");
         let request = UserRequest::new("DELETE", path, Value::Null);

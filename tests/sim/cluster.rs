@@ -139,7 +139,8 @@ pub fn server_addr(number: usize, port: u16) -> SocketAddr {
 }
 
 fn part(number: usize, data_dir: PathBuf, join: Vec<String>) -> ServerPart {
-    let (api_addr, rpc_addr) = (server_addr(number, API), server_addr(number, RPC));
+    let api_addr = server_addr(number, API);
+    let rpc_addr = server_addr(number, RPC);
     ServerPart {
         api_addr,
         rpc_addr,
@@ -239,7 +240,8 @@ impl Cluster {
         });
         let all: Vec<ServerHost> = hosts.collect();
         let start_counts = StartCounts::new(servers);
-        let (damaged, invariants) = (None, Arc::default());
+        let damaged = None;
+        let invariants = Arc::default();
         let dir = tempfile::tempdir().unwrap();
         Self {
             kernel,
@@ -323,7 +325,8 @@ impl Cluster {
             if !dir.join("signer").exists() {
                 *token = self.access.as_ref().map(|access| access.join_token(MemberRole::Server));
             }
-            let (token, servers) = (token.clone(), part.consensus.join.clone());
+            let token = token.clone();
+            let servers = part.consensus.join.clone();
             part.security = Some(Security { token, servers, ..Security::default() });
         }
         let server = &mut self.servers[number];
@@ -333,7 +336,8 @@ impl Cluster {
         let observer = ApplyObserver::new(move |index, state: &State| {
             invariants.lock().unwrap().applied(number, index, state);
         });
-        let (storage, incarnation) = (server.disk.open(observer), server.incarnation.clone());
+        let storage = server.disk.open(observer);
+        let incarnation = server.incarnation.clone();
         let env = Env { file_systems: server.disk.file_systems(), ..self.kernel.env(server.host) };
         self.trace.log(format_args!("s{} starts", number + 1));
         self.invariants.lock().unwrap().starts(number);
@@ -492,7 +496,8 @@ impl Cluster {
     pub fn has_nothing_to_expire(&self) -> bool {
         let Some(consensus) = self.consensus(0) else { return false };
         let state = consensus.views().borrow().state.clone();
-        let (tree, now) = (state.zk(), consensus.state_time().0 as i64);
+        let tree = state.zk();
+        let now = consensus.state_time().0 as i64;
         let over = |path: &std::sync::Arc<str>| {
             tree.get(path).is_some_and(|node| match node.owner() {
                 EphemeralOwner::Ttl(ttl) => node.persisted().mtime + ttl <= now,
@@ -520,7 +525,8 @@ impl Cluster {
     /// What a variable is on the first server.
     pub fn variable(&self, path: &str) -> Option<(u64, Vec<u8>)> {
         let view = self.consensus(0)?.views().borrow().clone();
-        let (project, path) = ("default".parse().unwrap(), path.to_owned().try_into().unwrap());
+        let project = "default".parse().unwrap();
+        let path = path.to_owned().try_into().unwrap();
         let found = view.state.variable(&project, &path)?;
         Some((found.modified_index, found.value.clone()))
     }

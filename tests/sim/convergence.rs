@@ -159,7 +159,8 @@ fn check_job(state: &State, number: u64) -> Result<(), String> {
     let right = |alloc: &&&Arc<Allocation>| {
         alloc.available() && job.runs_current(alloc.version) && alloc.index < job.replicas()
     };
-    let (all, well) = (live.len(), live.iter().filter(right).count());
+    let all = live.len();
+    let well = live.iter().filter(right).count();
     if all == well && all as u32 == job.replicas() {
         return Ok(());
     }

@@ -168,7 +168,8 @@ impl FoundingStorm<'_> {
     }
 
     fn inject_fault(&mut self, cluster: &mut Cluster, victim: usize, mut random: FaultRandom) {
-        let (count, host) = (cluster.servers.len(), cluster.servers[victim].host);
+        let count = cluster.servers.len();
+        let host = cluster.servers[victim].host;
         if !cluster.kernel.is_up(host) || cluster.kernel.is_paused(host) {
             return;
         }

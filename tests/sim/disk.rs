@@ -232,7 +232,8 @@ impl LogDisk for MountedDisk {
                 while let Ok(job) = queue.try_recv() {
                     group.push(job);
                 }
-                let (mut ops, mut waiting) = (Vec::new(), Vec::new());
+                let mut ops = Vec::new();
+                let mut waiting = Vec::new();
                 for LogJob { op, done } in group {
                     ops.push(op);
                     waiting.push(done);

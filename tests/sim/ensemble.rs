@@ -415,6 +415,7 @@ pub fn migrated_session(client: u64) -> i64 {
 }
 
 fn create_txn(path: &str, kind: CreateKind, parent_cversion: i32) -> Txn<'_> {
-    let (data, acl) = (Some(path.as_bytes()), random_acl());
+    let data = Some(path.as_bytes());
+    let acl = random_acl();
     Txn::Create(CreateTxn { path, data, acl, kind, parent_cversion })
 }

@@ -95,7 +95,8 @@ pub fn is_enabled() -> bool {
 /// Starts the framework, if this seed has one. It runs until [`end`] stops its host.
 pub fn begin(cluster: &mut Cluster) -> Option<HostId> {
     let host = is_enabled().then(|| cluster.kernel.host("framework", [10, 0, 62, 1]))?;
-    let (api, servers) = (cluster.client(host), cluster.servers.len());
+    let api = cluster.client(host);
+    let servers = cluster.servers.len();
     cluster.kernel.start(host, async move {
         loop {
             let opening = FrameworkSession::open(api.clone(), server_addr(draw(servers), MESOS));
@@ -175,7 +176,8 @@ impl FrameworkSession {
             "capabilities": [{ "type": "PARTITION_AWARE" }],
         });
         let body = call_body("subscribe", json!({ "framework_info": info }));
-        let (token, length) = (api.authorization(None), body.len());
+        let token = api.authorization(None);
+        let length = body.len();
         // In HTTP/1.0 the response has no chunks.
         let request = format!(
             "POST {PATH} HTTP/1.0\r\nhost: {addr}\r\n{token}content-type: application/json\r\n\
@@ -194,7 +196,8 @@ impl FrameworkSession {
 
     async fn run(mut self) -> Option<()> {
         self.call("reconcile", json!({ "tasks": open_tasks() })).await?;
-        let (mut last_event, mut next_action) = (Instant::now(), Instant::now());
+        let mut last_event = Instant::now();
+        let mut next_action = Instant::now();
         while last_event.elapsed() < STREAM_TIMEOUT {
             if timeout_at(next_action, self.stream.fill_buf()).await.is_ok() {
                 let event = timeout(REQUEST_TIMEOUT, self.read_event()).await.ok()??;
@@ -235,8 +238,8 @@ impl FrameworkSession {
 
     async fn handle_status(&self, status: &Value) -> Option<()> {
         tracing::info!(%status, "an update for the framework");
-        let (task, has_uuid) =
-            (status["task_id"]["value"].as_str().unwrap(), status["uuid"].is_string());
+        let task = status["task_id"]["value"].as_str().unwrap();
+        let has_uuid = status["uuid"].is_string();
         if status["state"] != "TASK_STAGING" && status["state"] != "TASK_RUNNING" {
             LEDGER.with_borrow_mut(|ledger| {
                 ledger.open.remove(task);
@@ -275,7 +278,8 @@ impl FrameworkSession {
     }
 
     async fn call(&self, call: &str, fields: Value) -> Option<()> {
-        let (body, Self { api, addr, header, .. }) = (call_body(call, fields), self);
+        let body = call_body(call, fields);
+        let Self { api, addr, header, .. } = self;
         let sent = http::exchange(
             None,
             header,

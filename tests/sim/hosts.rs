@@ -30,7 +30,8 @@ struct Scenario {
 
 async fn write(api: Client, written: Arc<Mutex<Vec<String>>>) {
     for number in 0.. {
-        let (addr, name) = (server_addr(below(HOSTS as u64) as usize, API), format!("v{number}"));
+        let addr = server_addr(below(HOSTS as u64) as usize, API);
+        let name = format!("v{number}");
         let path = format!("/v1/variables/{name}");
         let answer = http::send(&api, addr, ("PUT", &path), b"x", Duration::from_millis(500)).await;
         if answer.is_ok_and(|answer| answer.status == 200) {
@@ -125,12 +126,14 @@ impl Scenario {
 
     /// Waits for further writes, and looks for all on the leader.
     fn check(&mut self) {
-        let (written, before) = (self.written.clone(), self.written.lock().unwrap().clone());
+        let written = self.written.clone();
+        let before = self.written.lock().unwrap().clone();
         self.cluster.until("writes to be acknowledged", RECOVERY_TIMEOUT, |cluster| {
             written.lock().unwrap().len() > before.len() + 3 && cluster.leader().is_some()
         });
         let leader = self.cluster.consensus(self.cluster.leader().unwrap()).unwrap();
-        let (state, project) = (leader.views().borrow().state.clone(), "default".parse().unwrap());
+        let state = leader.views().borrow().state.clone();
+        let project = "default".parse().unwrap();
         for name in before {
             let is_there = state.variable(&project, &name.clone().try_into().unwrap()).is_some();
             assert!(is_there, "the acknowledged write of {name} is lost");
@@ -158,7 +161,8 @@ impl Scenario {
 
     fn replace_all(&mut self) {
         for place in 0..VOTERS {
-            let (old, new) = (self.voters[place], self.spare(1)[0]);
+            let old = self.voters[place];
+            let new = self.spare(1)[0];
             self.list(self.voters.iter().copied().chain([new]));
             self.cluster.rejoin(new);
             self.pass(0, 4000);
@@ -213,7 +217,8 @@ impl Scenario {
             (0..VOTERS).filter(|at| Some(self.voters[*at]) != leader).collect();
         followers.iter().for_each(|at| self.cluster.crash(self.voters[*at], true));
         self.pass(1000, 3000);
-        let (from, to) = (self.voters[followers[0]], self.spare(1)[0]);
+        let from = self.voters[followers[0]];
+        let to = self.spare(1)[0];
         self.copy_disk(from, to);
         self.cluster.lose_disk(from);
         self.voters[followers[0]] = to;

@@ -86,7 +86,8 @@ fn parse(bytes: &[u8]) -> io::Result<(HttpResponse, bool)> {
         let mut found = lines.filter(|(name, _)| name.eq_ignore_ascii_case(wanted));
         found.next().and_then(|(_, value)| value.trim().trim_matches('"').parse::<u64>().ok())
     };
-    let (length, etag) = (header("content-length"), header("etag"));
+    let length = header("content-length");
+    let etag = header("etag");
     let index = header("orch-index");
     let body = bytes[end + 4..].to_vec();
     match length {
@@ -140,7 +141,8 @@ pub async fn exchange(
     let keeps = client.access.is_some();
     // In HTTP/1.0 a body has a length, or ends with its connection.
     let (version, connection) = if keeps { ("1.0", "keep-alive") } else { ("1.1", "close") };
-    let (length, token) = (body.len(), client.authorization(secret));
+    let length = body.len();
+    let token = client.authorization(secret);
     let json =
         if headers.contains("content-type") { "" } else { "content-type: application/json\r\n" };
     let mut message = format!(

@@ -177,8 +177,8 @@ async fn send_snapshot(
         let missing = if comes_again { state.last_if_session() } else { None };
         let sessions = state.tree().sessions().filter(|(id, _)| Some(*id) != missing);
         let sessions = sessions.map(|(id, session)| SessionRow { id, timeout: session.timeout });
-        let (sessions, acls): (Vec<SessionRow>, Vec<AclRow>) =
-            (sessions.collect(), state.tree().snapshot_acls().collect());
+        let sessions: Vec<SessionRow> = sessions.collect();
+        let acls: Vec<AclRow> = state.tree().snapshot_acls().collect();
         write_tables(sessions.iter(), acls.iter(), &mut bytes);
         state.last()
     });

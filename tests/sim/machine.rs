@@ -532,7 +532,8 @@ impl Runtime for SimEngine {
         Box::pin(async move {
             assert_eq!(path, format!("{WORKING_DIR}/{ARTIFACT}"));
             self.machine.lock().get(key, handle)?;
-            let (content, mut header) = (artifact_of(key.alloc), tar::Header::new_gnu());
+            let content = artifact_of(key.alloc);
+            let mut header = tar::Header::new_gnu();
             header.set_size(content.len() as u64);
             header.set_mode(0o644);
             let mut archive = tar::Builder::new(Vec::new());
@@ -569,7 +570,8 @@ impl Runtime for SimEngine {
         tasks: &'a [(TaskKey, String)],
     ) -> RuntimeFuture<'a, Vec<(TaskKey, UsageSample)>> {
         let now = with_context(|scene| scene.now);
-        let (mut machine, mut samples) = (self.machine.lock(), Vec::new());
+        let mut machine = self.machine.lock();
+        let mut samples = Vec::new();
         for (key, handle) in tasks {
             let Ok(task) = machine.get(key, handle) else { continue };
             let Some(cores) = cores_of(&task.job, now) else { continue };

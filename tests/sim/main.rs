@@ -182,7 +182,9 @@ fn run_many(options: &Options, launcher: &Launcher) -> ExitCode {
     });
     let limit = options.minutes.map(|minutes| Duration::from_secs_f64(minutes * 60.0));
     let (results, arrived) = mpsc::channel();
-    let (mut total, mut done, mut failures) = (TotalCounts::default(), 0_u64, Vec::new());
+    let mut total = TotalCounts::default();
+    let mut done = 0_u64;
+    let mut failures = Vec::new();
     std::thread::scope(|scope| {
         for _ in 0..threads {
             let results = results.clone();

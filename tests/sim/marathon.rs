@@ -42,7 +42,8 @@ async fn request(
     let addr = server_addr(below(servers as u64) as usize, MARATHON);
     let bytes = if body.is_null() { Vec::new() } else { body.to_string().into_bytes() };
     let answer = http::send(api, addr, request, &bytes, TIMEOUT).await.ok()?;
-    let (status, value) = (answer.status, serde_json::from_slice(&answer.body).unwrap_or_default());
+    let status = answer.status;
+    let value = serde_json::from_slice(&answer.body).unwrap_or_default();
     tracing::info!(?request, %body, status, "a client of Marathon");
     assert!(![400, 500].contains(&status), "{request:?} {body}: {status} {value}");
     (status < 500 && status != 429).then_some((status, value))
@@ -57,7 +58,8 @@ pub async fn client(api: Client, servers: usize, user_state: UserState) {
     // A request without an answer may be carried out at any later time.
     let mut is_certain = true;
     while !user_state.is_calm() {
-        let (id, force) = (APPS[below(2) as usize], below(3) > 0);
+        let id = APPS[below(2) as usize];
+        let force = below(3) > 0;
         let (method, path, body) = match below(12) {
             0..4 => ("PUT", format!("/v2/apps{id}"), app(id)),
             4 | 5 => ("PUT", format!("/v2/groups{GROUP}"), json!({ "apps": APPS.map(app) })),

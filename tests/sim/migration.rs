@@ -102,8 +102,8 @@ impl Migration {
         cluster.invariants().follows(ensemble.clone());
         let operator = cluster.kernel.host("mover", [10, 0, 8, 1]);
         let api = cluster.client(operator);
-        let (is_calm, ending) =
-            (Arc::<AtomicBool>::default(), Arc::<OnceLock<MigrationOutcome>>::default());
+        let is_calm = Arc::<AtomicBool>::default();
+        let ending = Arc::<OnceLock<MigrationOutcome>>::default();
         let mover =
             MigrationDriver { api, servers: cluster.servers.len(), ensemble: ensemble.clone() };
         cluster.kernel.start(operator, mover.clone().migrate(is_calm.clone(), ending.clone()));
@@ -260,7 +260,8 @@ impl MigrationDriver {
                 continue;
             }
             let step = if stays {
-                let (at, attempt) = (&import["zxid"], &import["attempt"]);
+                let at = &import["zxid"];
+                let attempt = &import["attempt"];
                 json!({ "step": "cut_over", "at": at, "attempt": attempt })
             } else {
                 json!({ "step": "abort", "reason": "it was a try", "open": true })

@@ -174,7 +174,8 @@ impl Nemesis {
             }
             14 => {
                 self.record(cluster, "slow network", "all");
-                let (loss, latency) = (random.below(100), random.between(5, 150));
+                let loss = random.below(100);
+                let latency = random.between(5, 150);
                 cluster.kernel.network.change_default_link(|way| {
                     way.loss = loss;
                     way.latency.1 = latency;
@@ -185,7 +186,8 @@ impl Nemesis {
             15 => {
                 let other = (victim + 1) % count;
                 self.record(cluster, "connections lost", format_args!("{name} and s{}", other + 1));
-                let (a, b) = (cluster.kernel.ip(host), server_ip(other).into());
+                let a = cluster.kernel.ip(host);
+                let b = server_ip(other).into();
                 cluster.kernel.network.reset_connections(a, b);
             }
             16 => {
@@ -246,7 +248,8 @@ impl Nemesis {
             23 => {
                 let other = (victim + 1) % count;
                 self.record(cluster, "slow link", format_args!("{name} and s{}", other + 1));
-                let (a, b) = (cluster.kernel.ip(host), server_ip(other).into());
+                let a = cluster.kernel.ip(host);
+                let b = server_ip(other).into();
                 let latency = (random.between(0, 20), random.between(20, 400));
                 let slow = LinkProfile { latency, loss: random.below(50), bytes_per_milli: 500 };
                 cluster.kernel.network.set_link(a, b, Some(slow));
@@ -275,7 +278,8 @@ impl Nemesis {
     }
 
     fn cut(&mut self, cluster: &Cluster, random: &mut FaultRandom, from: [u8; 4], to: [u8; 4]) {
-        let (from, to) = (from.into(), to.into());
+        let from = from.into();
+        let to = to.into();
         cluster.kernel.network.cut(from, to);
         self.schedule(cluster, random.between(200, 5000), Recovery::Reconnect(from, to));
     }

@@ -159,7 +159,8 @@ impl NetworkState {
         to: SocketAddr,
         network: &SimNetwork,
     ) -> (SimStream, SimStream) {
-        let (there, back) = (self.next + 1, self.next + 2);
+        let there = self.next + 1;
+        let back = self.next + 2;
         self.next += 2;
         for (id, pair, from, to) in [(there, back, from, to), (back, there, to, from)] {
             let pipe = Pipe {
@@ -205,7 +206,8 @@ impl NetworkState {
                 // It has come with an earlier one, or waits behind one that is sent again.
                 continue;
             }
-            let (from, to) = (pipe.from, pipe.to);
+            let from = pipe.from;
+            let to = pipe.to;
             let held = self.cuts.contains(&(from, to)) || self.powered_off.contains(&to);
             let Some(pipe) = self.pipes.get_mut(&id) else { continue };
             if held {
@@ -243,7 +245,8 @@ impl NetworkState {
                 self.attempts.push(attempt);
                 continue;
             }
-            let (from, to) = (attempt.from, attempt.to.ip());
+            let from = attempt.from;
+            let to = attempt.to.ip();
             let silent = self.cuts.contains(&(from, to)) || self.cuts.contains(&(to, from));
             if silent || self.powered_off.contains(&to) {
                 attempt.at = now + CONNECT_RETRY_DELAY;
@@ -372,7 +375,8 @@ impl Net for HostNet {
     }
 
     fn listen(&self, addr: SocketAddr) -> BoxFuture<'static, io::Result<Listener>> {
-        let (network, addr) = (self.network.clone(), SocketAddr::new(self.host, addr.port()));
+        let network = self.network.clone();
+        let addr = SocketAddr::new(self.host, addr.port());
         Box::pin(async move {
             let mut state = network.lock();
             if state.listeners.contains_key(&addr) {
@@ -390,7 +394,8 @@ impl Net for HostNet {
         addr: String,
         within: Duration,
     ) -> BoxFuture<'static, io::Result<Connection>> {
-        let (network, from) = (self.network.clone(), self.host);
+        let network = self.network.clone();
+        let from = self.host;
         Box::pin(async move {
             let to: SocketAddr = addr.parse().map_err(|_| io::Error::from(ErrorKind::NotFound))?;
             let answer = Arc::new(Mutex::new(ConnectResult::default()));

@@ -19,7 +19,8 @@ const DELIVERY_TIMEOUT: Duration = Duration::from_secs(300);
 pub async fn add_receiver(api: Client, servers: usize) {
     let destination = json!({ "type": "webhook", "url": WEBHOOK });
     let body = json!({ "destination": destination, "group_wait": "1s", "group_interval": "2s" });
-    let (request, body) = (("PUT", "/v1/receivers/ops"), body.to_string());
+    let request = ("PUT", "/v1/receivers/ops");
+    let body = body.to_string();
     loop {
         let addr = server_addr(below(servers as u64) as usize, API);
         let answer = http::send(&api, addr, request, body.as_bytes(), REQUEST_TIMEOUT).await;

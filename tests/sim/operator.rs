@@ -70,7 +70,8 @@ impl Operator {
     /// Requests that cluster time be set to the clocks of the servers; that is refused if they
     /// disagree.
     pub fn set_time(&self, cluster: &Cluster) {
-        let (api, servers) = (cluster.client(self.host), cluster.servers.len() as u64);
+        let api = cluster.client(self.host);
+        let servers = cluster.servers.len() as u64;
         cluster.kernel.run_on(self.host, async move {
             for _ in 0..3 {
                 let addr = server_addr(below(servers) as usize, API);
@@ -118,7 +119,8 @@ pub fn wait_for_voters(cluster: &mut Cluster, host: HostId, limit: Duration) {
     cluster.kernel.start(host, async {});
     let mut flags = Vec::new();
     for (number, server) in cluster.servers.iter().enumerate() {
-        let (api, votes) = (cluster.client(host), Arc::<AtomicBool>::default());
+        let api = cluster.client(host);
+        let votes = Arc::<AtomicBool>::default();
         flags.push(votes.clone());
         cluster.kernel.run_on(host, wait_until_voter(api, number, server.disk.server_id(), votes));
     }
@@ -130,7 +132,8 @@ pub fn wait_for_voters(cluster: &mut Cluster, host: HostId, limit: Duration) {
 
 /// Polls a new server until it has been a voter for a while.
 async fn wait_until_voter(api: Client, number: usize, id: u64, votes: Arc<AtomicBool>) {
-    let (addr, id) = (server_addr(number, API), format!("{id:016x}"));
+    let addr = server_addr(number, API);
+    let id = format!("{id:016x}");
     let mut times = 0;
     while times < 3 {
         sleep(POLL_INTERVAL).await;

@@ -141,8 +141,8 @@ impl Pipeline {
         let path = format!("/v1/secrets/{SECRET}");
         loop {
             let value = self.lock().secret_writes.len();
-            let (addr, body) =
-                (server_addr(below(servers as u64) as usize, API), value.to_string());
+            let addr = server_addr(below(servers as u64) as usize, API);
+            let body = value.to_string();
             let answer =
                 http::send(api, addr, ("PUT", &path), body.as_bytes(), REQUEST_TIMEOUT).await;
             let is_acknowledged = answer.is_ok_and(|answer| answer.status == 200);
@@ -172,7 +172,8 @@ impl Pipeline {
             "train" => {
                 let files = order.step.as_ref().and_then(|step| step.files.as_ref());
                 run.artifacts.push(read_artifact(files.unwrap()));
-                let (file, own) = (path("ORCH_CHECKPOINT", "progress"), order.key.to_string());
+                let file = path("ORCH_CHECKPOINT", "progress");
+                let own = order.key.to_string();
                 let restored = fs::read_to_string(&file).ok();
                 if let Some(restored) = &restored {
                     let saved = &run.saved_checkpoints;
@@ -211,9 +212,11 @@ impl Pipeline {
 
     /// Checks what tasks and the webhook have received; returns the event counts.
     pub fn check(&self, state: &State, cluster: &Cluster) -> [(&'static str, u64); 5] {
-        let (history, messages) = (self.lock(), cluster.kernel.outside.accepted());
+        let history = self.lock();
+        let messages = cluster.kernel.outside.accepted();
         for (&number, seen) in &history.runs {
-            let (id, oldest) = (run_id(number), seen.oldest_secret);
+            let id = run_id(number);
+            let oldest = seen.oldest_secret;
             let run = state.runs().get(&id).unwrap();
             for &value in &seen.secrets {
                 // A write without a response may take effect at any later time.

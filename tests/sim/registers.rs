@@ -189,7 +189,9 @@ pub async fn client(number: u64, lives: StartCounts, api: Client, history: Histo
         let perhaps = OperationResult::Indeterminate { value: value.clone() };
         history.push(Operation { key, from, to: u64::MAX, result: perhaps });
         let put = |server: usize| {
-            let (api, path, value) = (&api, path.as_str(), value.as_str());
+            let api = &api;
+            let path = path.as_str();
+            let value = value.as_str();
             async move {
                 let addr = server_addr(server, API);
                 http::send_with_key(

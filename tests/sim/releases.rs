@@ -101,8 +101,10 @@ pub async fn releases(api: Client, servers: usize, user_state: UserState) {
     if !has_workload("releases", 2) {
         return;
     }
-    let (client, jobs) = ((&api, servers), jobs());
-    let (mut is_submitted, mut secret) = (false, None::<String>);
+    let client = (&api, servers);
+    let jobs = jobs();
+    let mut is_submitted = false;
+    let mut secret = None::<String>;
     while !user_state.is_calm() {
         sleep(Duration::from_millis(200 + below(3000))).await;
         if !is_submitted {
@@ -144,7 +146,8 @@ pub async fn releases(api: Client, servers: usize, user_state: UserState) {
             11 => control("cancel", below(2) == 0),
             12 => control("pause", false),
             13..16 => {
-                let (from, until) = ("2001-01-01", format!("2001-01-0{}", 1 + below(3)));
+                let from = "2001-01-01";
+                let until = format!("2001-01-0{}", 1 + below(3));
                 let body = json!({ "job": NIGHTLY, "from": from, "until": until, "parallel": 2 });
                 ("POST", "/v1/runs/backfill".to_owned(), body)
             }

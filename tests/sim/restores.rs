@@ -28,14 +28,17 @@ fn save(cluster: &Cluster) -> Option<Vec<u8>> {
 pub fn run(cluster: &mut Cluster, nemesis: &mut Nemesis) -> u64 {
     cluster.trace.log("-- restores");
     cluster.invariants().expect_restores();
-    let (ledger, servers) = (Ledger::with_restores(), cluster.servers.len());
+    let ledger = Ledger::with_restores();
+    let servers = cluster.servers.len();
     let clients = start_clients(cluster, "restored", 11, CLIENTS, |number, net| {
         sessions::client(number, servers, net, ledger.clone(), None)
     });
     let host = cluster.kernel.host("restorer", [10, 0, 12, 1]);
     cluster.kernel.start(host, async {});
-    let (is_busy, restored) = (Arc::<AtomicBool>::default(), Arc::<AtomicU64>::default());
-    let (mut next, end) = (cluster.kernel.now, cluster.kernel.now + STORM);
+    let is_busy = Arc::<AtomicBool>::default();
+    let restored = Arc::<AtomicU64>::default();
+    let mut next = cluster.kernel.now;
+    let end = cluster.kernel.now + STORM;
     let mut saved = None;
     let mut random = FaultRandom::new("restores");
     while cluster.kernel.now < end {
@@ -43,8 +46,9 @@ pub fn run(cluster: &mut Cluster, nemesis: &mut Nemesis) -> u64 {
             next = cluster.kernel.now + random.between(300, 2000);
             if let Some(file) = std::mem::replace(&mut saved, save(cluster)) {
                 is_busy.store(true, Ordering::Relaxed);
-                let (api, is_busy, restored) =
-                    (cluster.client(host), is_busy.clone(), restored.clone());
+                let api = cluster.client(host);
+                let is_busy = is_busy.clone();
+                let restored = restored.clone();
                 let addr = server_addr(random.below(servers as u64) as usize, API);
                 let path =
                     if random.below(4) == 0 { "/v1/snapshot?keep_zk=true" } else { "/v1/snapshot" };

@@ -242,14 +242,17 @@ fn storm_and_calm(setup: Setup, plan: &RunOptions, trace: &Trace) -> SeedOutcome
     };
     let access = cluster.access.clone();
     let history = History::default();
-    let (lives, seen) = (cluster.start_counts.clone(), history.clone());
+    let lives = cluster.start_counts.clone();
+    let seen = history.clone();
     let writers = start_clients(&mut cluster, "rest", 2, CLIENTS, |number, net| {
         registers::client(number, lives.clone(), Client::new(net, access.clone()), seen.clone())
     });
     let migration = Migration::begin(&mut cluster);
-    let (ledger, servers) = (Ledger::default(), cluster.servers.len());
+    let ledger = Ledger::default();
+    let servers = cluster.servers.len();
     let clients = start_clients(&mut cluster, "zk", 3, CLIENTS, |number, net| {
-        let (gate, ledger) = (migration.gate(), ledger.clone());
+        let gate = migration.gate();
+        let ledger = ledger.clone();
         async move {
             let past = gate.wait(number).await;
             sessions::client(number, servers, net, ledger, past).await;

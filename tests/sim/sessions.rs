@@ -385,7 +385,8 @@ impl Session {
     /// Uses a TTL znode, which expires if it is not written for a while.
     async fn use_ttl_znode(&mut self, conn: &mut SessionConn) -> Result<(), ConnectionLost> {
         let path = format!("/m{}", clock::random() % NODES);
-        let (acl, ttl) = (vec![Acl::open()], 1 + (clock::random() % TTL) as i64);
+        let acl = vec![Acl::open()];
+        let ttl = 1 + (clock::random() % TTL) as i64;
         let request =
             CreateTtlRequest { path: &path, data: Some(b"0"), acl, flags: TTL_FLAGS, ttl };
         let (code, _) = self.request(conn, Op::CreateTtl, &request).await?;

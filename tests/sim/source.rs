@@ -36,7 +36,8 @@ fn commit(outside: &Outside, release: &str, is_broken: bool) -> String {
 
 /// Starts the host that pushes, on a third of the seeds.
 pub fn begin(cluster: &mut Cluster) -> Vec<HostId> {
-    let (access, servers) = (cluster.access.clone(), cluster.servers.len());
+    let access = cluster.access.clone();
+    let servers = cluster.servers.len();
     let outside = cluster.kernel.outside.clone();
     start_clients(cluster, "pusher", 31, has_workload("source", 3).into(), |_, net| {
         push(Client::new(net, access.clone()), servers, outside.clone())
@@ -45,7 +46,8 @@ pub fn begin(cluster: &mut Cluster) -> Vec<HostId> {
 
 async fn send(api: &Client, servers: usize, method: &str, path: &str, body: &str) -> bool {
     let addr = server_addr(below(servers as u64) as usize, API);
-    let (path, limit) = (format!("/v1/{path}?project=git"), Duration::from_secs(10));
+    let path = format!("/v1/{path}?project=git");
+    let limit = Duration::from_secs(10);
     let answer = http::send(api, addr, (method, path.as_str()), body.as_bytes(), limit).await;
     answer.is_ok_and(|answer| answer.status < 300)
 }
@@ -93,7 +95,8 @@ pub fn end(cluster: &mut Cluster, pusher: HostId) -> u64 {
     });
     let syncs =
         cluster.invariants().jobs().state().unwrap().sources().get(&id).unwrap().last_sync();
-    let (access, servers) = (cluster.access.clone(), cluster.servers.len());
+    let access = cluster.access.clone();
+    let servers = cluster.servers.len();
     start_clients(cluster, "remover", 32, 1, |_, net| {
         let path = format!("/v1/projects/{}?cascade=true", id.project);
         let request = UserRequest::new("DELETE", path, Value::Null);

@@ -45,7 +45,8 @@ fn history<T>(f: impl FnOnce(&mut MessageHistory) -> T) -> T {
 impl MessageHistory {
     /// Checks a delivery of a pull that began after so many confirmed acks.
     fn record(&mut self, delivery: &Delivery, confirmed: usize) {
-        let (message, number) = (&delivery.message, delivery.receipt.delivery);
+        let message = &delivery.message;
+        let number = delivery.receipt.delivery;
         let seq = message.seq;
         let was_acked = self.acks_confirmed.get(&seq).is_some_and(|at| *at < confirmed);
         assert!(!was_acked, "message {seq} was delivered after its confirmed ack");
@@ -103,7 +104,8 @@ async fn publish(broker: Broker) {
     });
     ensure(&broker, TopicChange::Put { topic: topic.clone(), spec, mode: PutMode::Ensure }).await;
     while history(|all| all.is_publishing) {
-        let (mut queued, mut last) = (Vec::new(), 0);
+        let mut queued = Vec::new();
+        let mut last = 0;
         for _ in 0..=below(3) {
             let message = Message {
                 key: Some(below(12).to_string().into()),
@@ -128,7 +130,8 @@ async fn publish(broker: Broker) {
 }
 
 async fn consume(broker: Broker) {
-    let ((topic, subscription), mode) = (ids(), PutMode::Ensure);
+    let (topic, subscription) = ids();
+    let mode = PutMode::Ensure;
     let spec = Arc::new(SubscriptionSpec {
         ack_wait: Millis(2000),
         max_deliver: None,
@@ -138,7 +141,8 @@ async fn consume(broker: Broker) {
     ensure(&broker, TopicChange::Subscribe { topic, subscription, spec, mode }).await;
     let (topic, subscription) = ids();
     if has_workload("jetstream", 2) {
-        let (broker, (topic, subscription)) = (broker.clone(), ids());
+        let broker = broker.clone();
+        let (topic, subscription) = ids();
         let change =
             TopicChange::Subscribe { topic, subscription, spec: later, mode: PutMode::Update };
         tokio::spawn(async move { ensure(&broker, change).await });
@@ -155,7 +159,8 @@ async fn consume(broker: Broker) {
                 2 | 3 => Settlement::Nack { delay: Millis(below(300)), reason: String::new() },
                 _ => Settlement::Ack,
             };
-            let (seq, is_ack) = (delivery.receipt.seq, answer == Settlement::Ack);
+            let seq = delivery.receipt.seq;
+            let is_ack = answer == Settlement::Ack;
             history(|all| all.acks_sent.extend(is_ack.then_some(seq)));
             let pending = broker.settle(&topic, &subscription, delivery.receipt, answer).await;
             if pending.await.is_ok() && is_ack {

@@ -188,8 +188,8 @@ fn a_placement_is_checked_again() {
     );
     let placed: Vec<_> =
         [2, 3, 4, 5, 7].iter().map(|i| applied[*i].reply.clone().unwrap()).collect();
-    let (yes, no) =
-        (Reply::Placed { placed: 1, refused: 0 }, Reply::Placed { placed: 0, refused: 1 });
+    let yes = Reply::Placed { placed: 1, refused: 0 };
+    let no = Reply::Placed { placed: 0, refused: 1 };
     assert_eq!(placed, [yes, no.clone(), no.clone(), no.clone(), no]);
 }
 
@@ -310,7 +310,8 @@ fn writes_of_a_variable_in_one_log_entry_are_distinguished() {
         value: value.into(),
         if_index,
     };
-    let (project, if_index) = (Default::default(), None);
+    let project = Default::default();
+    let if_index = None;
     let delete = Command::DeleteVariable { project, path: path(), if_index };
     let commands = [put("a", None), put("b", None), put("c", Some(1)), delete, put("d", None)];
     let stamp = Stamp { index: 7, at: Timestamp(7) };
@@ -638,7 +639,8 @@ proptest! {
             state.apply(Stamp { index: i as u64 + 1, at: Timestamp(1) }, request);
             writer.push(&codec::encode_request(request).unwrap());
         }
-        let (batch, saved) = (writer.finish(), bytes_of(&state));
+        let batch = writer.finish();
+        let saved = bytes_of(&state);
         prop_assert!(codec::decode_batch(&batch[..cut.index(batch.len())]).is_err());
         prop_assert!(snapshot::read(&mut &saved[..cut.index(saved.len())]).is_err());
         for mut bytes in [batch, saved] {

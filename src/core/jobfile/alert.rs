@@ -211,7 +211,8 @@ impl RuleReader<'_> {
             Some(0) => None,
             Some(millis) if (min..=max).contains(&millis) => Some(Millis(millis)),
             _ => {
-                let (min, max) = (Millis(min), Millis(max));
+                let min = Millis(min);
+                let max = Millis(max);
                 let message =
                     format!("{text:?} is not valid here; use {min} to {max}, for example 5m");
                 item.invalid(&mut self.report, message);

@@ -51,7 +51,8 @@ fn steps(
     checks: &UpdateChecks,
     report: &mut Diagnostics,
 ) -> Option<Vec<UpdateStep>> {
-    let (mut steps, mut has_all_traffic) = (Vec::new(), false);
+    let mut steps = Vec::new();
+    let mut has_all_traffic = false;
     for item in item.list(report, UPDATE_STEPS_MAX, "a list of steps")? {
         let step = step(&item, report);
         match step {
@@ -136,7 +137,8 @@ pub(super) fn write(update: &mut Map<String, Value>, spec: &UpdateSteps) {
         UpdateStep::Manual => json!({ "pause": "manual" }),
     });
     put_unless_empty(update, "steps", steps.collect());
-    let (checks, mut map) = (&spec.checks, Map::new());
+    let checks = &spec.checks;
+    let mut map = Map::new();
     let latency = checks.latency.map(|growth| format!("+{}", percent(growth)));
     put_unless_empty(&mut map, "errors", json!(checks.errors.map(percent)));
     put_unless_empty(&mut map, "latency", json!(latency));

@@ -210,8 +210,8 @@ mod tests {
         let known = KNOWN_KEYS.iter().flat_map(|(section, keys)| {
             keys.iter().map(move |key| format!("{section}.{}", key.name))
         });
-        let (known, classified): (BTreeSet<_>, BTreeSet<_>) =
-            (known.collect(), each().map(|(key, _)| key).collect());
+        let known: BTreeSet<_> = known.collect();
+        let classified: BTreeSet<_> = each().map(|(key, _)| key).collect();
         let differing: Vec<_> = known.symmetric_difference(&classified).collect();
         assert!(differing.is_empty(), "add or remove these in CLASSES: {differing:?}");
     }

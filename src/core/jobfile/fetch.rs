@@ -42,7 +42,9 @@ fn read_long_form(fields: &Fields<'_>, report: &mut Diagnostics) -> Option<Fetch
         return None;
     };
     let mut truth = |key| fields.get(key).and_then(|item| item.boolean(report)) == Some(true);
-    let (extract, executable, cache) = (truth("extract"), truth("executable"), truth("cache"));
+    let extract = truth("extract");
+    let executable = truth("executable");
+    let cache = truth("cache");
     let sha256 = fields.get("sha256").and_then(|item| {
         item.text(report, "64 hexadecimal digits")?;
         let digest = item.scalar_text().to_ascii_lowercase();

@@ -63,9 +63,10 @@ pub(super) fn read_image_check(
 fn settings(fields: &Fields<'_>, report: &mut Diagnostics) -> ImageCheck {
     let mut duration =
         |key: &str, least: u64| fields.get(key)?.duration(report, Millis(least)..=LONGEST_DELAY);
-    let (interval, timeout) = (duration("interval", 100), duration("timeout", 1));
-    let (start_period, start_interval) =
-        (duration("start_period", 0), duration("start_interval", 50));
+    let interval = duration("interval", 100);
+    let timeout = duration("timeout", 1);
+    let start_period = duration("start_period", 0);
+    let start_interval = duration("start_interval", 50);
     let retries = fields.get("retries").and_then(|item| match &*item.scalar_text() {
         "unlimited" if fields.get("unhealthy_after").is_some() => Some(HealthCheck::UNLIMITED),
         "unlimited" => {

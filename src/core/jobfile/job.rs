@@ -73,7 +73,8 @@ pub(super) fn read_item(
     let priority =
         fields.get("priority").and_then(|item| item.number_u32(report, 1..=PRIORITY_MAX.into()));
     if is_workflow {
-        let (name, project) = (name?, project?);
+        let name = name?;
+        let project = project?;
         let priority = priority.and_then(|priority| u8::try_from(priority).ok());
         let priority = priority.unwrap_or(JobSpec::priority_default());
         let placement = placement.unwrap_or_default();

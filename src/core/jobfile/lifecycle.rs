@@ -74,7 +74,8 @@ pub(super) fn delay(item: &Item<'_>, report: &mut Diagnostics) -> Option<(Millis
     };
     let min_value = part(min);
     let max_value = if max == min { min_value } else { part(max) };
-    let (min, max) = (min_value?, max_value?);
+    let min = min_value?;
+    let max = max_value?;
     if min > max {
         item.invalid(report, format!("{min} is longer than {max}; put the shorter one first"));
         return None;
@@ -262,7 +263,8 @@ fn limits(
     strategy: UpdateStrategy,
     report: &mut Diagnostics,
 ) -> Option<UpdateLimits> {
-    let (unavailable, surge) = (fields.get("max_unavailable"), fields.get("max_surge"));
+    let unavailable = fields.get("max_unavailable");
+    let surge = fields.get("max_surge");
     let first = unavailable.as_ref().or(surge.as_ref())?;
     for key in ["order", "max_parallel", "parallelism"] {
         if let Some(other) = fields.get(key) {

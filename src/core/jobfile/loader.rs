@@ -63,7 +63,8 @@ impl DotEnvLoader {
         given: &BTreeMap<String, String>,
         budget: &ExpansionBudget,
     ) -> (Self, Option<String>) {
-        let (mut variables, mut problem) = (BTreeMap::new(), None);
+        let mut variables = BTreeMap::new();
+        let mut problem = None;
         match loader.file(".env") {
             Ok(None) => {}
             Ok(Some(text)) => {

@@ -138,7 +138,8 @@ fn network(item: &Item<'_>, report: &mut Diagnostics) -> SharedNetwork {
         }
         Some(name)
     };
-    let (external, name) = (name("external"), name("name"));
+    let external = name("external");
+    let name = name("name");
     for key in ["name", "internal", "subnets", "ipv6", "driver_opts"] {
         if let Some(item) = fields.get(key).filter(|_| external.is_some()) {
             item.invalid(report, "has no effect on a network that exists already; remove it");

@@ -17,7 +17,8 @@ pub(super) fn metrics(
     ports: &[PortSpec],
     report: &mut Diagnostics,
 ) -> Option<MetricsSource> {
-    let (mut path, mut job) = (MetricsSource::PATH.to_owned(), None);
+    let mut path = MetricsSource::PATH.to_owned();
+    let mut job = None;
     let port = match &item.node.value {
         Value::Map(_) => {
             let fields = item.fields(report, "a port, or a map of port, path and job")?;

@@ -354,7 +354,8 @@ pub(super) fn insert_into<K: Copy>(
     mut options: Vec<(&str, K)>,
     name: fn(&K) -> &str,
 ) -> Vec<K> {
-    let (mut list, mut next) = (keys.to_vec(), 0);
+    let mut list = keys.to_vec();
+    let mut next = 0;
     while let Some(key) = list.get(next).copied() {
         next += 1;
         let following = options.extract_if(.., |(after, _)| *after == name(&key));
@@ -469,7 +470,8 @@ fn ulimits(item: &Item<'_>, report: &mut Diagnostics) -> BTreeMap<String, Ulimit
                         None
                     }
                 };
-                let (soft, hard) = (part("soft"), part("hard"));
+                let soft = part("soft");
+                let hard = part("hard");
                 soft.zip(hard).map(|(soft, hard)| Ulimit { soft, hard })
             }
             _ => ulimit(&item, report).map(|both| Ulimit { soft: both, hard: both }),

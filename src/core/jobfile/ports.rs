@@ -268,7 +268,8 @@ fn read_short_form(item: &Item<'_>, report: &mut Diagnostics) -> Option<Vec<Port
     }
     // From the end, since addresses may contain colons.
     let mut parts = numbers.rsplitn(3, ':');
-    let (inside, outside) = (parts.next().unwrap_or_default(), parts.next());
+    let inside = parts.next().unwrap_or_default();
+    let outside = parts.next();
     let address = match parts.next() {
         Some(text) => Some(address(item, text, report)?),
         None => None,
@@ -332,7 +333,8 @@ fn range(
         let only = number(text, min)?;
         return Some(only..=only);
     };
-    let (first, last) = (number(first, 1)?, number(last, 1)?);
+    let first = number(first, 1)?;
+    let last = number(last, 1)?;
     if first > last {
         item.invalid(report, format!("{text:?} begins with its higher port; use {last}-{first}"));
         return None;

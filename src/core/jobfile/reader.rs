@@ -71,7 +71,9 @@ impl Diagnostics {
         if self.is_closed && !message.ends_with(&ExpansionBudget::message()) {
             message = ExpansionBudget::message();
         }
-        let (file, line, column) = (at.file.max(self.file), at.line, at.column);
+        let file = at.file.max(self.file);
+        let line = at.line;
+        let column = at.column;
         self.problems.push(Problem { file, line, column, field, message });
     }
 
@@ -229,7 +231,8 @@ impl<'n> Item<'n> {
         report: &mut Diagnostics,
         range: RangeInclusive<u64>,
     ) -> Option<u64> {
-        let (min, max) = (range.start(), range.end());
+        let min = range.start();
+        let max = range.end();
         let expected = format!("a whole number from {min} to {max}");
         let text = match &self.node.value {
             Value::Number(text) | Value::Text(text) => text,
@@ -503,7 +506,8 @@ mod tests {
 
     #[test]
     fn problems_that_are_not_shown_are_counted_but_not_described() {
-        let (mut report, mut described) = (Diagnostics::default(), 0);
+        let mut report = Diagnostics::default();
+        let mut described = 0;
         for _ in 0..JOB_FILE_PROBLEMS_MAX + 50 {
             report.add_with(Position::START, || {
                 described += 1;

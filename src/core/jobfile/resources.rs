@@ -52,7 +52,8 @@ pub(super) fn read(
     if let (Some(reserved), Some(max), Some(item)) = (reserved, max, &cpu_limit)
         && max < reserved
     {
-        let (max, reserved) = (max as f64 / 1000.0, reserved as f64 / 1000.0);
+        let max = max as f64 / 1000.0;
+        let reserved = reserved as f64 / 1000.0;
         report_limit_too_low(item, report, &max.to_string(), &reserved.to_string());
     }
     let request = ResourceRequest::default().with_cpu(reserved.or(unreserved), max);

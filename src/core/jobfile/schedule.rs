@@ -20,7 +20,8 @@ pub(super) fn read(fields: &Fields<'_>, report: &mut Diagnostics) -> Option<Sche
         let time = bound.read(&text, zone.as_ref().unwrap_or(&Zone::default()));
         time.map(Some).map_err(|error| item.invalid(report, error.to_string())).ok()
     };
-    let (from, until) = (bound("from", ScheduleBound::From), bound("until", ScheduleBound::Until));
+    let from = bound("from", ScheduleBound::From);
+    let until = bound("until", ScheduleBound::Until);
     let start = from.flatten().map(|from| from.at);
     let times = match (fields.get("cron"), fields.get("every")) {
         (Some(item), _) => {
@@ -42,7 +43,9 @@ pub(super) fn read(fields: &Fields<'_>, report: &mut Diagnostics) -> Option<Sche
         ("all", MissedRunPolicy::All),
     ];
     let missed = fields.get("missed").and_then(|item| read_enum(&item, &MISSED, report));
-    let (times, from, until) = (times?, from?, until?);
+    let times = times?;
+    let from = from?;
+    let until = until?;
     let is_cron = matches!(times, Recurrence::Cron(_));
     let schedule = Schedule {
         times,

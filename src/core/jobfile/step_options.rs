@@ -89,7 +89,8 @@ fn services(step: &TaskSpec, item: &Item<'_>, report: &mut Diagnostics) -> Vec<T
     let wanted = "a map from name to task, for example { db: { image: postgres:17 } }";
     let Some(fields) = item.fields(report, wanted) else { return Vec::new() };
     if fields.len() >= TASKS_MAX {
-        let (count, max) = (fields.len(), TASKS_MAX - 1);
+        let count = fields.len();
+        let max = TASKS_MAX - 1;
         item.invalid(report, format!("{count} services exceed the maximum of {max}"));
         return Vec::new();
     }

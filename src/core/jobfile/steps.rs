@@ -110,7 +110,8 @@ fn step(
     context: &JobContext<'_>,
     report: &mut Diagnostics,
 ) -> Option<Step> {
-    let (gate, job) = (fields.get("gate"), fields.get("job"));
+    let gate = fields.get("gate");
+    let job = fields.get("job");
     let only = |keys: &[&str], wanted: &str, report: &mut Diagnostics| {
         for item in keys.iter().filter_map(|key| fields.get(key)) {
             item.invalid(report, format!("applies to {wanted} only; remove it"));

@@ -267,7 +267,8 @@ fn registry(item: &Item<'_>, report: &mut Diagnostics) -> Option<RegistryAuth> {
         }
         Some(text)
     };
-    let (username, password) = (part("username"), part("password"));
+    let username = part("username");
+    let password = part("password");
     Some(RegistryAuth { username: username?, password: password? })
 }
 
@@ -291,7 +292,8 @@ fn capabilities(fields: &Fields<'_>, report: &mut Diagnostics) -> (Vec<String>, 
         }
         found
     };
-    let (add, drop) = (read("cap_add"), read("cap_drop"));
+    let add = read("cap_add");
+    let drop = read("cap_drop");
     for (name, item) in &drop {
         if add.iter().any(|(added, _)| added == name) {
             item.invalid(report, format!("{name} is also in cap_add; keep it in one of them"));

@@ -57,7 +57,9 @@ pub(crate) fn pieces(text: &str) -> Vec<TemplatePart<'_>> {
 /// The length of each `${…}` by its position, found in one pass. Other braces in it count if they are
 /// balanced, as in `${A:-{}}`.
 fn braces(text: &str) -> BTreeMap<usize, usize> {
-    let (mut references, mut all, mut closed) = (Vec::new(), Vec::new(), BTreeMap::new());
+    let mut references = Vec::new();
+    let mut all = Vec::new();
+    let mut closed = BTreeMap::new();
     let mut before = b' ';
     for (at, byte) in text.bytes().enumerate() {
         match byte {
@@ -92,7 +94,8 @@ fn name_length(text: &str) -> usize {
 fn variable<'t>(text: &'t str, length: Option<&usize>) -> Option<VariableRef<'t>> {
     if !text.starts_with("${") {
         let end = 1 + name_length(&text[1..]);
-        let (written, name) = (&text[..end], &text[1..end]);
+        let written = &text[..end];
+        let name = &text[1..end];
         return (!name.is_empty()).then_some(VariableRef { written, name, alternative: None });
     }
     let written = &text[..*length?];
@@ -150,7 +153,8 @@ fn fill_below(
             ("+", Some(_)) | ("-", None) => filled.push_str(&other()?),
             ("+", None) => {}
             ("?", None) => {
-                let (name, why) = (variable.name, other()?);
+                let name = variable.name;
+                let why = other()?;
                 let why = if why.is_empty() { "is required".to_owned() } else { why };
                 return Err(format!("variable {name} is not set: {why}"));
             }

@@ -147,7 +147,8 @@ impl TomlTreeBuilder<'_, '_> {
         rows.sort_by_key(|(key, _)| key.span().start);
         let mut entries = Vec::new();
         for (key, value) in rows {
-            let (text, at) = (key.get_ref().to_string(), self.lines.position(key.span().start));
+            let text = key.get_ref().to_string();
+            let at = self.lines.position(key.span().start);
             if text.len() > JOB_FILE_KEY_BYTES_MAX {
                 self.report.add(at, "", too_long(text.len()));
                 continue;

@@ -34,7 +34,8 @@ pub(super) fn read(
     report: &mut Diagnostics,
 ) -> ParsedVolumes {
     let mut mounts = Vec::new();
-    let (mut options, mut how) = (BTreeMap::new(), BTreeMap::new());
+    let mut options = BTreeMap::new();
+    let mut how = BTreeMap::new();
     let mut targets: BTreeMap<String, String> = BTreeMap::new();
     let mut add = |item: &Item<'_>, mount: VolumeMount, report: &mut Diagnostics| {
         let target = mount.target.trim_end_matches('/').to_owned();
@@ -70,7 +71,8 @@ pub(super) fn read(
     for item in items.unwrap_or_default() {
         let Some(text) = item.text(report, wanted) else { continue };
         let (path, given) = text.split_once(':').unwrap_or((&text, ""));
-        let (source, given) = (VolumeSource::Tmpfs, given.split(',').filter(|o| !o.is_empty()));
+        let source = VolumeSource::Tmpfs;
+        let given = given.split(',').filter(|o| !o.is_empty());
         if let Some(target) = checked_target(&item, path.to_owned(), false, report) {
             let (given, read_only) = tmpfs_options(&item, given, report);
             if !given.is_empty() {
@@ -112,7 +114,8 @@ fn tmpfs_options<'o>(
     given: impl Iterator<Item = &'o str>,
     report: &mut Diagnostics,
 ) -> (String, bool) {
-    let (mut kept, mut read_only) = (Vec::new(), false);
+    let mut kept = Vec::new();
+    let mut read_only = false;
     for option in given {
         let (key, value) = match option.split_once('=') {
             Some((key, value)) => (key, Some(value)),
@@ -410,7 +413,8 @@ fn read_long_form(
             }
         }
     };
-    let (source, target) = (source?, target?);
+    let source = source?;
+    let target = target?;
     if let Some(item) = fields.get("tmpfs") {
         if source != VolumeSource::Tmpfs {
             item.invalid(report, "applies to type: tmpfs only; remove it");

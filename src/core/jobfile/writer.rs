@@ -431,7 +431,8 @@ fn options(map: &mut Map<String, Value>, options: &TaskOptions) {
         ("identity", json!(options.secrets.identity)),
     ];
     let entry = |option: &TaskOption| (option.key.name, (option.write)(options));
-    let (before, after) = (BEFORE_FILES.iter().map(entry), AFTER_FILES.iter().map(entry));
+    let before = BEFORE_FILES.iter().map(entry);
+    let after = AFTER_FILES.iter().map(entry);
     for (key, value) in first.into_iter().chain(before).chain(files).chain(after) {
         put_unless_empty(map, key, value);
     }

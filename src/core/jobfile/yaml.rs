@@ -172,7 +172,9 @@ impl<'t> YamlTreeBuilder<'t, '_> {
             self.report.add(at, "", "a YAML alias can't refer to the value that contains it");
             return Ok(Node::new(at, Value::Null));
         };
-        let (size, height, cost) = (target.size(), target.height(), target.cost());
+        let size = target.size();
+        let height = target.height();
+        let cost = target.cost();
         if depth + height > JOB_FILE_DEPTH_MAX {
             return self.too_deep(at);
         }

@@ -93,7 +93,9 @@ fn check_parts(path: &str) -> Result<bool, PathError> {
         _ => Ok(()),
     };
     // Optimized for ASCII, because many paths are checked: reads each byte once.
-    let (bytes, mut begin, mut is_plain) = (inner.as_bytes(), 0, true);
+    let bytes = inner.as_bytes();
+    let mut begin = 0;
+    let mut is_plain = true;
     for (at, byte) in bytes.iter().enumerate() {
         if *byte == b'/' {
             check_part(&bytes[begin..at])?;

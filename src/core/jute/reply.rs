@@ -30,8 +30,9 @@ impl ConnectReply {
 
 impl Field<'_> for ConnectReply {
     fn read(reader: &mut Reader<'_>) -> Result<Self, Error> {
-        let (protocol_version, timeout, session_id) =
-            (reader.field()?, reader.field()?, reader.field()?);
+        let protocol_version = reader.field()?;
+        let timeout = reader.field()?;
+        let session_id = reader.field()?;
         let password: Option<&[u8]> = reader.field()?;
         let password = password.unwrap_or_default();
         let password = password

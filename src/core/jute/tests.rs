@@ -364,7 +364,8 @@ proptest! {
     ) {
         let random = StdRng::seed_from_u64(seed);
         let mut pool = Pool { texts: &texts, buffers: &buffers, random };
-        let (sessions, acls): (Vec<SessionRow>, Vec<AclRow>) = (pool.any(), pool.any());
+        let sessions: Vec<SessionRow> = pool.any();
+        let acls: Vec<AclRow> = pool.any();
         let mut nodes: Vec<NodeRow<'_>> = pool.any();
         nodes.insert(0, NodeRow { path: "", ..pool.any() });
         let mut bytes = Vec::new();
@@ -374,7 +375,9 @@ proptest! {
         bytes.extend(b"behind");
 
         let mut found = (Vec::new(), Vec::new(), Vec::new());
-        let (mut decoder, mut start, mut come) = (RowDecoder::default(), 0, 0);
+        let mut decoder = RowDecoder::default();
+        let mut start = 0;
+        let mut come = 0;
         loop {
             match decoder.next(&bytes[start..come]) {
                 Ok(DecodeStep::Need(size)) => {
@@ -408,7 +411,8 @@ proptest! {
         numbers in prop::collection::vec(prop_oneof![-2..6i32, any::<i32>()], 0..100),
     ) {
         let bytes: Vec<u8> = numbers.iter().flat_map(|number| number.to_be_bytes()).collect();
-        let (mut decoder, mut start) = (RowDecoder::default(), 0);
+        let mut decoder = RowDecoder::default();
+        let mut start = 0;
         loop {
             let rest = &bytes[start..];
             match decoder.next(rest) {
@@ -447,7 +451,8 @@ fn rows_beyond_the_bounds_are_refused_at_their_length() {
         numbers.iter().flat_map(|number| number.to_be_bytes()).collect()
     };
     let refused = |bytes: &[u8]| -> RowError {
-        let (mut decoder, mut start) = (RowDecoder::default(), 0);
+        let mut decoder = RowDecoder::default();
+        let mut start = 0;
         loop {
             match decoder.next(&bytes[start..]) {
                 Ok(DecodeStep::Skip(size)) => start += size,

@@ -130,7 +130,9 @@ impl<'a> Txn<'a> {
     pub fn read(op: i32, reader: &mut Reader<'a>) -> Result<Self, Error> {
         Ok(match Op::of(op) {
             Some(Op::Create | Op::Create2) => {
-                let (path, data, acl) = (reader.field()?, reader.field()?, reader.field()?);
+                let path = reader.field()?;
+                let data = reader.field()?;
+                let acl = reader.field()?;
                 let ephemeral: bool = reader.field()?;
                 let kind = if ephemeral { CreateKind::Ephemeral } else { CreateKind::Persistent };
                 // Logs written before 3.4 end here.
@@ -138,12 +140,17 @@ impl<'a> Txn<'a> {
                 Self::Create(CreateTxn { path, data, acl, kind, parent_cversion })
             }
             Some(Op::CreateContainer) => {
-                let (path, data, acl) = (reader.field()?, reader.field()?, reader.field()?);
-                let (kind, parent_cversion) = (CreateKind::Container, reader.field()?);
+                let path = reader.field()?;
+                let data = reader.field()?;
+                let acl = reader.field()?;
+                let kind = CreateKind::Container;
+                let parent_cversion = reader.field()?;
                 Self::Create(CreateTxn { path, data, acl, kind, parent_cversion })
             }
             Some(Op::CreateTtl) => {
-                let (path, data, acl) = (reader.field()?, reader.field()?, reader.field()?);
+                let path = reader.field()?;
+                let data = reader.field()?;
+                let acl = reader.field()?;
                 let parent_cversion = reader.field()?;
                 let kind = CreateKind::Ttl(reader.field()?);
                 Self::Create(CreateTxn { path, data, acl, kind, parent_cversion })

@@ -316,7 +316,8 @@ impl Role {
     /// Whether the role includes a permission. Host access for tasks and running commands in tasks
     /// are in no role but `admin`: they are granted to tokens individually.
     pub fn allows(self, permission: Permission) -> bool {
-        let (verb, kind) = (permission.verb, permission.kind);
+        let verb = permission.verb;
+        let kind = permission.kind;
         let views = verb == Verb::Read
             && (matches!(
                 kind,
@@ -553,7 +554,8 @@ mod tests {
             expires_at: Some(Timestamp(5)),
             holder: None,
         };
-        let (shop, other) = ("shop".parse().unwrap(), "other".parse().unwrap());
+        let shop = "shop".parse().unwrap();
+        let other = "other".parse().unwrap();
         let write = Permission::new(Verb::Write, Kind::Job);
         assert!(token.allows(write, Some(&shop)));
         assert!(!token.allows(write, Some(&other)) && !token.allows(write, None));

@@ -72,7 +72,9 @@ impl UpdateChecks {
 pub fn bool_comparison(query: &str) -> Option<String> {
     // The query with blanks for strings, comments and everything in brackets.
     let mut outer = String::new();
-    let (mut depth, mut closing, mut is_escaped) = (0_u32, None, false);
+    let mut depth = 0_u32;
+    let mut closing = None;
+    let mut is_escaped = false;
     for byte in query.bytes() {
         match (closing, byte) {
             _ if is_escaped => is_escaped = false,
@@ -88,7 +90,8 @@ pub fn bool_comparison(query: &str) -> Option<String> {
         outer.push(if is_outer { char::from(byte.to_ascii_lowercase()) } else { ' ' });
     }
     let is_operator = |c: char| "<>=!".contains(c);
-    let (start, end) = (outer.find(is_operator)?, outer.rfind(is_operator)? + 1);
+    let start = outer.find(is_operator)?;
+    let end = outer.rfind(is_operator)? + 1;
     let has = |word: &str| {
         outer.split(|c: char| !c.is_alphanumeric() && c != '_' && c != ':').any(|one| one == word)
     };

@@ -48,7 +48,8 @@ words! {
 
 /// The host name of a replica on cluster networks: `db-a17`.
 pub fn host_name(job: &JobName, alloc: AllocId) -> String {
-    let (job, suffix) = (job.as_str(), format!("-{alloc}"));
+    let job = job.as_str();
+    let suffix = format!("-{alloc}");
     format!("{}{suffix}", &job[..job.len().min(NAME_CHARS_MAX - suffix.len())])
 }
 

@@ -115,7 +115,8 @@ pub fn topological_order<I: IntoIterator<Item = JobId>>(
     needs: impl Fn(&JobId) -> I,
 ) -> Vec<JobId> {
     let asked: BTreeSet<&JobId> = jobs.iter().collect();
-    let (mut seen, mut sorted) = (BTreeSet::new(), Vec::new());
+    let mut seen = BTreeSet::new();
+    let mut sorted = Vec::new();
     for job in jobs {
         let mut path = Vec::new();
         if seen.insert(job.clone()) {

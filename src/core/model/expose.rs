@@ -168,7 +168,8 @@ impl ExposeSpec {
     /// The routes that it claims on proxies, which no other service can have.
     pub fn route_keys(&self) -> impl Iterator<Item = RouteKey> {
         let port = self.port_key();
-        let (mut hosts, mut paths) = (Vec::new(), Vec::new());
+        let mut hosts = Vec::new();
+        let mut paths = Vec::new();
         if self.is_routed_by_name() {
             hosts.extend(self.all_hosts().cloned().map(Some));
             paths.extend(self.paths.iter().cloned());

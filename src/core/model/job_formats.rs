@@ -11,7 +11,8 @@ impl JobSpec {
     /// Converts it to the job that release 0.2.0 made of the same app.
     pub fn translate_for_format_2(&mut self) {
         if let (Some(_), JobKind::Service { replicas }) = (self.update.limits, self.kind) {
-            let (order, max_parallel) = (Some(self.order()), self.max_parallel(replicas));
+            let order = Some(self.order());
+            let max_parallel = self.max_parallel(replicas);
             self.update = UpdatePolicy { order, max_parallel, limits: None, ..self.update.clone() };
         }
         for exposed in self.expose.values_mut() {
@@ -23,7 +24,8 @@ impl JobSpec {
                 check.retries = check.retries.min(CHECK_RETRIES_MAX);
             }
             if task.names_mesos_sandbox() {
-                let (source, target) = (VolumeSource::Tmpfs, MESOS_SANDBOX.to_owned());
+                let source = VolumeSource::Tmpfs;
+                let target = MESOS_SANDBOX.to_owned();
                 task.volumes.push(VolumeMount { source, target, read_only: false });
             }
         }

@@ -151,7 +151,8 @@ pub(crate) fn json_unescaped(text: &[u8]) -> Option<Vec<u8>> {
     if !text.contains(&b'\\') {
         return None;
     }
-    let (mut plain, mut rest) = (Vec::with_capacity(text.len()), text);
+    let mut plain = Vec::with_capacity(text.len());
+    let mut rest = text;
     while let Some(start) = rest.iter().position(|byte| *byte == b'"') {
         let mut is_escaped = false;
         let length = rest[start + 1..].iter().position(|byte| {

@@ -180,8 +180,11 @@ pub fn uuid(series: u64, number: u64) -> String {
     bits = (bits ^ (bits >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     bits = (bits ^ (bits >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
     bits ^= bits >> 31;
-    let (first, second, third) = (bits >> 32, (bits >> 16) & 0xffff, bits & 0xfff);
-    let (high, low) = ((number >> 48) & 0xfff, number & 0xffff_ffff_ffff);
+    let first = bits >> 32;
+    let second = (bits >> 16) & 0xffff;
+    let third = bits & 0xfff;
+    let high = (number >> 48) & 0xfff;
+    let low = number & 0xffff_ffff_ffff;
     format!("{first:08x}-{second:04x}-4{third:03x}-8{high:03x}-{low:012x}")
 }
 

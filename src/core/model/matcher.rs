@@ -54,7 +54,8 @@ impl Eq for LabelMatcher {}
 
 /// As in Alertmanager, a backslash only escapes a quote and itself.
 fn unescape(text: &str) -> String {
-    let (mut value, mut chars) = (String::new(), text.chars().peekable());
+    let mut value = String::new();
+    let mut chars = text.chars().peekable();
     while let Some(one) = chars.next() {
         value.push(chars.next_if(|next| one == '\\' && matches!(next, '"' | '\\')).unwrap_or(one));
     }
@@ -85,7 +86,8 @@ impl FromStr for LabelMatcher {
         };
         let (label, rest) = text.split_at(text.find(['=', '!']).ok_or_else(invalid)?);
         let operator = ["=~", "!~", "!=", "="].into_iter().find(|one| rest.starts_with(one));
-        let (label, operator) = (label.trim(), operator.ok_or_else(invalid)?);
+        let label = label.trim();
+        let operator = operator.ok_or_else(invalid)?;
         if label.is_empty() || !label.chars().all(|c| c.is_ascii_alphanumeric() || c == '_') {
             return Err(invalid());
         }

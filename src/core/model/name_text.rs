@@ -21,7 +21,8 @@ pub(crate) enum NameText {
 /// The first and the last eight bytes, as numbers in the order of the text.
 #[inline(always)]
 fn words(bytes: &[u8; INLINE_BYTES]) -> (u64, u64) {
-    let ([first @ .., _, _, _, _, _, _, _], [_, _, _, _, _, _, _, last @ ..]) = (bytes, bytes);
+    let [first @ .., _, _, _, _, _, _, _] = bytes;
+    let [_, _, _, _, _, _, _, last @ ..] = bytes;
     (u64::from_be_bytes(*first), u64::from_be_bytes(*last))
 }
 
@@ -49,7 +50,8 @@ impl NameText {
 
     #[inline(never)]
     fn cmp_bytes(&self, other: &Self) -> Ordering {
-        let (mine, theirs) = (self.padded(), other.padded());
+        let mine = self.padded();
+        let theirs = other.padded();
         if std::ptr::eq(mine, theirs) { Ordering::Equal } else { mine.cmp(theirs) }
     }
 }
@@ -100,8 +102,10 @@ mod tests {
         fn it_reads_and_compares_like_its_text(
             start in "[a0-]{0,17}", one in "[a0-]{0,3}", other in "[a0-]{0,3}",
         ) {
-            let (one, other) = (format!("{start}{one}"), format!("{start}{other}"));
-            let (first, second) = (NameText::from(&*one), NameText::from(&*other));
+            let one = format!("{start}{one}");
+            let other = format!("{start}{other}");
+            let first = NameText::from(&*one);
+            let second = NameText::from(&*other);
             prop_assert_eq!(first.as_str(), &one);
             prop_assert_eq!(first.cmp(&second), one.cmp(&other));
             prop_assert_eq!(first == second, one == other);

@@ -158,8 +158,8 @@ impl CheckSize {
     /// The sizes of a job.
     pub fn of(spec: &JobSpec) -> Self {
         let sum = |of: fn(&TaskSpec) -> usize| spec.all_tasks().map(of).sum::<usize>() as u64;
-        let (compared, images) =
-            (sum(|task| task.cap_add.len() + task.volumes.len()), images(spec));
+        let compared = sum(|task| task.cap_add.len() + task.volumes.len());
+        let images = images(spec);
         Self {
             items: compared + sum(|task| 1 + task.options.devices.len()),
             compared,
@@ -277,7 +277,8 @@ fn quota_violations(spec: &JobSpec, max: &Quota) -> Vec<String> {
     let all = spec.reserved().times(at_once);
     let found = max.amounts().filter_map(|(measure, max)| {
         let has = if measure == Measure::Replicas { at_once.into() } else { measure.of(all) };
-        let (has_text, max_text) = (measure.format_amount(has), measure.format_amount(max));
+        let has_text = measure.format_amount(has);
+        let max_text = measure.format_amount(max);
         (has > max).then(|| format!("{measure}={has_text} in all is more than {max_text}"))
     });
     found.collect()
@@ -286,7 +287,8 @@ fn quota_violations(spec: &JobSpec, max: &Quota) -> Vec<String> {
 /// Whether a pattern allows an image. `*` stands for any text within the image's name, tag or
 /// digest. A pattern without tag or digest allows all of them.
 fn allows(pattern: &str, image: &str) -> bool {
-    let (wanted, given) = (parts(pattern), parts(image));
+    let wanted = parts(pattern);
+    let given = parts(image);
     let tag = given.1.or(given.2.is_none().then_some("latest"));
     let fits = |wanted: Option<&str>, given: Option<&str>| {
         wanted.is_none_or(|wanted| matches(wanted, given.unwrap_or_default()))

@@ -266,7 +266,8 @@ fn add_engine_privileges(
 }
 
 fn add_quota_privileges(task: &TaskSpec, max: &Quota, powers: &mut Vec<Privilege>) {
-    let (options, resources) = (&task.options, &task.resources);
+    let options = &task.options;
+    let resources = &task.resources;
     let limit = resources.memory.unwrap_or(UNLIMITED);
     // A task that reserves more than the maximum is never placed.
     if max.get(Measure::Memory).is_some_and(|max| limit > max.max(resources.reserved().memory)) {

@@ -233,7 +233,8 @@ impl ProjectSettings {
             ))
         } else {
             let (measure, amount, max) = above_max?;
-            let (amount, max) = (measure.format_amount(amount), measure.format_amount(max));
+            let amount = measure.format_amount(amount);
+            let max = measure.format_amount(max);
             Some(format!("guaranteed: {measure}={amount} is more than max {measure}={max}"))
         }
     }

@@ -18,7 +18,8 @@ pub fn is_literal(text: &str) -> bool {
 
 /// Whether a pattern matches a subject, or everything that another pattern matches.
 pub fn matches(pattern: &str, subject: &str) -> bool {
-    let (mut pattern, mut subject) = (pattern.split('.'), subject.split('.'));
+    let mut pattern = pattern.split('.');
+    let mut subject = subject.split('.');
     loop {
         match (pattern.next(), subject.next()) {
             (None, None) | (Some(">"), Some(_)) => return true,
@@ -30,7 +31,8 @@ pub fn matches(pattern: &str, subject: &str) -> bool {
 
 /// Whether some subject matches both patterns.
 pub fn overlap(a: &str, b: &str) -> bool {
-    let (mut a, mut b) = (a.split('.'), b.split('.'));
+    let mut a = a.split('.');
+    let mut b = b.split('.');
     loop {
         match (a.next(), b.next()) {
             (None, None) | (Some(">"), Some(_)) | (Some(_), Some(">")) => return true,

@@ -398,7 +398,8 @@ impl Message {
 
     /// Checks the limits, and that NATS' protocol can carry it.
     pub fn check(&self) -> Result<(), TopicError> {
-        let (bytes, max) = (self.payload_bytes(), TOPIC_MESSAGE_BYTES_MAX as u64);
+        let bytes = self.payload_bytes();
+        let max = TOPIC_MESSAGE_BYTES_MAX as u64;
         if bytes > max {
             let message = format!("message: has {bytes} bytes; must be at most {}", ByteSize(max));
             return Err(TopicErrorKind::TooLarge.error(message));

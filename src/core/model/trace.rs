@@ -24,7 +24,10 @@ impl SpanContext {
             let field = fields.next().filter(|one| one.len() == digits && one.bytes().all(is_hex));
             u128::from_str_radix(field?, 16).ok()
         };
-        let (version, trace, span, flags) = (next(2)?, next(32)?, next(16)?, next(2)?);
+        let version = next(2)?;
+        let trace = next(32)?;
+        let span = next(16)?;
+        let flags = next(2)?;
         let is_known = if version == 0 { fields.next().is_none() } else { version != 0xff };
         (is_known && trace != 0 && span != 0).then_some(Self {
             trace: ((trace >> 64) as u64, trace as u64),
@@ -78,7 +81,8 @@ mod tests {
 
     #[test]
     fn only_a_valid_traceparent_is_continued() {
-        let (trace, span) = ("0123456789abcdef0011223344556677", "00000000000000a1");
+        let trace = "0123456789abcdef0011223344556677";
+        let span = "00000000000000a1";
         let read = |text: &str| SpanContext::parse(text).map(|context| context.to_string());
         let valid = format!("00-{trace}-{span}-01");
         assert_eq!(read(&valid).unwrap(), valid);

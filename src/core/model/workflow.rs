@@ -398,7 +398,8 @@ pub struct StepRetry {
 
 impl Default for StepRetry {
     fn default() -> Self {
-        let (delay_min, delay_max) = (Millis::from_secs(1), Millis::from_secs(300));
+        let delay_min = Millis::from_secs(1);
+        let delay_max = Millis::from_secs(300);
         Self { attempts: 0, delay_min, delay_max, on: Vec::new() }
     }
 }
@@ -659,7 +660,8 @@ impl Workflow {
                 needed_by.get_mut(usize::from(need.step)).into_iter().for_each(|by| by.push(index));
             }
         }
-        let (mut found, mut next) = (vec![false; self.steps.len()], first.to_vec());
+        let mut found = vec![false; self.steps.len()];
+        let mut next = first.to_vec();
         while let Some(step) = next.pop().map(usize::from) {
             if found.get_mut(step).is_some_and(|known| !std::mem::replace(known, true)) {
                 next.extend(&needed_by[step]);

@@ -102,7 +102,8 @@ fn lengths_of_each_width_are_read() {
 
 #[test]
 fn byte_strings_and_arrays_of_numbers_are_interchangeable() {
-    let (array, string) = ((vec![0xc0_u8, 1], 9), (ByteBuf::from([0xc0, 1]), 9));
+    let array = (vec![0xc0_u8, 1], 9);
+    let string = (ByteBuf::from([0xc0, 1]), 9);
     assert_eq!(array, decode(&encode(&string).unwrap()).unwrap());
     assert_eq!(string, decode(&encode(&array).unwrap()).unwrap());
     assert!(decode::<([u8; 1], u8)>(&encode(&string).unwrap()).is_err());

@@ -21,7 +21,8 @@ pub(super) fn plan(pass: &mut Pass<'_>, id: &JobId, job: &Job) {
     if job.spec().kind == JobKind::Workflow {
         // The end of a run removes what is too old.
         if job.purged && pass.state.live_of(id).next().is_none() {
-            let (allocs, jobs) = (Vec::new(), vec![id.clone()]);
+            let allocs = Vec::new();
+            let jobs = vec![id.clone()];
             let replies_before = now - Millis(IDEMPOTENCY_KEPT_MS);
             pass.plan.commands.push(Command::CollectGarbage { allocs, jobs, replies_before });
         }
@@ -98,7 +99,8 @@ pub(super) fn plan(pass: &mut Pass<'_>, id: &JobId, job: &Job) {
 
 /// Expires the oldest acknowledged tasks of a framework, many at a time, since that walks them all.
 fn expire_tasks(pass: &mut Pass<'_>, id: &JobId) {
-    let (state, frameworks) = (pass.state, pass.state.frameworks());
+    let state = pass.state;
+    let frameworks = pass.state.frameworks();
     let all = state.live_count(id) + state.ended_count(id);
     let surplus = all.saturating_sub(frameworks.open_tasks(id) + FRAMEWORK_ENDED_TASKS_KEPT);
     if surplus < FRAMEWORK_ENDED_TASKS_KEPT {
@@ -110,7 +112,8 @@ fn expire_tasks(pass: &mut Pass<'_>, id: &JobId) {
     closed.truncate(surplus);
     let replies_before = pass.inputs.now - Millis(IDEMPOTENCY_KEPT_MS);
     for chunk in closed.chunks(STOPS_PER_COMMAND_MAX) {
-        let (allocs, jobs) = (chunk.iter().map(|(_, id)| *id).collect(), Vec::new());
+        let allocs = chunk.iter().map(|(_, id)| *id).collect();
+        let jobs = Vec::new();
         pass.plan.commands.push(Command::CollectGarbage { allocs, jobs, replies_before });
     }
 }
@@ -124,7 +127,8 @@ pub(super) fn plan_global(pass: &mut Pass<'_>) {
     let now = pass.inputs.now;
     let replies_before = now - Millis(IDEMPOTENCY_KEPT_MS);
     if pass.state.has_replies_before(replies_before) {
-        let (allocs, jobs) = (Vec::new(), Vec::new());
+        let allocs = Vec::new();
+        let jobs = Vec::new();
         pass.plan.commands.push(Command::CollectGarbage { allocs, jobs, replies_before });
     }
     if pass.state.last_chunk_at().is_some_and(|at| is_expired(at, RESTORE_TIMEOUT_MS, now)) {

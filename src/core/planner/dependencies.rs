@@ -49,7 +49,9 @@ pub enum Blocker {
 /// The job that keeps this one from starting until an operator acts, directly or through others. A
 /// missing one comes last, since it may be submitted in a moment.
 pub fn blocked_by<'s>(state: &'s State, job: &'s Job) -> Option<(&'s JobId, Blocker)> {
-    let (mut seen, mut open, mut missing) = (BTreeSet::new(), vec![job], None);
+    let mut seen = BTreeSet::new();
+    let mut open = vec![job];
+    let mut missing = None;
     while let Some(job) = open.pop() {
         for (needed, _) in pending(state, job) {
             let Some(other) = state.job(&needed.job) else {

@@ -127,8 +127,10 @@ pub(super) fn update_status(pass: &mut Pass<'_>, id: &JobId, job: &Job) -> bool 
 /// Whether every replica runs the new version and counts, and the number of old ones that should
 /// still run.
 fn coverage(pass: &Pass<'_>, id: &JobId, job: &Job) -> (bool, usize) {
-    let (mut places, mut nodes) = (Vec::new(), BTreeSet::new());
-    let (mut old, mut stay) = (0, false);
+    let mut places = Vec::new();
+    let mut nodes = BTreeSet::new();
+    let mut old = 0;
+    let mut stay = false;
     // Nodes on which a system job stays as it is because the new version's images can't be had.
     let mut unfetched = 0;
     let settled = SettledReplicas::new(pass.state, pass.inputs.now, job);
@@ -217,8 +219,13 @@ fn lack_capacity(pass: &Pass<'_>, id: &JobId, job: &Job, missing: &[u32]) -> boo
     };
     // Without local data, all replicas have the same choice of nodes.
     let lacks_capacity = |index: &u32| {
-        let (version, spec, now) = (job.current().version, job.spec(), pass.inputs.now);
-        let (node, previous, failed, turned_down) = (None, None, None, None);
+        let version = job.current().version;
+        let spec = job.spec();
+        let now = pass.inputs.now;
+        let node = None;
+        let previous = None;
+        let failed = None;
+        let turned_down = None;
         let index = *index;
         let prepared = PreparedNodes::default();
         let request = PlacementRequest {
@@ -276,7 +283,8 @@ fn failed_replica(
         .allocs_of(id)
         .any(|alloc| of_this(alloc) && alloc.is_active() && settled.contains(alloc));
     if !others_do && let Some((index, node, why)) = pass.fetch_failure(id, job) {
-        let (job, cause) = (id.clone().into(), Box::new(why.into()));
+        let job = id.clone().into();
+        let cause = Box::new(why.into());
         return Some(Reason::ReplicaFailed { job, index, node: node.clone(), cause });
     }
     let mut failures = state.leaving_of(id).filter(|alloc| {

@@ -76,7 +76,8 @@ pub(super) fn delay_replacements(pass: &mut Pass<'_>) {
         return;
     }
     let Some(loss) = MassLoss::of(pass.state, pass.inputs.suspect.len()) else { return };
-    let (now, mut delayed) = (pass.inputs.now, BTreeMap::new());
+    let now = pass.inputs.now;
+    let mut delayed = BTreeMap::new();
     pass.requests.retain(|request| {
         let due = request.previous.and_then(|alloc| loss.due_at(alloc));
         let Some(due) = due.filter(|at| *at > now) else { return true };

@@ -45,7 +45,8 @@ impl<'s> Pass<'s> {
         &mut self,
         request: &PlacementRequest<'s>,
     ) -> Result<Option<NodeName>, NodeRefusals> {
-        let (state, now) = (self.state, self.inputs.now);
+        let state = self.state;
+        let now = self.inputs.now;
         let fleet = self
             .displaced
             .get_or_insert_with(|| with_displaced(std::mem::take(&mut self.view), state, now));
@@ -96,7 +97,8 @@ fn with_displaced(view: FleetView, state: &State, now: Timestamp) -> Fleet<'_> {
     let mut seen = BTreeSet::new();
     let draining = state.draining_nodes();
     for alloc in draining.flat_map(|node| state.allocs_on(&node.name)) {
-        let (id, index) = (&alloc.job, alloc.index);
+        let id = &alloc.job;
+        let index = alloc.index;
         let Some(job) = state.job(id).filter(|job| job.active() && index < job.replicas()) else {
             continue;
         };
@@ -109,7 +111,8 @@ fn with_displaced(view: FleetView, state: &State, now: Timestamp) -> Fleet<'_> {
         {
             continue;
         }
-        let (version, spec) = (job.current().version, job.spec());
+        let version = job.current().version;
+        let spec = job.spec();
         // If it can't be placed, it takes no capacity.
         fleet.try_place(&PlacementRequest {
             id,
@@ -142,7 +145,9 @@ pub fn plan_with(
 ) -> Plan {
     let view = std::mem::take(kept);
     let plan = Plan::default();
-    let (requests, stops, given_up) = (Vec::new(), Vec::new(), Vec::new());
+    let requests = Vec::new();
+    let stops = Vec::new();
+    let given_up = Vec::new();
     let mut pass = Pass {
         state,
         inputs,
@@ -221,7 +226,8 @@ pub(super) fn is_idle(state: &State) -> impl Fn(&JobId, &Job) -> bool + '_ {
     let allocs = restricted.flat_map(|node| state.allocs_on(&node.name));
     let stirred: BTreeSet<&JobId> = allocs.map(|alloc| &alloc.job).collect();
     move |id, job| {
-        let (spec, latest) = (job.spec(), state.latest_deployment(job));
+        let spec = job.spec();
+        let latest = state.latest_deployment(job);
         matches!(spec.kind, JobKind::Service { .. })
             && job.active()
             && !follows_others(state, spec)

@@ -170,11 +170,13 @@ fn current_wait(
         };
     }
     if let Some(why) = state.inactive_block(&spec.project) {
-        let (what, since) = (format!("its project: {why}"), deployment.started_at);
+        let what = format!("its project: {why}");
+        let since = deployment.started_at;
         return PendingCondition { what, since, until: None, then: String::new() };
     }
     if let Some(why) = waits_for(state, job) {
-        let (what, since) = (format!("another job: {why}"), deployment.started_at);
+        let what = format!("another job: {why}");
+        let since = deployment.started_at;
         return PendingCondition { what, since, until: None, then: String::new() };
     }
     let set = awaited_set_size(state, job);
@@ -362,7 +364,8 @@ fn promotion_wait(
 /// The canaries, or replicas of a second set, that a deployment waits for. Canaries that a share
 /// adds are left out while no node can take them; the others then get less traffic.
 pub fn awaited_set_size(state: &State, job: &Job) -> u32 {
-    let (size, least) = (state.set_size(job), state.least_set_size(job));
+    let size = state.set_size(job);
+    let least = state.least_set_size(job);
     if size == least {
         return size;
     }

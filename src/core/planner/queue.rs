@@ -83,7 +83,8 @@ fn build_queues<'s>(state: &'s State, requests: &'s [PlacementRequest<'s>]) -> Q
         let known = highest.entry(circle(request)).or_default();
         *known = request.spec.priority.max(*known);
     }
-    let (mut queues, mut seen) = (Queues::new(), BTreeSet::new());
+    let mut queues = Queues::new();
+    let mut seen = BTreeSet::new();
     for requests in jobs() {
         let first = &requests[0];
         let queue = queues.entry(&first.id.project).or_default();

@@ -110,7 +110,8 @@ pub fn reschedule_time(job: &Job, last: &Allocation) -> RescheduleTime {
         && !batch
         && last.failures >= attempts
     {
-        let (attempts, within) = (u64::from(attempts) + 1, policy.within);
+        let attempts = u64::from(attempts) + 1;
+        let within = policy.within;
         return RescheduleTime::Never(Reason::ReschedulesExhausted { attempts, within });
     }
     let factor = policy.factor.map_or(2.0, |factor| f64::from(factor) / 1000.0);

@@ -93,7 +93,8 @@ fn plan_schedules(pass: &mut Pass<'_>, id: &JobId, job: &Job) {
     {
         return;
     }
-    let (version, now) = (job.current().version, pass.inputs.now);
+    let version = job.current().version;
+    let now = pass.inputs.now;
     for (trigger, _, schedule) in workflow.schedules() {
         let planned = of_job.and_then(|of_job| of_job.planned.get(&trigger));
         let delay = splay_delay(id, schedule);
@@ -179,7 +180,8 @@ fn latest_times(
         return times;
     }
     // There are too many after `early`, and too few after `late`.
-    let (mut early, mut late) = (after, now);
+    let mut early = after;
+    let mut late = now;
     while times.len() != count && late.since(early) > Millis(1) {
         let middle = early + Millis(late.since(early).0 / 2);
         times = times_after(middle);
@@ -231,7 +233,8 @@ mod tests {
         }
         // Each minute in January, from 1970 to the summer of 1972.
         let january = Schedule::new(Recurrence::Cron("* * * 1 *".parse().unwrap()));
-        let (february, now) = (at((730 + 31) * 24), at(900 * 24));
+        let february = at((730 + 31) * 24);
+        let now = at(900 * 24);
         let before = |minutes: u64| february - Millis::from_secs(minutes * 60);
         assert_eq!(due_times(&january, at(0), now).0, [before(1)]);
         let all = Schedule { missed: MissedRunPolicy::All, ..january };

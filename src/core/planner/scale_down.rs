@@ -75,8 +75,10 @@ pub(super) fn plan<'s>(
 /// The number of replicas that stay and may receive no traffic. One that no node can take is left out,
 /// since it may need the capacity of those that stop; but not if autoscaling would leave none.
 fn unready(pass: &mut Pass<'_>, job: &Job, slots: &BTreeMap<u32, ReplicaSlot<'_>>) -> usize {
-    let (state, mut fits) = (pass.state, None);
-    let (mut count, mut has_ready) = (0, false);
+    let state = pass.state;
+    let mut fits = None;
+    let mut count = 0;
+    let mut has_ready = false;
     for index in 0..job.replicas() {
         let slot = slots.get(&index);
         let serves = |alloc: &Allocation| state.serves(job, alloc) && !pass.is_suspect(alloc);

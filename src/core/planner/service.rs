@@ -76,7 +76,9 @@ impl<'s> ServicePass<'_, 's> {
     ) -> ServicePass<'p, 's> {
         let mode = mode(pass.state, job, deployment);
         let waits = waits_for(pass.state, job).is_some();
-        let (ready, in_flight, successors) = (0, 0, 0);
+        let ready = 0;
+        let in_flight = 0;
+        let successors = 0;
         let settled = SettledReplicas::new(pass.state, pass.inputs.now, job);
         ServicePass {
             pass,
@@ -111,7 +113,8 @@ impl<'s> ServicePass<'_, 's> {
 
     fn fill_vacant(&mut self, vacant: Vec<u32>) {
         let state = self.pass.state;
-        let (slots, empty) = (group(state.leaving_of(self.id), self.job), ReplicaSlot::default());
+        let slots = group(state.leaving_of(self.id), self.job);
+        let empty = ReplicaSlot::default();
         for index in vacant {
             self.fill(index, slots.get(&index).unwrap_or(&empty));
         }

@@ -65,7 +65,9 @@ pub(super) fn vacant_replicas(state: &State, id: &JobId, job: &Job) -> Option<Ve
     let leaving = state.leaving_of(id).filter(|alloc| !alloc.ended());
     let stopping: Vec<_> =
         leaving.map(|alloc| (!alloc.is_active()).then_some(alloc.id)).collect::<Option<_>>()?;
-    let (mut vacant, mut next, wanted) = (Vec::new(), 0, job.replicas());
+    let mut vacant = Vec::new();
+    let mut next = 0;
+    let wanted = job.replicas();
     let mut active = state.live_keys(id).filter(|(_, id, _)| stopping.binary_search(id).is_err());
     let is_plain = active.all(|(index, _, version)| {
         let is_next = (next..wanted).contains(&index);

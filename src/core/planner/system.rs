@@ -170,7 +170,8 @@ fn roll<'s>(
         DeploymentMode::Roll | DeploymentMode::Switched { .. } => usize::MAX,
     };
     let now = pass.inputs.now;
-    let (mut touched, mut in_flight) = (0_usize, 0_usize);
+    let mut touched = 0_usize;
+    let mut in_flight = 0_usize;
     let mut turns: Vec<&'s Allocation> = Vec::new();
     for node in system_nodes(pass.state, job) {
         let copy = copies.get(&node.name);

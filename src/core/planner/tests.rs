@@ -267,11 +267,13 @@ impl Cluster {
     fn report(&mut self, alloc: &Allocation, change: impl FnOnce(&mut AllocReport)) {
         let Allocation { id, status, health, ready, .. } = *alloc;
         let tasks = alloc.tasks.iter().map(|(name, task)| (name.clone(), task.clone())).collect();
-        let (generation, message) = (alloc.grant.generation, String::new());
+        let generation = alloc.grant.generation;
+        let message = String::new();
         let mut report =
             AllocReport { id, generation, status, health, ready, tasks, message, kind: None };
         change(&mut report);
-        let (node, agent_id) = (alloc.node.clone(), self.state.node(&alloc.node).unwrap().agent_id);
+        let node = alloc.node.clone();
+        let agent_id = self.state.node(&alloc.node).unwrap().agent_id;
         self.apply(Command::ReportAllocs { node, agent_id, reports: vec![report] });
     }
 

@@ -310,7 +310,8 @@ impl ApplyContext<'_> {
         change: AlertEvent,
         message: String,
     ) {
-        let (project, name) = (project.cloned(), name.to_owned());
+        let project = project.cloned();
+        let name = name.to_owned();
         self.emit(Event::AlertChanged { project, name, change, message });
     }
 
@@ -331,7 +332,8 @@ impl ApplyContext<'_> {
     }
 
     fn put_rule_file(&mut self, file: &Arc<RuleFile>) -> Result<(), Rejected> {
-        let (id, project) = (file.id(), file.project.as_ref());
+        let id = file.id();
+        let project = file.project.as_ref();
         let mut files = self.state.alerts.files_of(project);
         files.retain(|other| other.name != file.name);
         files.push(file);
@@ -352,7 +354,8 @@ impl ApplyContext<'_> {
 
     /// Ends the alerts whose rule is gone, and all of a project that is being deleted.
     pub(crate) fn resolve_orphaned_alerts(&mut self, project: Option<&ProjectName>) {
-        let (table, mut rules) = (self.state.alerts.clone(), BTreeSet::new());
+        let table = self.state.alerts.clone();
+        let mut rules = BTreeSet::new();
         for file in table.files_of(project) {
             let alerting = file.rules().filter(|rule| !rule.is_recording);
             rules.extend(alerting.map(|rule| (file.name.as_str(), rule.id)));

@@ -135,7 +135,8 @@ impl State {
                 continue;
             }
             let unfinished = reply.is_ok() && !change.follow_ups.is_empty();
-            let (work, exceeded) = (cost::REQUEST + change.work.used(), change.exceeded.get());
+            let work = cost::REQUEST + change.work.used();
+            let exceeded = change.exceeded.get();
             let events = change.events;
             debug_assert!(reply.is_ok() || events.is_empty(), "a refused command changes nothing");
             self.store_reply(self.last, request, &reply);
@@ -173,7 +174,9 @@ impl State {
         let too_large = |message: String| Err(Rejected::new(RejectedCode::TooLarge, message));
         let mut copy = Self { format: Rule::BoundedWork.format(), ..self.clone() };
         copy.last.index += 1;
-        let (rest, mut next, mut work) = (Request::from(Command::Continue), request, 0);
+        let rest = Request::from(Command::Continue);
+        let mut next = request;
+        let mut work = 0;
         loop {
             let (applied, exceeded) = copy.apply_one(copy.last, next);
             work += applied.work;
@@ -299,7 +302,8 @@ impl ApplyContext<'_> {
         &mut self,
         work: impl FnOnce(&mut Self) -> Result<(), Rejected>,
     ) -> Result<(), Rejected> {
-        let (before, events) = (self.state.clone(), self.events.len());
+        let before = self.state.clone();
+        let events = self.events.len();
         let follow_ups = self.follow_ups.clone();
         work(self).inspect_err(|_| {
             *self.state = before;

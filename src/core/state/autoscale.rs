@@ -111,7 +111,9 @@ impl ApplyContext<'_> {
         if !job.active() {
             return invalid(format!("job {id} is stopped; submit it again to start it"));
         }
-        let (from, version, now) = (known.decision.to, job.current().version, self.stamp.at);
+        let from = known.decision.to;
+        let version = job.current().version;
+        let now = self.stamp.at;
         let (decision, until) = match action {
             ScalingAction::Pin { replicas, duration } => {
                 if *replicas > REPLICAS_MAX {

@@ -170,7 +170,8 @@ impl ApplyContext<'_> {
                 self.abort(&run, &why);
             } else if self.work.is_exceeded() && !self.follow_ups.is_empty() {
                 let index = self.continues.unwrap_or(self.stamp.index);
-                let (started, follow_ups) = (self.started, self.follow_ups.clone());
+                let started = self.started;
+                let follow_ups = self.follow_ups.clone();
                 return self.state.backlog.push_back(Remainder { index, started, follow_ups });
             } else if let Some(next) = self.follow_ups.pop_back() {
                 self.work.add(cost::LOOKUP);

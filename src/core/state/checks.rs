@@ -78,7 +78,8 @@ impl Change for StepChange {
         };
         let current = current.filter(|steps| steps.round == self.round);
         let Some(mut steps) = current.cloned() else { return Ok(Reply::Done) };
-        let (at, index) = (context.stamp.at, context.stamp.index);
+        let at = context.stamp.at;
+        let index = context.stamp.index;
         steps.report = self.report.clone().or(steps.report);
         let reason = match &self.decision {
             StepDecision::Promote => return context.promote_deployment(self.deployment),

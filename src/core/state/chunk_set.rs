@@ -118,7 +118,8 @@ mod tests {
         fn it_is_a_sorted_set_whose_clones_stay(
             runs in prop::collection::vec((0..1000u32, 1..80u32, 0..3u8), 0..80),
         ) {
-            let (mut set, mut tree) = (ChunkSet::default(), BTreeSet::new());
+            let mut set = ChunkSet::default();
+            let mut tree = BTreeSet::new();
             for (from, count, action) in runs {
                 let before = (set.clone(), tree.clone());
                 for value in from..from + count {

@@ -60,7 +60,8 @@ impl State {
                 (BINDINGS_MAX, self.roles.bindings().map(|one| one.project.as_ref()).collect())
             }
         };
-        let (parents, mut rows) = (self.preview_parents(), BTreeMap::new());
+        let parents = self.preview_parents();
+        let mut rows = BTreeMap::new();
         for owner in &owners {
             *rows.entry(parents.get(owner).copied().or(*owner)).or_default() += 1;
         }
@@ -104,7 +105,10 @@ impl ApplyContext<'_> {
         }
         let owner =
             project.map_or("the cluster itself".to_owned(), |name| format!("project {name}"));
-        let (what, used, max, share) = (limit.as_str(), whole.used, whole.max, whole.share());
+        let what = limit.as_str();
+        let used = whole.used;
+        let max = whole.max;
+        let share = whole.share();
         let message = format!(
             "the cluster has {used} of at most {max} {what}, and {owner} has {own} with a share of \
              {share}; remove some first"

@@ -105,7 +105,8 @@ pub fn encode_around(
     let whole = head.len() + length;
     let max = request.command.bytes_max();
     if whole > max {
-        let (what, got) = ("request", whole);
+        let what = "request";
+        let got = whole;
         return Err(CodecError::TooLarge { what, got, max });
     }
     let mut before = BatchWriter::new(at);

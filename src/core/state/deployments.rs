@@ -240,7 +240,8 @@ impl ApplyContext<'_> {
         match job {
             Some(job) if deployment.active() => Ok((deployment, job)),
             _ => {
-                let (job, status) = (&deployment.job, deployment.status.as_str());
+                let job = &deployment.job;
+                let status = deployment.status.as_str();
                 let message = format!("deployment {id} of {job} is {status} already");
                 Err(Rejected::new(RejectedCode::Conflict, message))
             }
@@ -359,7 +360,8 @@ impl ApplyContext<'_> {
         let secret = back.and_then(|from| self.secret_changed_since(&job, from));
         let back = back.filter(|from| secret.is_none() || self.revert_may_help(&job, *from));
         if let Some((secret, version)) = secret {
-            let (secret, reverts) = (secret.into(), back.is_some());
+            let secret = secret.into();
+            let reverts = back.is_some();
             why = Reason::SecretNotReverted { secret, version, reverts, cause: why.into() };
         }
         match back {

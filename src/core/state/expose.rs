@@ -38,7 +38,8 @@ pub(super) fn route_count(spec: &JobSpec) -> usize {
 impl State {
     /// Refuses a job with too many routes, unless it had as many before.
     pub(super) fn check_routes(&self, spec: &JobSpec) -> Result<(), Rejected> {
-        let (id, count) = (spec.id(), route_count(spec));
+        let id = spec.id();
+        let count = route_count(spec);
         let had = self.jobs.get(&id).map_or(0, |job| route_count(job.spec()));
         if !self.has(Rule::RouteLimit) || count <= EXPOSED_ROUTES_MAX.max(had) {
             return Ok(());
@@ -222,7 +223,8 @@ impl ApplyContext<'_> {
                 continue;
             }
             let Some(port) = self.state.service_port((&id, name), &own, &mut unused) else {
-                let (first, last) = (SERVICE_PORTS.start(), SERVICE_PORTS.end());
+                let first = SERVICE_PORTS.start();
+                let last = SERVICE_PORTS.end();
                 let message = format!(
                     "all service ports from {first} to {last} are taken; stop a job, or name a port \
                      under expose"

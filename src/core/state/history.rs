@@ -143,7 +143,8 @@ impl State {
 
     /// The end of the deleted project that had this one's name before it.
     pub fn earlier_project_end(&self, name: &ProjectName) -> Option<ProjectEnd> {
-        let (deleted, project) = (self.history.deleted.get(name)?, self.projects.get(name)?);
+        let deleted = self.history.deleted.get(name)?;
+        let project = self.projects.get(name)?;
         // A restored project keeps the time of its creation.
         [deleted.end].into_iter().chain(deleted.earlier).find(|end| end.at <= project.created_at)
     }
@@ -201,7 +202,8 @@ impl State {
             alloc: AllocId(self.next_alloc),
             at: self.last.at,
         };
-        let (earlier, owner) = (self.earlier_project_end(name), Some(name.clone()));
+        let earlier = self.earlier_project_end(name);
+        let owner = Some(name.clone());
         let history = &mut self.history;
         let own = history.owners.keys_of(&owner);
         own.iter().for_each(|index| history.expire(*index));

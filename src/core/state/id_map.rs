@@ -52,8 +52,8 @@ impl<V: Clone> IdMap<V> {
     }
 
     pub(crate) fn get(&self, id: &AllocId) -> Option<&V> {
-        let (mut node, mut shift) =
-            (self.root.as_deref().filter(|_| self.covers(*id))?, self.shift);
+        let mut node = self.root.as_deref().filter(|_| self.covers(*id))?;
+        let mut shift = self.shift;
         loop {
             match node {
                 RadixNode::Leaf(values) => return values[digit(*id, 0)].as_ref(),
@@ -72,7 +72,8 @@ impl<V: Clone> IdMap<V> {
                 self.root = Some(Arc::new(RadixNode::Branch(children)));
             }
         }
-        let (mut tree, mut shift) = (&mut self.root, self.shift);
+        let mut tree = &mut self.root;
+        let mut shift = self.shift;
         loop {
             let node = tree.get_or_insert_with(|| match shift {
                 0 => Arc::new(RadixNode::Leaf(Default::default())),
@@ -152,9 +153,11 @@ mod tests {
             (prop_oneof![30 => 0..80u64, 3 => 0..5000u64, 1 => u64::MAX - 9..], any::<bool>()),
             0..100,
         )) {
-            let (mut map, mut tree) = (IdMap::default(), BTreeMap::new());
+            let mut map = IdMap::default();
+            let mut tree = BTreeMap::new();
             for (value, (id, adds)) in steps.into_iter().enumerate() {
-                let (id, before) = (AllocId(id), (map.clone(), tree.clone()));
+                let id = AllocId(id);
+                let before = (map.clone(), tree.clone());
                 if adds {
                     prop_assert_eq!(map.insert(id, value), tree.insert(id, value));
                 } else {

@@ -33,7 +33,8 @@ pub struct FailureHistory {
 impl FailureHistory {
     fn add_failures(&mut self, exits: &ExitLog, last: TaskFailure, now: Timestamp) {
         let first_at = exits.last.iter().find(|exit| exit.failed).map_or(last.at, |exit| exit.at);
-        let (failures, oom_kills) = (exits.failures, exits.oom_kills);
+        let failures = exits.failures;
+        let oom_kills = exits.oom_kills;
         let survived_kills = exits.survived.map(|(count, _)| count);
         let mut incident = Incident {
             first_at,
@@ -190,7 +191,8 @@ impl ApplyContext<'_> {
         let count = exits.count.saturating_sub(exits.last.len() as u32);
         let omitted = (count > 0).then(|| Reason::ExitsOmitted { task: task.into(), count });
         let listed = exits.last.iter().map(|exit| {
-            let (task, how) = (task.into(), exit.reason.as_str().into());
+            let task = task.into();
+            let how = exit.reason.as_str().into();
             if exit.failed {
                 Reason::TaskFailed { task, how }
             } else {

@@ -326,7 +326,8 @@ impl ApplyContext<'_> {
         marathon: Option<Arc<Declaration>>,
         change: JobChange,
     ) -> Result<Reply, Rejected> {
-        let (id, at) = (spec.id(), self.stamp.at);
+        let id = spec.id();
+        let at = self.stamp.at;
         self.check_dependencies(spec)?;
         let spec = self.check_exposed(spec)?;
         let spec = &self.claim_names(spec);

@@ -56,13 +56,15 @@ impl ApplyContext<'_> {
         let Some(job) = self.state.jobs.get(by) else { return Err(Rejected::not_found("job", by)) };
         let job = job.clone();
         let priority = job.spec().parts().map(|part| part.priority).max().unwrap_or(0);
-        let (mut covers, mut capacity) = (BTreeMap::new(), None);
+        let mut covers = BTreeMap::new();
+        let mut capacity = None;
         let mut fits_guarantee = None;
         // Checked again, since the plan may be older than a change of priority or quota.
         for id in victims {
             let state = &*self.state;
             let Some(victim) = state.allocs.get(id).filter(|one| one.is_active()) else { continue };
-            let (own, theirs) = (&by.project, &victim.job.project);
+            let own = &by.project;
+            let theirs = &victim.job.project;
             if state.priorities_decide(own, theirs) {
                 let lower = state.priority_of(victim);
                 if lower < priority {

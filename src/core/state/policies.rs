@@ -352,7 +352,8 @@ impl ApplyContext<'_> {
     }
 
     fn emit_policy(&mut self, (project, name): &PolicyId, change: PolicyEvent, message: String) {
-        let (project, name) = (project.clone(), name.clone());
+        let project = project.clone();
+        let name = name.clone();
         self.emit(Event::PolicyChanged { project, name, change, message });
     }
 

@@ -232,7 +232,8 @@ impl ApplyContext<'_> {
 
     fn decide_pool(&mut self, name: &PoolName, decision: &PoolDecision) -> Result<Pool, Rejected> {
         let pool = self.require_pool(name)?;
-        let (old, new) = (&pool.status, &decision.status);
+        let old = &pool.status;
+        let new = &decision.status;
         let drained = new.draining.as_ref().filter(|_| new.draining != old.draining);
         let stopped = new.stopping.keys().filter(|node| !old.stopping.contains_key(*node));
         let stopped: Vec<_> = stopped.filter_map(|node| self.state.node(node).cloned()).collect();

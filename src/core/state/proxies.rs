@@ -51,7 +51,8 @@ impl Change for ProxyChange {
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> Result<Reply, Rejected> {
-        let (table, state_since) = (&mut context.state.proxies, context.stamp.at);
+        let table = &mut context.state.proxies;
+        let state_since = context.stamp.at;
         let (name, groups, state) = match self {
             Self::Report(name, groups) => (name, groups.clone(), NodeState::Ready),
             Self::SetState(name, state) => {

@@ -196,8 +196,8 @@ impl State {
         if reply.as_ref().is_err_and(|rejected| rejected.code == RejectedCode::Unchecked) {
             return;
         }
-        let (reply, owner) =
-            (reply.clone().map_err(Rejected::into_stored), self.key_owner(request));
+        let reply = reply.clone().map_err(Rejected::into_stored);
+        let owner = self.key_owner(request);
         let stored = StoredReply { fingerprint: request.fingerprint, reply, at: stamp.at, owner };
         self.replies.put(key.clone(), stored);
     }

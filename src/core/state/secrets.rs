@@ -360,7 +360,8 @@ impl ApplyContext<'_> {
         self.work.add_each(spec.secrets().count(), cost::SCAN);
         match spec.on_change_of(&secret.name) {
             Some(OnChange::Restart) => {
-                let (mut job, change) = ((*job).clone(), JobChange::SecretChanged);
+                let mut job = (*job).clone();
+                let change = JobChange::SecretChanged;
                 self.push_version(id, &mut job, spec.clone(), change, None);
             }
             Some(OnChange::Signal(_)) => {

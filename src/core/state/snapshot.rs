@@ -164,7 +164,8 @@ struct SharedRowData {
 impl SharedRowData {
     /// Records the specification of an attempt; returns that of the last one, if it is the same.
     fn same_spec(&mut self, alloc: &Allocation) -> Option<Arc<JobSpec>> {
-        let (step, spec) = (step_of(alloc)?, alloc.own_spec.as_ref()?);
+        let step = step_of(alloc)?;
+        let spec = alloc.own_spec.as_ref()?;
         let same = self.steps.get(&step).filter(|last| *last == spec).cloned();
         if same.is_none() {
             self.steps.insert(step, spec.clone());
@@ -191,7 +192,8 @@ pub fn write(state: &State, out: &mut impl Write) -> Result<(), SnapshotError> {
 /// # Errors
 /// If `out` fails.
 pub fn write_for_backup(state: &State, out: &mut impl Write) -> Result<(), SnapshotError> {
-    let (staging, parts) = (StagedSnapshot::default(), OrdMap::new());
+    let staging = StagedSnapshot::default();
+    let parts = OrdMap::new();
     write(&State { staging, parts, ..state.clone() }, out)
 }
 
@@ -206,7 +208,8 @@ pub(super) fn write_for_checksum(state: &State, out: &mut impl Write) -> Result<
 fn write_rows(state: &State, with_nodes: bool, out: &mut impl Write) -> Result<(), SnapshotError> {
     out.write_all(MAGIC)?;
     out.write_all(&VERSION.to_be_bytes())?;
-    let (mut rows, mut bytes) = (0, Vec::new());
+    let mut rows = 0;
+    let mut bytes = Vec::new();
     let mut put = |row: RowRef<'_>| -> Result<(), SnapshotError> {
         encode_row(&row, &mut bytes)?;
         out.write_all(&(bytes.len() as u32).to_be_bytes())?;
@@ -330,8 +333,10 @@ pub fn read_up_to(input: &mut impl Read, known: u32) -> Result<State, SnapshotEr
         return Err(SnapshotError::Version(version));
     }
     let mut state = State::default();
-    let (mut count, mut bytes) = (0, Vec::new());
-    let (mut trees, mut shared) = (RowReader::default(), SharedRowData::default());
+    let mut count = 0;
+    let mut bytes = Vec::new();
+    let mut trees = RowReader::default();
+    let mut shared = SharedRowData::default();
     loop {
         let length = read_u32(input)? as usize;
         if length > SNAPSHOT_ROW_BYTES_MAX {

@@ -111,8 +111,8 @@ impl State {
             shift_all(status.unverified_at.iter_mut().chain(&mut status.cut_over_at), by);
         });
         for project in self.projects.clone().all() {
-            let (state_since, created_at) =
-                (project.state_since.shifted(by), project.created_at.shifted(by));
+            let state_since = project.state_since.shifted(by);
+            let created_at = project.created_at.shifted(by);
             self.put_project(Project { state_since, created_at, ..(**project).clone() });
         }
         self.zk.shift_times(by);

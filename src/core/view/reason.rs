@@ -20,7 +20,8 @@ impl Render for Reason {
     fn sentence(&self) -> String {
         match self {
             Self::SecretNotReverted { secret, version, reverts, cause } => {
-                let (name, project) = (&secret.name, &secret.project);
+                let name = &secret.name;
+                let project = &secret.project;
                 let verb = if *reverts { "does not bring back" } else { "can't help without" };
                 format!(
                     "{}; a revert {verb} the earlier value of secret {name}; write a working one, \
@@ -73,7 +74,8 @@ impl Render for Reason {
                         Amount(*estimate)
                     ),
                 };
-                let (spent, limit) = (Amount(*spent), Amount(*limit));
+                let spent = Amount(*spent);
+                let limit = Amount(*limit);
                 format!("the budget for {budget} is exhausted: {spent} of {limit} spent{next}")
             }
             Self::BudgetReserved { budget } => {

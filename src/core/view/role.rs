@@ -228,7 +228,8 @@ impl From<&Issuer> for IssuerRow {
                 ..Default::default()
             },
         };
-        let (changed_at, changed_by) = (issuer.changed_at.into(), issuer.changed_by.clone());
+        let changed_at = issuer.changed_at.into();
+        let changed_by = issuer.changed_by.clone();
         Self { name: issuer.name.to_string(), settings, changed_at, changed_by }
     }
 }

@@ -157,7 +157,8 @@ fn verify(mut input: impl Read + Seek) -> Result<VerifiedSnapshot, SnapshotFileE
     let mut state =
         ChecksumStream::new(input.by_ref().take(bytes.saturating_sub(TRAILER_BYTES as u64)));
     io::copy(&mut state, &mut io::sink())?;
-    let (found, mut rest) = (state.sum.digest(), Vec::new());
+    let found = state.sum.digest();
+    let mut rest = Vec::new();
     input.read_to_end(&mut rest)?;
     check(&rest, found)?;
     Ok(VerifiedSnapshot::Newer { bytes, checksum: format!("{found:016x}") })
@@ -191,7 +192,8 @@ pub fn read(input: impl Read) -> Result<State, SnapshotFileError> {
 fn read_with_checksum(input: impl Read) -> Result<(State, u64, u64), SnapshotFileError> {
     let mut input = ChecksumStream::new(input);
     let state = snapshot::read(&mut input)?;
-    let (found, bytes) = (input.sum.digest(), input.bytes);
+    let found = input.sum.digest();
+    let bytes = input.bytes;
     // Reads one byte more than expected, to detect trailing data.
     let mut rest = Vec::new();
     input.inner.take(TRAILER_BYTES as u64 + 1).read_to_end(&mut rest)?;

@@ -190,7 +190,8 @@ fn trigger(
     now: Timestamp,
     notes: &mut FindingCollector,
 ) -> Option<Map<String, Value>> {
-    let (schedule, zone) = (text(job, "schedule"), text(job, "scheduleTimeZone"));
+    let schedule = text(job, "schedule");
+    let zone = text(job, "scheduleTimeZone");
     let given = text(job, "epsilon").unwrap_or_default();
     let epsilon = iso8601::epsilon(&given);
     let overlap = if flag(job, "concurrent") == Some(true) { "allow" } else { "skip" };

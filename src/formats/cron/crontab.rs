@@ -46,7 +46,8 @@ pub(super) enum Timing {
 pub(super) fn read(text: &str, with_user: bool) -> Result<Crontab, usize> {
     let mut crontab = Crontab::default();
     let mut variables = BTreeMap::new();
-    let (mut variable_bytes, mut copied) = (0, 0);
+    let mut variable_bytes = 0;
+    let mut copied = 0;
     let mut comment = None;
     for (number, line) in (1..).zip(text.lines()) {
         let line = line.trim();
@@ -70,7 +71,9 @@ pub(super) fn read(text: &str, with_user: bool) -> Result<Crontab, usize> {
                     if copied > CRON_VARIABLES_BYTES_MAX {
                         return Err(number);
                     }
-                    let (line, variables, comment) = (number, variables.clone(), above);
+                    let line = number;
+                    let variables = variables.clone();
+                    let comment = above;
                     crontab.entries.push(CrontabEntry {
                         line,
                         when,

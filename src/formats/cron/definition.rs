@@ -54,7 +54,8 @@ pub(super) fn parents(job: &Fields) -> BTreeSet<String> {
 
 /// The value of [`LABEL`].
 pub(super) fn label(job: &Fields) -> String {
-    let (mut kept, defaults) = (job.clone(), defaults());
+    let mut kept = job.clone();
+    let defaults = defaults();
     kept.retain(|key, value| {
         let is_default = defaults.get(key).map_or(is_unset(value), |default| default == value);
         !is_default && !value.is_null() && !IGNORED_FIELDS.contains(&key.as_str())

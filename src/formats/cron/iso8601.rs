@@ -228,7 +228,8 @@ fn pattern(seconds: i64, at: DateTime) -> Option<String> {
     if seconds % 60 != 0 || at.second() != 0 {
         return None;
     }
-    let (minute, hour) = (i64::from(at.minute()), i64::from(at.hour()));
+    let minute = i64::from(at.minute());
+    let hour = i64::from(at.hour());
     let steps = |at: i64, step: i64, all: i64| match (at % step, step) {
         (_, 1) => "*".to_owned(),
         (first, step) if step == all => first.to_string(),

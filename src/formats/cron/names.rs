@@ -123,8 +123,11 @@ pub(super) fn with_file_prefix(file: &str, name: &str) -> String {
 
 /// The words of each simple command, without quotes, substitutions and redirections.
 fn simple_commands(script: &str) -> Vec<Vec<String>> {
-    let (mut commands, mut words, mut word) = (Vec::new(), Vec::new(), String::new());
-    let (mut quote, mut is_target) = (None, false);
+    let mut commands = Vec::new();
+    let mut words = Vec::new();
+    let mut word = String::new();
+    let mut quote = None;
+    let mut is_target = false;
     let mut chars = script.chars().chain(['\n']).peekable();
     while let Some(c) = chars.next() {
         match (quote, c) {
@@ -166,7 +169,8 @@ fn simple_commands(script: &str) -> Vec<Vec<String>> {
 /// A name for a script: its program, or the script of an interpreter, followed by a verb. Test and
 /// setup commands are skipped; `depth` limits nested scripts.
 fn name_for_command(script: &str, depth: u8) -> Option<String> {
-    let (mut is_condition, mut condition) = (false, None);
+    let mut is_condition = false;
+    let mut condition = None;
     for words in simple_commands(script) {
         let words: Vec<&str> = words.iter().map(String::as_str).collect();
         let keywords = words.iter().take_while(|word| KEYWORDS.contains(word)).count();

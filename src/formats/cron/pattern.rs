@@ -115,7 +115,8 @@ fn convert_field(
             values.insert(value);
             is_plain = false;
         } else if let Some((from, to)) = range.split_once('-') {
-            let (from, to) = (field.number(from)?, field.number(to)?);
+            let from = field.number(from)?;
+            let to = field.number(to)?;
             if from <= to {
                 values.extend((from..=to).step_by(step as usize));
             } else {
@@ -234,7 +235,8 @@ mod tests {
     /// Cron's own way to decide whether a minute is meant.
     fn is_meant(fields: [&str; 5], at: &jiff::Zoned) -> bool {
         let has = |index: usize, value: i8| {
-            let (field, value) = (&FIELDS[index], u32::try_from(value).unwrap());
+            let field = &FIELDS[index];
+            let value = u32::try_from(value).unwrap();
             fields[index].split(',').any(|item| {
                 let (range, step) = item.split_once('/').unwrap_or((item, "1"));
                 let (from, to) = match range.split_once('-') {

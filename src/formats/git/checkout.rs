@@ -147,7 +147,8 @@ impl Checkout {
         let (tree, real) = tree.zip(self.real_path(path)).ok_or_else(|| {
             GitError::Path(format!("the commit has no directory {path:?}; check the path"))
         })?;
-        let (mut files, mut entries) = (Vec::new(), 0);
+        let mut files = Vec::new();
+        let mut entries = 0;
         let mut pending = vec![(real, tree, vec![tree])];
         while let Some((parent, tree, above)) = pending.pop() {
             let slash = if parent.is_empty() { "" } else { "/" };
@@ -300,7 +301,8 @@ impl TreeReader {
     fn tree(&mut self, id: ObjectId, depth: usize, prefix: usize) -> Result<GitTree, GitError> {
         const MALFORMED: GitError = GitError::Invalid("a directory has an invalid entry");
         let data = self.object(id, ObjectKind::Tree)?;
-        let (mut rest, mut tree) = (&data[..], GitTree::new());
+        let mut rest = &data[..];
+        let mut tree = GitTree::new();
         while !rest.is_empty() {
             let (head, after) = split_at_byte(rest, 0);
             let (mode, name) = split_at_byte(head, b' ');

@@ -51,7 +51,8 @@ impl Credentials {
     /// OpenSSH refuses a key with carriage returns, or without the last line feed.
     fn ssh(text: &str) -> Result<Self, GitError> {
         let mut key = Zeroizing::new(String::with_capacity(text.len() + 1));
-        let (mut known_hosts, mut is_key) = (String::new(), false);
+        let mut known_hosts = String::new();
+        let mut is_key = false;
         for line in text.lines().map(str::trim) {
             is_key |= line.starts_with("-----BEGIN ");
             let part: &mut String = if is_key { &mut key } else { &mut known_hosts };

@@ -59,7 +59,8 @@ impl HttpTransport {
         }
         let route = EgressRoute::Restricted(loopback);
         let client = EgressClient::new(egress, EgressRules::new(route));
-        let (egress, endpoint) = (egress.clone(), Mutex::default());
+        let egress = egress.clone();
+        let endpoint = Mutex::default();
         Ok(Self { egress, route, client, url, user, credentials, endpoint })
     }
 

@@ -105,7 +105,8 @@ pub(crate) fn read(pack: &[u8], memory: &mut MemoryReservation) -> Result<Object
     if count > GIT_OBJECTS_MAX {
         return Err(GitError::TooLarge(GIT_OBJECTS_MAX, "files and directories"));
     }
-    let (mut zlib, mut budget) = (Decompress::new(true), GIT_CHECKOUT_BYTES_MAX);
+    let mut zlib = Decompress::new(true);
+    let mut budget = GIT_CHECKOUT_BYTES_MAX;
     let mut resolved = Vec::new();
     let mut deltas: BTreeMap<DeltaBase, Vec<(usize, Vec<u8>)>> = BTreeMap::new();
     for _ in 0..count {
@@ -161,7 +162,8 @@ pub fn apply_delta(base: &[u8], mut delta: &[u8], budget: &mut usize) -> Result<
             for bit in (0..7_u8).filter(|bit| command & (1_u8 << *bit) != 0) {
                 fields |= u64::from(take::<1>(&mut delta)?[0]) << (8 * bit);
             }
-            let (offset, length) = ((fields & 0xffff_ffff) as usize, (fields >> 32) as usize);
+            let offset = (fields & 0xffff_ffff) as usize;
+            let length = (fields >> 32) as usize;
             let length = if length == 0 { 0x1_0000 } else { length };
             base.get(offset..offset.saturating_add(length))
         };
@@ -180,7 +182,8 @@ pub fn write(objects: &[(ObjectKind, Vec<u8>)]) -> Vec<u8> {
 
 pub(crate) fn write_entry(kind: u8, base: &[u8], data: &[u8]) -> Vec<u8> {
     let mut entry = Vec::new();
-    let (mut byte, mut high) = ((kind << 4) | (data.len() & 0x0f) as u8, data.len() >> 4);
+    let mut byte = (kind << 4) | (data.len() & 0x0f) as u8;
+    let mut high = data.len() >> 4;
     while high > 0 {
         entry.push(byte | 0x80);
         (byte, high) = ((high & 0x7f) as u8, high >> 7);

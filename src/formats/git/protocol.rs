@@ -83,7 +83,8 @@ impl ServerCapabilities {
         if rest.get(4..).is_some_and(|line| line.starts_with(b"# service=")) {
             while next_packet(&mut rest)?.is_some() {}
         }
-        let (mut server, mut references) = (Self::default(), References::new());
+        let mut server = Self::default();
+        let mut references = References::new();
         while let Some(line) = next_packet(&mut rest)? {
             let line = line.trim_ascii_end();
             if line == b"version 2" {
@@ -125,7 +126,9 @@ impl ServerCapabilities {
         wanted.is_filtered = max.is_some();
         // The limit is the smallest size that is left out.
         let filter = max.map(|max| packet(&format!("filter blob:limit={}", max + 1)));
-        let (id, filter, done) = (wanted.id, filter.unwrap_or_default(), packet("done"));
+        let id = wanted.id;
+        let filter = filter.unwrap_or_default();
+        let done = packet("done");
         if self.is_version_2 {
             let want = format!("want {id}");
             let lines =
@@ -164,7 +167,8 @@ pub fn parse_references(mut rest: &[u8], prefixes: &[String]) -> Result<Referenc
 
 fn add_reference(all: &mut References, line: &[u8], prefixes: &[String]) -> Result<(), GitError> {
     let mut words = line.split(|byte| *byte == b' ');
-    let (id, name) = (words.next().unwrap_or_default(), words.next().unwrap_or_default());
+    let id = words.next().unwrap_or_default();
+    let name = words.next().unwrap_or_default();
     let id =
         ObjectId::from_hex(words.find_map(|word| word.strip_prefix(b"peeled:")).unwrap_or(id))?;
     // In version 0, the commit of an annotated tag follows it under this name.

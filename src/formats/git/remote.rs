@@ -120,7 +120,8 @@ impl Remote {
             GitTransport::Http(http) => within(GIT_FETCH_TIMEOUT_MS, http.fetch(wanted)).await?,
             GitTransport::Ssh(ssh) => within(GIT_FETCH_TIMEOUT_MS, ssh.fetch(wanted)).await?,
         };
-        let (id, filter) = (wanted.id, wanted.file_bytes_max.filter(|_| wanted.is_filtered));
+        let id = wanted.id;
+        let filter = wanted.file_bytes_max.filter(|_| wanted.is_filtered);
         let unpacked = self.offload.run(move || {
             let mut memory = MemoryReservation::default();
             memory.grow(response.len())?;

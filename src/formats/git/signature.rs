@@ -83,8 +83,10 @@ fn fingerprint(key: &[u8]) -> String {
 
 /// A commit without its header `gpgsig`, and that header's lines joined.
 fn split_signature(commit: &[u8]) -> (Vec<u8>, Vec<u8>) {
-    let (mut payload, mut signature) = (Vec::new(), Vec::new());
-    let (mut in_message, mut in_signature) = (false, false);
+    let mut payload = Vec::new();
+    let mut signature = Vec::new();
+    let mut in_message = false;
+    let mut in_signature = false;
     for line in commit.split_inclusive(|byte| *byte == b'\n') {
         in_message |= line == b"\n";
         let prefix = if in_signature { " " } else { "gpgsig " };
@@ -122,9 +124,11 @@ fn signing_key<'s>(signature: &'s [u8], payload: &[u8]) -> Option<&'s [u8]> {
         message.extend((field.len() as u32).to_be_bytes());
         message.extend_from_slice(field);
     }
-    let ([kind, public], [algorithm, signature]) = (fields::<2>(key)?, fields::<2>(signature)?);
+    let [kind, public] = fields::<2>(key)?;
+    let [algorithm, signature] = fields::<2>(signature)?;
     let ecdsa = |curve: &'static algorithms::EcdsaVerificationAlgorithm, width: usize| {
-        let ([_, _, point], [r, s]) = (fields::<3>(key)?, fields::<2>(signature)?);
+        let [_, _, point] = fields::<3>(key)?;
+        let [r, s] = fields::<2>(signature)?;
         let fixed = [padded(r, width)?, padded(s, width)?].concat();
         UnparsedPublicKey::new(curve, point).verify(&message, &fixed).ok()
     };

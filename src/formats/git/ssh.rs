@@ -76,7 +76,8 @@ impl SshTransport {
         let found = found.map_err(|error| GitError::Connection(error.to_string()))?;
         let allowed: Vec<IpAddr> =
             found.map(|one| one.ip()).filter(|ip| self.loopback.may_reach(*ip)).collect();
-        let (key, known_hosts) = (private_file(&self.key)?, private_file(&self.known_hosts)?);
+        let key = private_file(&self.key)?;
+        let known_hosts = private_file(&self.known_hosts)?;
         let mut first_error = None;
         for ip in allowed {
             let mut session = self.spawn(ip, &key, &known_hosts).map_err(|error| {

@@ -14,7 +14,8 @@ use crate::{AllowedSigners, Checkout, Credentials, GitError, ObjectId, Remote, c
 /// A commit in which each of `levels` directories has the next under all of these names.
 fn nested(names: &[&str], levels: usize, file: &[u8]) -> Result<Checkout, GitError> {
     let mut objects = vec![(Blob, file.to_vec())];
-    let (mut mode, mut id) = ("100644", ObjectId::of(Blob, file));
+    let mut mode = "100644";
+    let mut id = ObjectId::of(Blob, file);
     for _ in 0..levels {
         let mut tree = Vec::new();
         for name in names {

@@ -140,7 +140,8 @@ fn timings(
 
 /// The port that a check uses; by number, it need not be one of the app.
 fn port(fields: &mut JsonFields, ports: &TaskPorts, notes: &mut FindingCollector) -> Option<Value> {
-    let (number, name) = (fields.integer("port", notes), fields.text("portName", notes));
+    let number = fields.integer("port", notes);
+    let name = fields.text("portName", notes);
     let index = fields.integer("portIndex", notes);
     let (found, said) = match (number, &name, index) {
         (Some(number @ 1..=65_535), _, _) if ports.numbered(number).is_none() => {

@@ -238,12 +238,15 @@ pub(super) fn fetch(
     task: &mut Map<String, Value>,
     notes: &mut FindingCollector,
 ) -> Vec<String> {
-    let (mut entries, mut paths) = (Vec::new(), Vec::new());
+    let mut entries = Vec::new();
+    let mut paths = Vec::new();
     for mut fields in list {
-        let (at, uri) = (fields.at("uri"), fields.text("uri", notes).unwrap_or_default());
+        let at = fields.at("uri");
+        let uri = fields.text("uri", notes).unwrap_or_default();
         let mut truth = |key, default| fields.boolean(key, notes).unwrap_or(default);
-        let (extract, executable, cache) =
-            (truth("extract", true), truth("executable", false), truth("cache", false));
+        let extract = truth("extract", true);
+        let executable = truth("executable", false);
+        let cache = truth("cache", false);
         let to = fields.text("destPath", notes).filter(|path| !path.is_empty());
         fields.finish(notes);
         let file =

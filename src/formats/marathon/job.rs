@@ -137,7 +137,8 @@ impl TaskLimits {
             Some(Value::String(text)) if text == "unlimited" => limits.take(key),
             _ => limits.number(key, notes).map(entry),
         };
-        let (cpu, memory) = (one("cpus", |cpus| json!(cpus)), one("mem", size));
+        let cpu = one("cpus", |cpus| json!(cpus));
+        let memory = one("mem", size);
         limits.finish(notes);
         Self { cpu, memory }
     }

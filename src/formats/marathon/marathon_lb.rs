@@ -236,7 +236,8 @@ fn add_access_rules(
         entry.insert("allow".into(), json!(ranges));
     }
     let Some(auth) = labels.take(number, "AUTH") else { return };
-    let (field, remedy) = (field(Some(number), "AUTH"), "set auth under expose");
+    let field = field(Some(number), "AUTH");
+    let remedy = "set auth under expose";
     match auth.split_once(':').filter(|(_, user)| PasswordFile::parse(user.as_bytes()).is_ok()) {
         None => {
             notes.essential(&field, "", "not REALM:USER:HASH with a hash that proxies know", remedy)

@@ -64,7 +64,9 @@ impl PlacementDraft {
         }
         let why = "only nodes whose class is one of these roles take it";
         notes.adapted(&path, roles.join(", "), why, "start their agents with --class ROLE");
-        let (field, operator, value) = ("role".to_owned(), "in".to_owned(), roles.join(","));
+        let field = "role".to_owned();
+        let operator = "in".to_owned();
+        let value = roles.join(",");
         let rule = MarathonConstraint { path, field, operator, value: Some(value.clone()) };
         self.rule(&rule, &NodeProperty::Class, Operator::In, value, notes);
     }
@@ -401,7 +403,8 @@ fn class(chars: &mut std::str::Chars<'_>) -> Option<Vec<char>> {
             ']' => return (!found.is_empty()).then_some(found),
             '^' | '\\' | '[' | '&' => return None,
             '-' if !found.is_empty() && !chars.as_str().starts_with(']') => {
-                let (first, last) = (*found.last()?, chars.next()?);
+                let first = *found.last()?;
+                let last = chars.next()?;
                 let plain = first.is_ascii_alphanumeric() && last.is_ascii_alphanumeric();
                 if !plain || last < first {
                     return None;

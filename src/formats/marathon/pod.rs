@@ -84,8 +84,11 @@ pub(super) fn draft(
         let why = "the pod has no containers";
         notes.blocked("containers", "", why, "add one in Marathon");
     }
-    let (mut task_names, mut port_names) = (UniqueNames::default(), UniqueNames::default());
-    let (mut fixed, mut grace, mut slots) = (false, 0.0_f64, 0);
+    let mut task_names = UniqueNames::default();
+    let mut port_names = UniqueNames::default();
+    let mut fixed = false;
+    let mut grace = 0.0_f64;
+    let mut slots = 0;
     let mut first_container: Option<String> = None;
     for (i, fields) in containers.into_iter().enumerate() {
         let mut made = task(fields, &common, &mut cluster, &mut port_names, &mut draft, notes);
@@ -137,7 +140,8 @@ fn sources(
     secrets: &AppSecrets,
     notes: &mut FindingCollector,
 ) -> (BTreeMap<String, PodVolume>, bool) {
-    let (mut sources, mut names) = (BTreeMap::new(), UniqueNames::default());
+    let mut sources = BTreeMap::new();
+    let mut names = UniqueNames::default();
     let mut local = false;
     for mut fields in list {
         let name = fields.text("name", notes).unwrap_or_default();
@@ -349,7 +353,9 @@ fn mounts(
     draft: &mut JobDraft,
     notes: &mut FindingCollector,
 ) {
-    let (mut entries, mut scratch, mut secrets) = (Vec::new(), Vec::new(), Vec::new());
+    let mut entries = Vec::new();
+    let mut scratch = Vec::new();
+    let mut secrets = Vec::new();
     for mut mount in fields.objects("volumeMounts", notes) {
         let path = mount.at("name");
         let name = mount.text("name", notes).unwrap_or_default();
@@ -412,7 +418,9 @@ fn scheduling(
 ) {
     let mut placement = PlacementDraft::default();
     let mut strategy = None;
-    let (mut backoff, mut factor, mut longest) = (None, None, None);
+    let mut backoff = None;
+    let mut factor = None;
+    let mut longest = None;
     if let Some(mut scheduling) = fields.object("scheduling", notes) {
         if let Some(mut inner) = scheduling.object("backoff", notes) {
             backoff = inner.number("backoff", notes);

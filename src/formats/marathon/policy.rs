@@ -30,7 +30,8 @@ pub(super) fn update(
     here: UpdateContext,
     notes: &mut FindingCollector,
 ) -> Option<Value> {
-    let (mut least, mut over) = (1.0, 1.0);
+    let mut least = 1.0;
+    let mut over = 1.0;
     let mut path = String::new();
     if let Some(mut fields) = strategy {
         path = fields.at("minimumHealthCapacity");

@@ -47,8 +47,8 @@ impl AppSecrets {
     ) -> Option<String> {
         let found = key.as_str().and_then(|key| self.0.get(key));
         if found.is_none() {
-            let (why, remedy) =
-                ("there is no such entry in secrets", "add it there, with its source");
+            let why = "there is no such entry in secrets";
+            let remedy = "add it there, with its source";
             notes.essential(path, format!("secret {}", format_value(key)), why, remedy);
         }
         found.map(ToString::to_string)
@@ -62,7 +62,8 @@ impl AppSecrets {
         notes: &mut FindingCollector,
     ) {
         let Some(mut config) = image.object("pullConfig", notes) else { return };
-        let (path, key) = (config.at("secret"), config.take("secret"));
+        let path = config.at("secret");
+        let key = config.take("secret");
         if let Some(name) = key.and_then(|key| self.named(&path, &key, notes)) {
             task.insert("registry".into(), json!({ "secret": name }));
         }

@@ -277,7 +277,8 @@ fn finish(
                 let said = format!("# Marathon {} {}\n{yaml}", kind.as_str(), definition.id);
                 let file = if definition.id.chars().any(char::is_control) { yaml } else { said };
                 let id = definition.id.clone();
-                let (port_order, has_mesos_data) = (ports, draft.has_mesos_data);
+                let port_order = ports;
+                let has_mesos_data = draft.has_mesos_data;
                 return Some(Job { id, kind, file, spec, port_order, has_mesos_data });
             }
             Ok(_) => break,

@@ -30,7 +30,8 @@ pub(super) fn read(
     keys: &mut TaskKeys,
 ) -> Result<Containerizer, String> {
     container.refuse(&["tty_info"], "use orch exec -it for a terminal")?;
-    let (docker, mesos) = (container.message("docker")?, container.message("mesos")?);
+    let docker = container.message("docker")?;
+    let mesos = container.message("mesos")?;
     let containerizer = match container.name("type")?.as_str() {
         "DOCKER" => Containerizer::Docker,
         "" if container.has("docker") => Containerizer::Docker,
@@ -187,7 +188,8 @@ fn map_ports(
     keys: &mut TaskKeys,
 ) -> Result<(), String> {
     parent.each("port_mappings", |mapping| {
-        let (host, inside) = (mapping.port("host_port")?, mapping.port("container_port")?);
+        let host = mapping.port("host_port")?;
+        let inside = mapping.port("container_port")?;
         let protocol = Some(mapping.name("protocol")?).filter(|name| !name.is_empty());
         push(keys, "ports", json!({ "host": host, "container": inside, "protocol": protocol }));
         unmapped.remove(&host);
@@ -206,7 +208,8 @@ fn read_volume(
     let source = volume.message("source")?;
     volume.refuse(&["image"], remedy)?;
     source.refuse(&["sandbox_path", "secret", "csi_volume"], remedy)?;
-    let (named, host) = (source.message("docker_volume")?, source.message("host_path")?);
+    let named = source.message("docker_volume")?;
+    let host = source.message("host_path")?;
     let path = if host.has("path") { host.text("path")? } else { volume.text("host_path")? };
     let read_only = match volume.name("mode")?.as_str() {
         "RO" => true,

@@ -216,7 +216,8 @@ struct RangeJson {
 
 impl<'a> OfferJson<'a> {
     fn new(framework: &'a Framework, offer: &'a Offer, node: &'a Node) -> Self {
-        let (role, free) = (offer.role.as_str(), offer.resources);
+        let role = offer.role.as_str();
+        let free = offer.resources;
         let allocation_info = Field("role", role);
         let scalars = [
             ("cpus", free.cpu_milli as f64 / 1000.0),

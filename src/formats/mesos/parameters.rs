@@ -31,8 +31,10 @@ pub(super) struct DockerParameters {
 }
 
 pub(super) fn read(docker: &Message<'_>, keys: &mut TaskKeys) -> Result<DockerParameters, String> {
-    let (mut found, mut ignored) = (DockerParameters::default(), Vec::new());
-    let (mut quota, mut period) = (0.0, 0.0);
+    let mut found = DockerParameters::default();
+    let mut ignored = Vec::new();
+    let mut quota = 0.0;
+    let mut period = 0.0;
     for (key, value) in pairs(docker, "parameters")? {
         let number = || {
             let number = value.parse().ok().filter(|number: &f64| number.is_finite());

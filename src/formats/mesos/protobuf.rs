@@ -30,7 +30,8 @@ fn read_message(mut input: &[u8], schema: Schema) -> Option<String> {
     while !input.is_empty() {
         let (number, wire, integer, bytes) = next_field(&mut input)?;
         let Some(place) = schema.iter().position(|field| field.0 == number) else { continue };
-        let (kind, value) = (schema[place].2, &mut values[place]);
+        let kind = schema[place].2;
+        let value = &mut values[place];
         match kind {
             // As in protobuf itself, such a field counts as unknown.
             _ if wire != kind.wire_type() => continue,

@@ -81,7 +81,8 @@ pub(super) fn bytes(mib: f64) -> u64 {
 
 fn add_ports(ranges: &Message<'_>, ports: &mut BTreeSet<u16>) -> Result<(), String> {
     ranges.each("range", |range| {
-        let (begin, end) = (range.port("begin")?, range.port("end")?);
+        let begin = range.port("begin")?;
+        let end = range.port("end")?;
         if begin > end {
             return Err(range.error("begin", "is above end; swap them"));
         }

@@ -60,7 +60,8 @@ pub fn translate(info: &TaskInfo, framework: &Framework, node: &Node) -> Result<
     for task in &mut spec.tasks {
         task.legacy_environment = Some(LegacyEnvironment::Mesos);
         name_checked_port(task);
-        let (runtime, name) = (task.runtime.as_str(), &node.name);
+        let runtime = task.runtime.as_str();
+        let name = &node.name;
         if !node.runtimes.contains(runtime) {
             return Err(format!("node {name} has no {runtime} runtime; use another offer"));
         }
@@ -138,7 +139,8 @@ fn program(
     command: &Message<'_>,
     containerizer: Containerizer,
 ) -> Result<(String, Vec<String>), String> {
-    let (value, arguments) = (command.text("value")?, command.texts("arguments")?);
+    let value = command.text("value")?;
+    let arguments = command.texts("arguments")?;
     if value.is_empty() {
         return match containerizer {
             Containerizer::Process => Err(command.missing("value")),

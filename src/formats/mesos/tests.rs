@@ -109,7 +109,8 @@ fn calls_may_have_null_empty_and_unknown_fields() {
     {
         let given =
             json!({ "offer_ids": [{ "value": "o" }], "filters": { "refuse_seconds": seconds } });
-        let (offers, refuse) = (vec!["o".into()], Millis(millis));
+        let offers = vec!["o".into()];
+        let refuse = Millis(millis);
         assert_eq!(kind("DECLINE", given), CallKind::Decline { offers, refuse });
     }
     assert_eq!(
@@ -292,7 +293,9 @@ fn an_allocation_has_the_state_of_a_mesos_task() {
 
 #[test]
 fn events_are_records_of_ascii() {
-    let (mut framework, node, text) = (framework(), node(), "ü\n\u{1f600}");
+    let mut framework = framework();
+    let node = node();
+    let text = "ü\n\u{1f600}";
     assert_eq!(read(event::error(text)), json!({ "type": "ERROR", "error": { "message": text } }));
     assert_eq!(read(event::heartbeat()), json!({ "type": "HEARTBEAT" }));
     let offer = Offer {
@@ -311,7 +314,8 @@ fn events_are_records_of_ascii() {
     assert_eq!(sent["resources"][3]["ranges"], json!({ "range": [{ "begin": 5, "end": 9 }] }));
     assert_eq!(sent["url"]["address"]["ip"], "127.0.0.1");
 
-    let (reason, at) = ("REASON_INVALID_OFFERS", Timestamp(1500));
+    let reason = "REASON_INVALID_OFFERS";
+    let at = Timestamp(1500);
     let status = TaskStatus::from_master("t1", None, TaskState::Dropped, reason, String::new(), at);
     for (is_aware, state) in [(false, "TASK_LOST"), (true, "TASK_DROPPED")] {
         framework.info.partition_aware = is_aware;

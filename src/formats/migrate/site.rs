@@ -190,7 +190,8 @@ pub async fn read_ensemble(address: &str) -> Result<EnsembleUsers, SourceError> 
         names?.into_iter().flatten().map(|name| format!("/{name}")).collect();
     other_znodes.retain(|path| !own.contains(&path.as_str()));
     other_znodes.sort();
-    let (net, mut clients): (SharedNet, _) = (OsNet::shared(), BTreeMap::new());
+    let net: SharedNet = OsNet::shared();
+    let mut clients = BTreeMap::new();
     for server in &servers {
         let Some(text) = query_if_allowed(&net, server, "cons").await else {
             return Ok(EnsembleUsers { other_znodes, clients: None });

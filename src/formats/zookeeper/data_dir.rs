@@ -338,7 +338,8 @@ impl TransactionReader {
             let zxid = match header {
                 Ok(header) => header.zxid,
                 Err(error) => {
-                    let (path, offset) = (path.clone(), reader.offset());
+                    let path = path.clone();
+                    let offset = reader.offset();
                     return Err(DataDirError::Entry { path, offset, error });
                 }
             };
@@ -346,7 +347,8 @@ impl TransactionReader {
                 continue;
             }
             if !follows(self.last, zxid) {
-                let (path, after) = (path.clone(), self.last);
+                let path = path.clone();
+                let after = self.last;
                 return Err(DataDirError::Gap { path, after, found: zxid });
             }
             self.last = zxid;
@@ -408,7 +410,8 @@ mod tests {
     use crate::zookeeper::txn_log_file::LogWriter;
 
     fn put_snapshot(dir: &Path, zxid: i64) -> PathBuf {
-        let (sessions, acls): ([SessionRow; 0], [AclRow; 0]) = ([], []);
+        let sessions: [SessionRow; 0] = [];
+        let acls: [AclRow; 0] = [];
         let mut writer = SnapshotWriter::new(Vec::new(), sessions.iter(), acls.iter()).unwrap();
         let stat = StatPersisted::default();
         writer.node(&NodeRow { path: "", data: None, acl: -1, stat }).unwrap();
@@ -471,7 +474,8 @@ mod tests {
 
     #[test]
     fn logs_may_be_apart() {
-        let (data, logs) = (directory(), directory());
+        let data = directory();
+        let logs = directory();
         fs::create_dir(logs.path().join(VERSION_DIR)).unwrap();
         put_snapshot(data.path(), 2);
         put_log(&logs.path().join(VERSION_DIR), 1..5);

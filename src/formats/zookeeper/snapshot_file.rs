@@ -165,7 +165,8 @@ impl<R: Read> SnapshotReader<R> {
                 }
             }
         };
-        let (offset, place) = (self.window.offset(), self.rows.section());
+        let offset = self.window.offset();
+        let place = self.rows.section();
         let row = self.rows.read(self.window.take(size));
         row.map(Some).map_err(|error| SnapshotError::Row { offset, place, error })
     }
@@ -410,7 +411,8 @@ mod tests {
     }
 
     fn write(tree: &Tree) -> Vec<u8> {
-        let (sessions, acls) = (tree.sessions.iter(), tree.acls.iter());
+        let sessions = tree.sessions.iter();
+        let acls = tree.acls.iter();
         let mut writer = SnapshotWriter::new(Vec::new(), sessions, acls).unwrap();
         for (path, data, acl) in &tree.nodes {
             let stat = StatPersisted { czxid: path.len() as i64, ..StatPersisted::default() };

@@ -54,7 +54,8 @@ fn of_pair(error: KeyPairError, files: &WebFiles) -> TlsError {
 }
 
 fn of_client_ca(path: &Path, reason: impl ToString) -> TlsError {
-    let (path, reason) = (path.display().to_string(), reason.to_string());
+    let path = path.display().to_string();
+    let reason = reason.to_string();
     TlsError::File { flag: "zk-tls-client-ca", path, reason }
 }
 

@@ -135,7 +135,8 @@ impl<R: Read> LogReader<R> {
         let head = self.window.unused();
         let (sum, length) = head[..ENTRY_HEADER_BYTES].split_at(8);
         let number = |bytes: &[u8]| bytes.iter().fold(0, |sum, byte| sum << 8 | i64::from(*byte));
-        let (sum, length) = (number(sum), number(length) as i32);
+        let sum = number(sum);
+        let length = number(length) as i32;
         if length == 0 {
             return Ok(NextItem::End(LogEnd::Clean));
         }
@@ -355,7 +356,8 @@ mod tests {
 
     #[test]
     fn a_torn_tail_is_the_end_and_said() {
-        let (entries, bytes) = (some(), write(&some()));
+        let entries = some();
+        let bytes = write(&some());
         let mut starts = vec![HEADER_BYTES];
         for entry in &entries {
             starts.push(starts[starts.len() - 1] + ENTRY_HEADER_BYTES + entry.len() + 1);
@@ -377,7 +379,8 @@ mod tests {
 
     #[test]
     fn a_damaged_entry_is_never_handed_on() {
-        let (entries, bytes) = (some(), write(&some()));
+        let entries = some();
+        let bytes = write(&some());
         for at in 0..bytes.len() * 8 {
             let mut damaged = bytes.clone();
             damaged[at / 8] ^= 1 << (at % 8);

@@ -142,7 +142,8 @@ impl Properties {
     }
 
     fn required_schemes(&self) -> Option<String> {
-        let (by_sasl, enforced) = ("sessionRequireClientSASLAuth", "enforce.auth.enabled");
+        let by_sasl = "sessionRequireClientSASLAuth";
+        let enforced = "enforce.auth.enabled";
         let schemes = match (self.switch(by_sasl), self.switch(enforced)) {
             (Some(true), _) => "sasl".to_owned(),
             (_, Some(true)) => list(self.text(key::REQUIRED_SCHEMES)?),

@@ -50,7 +50,8 @@ pub(super) fn processes(dir: &Path) -> Option<Vec<u32>> {
         let text = fs::read_to_string(dir.join("cgroup.procs")).ok()?;
         Some(text.lines().filter_map(|line| line.parse().ok()).collect::<Vec<u32>>())
     };
-    let (mut all, mut waiting) = (read(dir)?, subgroups(dir));
+    let mut all = read(dir)?;
+    let mut waiting = subgroups(dir);
     for _ in 0..SUBGROUPS_MAX {
         let Some(dir) = waiting.pop() else { break };
         all.extend(read(&dir).unwrap_or_default());

@@ -61,7 +61,8 @@ pub(super) async fn refresh<F: Future<Output = Result<(), RuntimeError>>>(
     name: fn(usize, &str) -> String,
     send: impl Fn(String) -> F,
 ) -> Result<(), RuntimeError> {
-    let (spec, marker) = (spec.clone(), directory.join(SIGNAL_PENDING_FILE));
+    let spec = spec.clone();
+    let marker = directory.join(SIGNAL_PENDING_FILE);
     let failed =
         |error: io::Error| RuntimeError::Failed(format!("can't write its config: {error}"));
     let written = tokio::task::spawn_blocking(move || write_changed(&spec, &directory, name)).await;
@@ -82,7 +83,8 @@ fn write_changed(
     name: fn(usize, &str) -> String,
 ) -> io::Result<BTreeSet<String>> {
     let marker = directory.join(SIGNAL_PENDING_FILE);
-    let (was_pending, mut signals) = (marker.exists(), BTreeSet::new());
+    let was_pending = marker.exists();
+    let mut signals = BTreeSet::new();
     for (target, content, signal) in signalled_files(spec) {
         let number = spec.options.config.keys().position(|known| known == target).unwrap_or(0);
         let path = directory.join(name(number, target));

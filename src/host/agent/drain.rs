@@ -89,8 +89,10 @@ impl SelfDrain {
 
     #[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
     async fn drain(&mut self, deadline: Millis, events: &mpsc::Sender<Event>) {
-        let (mut step, mut answered_at) = (Step::Inspect, Instant::now());
-        let (mut remaining, mut has_warned) = (0, false);
+        let mut step = Step::Inspect;
+        let mut answered_at = Instant::now();
+        let mut remaining = 0;
+        let mut has_warned = false;
         loop {
             match self.call(step, deadline).await {
                 Ok(reply) if step == Step::Inspect => {

@@ -224,7 +224,9 @@ async fn run_agent(
     }
     let cleanup = Arc::new(Notify::new());
     if runtimes.is_real_host {
-        let (owner, servers, wake) = (owner_watch.clone(), leader_link.members(), cleanup.clone());
+        let owner = owner_watch.clone();
+        let servers = leader_link.members();
+        let wake = cleanup.clone();
         let task =
             GarbageCollector { env: env.clone(), events: events.clone(), owner, servers, wake };
         tracker.spawn(until_cancelled(down.clone(), task.run()));
@@ -647,7 +649,8 @@ impl EventLoop {
             Action::Report(report) => {
                 if let Some(alloc) = self.converge.allocs().get(&report.id) {
                     let now = self.time.now();
-                    let (job, index) = (alloc.assignment.spec.id(), alloc.assignment.index);
+                    let job = alloc.assignment.spec.id();
+                    let index = alloc.assignment.index;
                     for entry in
                         self.journal.lines_for(now, &report, |task| alloc.starts_in(now, task))
                     {
@@ -743,7 +746,8 @@ impl EventLoop {
     }
 
     fn spawn(&self, job: impl Future<Output = Option<Event>> + Send + 'static) {
-        let (events, end) = (self.events.clone(), self.jobs_end.clone());
+        let events = self.events.clone();
+        let end = self.jobs_end.clone();
         self.jobs.spawn(async move {
             tokio::select! {
                 event = job => if let Some(event) = event {

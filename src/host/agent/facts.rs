@@ -110,7 +110,8 @@ fn attributes(config: &Config) -> BTreeMap<String, String> {
 }
 
 fn resources(config: &Config) -> Resources {
-    let (own, overrides) = (&config.reserved, &config.resources);
+    let own = &config.reserved;
+    let overrides = &config.resources;
     let container = ContainerGroup::of(config);
     let cpu_limit = container.as_ref().and_then(ContainerGroup::cpu_limit);
     let memory_limit = container.as_ref().and_then(ContainerGroup::memory_limit);

@@ -46,7 +46,8 @@ impl AllocJournal {
         let Some(story) = self.0.get_mut(&report.id) else {
             // What ended before this agent started was logged by the last one.
             let runs = report.status == AllocStatus::Running;
-            let (status, paid_until) = (report.status, now);
+            let status = report.status;
+            let paid_until = now;
             let story =
                 JournalEntry { status, restarts, ran: runs, limiter_at: paid_until, suppressed: 0 };
             self.0.insert(report.id, story);
@@ -72,7 +73,8 @@ impl AllocJournal {
                     0 => "now".to_owned(),
                     seconds => format!("in {}", Millis::from_secs(seconds)),
                 };
-                let (end, count) = (format_task_end(task), task.restarts);
+                let end = format_task_end(task);
+                let count = task.restarts;
                 lines.push(format!("{who}{end}; restarting it {when} (restart {count})"));
             }
         }

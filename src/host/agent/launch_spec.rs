@@ -456,11 +456,14 @@ mod tests {
         spec.tasks[0].legacy_environment = Some(LegacyEnvironment::Mesos);
         let ports = [("http".parse().unwrap(), 31_000)].into();
         let grant = Grant { ports, mesos_task: Some("t.1".to_owned()).into(), ..Grant::default() };
-        let (id, spec, owners) = (AllocId(7), spec.into(), Vec::new());
+        let id = AllocId(7);
+        let spec = spec.into();
+        let owners = Vec::new();
         let assignment =
             Assignment { id, version: 1, index: 0, grant, spec, owners, is_canary: false };
         let owner = TaskOwner { cluster_id: 1, node: "n1".parse().unwrap() };
-        let (task, bind) = ("web".parse().unwrap(), Ipv4Addr::LOCALHOST.into());
+        let task = "web".parse().unwrap();
+        let bind = Ipv4Addr::LOCALHOST.into();
         let mut order = LaunchSpec::new(&assignment, &task, &owner, "10.0.0.1", bind).unwrap();
         order.environment.retain(|name, _| !name.starts_with("ORCH_"));
         assert_eq!(order.environment, BTreeMap::from([(MESOS_TASK_ID.into(), "t.1".into())]));
@@ -487,7 +490,8 @@ mod tests {
                 owners: Vec::new(),
             };
             let owner = TaskOwner { cluster_id: 1, node: "n1".parse().unwrap() };
-            let (task, address) = ("web".parse().unwrap(), "10.0.0.1");
+            let task = "web".parse().unwrap();
+            let address = "10.0.0.1";
             let bind = "0.0.0.0".parse().unwrap();
             LaunchSpec::new(&assignment, &task, &owner, address, bind).unwrap().environment
         };

@@ -655,8 +655,8 @@ impl LeaderStream {
                 }
             }
             Some(to_agent::Message::Orders(Orders { run, stop, forget })) => {
-                let (run, stop) =
-                    (decode_assignments(&run, &mut link.assignments)?, decode_stops(stop)?);
+                let run = decode_assignments(&run, &mut link.assignments)?;
+                let stop = decode_stops(stop)?;
                 forget.iter().for_each(|id| link.assignments.remove(AllocId(*id)));
                 let forget = forget.into_iter().map(AllocId).collect();
                 let event = converge::Event::Orders { run, stop, forget };
@@ -677,7 +677,8 @@ impl LeaderStream {
     }
 
     fn open_session(&self, link: &LeaderLink, open: OpenSession) {
-        let (client, events) = (self.client.clone(), link.events.clone());
+        let client = self.client.clone();
+        let events = link.events.clone();
         let parts = (link.clock.clone(), link.offload, link.output.clone(), link.network.clone());
         let permit = link.sessions.clone().try_acquire_owned().ok();
         tokio::spawn(async move {

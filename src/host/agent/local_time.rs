@@ -29,7 +29,8 @@ impl LocalTime {
 
     /// Reads the clock again, and returns by how many milliseconds it was set, if it was.
     pub(super) fn detect_jump(&mut self) -> Option<i64> {
-        let (now, uptime) = (self.clock.now(), self.clock.uptime());
+        let now = self.clock.now();
+        let uptime = self.clock.uptime();
         let passed = uptime.saturating_sub(self.uptime).as_millis();
         let expected = self.now + Millis(u64::try_from(passed).unwrap_or(u64::MAX));
         let by = now.0.cast_signed().saturating_sub(expected.0.cast_signed());

@@ -274,7 +274,8 @@ impl LogFiles {
         let mut files = self.snapshot();
         // The file and offset at which each of them starts.
         let mut starts: VecDeque<(usize, u64)> = VecDeque::new();
-        let (mut joiner, mut filter) = (LineJoiner::default(), LogFilter::new(query));
+        let mut joiner = LineJoiner::default();
+        let mut filter = LogFilter::new(query);
         let mut begins: [Option<(usize, u64)>; 2] = [None, None];
         let mut text = Vec::new();
         for (number, file) in files.iter_mut().enumerate() {
@@ -285,7 +286,8 @@ impl LogFiles {
                     break;
                 }
                 let Some(piece) = (self.parse)(&text) else { continue };
-                let (stream, complete) = (usize::from(piece.stderr), piece.complete);
+                let stream = usize::from(piece.stderr);
+                let complete = piece.complete;
                 let begin = *begins[stream].get_or_insert((number, at));
                 // `any` would hide the remaining parts of a long line from the filter.
                 let selected = joiner.push(piece).into_iter().flat_map(|line| filter.push(line));
@@ -327,7 +329,9 @@ pub(super) struct LogFollower {
 
 impl LogFollower {
     fn of(log: LogFiles) -> Self {
-        let (files, joiner, text) = (VecDeque::new(), LineJoiner::default(), Vec::new());
+        let files = VecDeque::new();
+        let joiner = LineJoiner::default();
+        let text = Vec::new();
         Self { log, files, joiner, text, missed: false }
     }
 

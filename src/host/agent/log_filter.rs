@@ -114,7 +114,8 @@ impl<'q> LogFilter<'q> {
         if line.gap || !query.has_filter() {
             return vec![line];
         }
-        let (stream, more) = (usize::from(line.stderr), line.more);
+        let stream = usize::from(line.stderr);
+        let more = line.more;
         if let Some(start @ LineStart::Selected { context }) = self.starts[stream] {
             self.starts[stream] = more.then_some(start);
             return vec![OutputLine { context, ..line }];
@@ -132,7 +133,8 @@ impl<'q> LogFilter<'q> {
     }
 
     fn select(&mut self, stream: usize) -> Vec<OutputLine> {
-        let (query, held) = (self.query, &mut self.held[stream]);
+        let query = self.query;
+        let held = &mut self.held[stream];
         let Some(&OutputLine { at, stderr, more, .. }) = held.last() else { return Vec::new() };
         let matches = |text: &[u8]| line_matches(text, query.grep.as_ref(), &query.fields);
         let is_match = match held.as_slice() {
@@ -175,11 +177,13 @@ mod tests {
     fn selected(query: &LogQuery, texts: &str) -> String {
         let mut filter = LogFilter::new(query);
         let lines = texts.split(' ').flat_map(|text| {
-            let (more, text) = (text.ends_with('+'), text.to_owned().into());
+            let more = text.ends_with('+');
+            let text = text.to_owned().into();
             filter.push(OutputLine { at: 1, text, more, ..OutputLine::default() })
         });
         let shown = lines.map(|line| {
-            let (gap, mark) = ("/".repeat(line.skipped.into()), "-".repeat(line.context.into()));
+            let gap = "/".repeat(line.skipped.into());
+            let mark = "-".repeat(line.context.into());
             format!("{gap}{mark}{}", String::from_utf8_lossy(&line.text))
         });
         shown.collect::<Vec<_>>().join(" ")

@@ -127,7 +127,8 @@ mod tests {
             drop(lines);
             assert!(!scan.proceed(1));
         }
-        let (query, (sink, _lines)) = (search(&ONE, Duration::ZERO), mpsc::channel(1));
+        let query = search(&ONE, Duration::ZERO);
+        let (sink, _lines) = mpsc::channel(1);
         let mut scan = LogScan::new(&query, &sink);
         while scan.proceed(CLOCK_BYTES) {}
         assert!(query.search.as_ref().unwrap().has_timed_out());
@@ -139,7 +140,8 @@ mod tests {
         let query = search(&ONE, Duration::MAX);
         let line = OutputLine { at: 1, text: "a".into(), ..OutputLine::default() };
         for finds in [false, true] {
-            let ((sink, lines), (other, _others)) = (mpsc::channel(1), mpsc::channel(1));
+            let (sink, lines) = mpsc::channel(1);
+            let (other, _others) = mpsc::channel(1);
             let mut first = LogScan::new(&query, &sink);
             assert!(first.proceed(1));
             assert_eq!(ONE.available_permits(), 0);

@@ -43,7 +43,8 @@ impl RuntimeMonitor {
             if self.events.send(up).await.is_err() {
                 return;
             }
-            let (runtime, message) = (runtime.name(), self.watch(runtime.as_ref()).await);
+            let message = self.watch(runtime.as_ref()).await;
+            let runtime = runtime.name();
             if self.events.send(Event::Down { runtime, message }).await.is_err() {
                 return;
             }

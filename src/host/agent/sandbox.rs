@@ -73,7 +73,8 @@ impl FetchContext<'_> {
     /// gets the same file and needs no server. Projects share nothing: knowing a digest grants no
     /// access.
     fn key(&self, fetch: &Fetch) -> String {
-        let (project, url) = (self.job.project.as_str(), fetch.url.as_str());
+        let project = self.job.project.as_str();
+        let url = fetch.url.as_str();
         let secret = fetch.secret.as_ref().map_or("", SecretName::as_str);
         let user = match self.alloc {
             Some(alloc) => format!("{} {alloc}", self.job),
@@ -183,7 +184,8 @@ impl Sandboxes {
             return Ok(());
         }
         let keys: Vec<String> = spec.options.fetch.iter().map(|fetch| request.key(fetch)).collect();
-        let (files, this) = (self.fetch(&spec, request).await?, self.clone());
+        let files = self.fetch(&spec, request).await?;
+        let this = self.clone();
         let tried = spawn_blocking(move || {
             this.cache.trim(&keys);
             create_dir(&this.dir, 0o711).map_err(failed)?;
@@ -217,7 +219,8 @@ impl Sandboxes {
         for fetch in &task.options.fetch {
             let file = match fetch.local_path() {
                 Some(_) => {
-                    let (fetch, roots) = (fetch.clone(), self.volume_roots.clone());
+                    let fetch = fetch.clone();
+                    let roots = self.volume_roots.clone();
                     spawn_blocking(move || open_local(&fetch, &roots)).await.map_err(failed)?
                 }
                 None => self.open_remote(fetch, request, loopback).await,
@@ -263,7 +266,8 @@ impl Sandboxes {
 
     /// Creates the directories of a launch spec; with `files`, a new sandbox too. Blocks.
     fn fill(&self, order: &mut LaunchSpec, files: Option<Vec<File>>) -> Result<(), RuntimeError> {
-        let (spec, mut links) = (&mut order.spec, Vec::new());
+        let spec = &mut order.spec;
+        let mut links = Vec::new();
         let is_process = spec.runtime == TaskRuntime::Process;
         for (target, scratch) in &spec.options.scratch {
             let dir = self.dir.join(order.key.alloc.to_string()).join(SCRATCH).join(&scratch.name);
@@ -356,7 +360,8 @@ fn open_local(fetch: &Fetch, roots: &[PathBuf]) -> Result<File, String> {
         return Err("it is a directory; fetch an archive of it, or use a volume".to_owned());
     }
     let read = || {
-        let (mut file, mut digest) = (open_file(&path)?, Context::new(&SHA256));
+        let mut file = open_file(&path)?;
+        let mut digest = Context::new(&SHA256);
         let mut chunk = vec![0; 64 << 10];
         while let (Some(_), read @ 1..) = (&fetch.sha256, file.read(&mut chunk)?) {
             digest.update(chunk.get(..read).unwrap_or_default());
@@ -440,12 +445,15 @@ mod tests {
     #[test]
     fn both_files_of_docker_login_are_read_and_no_link_is_followed() {
         let auths = r#"{"registry.example:5000": {"auth": "bWU6cHc="}}"#;
-        let (image, dir) = ("registry.example:5000/app:1", tempfile::tempdir().unwrap());
+        let image = "registry.example:5000/app:1";
+        let dir = tempfile::tempdir().unwrap();
         let sandbox = |name: &str| {
             fs::create_dir(dir.path().join(name)).unwrap();
             dir.path().join(name)
         };
-        let (new, old, linked) = (sandbox("new"), sandbox("old"), sandbox("linked"));
+        let new = sandbox("new");
+        let old = sandbox("old");
+        let linked = sandbox("linked");
         fs::write(sandbox("new/.docker").join("config.json"), format!(r#"{{"auths": {auths}}}"#))
             .unwrap();
         fs::write(old.join(".dockercfg"), auths).unwrap();

@@ -41,10 +41,12 @@ impl ServiceDns {
         if config.dns == DnsListen::None {
             return None;
         }
-        let (services, stop) = (Services::default(), CancellationToken::new());
+        let services = Services::default();
+        let stop = CancellationToken::new();
         // Before the first question comes.
         services.load(&config.data_dir.join(FILE));
-        let (choice, legacy) = (config.dns.clone(), config.legacy_domain.clone());
+        let choice = config.dns.clone();
+        let legacy = config.legacy_domain.clone();
         let dns = Dns::start(choice, legacy, services.clone(), env.clock.clone(), stop.clone());
         Some(Self { dns, services, _end: stop.clone().drop_guard(), stop })
     }
@@ -61,7 +63,8 @@ impl ServiceDns {
         store: &AgentStore,
         servers: watch::Receiver<Vec<String>>,
     ) -> impl Future<Output = ()> + Send + 'static + use<> {
-        let (net, clock) = (env.members.clone(), env.clock.clone());
+        let net = env.members.clone();
+        let clock = env.clock.clone();
         let source = ServiceSource { net, clock, servers, file: store.dir().join(FILE) };
         follow(source, self.services.clone(), self.stop.clone())
     }
@@ -75,7 +78,8 @@ pub(super) fn follow_without_dns(
     servers: watch::Receiver<Vec<String>>,
     stop: CancellationToken,
 ) -> (Services, impl Future<Output = ()> + Send + 'static + use<>) {
-    let (net, clock) = (env.members.clone(), env.clock.clone());
+    let net = env.members.clone();
+    let clock = env.clock.clone();
     let source = ServiceSource { net, clock, servers, file: store.dir().join(FILE) };
     let services = Services::default();
     services.load(&source.file);

@@ -18,7 +18,8 @@ impl AgentSession {
         incoming: &mut Streaming<SessionFrame>,
     ) -> Result<(), SessionFailure> {
         let view = single_task(views)?;
-        let (key, path) = (&view.key, request.path.as_str());
+        let key = &view.key;
+        let path = request.path.as_str();
         if path.is_empty() || path.len() > FILE_PATH_BYTES_MAX || path.contains('\0') {
             let text = format!("the path must have 1 to {FILE_PATH_BYTES_MAX} bytes and no NUL");
             return Err(SessionFailure("refused", text));

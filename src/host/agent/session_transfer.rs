@@ -169,7 +169,8 @@ impl VolumeTransfer<'_> {
         incoming: &mut Streaming<SessionFrame>,
     ) -> Result<(), SessionFailure> {
         let access = self.session.volume_access().await?;
-        let (mut lock, copier) = (None, Arc::default());
+        let mut lock = None;
+        let copier = Arc::default();
         if !is_sender {
             lock = Some(self.lock().await?);
             let has_id = VolumeIdentity(self.request.identity.clone()).is_assigned();
@@ -187,8 +188,8 @@ impl VolumeTransfer<'_> {
             }
             self.check(lock.is_some()).await?;
             self.compared.store(0, Ordering::Relaxed);
-            let ((to_copier, input), (output, mut from_copier)) =
-                (mpsc::channel(QUEUE_CAPACITY), mpsc::channel(QUEUE_CAPACITY));
+            let (to_copier, input) = mpsc::channel(QUEUE_CAPACITY);
+            let (output, mut from_copier) = mpsc::channel(QUEUE_CAPACITY);
             let pass = VolumePass {
                 is_sender,
                 is_last,

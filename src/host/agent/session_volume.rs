@@ -40,7 +40,8 @@ impl AgentSession {
         }
         let EngineAccess { docker, owner, config, tasks, .. } = self.engine().await?;
         let VolumeRequest { name, project, live, .. } = request;
-        let (output, clock) = (self.output.clone(), self.clock.clone());
+        let output = self.output.clone();
+        let clock = self.clock.clone();
         let operation = VolumeOperation { docker, owner, name, project, tasks, output, clock };
         match action {
             VolumeAction::Remove => Ok(detached(async move { operation.remove().await }).await?),

@@ -330,7 +330,8 @@ impl AgentSession {
                 search: searches.then(LogSearch::new),
             };
             let (sink, lines) = mpsc::channel(LINE_QUEUE_CAPACITY);
-            let (session, key) = (self.clone(), TaskKey { alloc, task: task.clone() });
+            let session = self.clone();
+            let key = TaskKey { alloc, task: task.clone() };
             let read = tokio::spawn(async move {
                 match session.resolve_tail(&key, query).await? {
                     Some(query) => session.read(key, query, sink).await,
@@ -355,7 +356,8 @@ impl AgentSession {
         let now = self.clock.now().0.saturating_mul(1_000_000);
         let start = match self.earliest(key, matches.clone()).await {
             Ok(Some(first)) => {
-                let (tail, until) = (Some(before), Some(first.saturating_sub(1)));
+                let tail = Some(before);
+                let until = Some(first.saturating_sub(1));
                 let earlier = LogQuery { tail, until, grep: None, fields: Vec::new(), ..matches };
                 self.earliest(key, earlier).await?.unwrap_or(first)
             }

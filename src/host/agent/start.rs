@@ -45,7 +45,8 @@ impl TaskStart {
         if let Some(image) = image.unwrap_or(Err(RuntimeError::Cancelled))? {
             self.order.image_id = Some(image.reference.id.clone());
             if let Some(choice) = &self.order.image_choice {
-                let (key, image) = (self.order.key.clone(), Box::new(image.bounded()));
+                let key = self.order.key.clone();
+                let image = Box::new(image.bounded());
                 let _ = self
                     .events
                     .send(Event::Reconcile(converge::Event::Resolved { key, image }))

@@ -104,7 +104,8 @@ pub trait VolumeStore: Send + Sync {
     fn run_pass<'a>(&'a self, name: &'a str, mut pass: VolumePass) -> RuntimeFuture<'a, u128> {
         Box::pin(async move {
             let root = self.directory(Some(name)).await?.path;
-            let (copier, scratch) = (pass.copier.clone(), pass.scratch.clone());
+            let copier = pass.copier.clone();
+            let scratch = pass.scratch.clone();
             blocking(move || {
                 let (sender, receiver) = &mut *copier.lock();
                 if pass.is_sender {

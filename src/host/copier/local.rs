@@ -49,7 +49,8 @@ impl LocalCopy {
         last: Option<T>,
         is_cancelled: &(dyn Fn() -> bool + Sync),
     ) -> io::Result<()> {
-        let (changes, index) = (sync_channel(QUEUE_CAPACITY), sync_channel(QUEUE_CAPACITY));
+        let changes = sync_channel(QUEUE_CAPACITY);
+        let index = sync_channel(QUEUE_CAPACITY);
         let sending = LocalChannel(changes.0, index.1, is_cancelled);
         let receiving = LocalChannel(index.0, changes.1, is_cancelled);
         let Self { from, to, sender, receiver } = self;

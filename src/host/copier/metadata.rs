@@ -77,7 +77,8 @@ fn attributes(path: &str) -> io::Result<Vec<ExtendedAttribute>> {
 /// The order matters: a new owner clears capabilities and the set-user-ID bit, and an ACL changes
 /// the mode.
 pub(crate) fn write(handle: &File, put: &PutEntry) -> io::Result<()> {
-    let (path, entry) = (path_of(handle), &put.entry);
+    let path = path_of(handle);
+    let entry = &put.entry;
     let found = read(handle, &fs::fstat(handle)?, &entry.path)?;
     if found == *entry {
         return Ok(());

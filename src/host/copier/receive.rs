@@ -205,7 +205,8 @@ impl TreeWriter<'_> {
     }
 
     fn put(&mut self, put: PutEntry) -> io::Result<()> {
-        let (root, path) = (self.root, &put.entry.path);
+        let root = self.root;
+        let path = &put.entry.path;
         let file = if path.is_empty() && self.open.is_empty() {
             root.try_clone()?
         } else {
@@ -262,7 +263,8 @@ fn open(directory: &File, name: &[u8], put: &PutEntry) -> io::Result<File> {
 
 fn close(file: &File, put: &PutEntry) -> io::Result<()> {
     if put.entry.kind().is_file() {
-        let (stat, size) = (fs::fstat(file)?, put.entry.size);
+        let stat = fs::fstat(file)?;
+        let size = put.entry.size;
         if stat.st_size as u64 != size {
             file.set_len(size)?;
         }

@@ -191,7 +191,8 @@ impl TreeScan<'_> {
     }
 
     fn visit(&mut self, file: &WalkedFile<'_>) -> io::Result<()> {
-        let (path, kind) = (file.path, FileType::from_raw_mode(file.stat.st_mode));
+        let path = file.path;
+        let kind = FileType::from_raw_mode(file.stat.st_mode);
         self.sink.advance(0)?;
         let old = self.seek_entry(path)?;
         let first = self.links.get(&(file.stat.st_dev, file.stat.st_ino));

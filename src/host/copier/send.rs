@@ -42,7 +42,8 @@ impl TreeSender {
         is_last: bool,
         channel: &mut dyn CopyChannel,
     ) -> io::Result<u128> {
-        let (root, began) = (self.open(path)?, now());
+        let root = self.open(path)?;
+        let began = now();
         let is_tracked =
             !is_last && tracks_mapped_writes(&root)? && rustix::fs::syncfs(&root).is_ok();
         let settled_before = is_tracked.then(|| began.saturating_sub(self.settle_time));
@@ -71,8 +72,8 @@ impl TreeSender {
 
     fn open(&mut self, path: &Path) -> io::Result<File> {
         let root = File::open(path)?;
-        let (first, now) =
-            (self.root.get_or_insert(root.try_clone()?).metadata()?, root.metadata()?);
+        let first = self.root.get_or_insert(root.try_clone()?).metadata()?;
+        let now = root.metadata()?;
         if (first.dev(), first.ino()) != (now.dev(), now.ino()) {
             return Err(io::Error::other(format!(
                 "{} was replaced or unmounted during the copy",

@@ -78,7 +78,8 @@ impl TestPair {
         is_last: bool,
         intercept: &mut (dyn FnMut(&mut Vec<u8>) + Send),
     ) -> io::Result<bool> {
-        let ((to, changes), (index, from)) = (mpsc::channel(), mpsc::channel());
+        let (to, changes) = mpsc::channel();
+        let (index, from) = mpsc::channel();
         let top = self.top.path();
         std::thread::scope(|scope| {
             let received = scope.spawn(|| {

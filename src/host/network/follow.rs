@@ -154,7 +154,8 @@ async fn look_up(services: &Services) {
 }
 
 async fn save(source: &ServiceSource, services: &Services) {
-    let (services, file) = (services.clone(), source.file.clone());
+    let services = services.clone();
+    let file = source.file.clone();
     let saved = tokio::task::spawn_blocking(move || services.save(&file)).await;
     if let Ok(Err(error)) = saved {
         tracing::warn!(%error, "can't save the copy of all services; a restart may begin without one");

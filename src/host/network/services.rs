@@ -298,7 +298,8 @@ impl Services {
         if message.all {
             *parts = Some(ServiceCatalog::default());
         }
-        let (position, cluster_id) = (message.position, message.cluster_id);
+        let position = message.position;
+        let cluster_id = message.cluster_id;
         let mut list = parts.take();
         let mut changed = ChangedServices { all: list.is_some(), ..ChangedServices::default() };
         if !changed.all && self.change_feed.get().is_some() {

@@ -44,8 +44,10 @@ impl UdpListener {
     }
 
     fn try_receive(&self, buffer: &mut [u8]) -> io::Result<(usize, UdpPeer)> {
-        let (mut parts, mut control) = ([IoSliceMut::new(buffer)], nix::cmsg_space!(in6_pktinfo));
-        let (socket, flags) = (self.0.as_raw_fd(), MsgFlags::empty());
+        let mut parts = [IoSliceMut::new(buffer)];
+        let mut control = nix::cmsg_space!(in6_pktinfo);
+        let socket = self.0.as_raw_fd();
+        let flags = MsgFlags::empty();
         let message = recvmsg::<SockaddrStorage>(socket, &mut parts, Some(&mut control), flags)?;
         let address = message.address.and_then(|from| match from.as_sockaddr_in() {
             Some(from) => Some(SocketAddr::from(*from)),
@@ -70,7 +72,8 @@ impl UdpListener {
             PacketInfo::V4(info) => ControlMessage::Ipv4PacketInfo(info),
             PacketInfo::V6(info) => ControlMessage::Ipv6PacketInfo(info),
         });
-        let (parts, to) = ([IoSlice::new(bytes)], SockaddrStorage::from(peer.address));
+        let parts = [IoSlice::new(bytes)];
+        let to = SockaddrStorage::from(peer.address);
         let sent =
             sendmsg(self.0.as_raw_fd(), &parts, control.as_slice(), MsgFlags::empty(), Some(&to));
         if let Err(error) = sent {

@@ -80,7 +80,9 @@ impl Ruleset {
     /// Not all kernels can match a bridge's name, so an unbound port is found by its addresses.
     fn bridge_table(&self, change: &mut Transaction) {
         change.table(NFPROTO_BRIDGE);
-        let (mut ports, mut macs, mut bound) = (Vec::new(), Vec::new(), Vec::new());
+        let mut ports = Vec::new();
+        let mut macs = Vec::new();
+        let mut bound = Vec::new();
         for Binding { port, mac, address, .. } in &self.bindings {
             let port = format!("{port:\0<16}");
             ports.extend(port.as_bytes());
@@ -90,7 +92,8 @@ impl Ruleset {
         change.set("ports", PORT, &ports);
         change.set("macs", MAC, &macs);
         change.set("bound", BINDING, &bound);
-        let (ip, arp) = (|| rule().is(ETHER_TYPE, &[8, 0]), || rule().is(ETHER_TYPE, &[8, 6]));
+        let ip = || rule().is(ETHER_TYPE, &[8, 0]);
+        let arp = || rule().is(ETHER_TYPE, &[8, 6]);
         let on_port = |field| rule().in_set(&[field], "ports").deny();
         let sources = vec![
             ip().in_set(&[IIFNAME, ETHER_SADDR, SADDR], "bound").accept(),
@@ -122,7 +125,8 @@ impl Ruleset {
     fn ip_table(&self, change: &mut Transaction) {
         change.table(NFPROTO_IPV4);
         let allow = |rule: Rule| rule.mark(MARK).accept();
-        let (reply, icmp) = (|| rule().is(CT_DIRECTION, &[REPLY]), || rule().is(L4PROTO, &[ICMP]));
+        let reply = || rule().is(CT_DIRECTION, &[REPLY]);
+        let icmp = || rule().is(L4PROTO, &[ICMP]);
         let dns = |protocol| from_device(BRIDGE).is(L4PROTO, &[protocol]).is(DPORT, &[0, 53]);
         let to_node = [reply(), icmp().is(ICMP_TYPE, &[ICMP_ECHO]), dns(UDP), dns(TCP)];
         change.chain("node", None, to_node.into_iter().map(allow).chain([rule().deny()]).collect());
@@ -131,7 +135,8 @@ impl Ruleset {
             rule().is(DADDR, &node_address(self.block).octets()).goto("node"),
         ];
         for (number, network) in self.networks.iter().enumerate() {
-            let (members, callers) = (format!("members{number}"), format!("callers{number}"));
+            let members = format!("members{number}");
+            let callers = format!("callers{number}");
             let keys: Vec<_> = network.members.iter().flat_map(Ipv4Addr::octets).collect();
             change.set(&members, ADDRESS, &keys);
             rules.push(allow(rule().in_set(&[SADDR], &members).in_set(&[DADDR], &members)));

@@ -119,7 +119,8 @@ impl std::fmt::Debug for Overlay {
 impl Overlay {
     /// Creates the data path, or adopts that of an earlier process without interrupting it.
     pub fn start(config: Config, topology: &Topology) -> io::Result<Self> {
-        let (range, block) = (config.range, config.block);
+        let range = config.range;
+        let block = config.block;
         if !range.contains(&block) || block.prefix_len() > 30 {
             return Err(io::Error::other(format!("{block} is not a valid block of {range}")));
         }
@@ -128,7 +129,8 @@ impl Overlay {
         if !routing::is_installed(range)? {
             routing::check_range(range)?;
         }
-        let (peers, networks) = (usable_peers(&config, topology), topology.networks.clone());
+        let peers = usable_peers(&config, topology);
+        let networks = topology.networks.clone();
         let (tunnel, installed, nat, probes) = Default::default();
         let mut host =
             HostState { config, tunnel, mtu: MTU, peers, networks, installed, nat, probes };

@@ -86,7 +86,8 @@ impl Tunnel for KernelTunnel {
     fn set_peers(&mut self, peers: &Peers) -> io::Result<()> {
         let is_rotating = peers.values().any(|peer| peer.next_key.is_some());
         let wanted = by_key(peers, &if is_rotating { self.status()? } else { Vec::new() });
-        let (mut changes, mut changed_blocks) = (Vec::new(), Vec::new());
+        let mut changes = Vec::new();
+        let mut changed_blocks = Vec::new();
         for (key, config) in &wanted {
             let known = self.configured.entry(*key).or_default();
             if *known != Some(*config) {
@@ -153,7 +154,8 @@ pub(crate) fn by_key(peers: &Peers, status: &[PeerStatus]) -> BTreeMap<PublicKey
 }
 
 fn encode_peer(key: &PublicKey, (endpoint, block): PeerConfig) -> Payload {
-    let (inet, port) = (u16::from(AF_INET).to_ne_bytes(), endpoint.port().to_be_bytes());
+    let inet = u16::from(AF_INET).to_ne_bytes();
+    let port = endpoint.port().to_be_bytes();
     // A `sockaddr_in` or `sockaddr_in6`.
     let endpoint = match endpoint {
         SocketAddr::V4(to) => [&inet[..], &port, &to.ip().octets(), &[0; 8]].concat(),

@@ -68,7 +68,8 @@ impl Link {
     /// From the alias `ADDRESS MAC [PID [dns]]`.
     pub(crate) fn binding(&self) -> Option<Binding> {
         let mut words = self.alias.split(' ');
-        let (address, mac) = (words.next()?.parse().ok()?, parse_mac(words.next()?)?);
+        let address = words.next()?.parse().ok()?;
+        let mac = parse_mac(words.next()?)?;
         let pid = words.next().and_then(|pid| pid.parse().ok());
         let process =
             pid.map(|pid| ContainerProcess { pid, redirects_dns: words.next().is_some() });

@@ -60,7 +60,8 @@ impl ContainerNat {
         let mut earlier = std::mem::take(&mut self.installed);
         for binding in bindings {
             let Some(process) = binding.process else { continue };
-            let (address, wanted) = (binding.address, services_of(networks, binding.address));
+            let address = binding.address;
+            let wanted = services_of(networks, binding.address);
             let old = earlier.remove(&binding.port).filter(|(old, _)| old == binding);
             let has_failed = matches!(old, Some((_, None)));
             let mut installed = old.and_then(|(_, services)| services).filter(|old| *old == wanted);
@@ -99,10 +100,13 @@ fn install(
     process: ContainerProcess,
     services: &Services,
 ) -> io::Result<()> {
-    let (mut members, mut output, mut postrouting) = (Vec::new(), Vec::new(), Vec::new());
+    let mut members = Vec::new();
+    let mut output = Vec::new();
+    let mut postrouting = Vec::new();
     // Without a member, the host refuses the packet.
     for (address, ready) in services.iter().filter(|(_, ready)| !ready.is_empty()) {
-        let (first, count) = (members.len() as u32, ready.len() as u32);
+        let first = members.len() as u32;
+        let count = ready.len() as u32;
         let to_service = rule().is(DADDR, &address.octets());
         output.push(to_service.random_address("members", first, count).nat(Nat::Destination));
         members.extend(ready);

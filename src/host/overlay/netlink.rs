@@ -154,7 +154,8 @@ fn send(protocol: Option<Protocol>, bytes: &[u8]) -> io::Result<OwnedFd> {
 }
 
 fn receive(socket: &OwnedFd, flags: RecvFlags) -> Result<Vec<Vec<u8>>, Errno> {
-    let (mut buffer, mut replies) = (vec![0; 1 << 16], Vec::new());
+    let mut buffer = vec![0; 1 << 16];
+    let mut replies = Vec::new();
     loop {
         let (len, _) = retry_on_intr(|| net::recv(socket, &mut buffer[..], flags))?;
         if read_replies(&buffer[..len], &mut replies)? {

@@ -38,7 +38,8 @@ pub(crate) fn send_one(to: Ipv4Addr) -> io::Result<()> {
 
 /// Sends packets of ascending sizes. Returns the largest with a reply, and its round trip.
 fn probe(socket: &OwnedFd, sizes: &[u32]) -> Option<(u32, Duration)> {
-    let (mut best, mut buffer) = (None, [0; 2048]);
+    let mut best = None;
+    let mut buffer = [0; 2048];
     for _ in 0..ATTEMPTS {
         let begin = Instant::now();
         sizes.iter().for_each(|size| send(socket, *size));

@@ -35,7 +35,8 @@ fn port_name(last: u8) -> String {
 
 /// The time for a connection from the thread's namespace to a probe.
 pub(crate) fn connect(block: Ipv4Net, last: u8) -> Option<Duration> {
-    let (begin, to) = (Instant::now(), SocketAddr::from((address(block, last), PORT)));
+    let begin = Instant::now();
+    let to = SocketAddr::from((address(block, last), PORT));
     TcpStream::connect_timeout(&to, CONNECT_TIMEOUT).ok().map(|_| begin.elapsed())
 }
 
@@ -48,8 +49,9 @@ pub(crate) struct Probes {
 impl Probes {
     pub(crate) fn create(config: &Config, bridge: u32) -> io::Result<Self> {
         let create = |last| -> io::Result<_> {
-            let (namespace, name, own) =
-                (Namespace::new()?, port_name(last), address(config.block, last));
+            let namespace = Namespace::new()?;
+            let name = port_name(last);
+            let own = address(config.block, last);
             links::delete(&name)?;
             namespace.connect(&name, [2, 0x6f, 0x72, 0x63, 0x68, last])?;
             let port = links::up(links::index(&name)?).u32(IFLA_MTU, MTU);
@@ -65,7 +67,8 @@ impl Probes {
             links::bind(own, &format!("02:6f:72:63:68:{last:02x}"), None)?;
             Ok((namespace, listener))
         };
-        let ((caller, first), (_, second)) = (create(CALLER)?, create(LISTENER)?);
+        let (caller, first) = create(CALLER)?;
+        let (_, second) = create(LISTENER)?;
         Ok(Self { caller, listeners: [first, second] })
     }
 

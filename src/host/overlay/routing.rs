@@ -64,7 +64,8 @@ pub(crate) fn add_address(device: u32, address: Ipv4Addr, prefix: u8) -> io::Res
 }
 
 pub(crate) fn install(config: &Config, tunnel: u32, bridge: Option<u32>) -> io::Result<()> {
-    let (range, own) = (config.range, node_address(config.block));
+    let range = config.range;
+    let own = node_address(config.block);
     let lookup = header(range, [RT_TABLE_MAIN, 0, 0, FR_ACT_TO_TBL]);
     let rules = [
         lookup.clone().text(FRA_IIFNAME, "lo"),

@@ -219,7 +219,8 @@ impl SessionTable {
         // The library logs an error for each idle session.
         let _quiet = tracing::dispatcher::set_default(&tracing::Dispatch::none());
         self.limiter.reset_count();
-        let (mut out, mut budget) = ([0; PACKET_BUFFER], INITIATIONS_PER_TICK);
+        let mut out = [0; PACKET_BUFFER];
+        let mut budget = INITIATIONS_PER_TICK;
         for entry in self.entries.values() {
             let mut session = lock(&entry.session);
             if session.is_established() {

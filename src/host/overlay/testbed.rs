@@ -90,7 +90,8 @@ impl TestHost {
     }
 
     pub(crate) fn unbound_container(&self, number: u8) -> io::Result<Namespace> {
-        let (container, name) = (Namespace::new()?, format!("veth{number}"));
+        let container = Namespace::new()?;
+        let name = format!("veth{number}");
         self.namespace.enter(|| {
             container.connect(&name, [2, 0, 0, 0, 1, number])?;
             links::change(&links::up(links::index(&name)?).u32(IFLA_MASTER, links::index(BRIDGE)?))
@@ -121,8 +122,8 @@ impl TestHost {
             });
             let mut control =
                 control.ok_or_else(|| io::Error::other("wireguard-go did not start"))?;
-            let (private, public) =
-                (hex::encode(self.config.key.to_bytes()), hex::encode(peer.key));
+            let private = hex::encode(self.config.key.to_bytes());
+            let public = hex::encode(peer.key);
             write!(
                 control,
                 "set=1\nprivate_key={private}\nlisten_port={PORT}\npublic_key={public}\n"

@@ -365,7 +365,8 @@ fn bad_datagrams_are_dropped_and_load_is_answered_with_cookies() {
         table.set_peers(&[(peer(other).1.block, peer(other).1)].into());
         table
     });
-    let (last, from) = (RefCell::new(Vec::new()), peer(1).1.endpoint);
+    let last = RefCell::new(Vec::new());
+    let from = peer(1).1.endpoint;
     let send = |_, datagram: &[u8]| drop(last.replace(datagram.to_vec()));
     let reply = |table: &SessionTable, datagram: &[u8]| {
         assert_eq!(table.receive((from, datagram), &mut [0; PACKET_BUFFER], &send), None);

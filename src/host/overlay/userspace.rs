@@ -160,8 +160,10 @@ impl DataPath {
     }
 
     fn encrypt(&self) {
-        let (mut whole, mut out) = (vec![0; OFFLOAD_BUFFER], vec![0; BATCH * PACKET_BUFFER]);
-        let (mut packets, mut sizes) = (vec![[0; PACKET_BUFFER - OVERHEAD]; BATCH], [0; BATCH]);
+        let mut whole = vec![0; OFFLOAD_BUFFER];
+        let mut out = vec![0; BATCH * PACKET_BUFFER];
+        let mut packets = vec![[0; PACKET_BUFFER - OVERHEAD]; BATCH];
+        let mut sizes = [0; BATCH];
         while !self.is_stopped.load(Ordering::Relaxed) {
             let count = match self.device.recv_multiple(&mut whole, &mut packets, &mut sizes, 0) {
                 Ok(count) => count,
@@ -178,7 +180,9 @@ impl DataPath {
             // The packets of one read are segments of one flow.
             let sessions = self.sessions();
             let Some(session) = sessions.route(&packets[0][..sizes[0]]) else { continue };
-            let (mut session, mut len, mut segment) = (lock(session), 0, 0);
+            let mut session = lock(session);
+            let mut len = 0;
+            let mut segment = 0;
             for (packet, size) in packets.iter().zip(&sizes[..count]) {
                 let added = session.encrypt(&packet[..*size], &mut out[len..]);
                 (len, segment) = (len + added, segment.max(added));
@@ -192,9 +196,12 @@ impl DataPath {
     }
 
     fn decrypt(&self) {
-        let (mut buffer, mut out) = (vec![0; OFFLOAD_BUFFER], [0; PACKET_BUFFER]);
-        let (mut packets, mut flows) = (Vec::<Vec<u8>>::new(), GROTable::default());
-        let (mut meta, mut ticked_at) = ([RecvMeta::default()], Instant::now());
+        let mut buffer = vec![0; OFFLOAD_BUFFER];
+        let mut out = [0; PACKET_BUFFER];
+        let mut packets = Vec::<Vec<u8>>::new();
+        let mut flows = GROTable::default();
+        let mut meta = [RecvMeta::default()];
+        let mut ticked_at = Instant::now();
         while !self.is_stopped.load(Ordering::Relaxed) {
             if ticked_at.elapsed() >= TICK {
                 self.tick();
@@ -206,7 +213,8 @@ impl DataPath {
                 continue;
             }
             let [RecvMeta { addr, len, stride, .. }] = meta;
-            let (sessions, mut count) = (self.sessions(), 0);
+            let sessions = self.sessions();
+            let mut count = 0;
             for datagram in buffer[..len].chunks(stride.max(1)) {
                 let send = |to, reply: &[u8]| self.send(to, reply);
                 let Some(len) = sessions.receive((addr, datagram), &mut out, &send) else {

@@ -154,8 +154,8 @@ pub(crate) fn acquire(
 ) -> io::Result<()> {
     let key = [encrypt, mac.k, mac.r].concat().try_into();
     let key = key.map_err(|_| io::Error::other("the repository's key has a wrong length"))?;
-    let (locks, began) =
-        (RepositoryLocks { store: store.clone(), key, is_exclusive }, Instant::now());
+    let locks = RepositoryLocks { store: store.clone(), key, is_exclusive };
+    let began = Instant::now();
     while let Some(other) = locks.try_lock()? {
         release();
         if began.elapsed() >= timeout {

@@ -63,7 +63,8 @@ pub(crate) fn run(
         nodes.retain_mut(|(_, node)| drop_privileges(node));
     }
     // The size of a snapshot includes holes, so it does not tell whether it fits.
-    let (directory, disk) = (File::open(into)?, File::open(into)?);
+    let directory = File::open(into)?;
+    let disk = File::open(into)?;
     std::thread::spawn(move || {
         while orch_copier::usable_bytes(&disk).is_ok_and(|bytes| bytes > 0) {
             std::thread::sleep(SPACE_INTERVAL);

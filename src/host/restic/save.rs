@@ -120,7 +120,8 @@ fn file_entry(
 
 impl SnapshotSource {
     fn read(self, send: &dyn Fn(SourceEntry) -> io::Result<()>) -> io::Result<()> {
-        let (Self(source, tops, at), mut links) = (self, BTreeMap::new());
+        let Self(source, tops, at) = self;
+        let mut links = BTreeMap::new();
         match source {
             SaveSource::Directories(all) => {
                 all.iter().zip(tops).try_for_each(|(directory, top)| {
@@ -161,7 +162,8 @@ impl ReadSource for SnapshotSource {
 
     /// A failure is recorded before the entries end, so that no snapshot is written.
     fn entries(&self) -> Self::Iter {
-        let ((sender, entries), source) = (mpsc::sync_channel(QUEUE_CAPACITY), self.clone());
+        let (sender, entries) = mpsc::sync_channel(QUEUE_CAPACITY);
+        let source = self.clone();
         std::thread::spawn(move || {
             let send = |entry| sender.send(Ok(entry)).map_err(|_| io::ErrorKind::BrokenPipe.into());
             source.read(&send).unwrap_or_else(outcome::fail);

@@ -125,7 +125,8 @@ fn open(
 }
 
 fn list(store: &SharedStore, repository: &OpenRepository) -> io::Result<WorkerReply> {
-    let (mut reply, mut unread) = (WorkerReply::default(), BTreeSet::new());
+    let mut reply = WorkerReply::default();
+    let mut unread = BTreeSet::new();
     let ids = Vec::from_iter(repository.list::<SnapshotId>().map_err(library_error)?);
     unread.extend(ids.iter().map(|id| id.to_hex().to_string()));
     let files = repository.stream_files_list::<SnapshotFile>(ids).map_err(library_error)?;

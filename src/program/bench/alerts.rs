@@ -111,7 +111,8 @@ async fn cpu_percent() -> f64 {
         let time = clock_gettime(ClockId::ProcessCPUTime);
         time.tv_sec as f64 + time.tv_nsec as f64 / 1e9
     };
-    let (begin, before) = (Instant::now(), seconds());
+    let begin = Instant::now();
+    let before = seconds();
     sleep(PHASE).await;
     100.0 * (seconds() - before) / begin.elapsed().as_secs_f64()
 }
@@ -143,7 +144,8 @@ fn fill(dir: &Path, rules: u32, now: i64) -> Result<SeriesStore, ServerError> {
     for point in 0..150_u32 {
         let at = start + i64::from(point) * GRID_MS;
         for node in 0..SERIES_PER_RULE {
-            let (mut group, step) = (SampleGroup::default(), if node == 0 { 3000 } else { 100 });
+            let mut group = SampleGroup::default();
+            let step = if node == 0 { 3000 } else { 100 };
             for rule in 0..rules {
                 let name = format!("requests_{}_total", rule / RULES_PER_METRIC);
                 let value = point * step + (point * point * 31 + rule + node) % 97;

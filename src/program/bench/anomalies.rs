@@ -58,7 +58,8 @@ fn score_directory(dir: &Path) -> Result<(Vec<(String, Tally)>, Tally), String> 
     let invalid = |why: String| format!("{}: {why}", file.display());
     let labels: BTreeMap<String, Vec<[String; 2]>> = serde_json::from_str(&read(&file)?)
         .map_err(|error| invalid(format!(r#"{error}; use {{"a.csv": [["START", "END"]]}}"#)))?;
-    let (mut series, mut total) = (Vec::new(), Tally::default());
+    let mut series = Vec::new();
+    let mut total = Tally::default();
     for (name, windows) in labels {
         let windows = parse_windows(&windows).map_err(|why| invalid(format!("{name}: {why}")))?;
         let paths = [dir.join(&name), dir.join("data").join(&name)];

@@ -44,7 +44,8 @@ pub async fn run(options: &Options) -> Result<Vec<FigureRow>, BenchError> {
 }
 
 async fn measure(options: &Options, server: &ServerProcess) -> Result<Vec<FigureRow>, BenchError> {
-    let (url, cluster) = (format!("http://{}", server.api), &server.cluster);
+    let url = format!("http://{}", server.api);
+    let cluster = &server.cluster;
     server.add_nodes(&options.dir, options.replicas).await?;
     for number in 0..options.replicas.div_ceil(REPLICAS_PER_JOB) {
         let replicas = REPLICAS_PER_JOB.min(options.replicas - number * REPLICAS_PER_JOB);
@@ -113,7 +114,8 @@ fn cpu(process: u32) -> f64 {
 
 async fn viewers(count: usize, api: &str, server: &Child) -> Result<Vec<FigureRow>, BenchError> {
     let process = server.id().ok_or_else(|| BenchError::api("the server has ended"))?;
-    let (begin, before) = (Instant::now(), cpu(process));
+    let begin = Instant::now();
+    let before = cpu(process);
     tokio::time::sleep(VIEW_DURATION).await;
     let alone = (cpu(process) - before) / begin.elapsed().as_secs_f64();
 
@@ -132,7 +134,8 @@ async fn viewers(count: usize, api: &str, server: &Child) -> Result<Vec<FigureRo
             bytes
         });
     }
-    let (begin, before) = (Instant::now(), cpu(process));
+    let begin = Instant::now();
+    let before = cpu(process);
     tokio::time::sleep(VIEW_DURATION).await;
     let together = (cpu(process) - before) / begin.elapsed().as_secs_f64();
     viewers.abort_all();

@@ -54,7 +54,8 @@ fn measure(dir: &Path) -> Result<Vec<ForecastRow>, String> {
     paths.sort();
     let mut rows = Vec::new();
     for path in paths {
-        let (file, stem) = (path.display(), path.file_stem().unwrap_or_default().to_string_lossy());
+        let file = path.display();
+        let stem = path.file_stem().unwrap_or_default().to_string_lossy();
         let text = fs::read_to_string(&path).map_err(|error| format!("{file}: {error}"))?;
         for (name, values) in parse_columns(&text).map_err(|error| format!("{file}:{error}"))? {
             let all = backtest(&values, STEP_MS, STRIDE, &HORIZONS.map(|(_, steps)| steps));

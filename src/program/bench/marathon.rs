@@ -35,7 +35,8 @@ const APPS_PER_REQUEST: usize = 100;
 pub async fn run(options: &Options) -> Result<Vec<FigureRow>, BenchError> {
     let dir = tempfile::Builder::new().prefix("bench-marathon-").tempdir_in(&options.dir);
     let dir = dir.map_err(BenchError::api)?;
-    let (mut servers, mut urls) = (Vec::<ServerProcess>::new(), Vec::new());
+    let mut servers = Vec::<ServerProcess>::new();
+    let mut urls = Vec::new();
     for name in ["s1", "s2", "s3"] {
         let address = free_address()?;
         let mut more = vec!["--marathon-addr", &address];
@@ -61,7 +62,8 @@ fn app(number: u32, instances: u32) -> Value {
 
 pub(super) async fn body(request: RequestBuilder) -> Result<Bytes, BenchError> {
     let response = request.send().await.map_err(BenchError::api)?;
-    let (status, body) = (response.status(), response.bytes().await.map_err(BenchError::api)?);
+    let status = response.status();
+    let body = response.bytes().await.map_err(BenchError::api)?;
     if status.is_success() {
         Ok(body)
     } else {
@@ -75,7 +77,8 @@ async fn measure(
     leader: &str,
     follower: &str,
 ) -> Result<Vec<FigureRow>, BenchError> {
-    let (http, tasks) = (first.cluster.http(), options.apps * options.instances);
+    let http = first.cluster.http();
+    let tasks = options.apps * options.instances;
     first.add_nodes(&options.dir, tasks).await?;
     let apps: Vec<Value> = (0..options.apps).map(|i| app(i, options.instances)).collect();
     for some in apps.chunks(APPS_PER_REQUEST) {

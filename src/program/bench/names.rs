@@ -96,7 +96,8 @@ impl NamesBench {
             join: Vec::new(),
             tuning: Tuning::default(),
         };
-        let (env, metrics) = (Env::machine(), Metrics::new().map_err(setup)?);
+        let env = Env::machine();
+        let metrics = Metrics::new().map_err(setup)?;
         let (consensus, services) = Consensus::open(config, env.clone(), metrics).await?;
         let stop = CancellationToken::new();
         let endpoints = server::EndpointService::service(consensus.clone(), stop.clone());
@@ -153,7 +154,8 @@ impl NamesBench {
         let agents: Vec<Services> = (0..options.agents).map(|_| Services::default()).collect();
         let mut following = JoinSet::new();
         for (number, services) in agents.iter().enumerate() {
-            let (net, clock) = (self.env.members.clone(), self.env.clock.clone());
+            let net = self.env.members.clone();
+            let clock = self.env.clock.clone();
             let file = dir.join(format!("agent-{number}"));
             let source = ServiceSource { net, clock, servers: servers.clone(), file };
             following.spawn(follow(source, services.clone(), self.stop.clone()));
@@ -167,7 +169,8 @@ impl NamesBench {
         .await?;
         let first = begin.elapsed();
 
-        let (mut took, mut passed) = (Vec::new(), Vec::new());
+        let mut took = Vec::new();
+        let mut passed = Vec::new();
         for change in 0..options.changes {
             // Any service, but another one each time.
             let job = change.wrapping_mul(7919) % options.services;
@@ -208,7 +211,8 @@ impl NamesBench {
         let id: JobId = name(job).parse().map_err(setup)?;
         let alloc = state.allocs_of(&id).next().ok_or_else(|| setup("a service has no replica"))?;
         let node = state.node(&alloc.node).ok_or_else(|| setup("a replica has no node"))?;
-        let (node, agent_id) = (node.name.clone(), node.agent_id);
+        let agent_id = node.agent_id;
+        let node = node.name.clone();
         let reports = vec![report(alloc, ready)];
         self.propose(vec![Command::ReportAllocs { node, agent_id, reports }]).await?;
         let begin = Instant::now();
@@ -345,7 +349,8 @@ fn ports(services: &Services, job: &str) -> u32 {
 /// Measures the DNS queries answered per second.
 fn query_rate(services: &Services, jobs: u32) -> f64 {
     let questions: Vec<_> = (0..jobs).map(|job| dns_query(&name(job))).collect();
-    let (begin, mut count) = (Instant::now(), 0_u64);
+    let begin = Instant::now();
+    let mut count = 0_u64;
     for question in questions.iter().cycle() {
         if begin.elapsed() >= QUERY_DURATION {
             break;

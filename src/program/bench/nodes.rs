@@ -62,7 +62,8 @@ const JOB: &str = "bench-nodes";
 /// See [`ServerError`].
 pub fn run(options: &Options) -> Result<Vec<FigureRow>, ServerError> {
     let runtime = |name: &str| Builder::new_multi_thread().thread_name(name).enable_all().build();
-    let (server, agents) = (runtime("bench-server")?, runtime(AGENT_THREAD_NAME)?);
+    let server = runtime("bench-server")?;
+    let agents = runtime(AGENT_THREAD_NAME)?;
     let dir = options.dir.join("bench-nodes");
     if dir.exists() {
         std::fs::remove_dir_all(&dir)?;
@@ -105,7 +106,9 @@ async fn measure(
         .follow_until("not all replicas started", |seen| seen.running >= 2 * options.silent)
         .await?;
 
-    let (calm, cpu, heartbeats_before) = (Instant::now(), server_cpu(), silence.heartbeats());
+    let calm = Instant::now();
+    let cpu = server_cpu();
+    let heartbeats_before = silence.heartbeats();
     let fell_silent = observer.watch_for(options.calm).await;
     let seconds = calm.elapsed().as_secs_f64();
     let cores = (server_cpu() - cpu) / seconds;

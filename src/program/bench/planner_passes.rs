@@ -110,7 +110,8 @@ impl ScheduleBench {
         let plan = plan(&self.state, &inputs, scope);
         into.decide.push(begin.elapsed().as_secs_f64() * 1000.0);
         let begin = Instant::now();
-        let (mut placements, mut preempted) = (0, 0);
+        let mut placements = 0;
+        let mut preempted = 0;
         for command in plan.commands {
             if let Command::PreemptAllocs { victims, .. } = &command {
                 preempted += victims.len() as u64;
@@ -149,7 +150,8 @@ impl ScheduleBench {
                     kind: None,
                 })
                 .collect();
-            let (node, agent_id) = (node.name.clone(), node.agent_id);
+            let agent_id = node.agent_id;
+            let node = node.name.clone();
             self.apply(Command::ReportAllocs { node, agent_id, reports });
         }
     }

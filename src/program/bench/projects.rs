@@ -60,7 +60,9 @@ pub fn run(options: Options, clock: &SharedClock) -> Result<Vec<PlannerPassRow>,
         let nodes =
             bench.state.nodes().max_by_key(|node| bench.state.allocs_on(&node.name).count());
         if let Some(node) = nodes.cloned() {
-            let (node, agent_id, reason) = (node.name.clone(), node.agent_id, "".into());
+            let agent_id = node.agent_id;
+            let node = node.name.clone();
+            let reason = "".into();
             bench.apply(Command::SetNodeState { node, agent_id, state: NodeState::Lost, reason });
             bench.measure(&mut lost, &everything());
         }

@@ -110,7 +110,8 @@ pub async fn run(options: &Options) -> Result<Vec<ProxyBenchRow>, BenchError> {
     }
     let clear = |port| format!("http://127.0.0.1:{port}/");
     let tls = |port| format!("https://127.0.0.1:{port}/");
-    let (clear, tls) = ([haproxy, orch].map(clear), [haproxy_tls, orch_tls].map(tls));
+    let clear = [haproxy, orch].map(clear);
+    let tls = [haproxy_tls, orch_tls].map(tls);
     let mut rows = Vec::new();
     for (what, urls, load) in [
         ("HTTP/1.1", clear, wrk as fn(&Options, &str, &Path) -> _),
@@ -121,8 +122,9 @@ pub async fn run(options: &Options) -> Result<Vec<ProxyBenchRow>, BenchError> {
         let mut measured: [(Vec<f64>, Vec<f64>); 2] = Default::default();
         for _ in 0..options.runs.max(1) {
             for (url, (rates, times)) in urls.iter().zip(&mut measured) {
-                let (options, url, path) =
-                    (options.clone(), url.clone(), directory.path().to_owned());
+                let options = options.clone();
+                let url = url.clone();
+                let path = directory.path().to_owned();
                 let loaded = tokio::task::spawn_blocking(move || load(&options, &url, &path));
                 let (rate, time) = loaded.await.map_err(failed)??;
                 rates.push(rate);
@@ -309,7 +311,8 @@ fn read_h2load(log: &str) -> Option<Vec<f64>> {
     let mut times = Vec::new();
     for line in log.lines() {
         let mut fields = line.split_whitespace().skip(1);
-        let (status, time) = (fields.next()?, fields.next()?.parse::<f64>().ok()?);
+        let status = fields.next()?;
+        let time = fields.next()?.parse::<f64>().ok()?;
         if status != "200" {
             return None;
         }

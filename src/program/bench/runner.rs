@@ -21,7 +21,8 @@ use crate::{
 pub fn run(args: BenchArgs, context: &BenchContext<'_>) -> Outcome {
     match args.verb {
         BenchVerb::Store { outstanding, bytes, run, runs, api: true, .. } => {
-            let (value_bytes, run) = (bytes, run.as_duration());
+            let value_bytes = bytes;
+            let run = run.as_duration();
             let options = writes::Options { outstanding, value_bytes, run, runs };
             let rows =
                 runtime()?.block_on(writes::run(&context.servers, &options)).map_err(failed)?;
@@ -39,7 +40,8 @@ pub fn run(args: BenchArgs, context: &BenchContext<'_>) -> Outcome {
         }
         BenchVerb::Store { servers, outstanding, bytes, run, runs, dir, .. } => {
             let dir = dir.unwrap_or_else(std::env::temp_dir);
-            let (value_bytes, run) = (bytes, run.as_duration());
+            let value_bytes = bytes;
+            let run = run.as_duration();
             let options = store::Options { dir, servers, outstanding, value_bytes, run, runs };
             let runtime = runtime()?;
             let report = runtime.block_on(store::run(options)).map_err(failed)?;
@@ -89,7 +91,8 @@ pub fn run(args: BenchArgs, context: &BenchContext<'_>) -> Outcome {
             if usize::from(steps) >= STEPS_MAX {
                 return Err(usage(format!("--steps must be less than {STEPS_MAX} with --image")));
             }
-            let (api, length) = (first_server(context)?, length.as_duration());
+            let api = first_server(context)?;
+            let length = length.as_duration();
             let options = warm_steps::Options { api, image, steps, length };
             let rows = runtime()?.block_on(warm_steps::run(&options)).map_err(failed)?;
             warm_steps::table(&rows, context)
@@ -254,7 +257,8 @@ pub fn run(args: BenchArgs, context: &BenchContext<'_>) -> Outcome {
             object(&report, format!("{}\nsource: {}\n{table}", report.facts.line(), report.source))
         }
         BenchVerb::Tree { nodes, value_bytes } => {
-            let (nodes, value_bytes) = (nodes as usize, value_bytes as usize);
+            let nodes = nodes as usize;
+            let value_bytes = value_bytes as usize;
             let rows =
                 tree::run(tree::Options { nodes, value_bytes }, &context.clock).map_err(failed)?;
             figures(&rows, context)

@@ -45,8 +45,10 @@ pub fn run(options: &Options) -> Result<Vec<FigureRow>, ServerError> {
     let store = SeriesStore::open(&dir, SIZE, START)?;
     let replicas = options.series / SERIES_PER_REPLICA;
     let mut tasks: Vec<SimulatedTask> = (0..replicas).map(SimulatedTask::new).collect();
-    let (mut moments, mut spent) = (Vec::new(), Duration::ZERO);
-    let (mut written, mut memory) = (0.0, 0.0);
+    let mut moments = Vec::new();
+    let mut spent = Duration::ZERO;
+    let mut written = 0.0;
+    let mut memory = 0.0;
     for moment in 0..SAMPLES {
         let at = START + moment * GRID_MS;
         let nodes = tasks.chunks_mut(REPLICAS_PER_NODE as usize).enumerate();
@@ -151,7 +153,8 @@ impl SimulatedTask {
         self.received += load * (50_000 + self.random_below(10_000));
         self.sent += load * (200_000 + self.random_below(40_000));
         self.written += 4096 * self.random_below(10);
-        let (job, replica) = (self.number / REPLICAS_PER_JOB, self.number % REPLICAS_PER_JOB);
+        let job = self.number / REPLICAS_PER_JOB;
+        let replica = self.number % REPLICAS_PER_JOB;
         let mut group = SampleGroup::new([
             (names::NAME, format!("job-{job}.{replica}")),
             (names::PROJECT, "default".to_owned()),

@@ -65,7 +65,8 @@ impl LocalServers {
             join,
             tuning: Tuning::default(),
         };
-        let (env, metrics) = (Env::machine(), Metrics::new().map_err(setup)?);
+        let env = Env::machine();
+        let metrics = Metrics::new().map_err(setup)?;
         let clock = env.clock.clone();
         let (consensus, services) = Consensus::open(own, env, metrics.clone()).await?;
         let (handle, agents) =

@@ -146,7 +146,8 @@ impl SourceBench<'_> {
         // Polls come first, while no replica causes log entries.
         self.commit(&[0], 0).await;
         self.put("1s").await?;
-        let (first, last) = (self.count_after(runs).await?, self.count_after(runs).await?);
+        let first = self.count_after(runs).await?;
+        let last = self.count_after(runs).await?;
         let per_poll = |at: usize| (last[at] - first[at]) / (last[0] - first[0]);
         let mut rows = vec![
             figure("requests of a poll without a change", "", per_poll(1)),

@@ -49,8 +49,10 @@ const JOB: &str = "bench-start";
 /// See [`BenchError`].
 pub async fn run(options: &Options) -> Result<Vec<StartRow>, BenchError> {
     let bench = StartBench { options, cluster: ClusterClient::new(&options.api)? };
-    let (mut docker_many, mut orch_many) = (Vec::new(), Vec::new());
-    let (mut docker_one, mut orch_one) = (Vec::new(), Vec::new());
+    let mut docker_many = Vec::new();
+    let mut orch_many = Vec::new();
+    let mut docker_one = Vec::new();
+    let mut orch_one = Vec::new();
     for _ in 0..options.runs.max(1) {
         docker_many.push(bench.docker_many().await?);
         orch_many.push(bench.orch_many().await?);
@@ -58,7 +60,8 @@ pub async fn run(options: &Options) -> Result<Vec<StartRow>, BenchError> {
         orch_one.push(bench.orch_one().await?);
     }
     let row = |what: String, docker: Vec<f64>, orch: Vec<f64>| {
-        let (docker_ms, orch_ms) = (Spread::of(docker), Spread::of(orch));
+        let docker_ms = Spread::of(docker);
+        let orch_ms = Spread::of(orch);
         StartRow { what, docker_ms, orch_ms, ratio: orch_ms.median / docker_ms.median }
     };
     let many = format!(

@@ -143,13 +143,16 @@ async fn measure(
     let paths: Result<Vec<_>, _> =
         (0..PATHS).map(|i| VariablePath::try_from(format!("bench/{i}"))).collect();
     let paths = Arc::new(paths?);
-    let (mut per_second, mut p50, mut p99) = (Vec::new(), Vec::new(), Vec::new());
+    let mut per_second = Vec::new();
+    let mut p50 = Vec::new();
+    let mut p99 = Vec::new();
     for _ in 0..options.runs {
         let mut clients = JoinSet::new();
         let started = Instant::now();
         let until = started + options.run;
         for client in 0..outstanding {
-            let (leader, paths) = (leader.clone(), paths.clone());
+            let leader = leader.clone();
+            let paths = paths.clone();
             let value_bytes = options.value_bytes;
             clients.spawn(client_loop(leader, paths, client, value_bytes, until));
         }

@@ -73,7 +73,8 @@ async fn measure(
     dir: &Path,
     count: usize,
 ) -> Result<Vec<FigureRow>, ServerError> {
-    let (consensus, addr) = (&leader.consensus, leader.addr.clone());
+    let consensus = &leader.consensus;
+    let addr = leader.addr.clone();
     let options = nodes::Options {
         dir: dir.to_owned(),
         nodes: count,
@@ -181,7 +182,8 @@ async fn time_new_replicas(
 ) -> Result<Vec<f64>, ServerError> {
     let mut times = Vec::new();
     for sample in 0..SAMPLES {
-        let (job, begin) = (format!("{network}-{sample}"), Instant::now());
+        let job = format!("{network}-{sample}");
+        let begin = Instant::now();
         submit(consensus, &job, network, 1, "attr.group == g0").await?;
         follow_until(streams, |topology| ready_members(topology, &job) == 1).await?;
         times.push(millis(begin));

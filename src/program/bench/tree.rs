@@ -51,7 +51,8 @@ pub fn run(options: Options, clock: &SharedClock) -> Result<Vec<FigureRow>, Tree
     // The index of the command that started the import.
     let generation = 1;
     let nodes = TreeLayout::new("/orch-bench".to_owned(), options.nodes, options.value_bytes);
-    let (memory, began) = (resident_mib(), Instant::now());
+    let memory = resident_mib();
+    let began = Instant::now();
     let mut chunk = 0;
     let brought = nodes.chunks::<TreeError>(1 << 32, |bytes| {
         // Keeps the previous state alive, as a server does while it is being read.
@@ -61,7 +62,8 @@ pub fn run(options: Options, clock: &SharedClock) -> Result<Vec<FigureRow>, Tree
         drop(before);
         Ok(())
     })?;
-    let (seconds, count) = (began.elapsed().as_secs_f64(), nodes.total() as f64);
+    let seconds = began.elapsed().as_secs_f64();
+    let count = nodes.total() as f64;
     let taken = (resident_mib() - memory) * f64::from(1 << 20);
     let began = Instant::now();
     snapshot::write(&state, &mut std::io::sink())?;

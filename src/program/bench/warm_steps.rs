@@ -72,7 +72,8 @@ async fn chain(
     }
     cluster.submit(&json!({ "job": JOB, "steps": steps })).await?;
     let id = cluster.start_run(JOB).await?.id;
-    let (mut ended, mut since) = (0, Instant::now());
+    let mut ended = 0;
+    let mut since = Instant::now();
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
         let status = cluster.run_status(&id).await?;

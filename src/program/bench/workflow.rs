@@ -113,7 +113,8 @@ const PARALLEL_STARTS: usize = 256;
 /// See [`ServerError`].
 pub fn run(options: &Options) -> Result<WorkflowReport, ServerError> {
     let runtime = |name: &str| Builder::new_multi_thread().thread_name(name).enable_all().build();
-    let (server, agents) = (runtime("bench-server")?, runtime(AGENT_THREAD_NAME)?);
+    let server = runtime("bench-server")?;
+    let agents = runtime(AGENT_THREAD_NAME)?;
     let dir = options.dir.join("bench-workflow");
     let report = server.block_on(async {
         let mut report =
@@ -155,7 +156,8 @@ impl WorkflowBench {
         let times = TaskTimes::default();
         let addr = servers.leader().addr.clone();
         let attached = (0..workers).map(|number| {
-            let (addr, times) = (addr.clone(), times.clone());
+            let addr = addr.clone();
+            let times = times.clone();
             agents.spawn(async move { workers::connect(number, &addr, work, times).await })
         });
         for one in attached.collect::<Vec<_>>() {
@@ -310,12 +312,14 @@ async fn waiting(
     bench.submit(&chain()).await?;
     bench.submit("job: wait\nsteps:\n  it: { gate: approve, timeout: 24h }").await?;
     let idle = || async {
-        let (cpu, begin) = (server_cpu(), Instant::now());
+        let cpu = server_cpu();
+        let begin = Instant::now();
         tokio::time::sleep(IDLE_DURATION).await;
         (server_cpu() - cpu) / begin.elapsed().as_secs_f64()
     };
     let chains_before = bench.chains().await?;
-    let (cpu_before, memory) = (idle().await, resident_mib());
+    let cpu_before = idle().await;
+    let memory = resident_mib();
     let job: JobId = "wait".parse().map_err(setup)?;
     let begin = Instant::now();
     let started = futures::stream::iter(0..options.waiting).map(|_| bench.start_run(&job));

@@ -106,7 +106,8 @@ async fn measure(
     let started = Instant::now();
     let until = started + options.run;
     for client in 0..outstanding {
-        let (api, value) = (api.clone(), value.clone());
+        let api = api.clone();
+        let value = value.clone();
         clients.spawn(async move {
             let mut took = Vec::new();
             for i in client.. {

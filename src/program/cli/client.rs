@@ -255,7 +255,8 @@ impl ApiClient {
         let known = self.servers_in_turn().next();
         let known = known.ok_or_else(|| Failure::usage("no server address"))?;
         let servers = [known.with_address(api_addr)?].into();
-        let (current, reached) = (Arc::default(), Arc::default());
+        let current = Arc::default();
+        let reached = Arc::default();
         Ok(Self { servers, current, reached, quiet: true, ..self.clone() })
     }
 
@@ -285,7 +286,8 @@ impl ApiClient {
     /// All servers, for benchmarks.
     pub(super) fn for_bench(&self) -> Vec<BenchApi> {
         let api = |server: &ApiServer| {
-            let (addr, bearer) = (server.url.to_string(), server.bearer.clone());
+            let addr = server.url.to_string();
+            let bearer = server.bearer.clone();
             BenchApi { addr, http: self.http.clone(), bearer }
         };
         self.servers.iter().map(api).collect()

@@ -41,7 +41,8 @@ pub(super) struct CompletionArgs {
 
 pub(super) fn print(args: &CompletionArgs) -> Outcome {
     let failed = || Failure::failed(format!("can't write a script for {}", args.shell));
-    let (shells, mut script) = (Shells::builtins(), Vec::new());
+    let shells = Shells::builtins();
+    let mut script = Vec::new();
     let shell = shells.completer(&args.shell.to_string()).ok_or_else(failed)?;
     shell
         .write_registration(VARIABLE, "orch", "orch", "orch", &mut script)
@@ -129,8 +130,8 @@ impl CompletionLine {
         }
         let words: Vec<OsString> = words.into_iter().map(OsString::from).collect();
         let given = |flags: &[&str], variable| peek(&words, flags, variable)?.into_string().ok();
-        let (addr, context) =
-            (given(&["--addr"], "ORCH_ADDR"), given(&["--context"], "ORCH_CONTEXT"));
+        let addr = given(&["--addr"], "ORCH_ADDR");
+        let context = given(&["--context"], "ORCH_CONTEXT");
         let project =
             given(&["--project", "-p"], "ORCH_PROJECT").and_then(|name| name.parse().ok());
         Self {

@@ -125,7 +125,8 @@ fn list(output: &Output) -> Outcome {
         output.rows(&entries, &[], "", |_| Vec::new())?;
         return Ok(Exit::DONE);
     }
-    let (width, indent) = (columns().map_or(usize::MAX, usize::from), " ".repeat(22));
+    let width = columns().map_or(usize::MAX, usize::from);
+    let indent = " ".repeat(22);
     for part in entries.chunk_by(|one, next| one.part == next.part) {
         let mut text = format!("{}:\n", part[0].part);
         for row in part {

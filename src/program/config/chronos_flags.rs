@@ -37,7 +37,8 @@ impl ChronosFlags {
         mesos: &MesosFlags,
         is_secure: bool,
     ) -> Result<Option<ChronosConfig>, SettingsError> {
-        let (tls, anonymous) = (self.chronos_tls, self.chronos_anonymous);
+        let tls = self.chronos_tls;
+        let anonymous = self.chronos_anonymous;
         let Some(addr) = self.chronos_addr else {
             let flag = anonymous.map(|_| "chronos-anonymous").or(tls.then_some("chronos-tls"));
             let needs = |flag| Err(SettingsError::Needs { flag, needed: "chronos-addr" });

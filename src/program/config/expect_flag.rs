@@ -27,7 +27,8 @@ mod tests {
 
     #[test]
     fn expect_is_refused_where_it_could_not_work() {
-        let (bare, bootstrap_secret) = (Config::default(), Some(SecretFile::new("secret")));
+        let bare = Config::default();
+        let bootstrap_secret = Some(SecretFile::new("secret"));
         let alone = Config { bootstrap_secret, ..Config::default() };
         assert_eq!(checked(Some(1), Some(&alone)), Ok(Some(1)));
         for (count, security, text) in [

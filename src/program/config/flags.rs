@@ -594,7 +594,8 @@ impl ServerFlags {
             network_range: self.network_range,
             ..Default::default()
         };
-        let (api_addr, rpc_addr) = (self.api_addr, self.rpc_addr);
+        let api_addr = self.api_addr;
+        let rpc_addr = self.rpc_addr;
         let listeners = [("api-addr", api_addr), ("rpc-addr", rpc_addr)];
         let zookeeper = self.zk.config(&self.data_dir, listeners, security.is_some())?;
         let history_size = self.history_size.0;
@@ -731,7 +732,8 @@ impl DevFlags {
         }
         let name: ServerName = own_name("dev".parse().ok())?;
         let node: NodeName = own_name("dev".parse().ok())?;
-        let (api, rpc) = (self.api_addr.to_string(), self.rpc_addr.to_string());
+        let api = self.api_addr.to_string();
+        let rpc = self.rpc_addr.to_string();
         let consensus = ConsensusSettings {
             data_dir: data_dir.join("server"),
             name,
@@ -747,11 +749,13 @@ impl DevFlags {
         let mut agent = self.node.config((node, true), data_dir.join("agent"), vec![rpc], true);
         agent.insecure = true;
         agent.stop_work_on_exit = self.data_dir.is_none();
-        let (api_addr, rpc_addr) = (self.api_addr, self.rpc_addr);
+        let api_addr = self.api_addr;
+        let rpc_addr = self.rpc_addr;
         let listeners = [("api-addr", api_addr), ("rpc-addr", rpc_addr)];
         let zookeeper = self.zk.config(&data_dir, listeners, false)?;
         let server = server::Config { network_range: self.network_range, ..Default::default() };
-        let (history_size, security) = (DEV_HISTORY_SIZE, None);
+        let history_size = DEV_HISTORY_SIZE;
+        let security = None;
         let server = ServerPart {
             api_addr,
             rpc_addr,

@@ -94,7 +94,8 @@ impl std::fmt::Debug for AuditExport {
 
 impl AuditFlags {
     pub(super) fn config(&self, is_secure: bool) -> Result<AuditExport, SettingsError> {
-        let (syslog, webhook) = (self.audit_syslog.clone(), self.audit_webhook.clone());
+        let syslog = self.audit_syslog.clone();
+        let webhook = self.audit_webhook.clone();
         if !is_secure && (syslog.is_some() || webhook.is_some()) {
             return Err(SettingsError::InsecureAudit);
         }

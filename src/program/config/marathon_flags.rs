@@ -36,7 +36,8 @@ impl MarathonFlags {
         others: [(&'static str, SocketAddr); 2],
         is_secure: bool,
     ) -> Result<Option<Config>, SettingsError> {
-        let (tls, anonymous) = (self.marathon_tls, self.marathon_anonymous);
+        let tls = self.marathon_tls;
+        let anonymous = self.marathon_anonymous;
         let cluster_networks = self.marathon_cluster_networks;
         let Some(addr) = self.marathon_addr else {
             let flag = anonymous.map(|_| "marathon-anonymous").or(tls.then_some("marathon-tls"));

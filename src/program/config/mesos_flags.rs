@@ -63,7 +63,8 @@ impl MesosFlags {
         marathon: Option<SocketAddr>,
         is_secure: bool,
     ) -> Result<Option<MesosConfig>, SettingsError> {
-        let (tls, anonymous) = (self.mesos_tls, self.mesos_anonymous);
+        let tls = self.mesos_tls;
+        let anonymous = self.mesos_anonymous;
         let zk_path = self.mesos_zk_path.clone();
         let Some(addr) = self.mesos_addr else {
             let flag = anonymous.map(|_| "mesos-anonymous").or(tls.then_some("mesos-tls"));

@@ -216,7 +216,8 @@ impl ZkFlags {
 
 /// Whether a listener on one address keeps the other one from being used.
 fn overlap(one: SocketAddr, other: SocketAddr) -> bool {
-    let (ip, other_ip) = (one.ip(), other.ip());
+    let ip = one.ip();
+    let other_ip = other.ip();
     // On Linux, [::] includes all IPv4 addresses.
     let includes = |all: std::net::IpAddr, ip: std::net::IpAddr| {
         all.is_unspecified() && (all.is_ipv6() || ip.is_ipv4())

@@ -88,7 +88,8 @@ impl AuditExports<'_> {
         certificate: Arc<ClientCertificate>,
     ) -> AuditExporter<R> {
         let Self { config, data_dir, env, metrics, gauges } = *self;
-        let (name, presented) = (R::NAME, certificate.clone());
+        let name = R::NAME;
+        let presented = certificate.clone();
         let tail = AuditTail::open(data_dir.join(FILES), data_dir.join(format!("{FILES}.{name}")));
         let (position, delivered) = watch::channel(tail);
         let authorities = config.authorities.as_ref().map(|all| expiries(all.certificates()));
@@ -105,7 +106,8 @@ impl AuditExports<'_> {
             export_expiries(metrics, "audit_cert", own.unwrap_or_default());
             export_expiries(metrics, "audit_ca", authorities.clone().unwrap_or_default());
         });
-        let (metrics, offload) = (metrics.clone(), env.offload);
+        let metrics = metrics.clone();
+        let offload = env.offload;
         AuditExporter { receiver, certificate, position, next: None, metrics, offload }
     }
 }
@@ -153,7 +155,8 @@ impl<R: AuditReceiver> Controller for AuditExporter<R> {
 impl<R: AuditReceiver> AuditExporter<R> {
     async fn send_new_rows(&mut self) -> io::Result<()> {
         let number = |line: &String| Some(serde_json::from_str::<AuditRow>(line).ok()?.number);
-        let (name, mut ahead) = (R::NAME, self.position.borrow().clone());
+        let name = R::NAME;
+        let mut ahead = self.position.borrow().clone();
         let (rows, ahead) =
             self.offload.run(move || ahead.read().map(|rows| (rows, ahead))).await??;
         if let Some(first) = rows.first().and_then(number) {

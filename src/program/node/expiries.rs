@@ -9,7 +9,8 @@ use crate::zookeeper::tls::TlsFiles;
 
 /// Those of this server, of the agents and proxies that it has seen, and of `--tls-cert`.
 pub(super) fn export_members(security: &ServerSecurity, gauges: &GaugeSources) {
-    let (trust, web) = (security.trust.clone(), security.web.clone());
+    let trust = security.trust.clone();
+    let web = security.web.clone();
     gauges.add(move |metrics, state| {
         let hosted = trust.hosted.iter().map(|(_, credentials)| credentials);
         let own = hosted.chain([&trust.credentials]).map(|own| (own.identity(), own.validity().1));

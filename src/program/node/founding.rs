@@ -58,7 +58,8 @@ impl WaitingServer<'_> {
         rpc: &mut Listener,
         api: &mut Listener,
     ) -> Result<(), NodeError> {
-        let (settings, config) = (&self.part.consensus, self.part.security.as_ref());
+        let settings = &self.part.consensus;
+        let config = self.part.security.as_ref();
         let Some((expect, config)) = settings.expect.zip(config) else { return Ok(()) };
         let Some(secret) = &config.bootstrap_secret else { return Ok(()) };
         if Signer::exists(&settings.data_dir)? {
@@ -96,7 +97,8 @@ impl WaitingServer<'_> {
         own: &watch::Sender<EmptyServer>,
         reason: &watch::Sender<String>,
     ) -> Result<(), NodeError> {
-        let (me, dir) = (self.me(), &self.part.consensus.data_dir);
+        let me = self.me();
+        let dir = &self.part.consensus.data_dir;
         let publish = |why: String| {
             if reason.send_replace(why.clone()) != why {
                 tracing::warn!("{why}");
@@ -179,7 +181,8 @@ impl WaitingServer<'_> {
     /// Stores the keys of the cluster of `servers`; without any, those of a new one.
     async fn open_signer(&self, config: &Config, servers: Vec<String>) -> Result<(), NodeError> {
         let config = Config { servers, ..config.clone() };
-        let (dir, name) = (&self.part.consensus.data_dir, self.part.consensus.name.as_str());
+        let dir = &self.part.consensus.data_dir;
+        let name = self.part.consensus.name.as_str();
         Signer::open(&config, self.keys.clone(), dir, name, &self.env.net, &self.env.clock).await?;
         Ok(())
     }
@@ -187,7 +190,8 @@ impl WaitingServer<'_> {
     /// The replies with their addresses, and the problems. An address that is silent may have data,
     /// unless its name answers and no address of its IP version does.
     async fn ask_all(&self, secret: &SharedSecret) -> (Vec<(String, FoundingReply)>, Vec<String>) {
-        let (network, id) = (&self.env.net, self.id);
+        let network = &self.env.net;
+        let id = self.id;
         let mut asked = Vec::new();
         for name in self.part.consensus.join.chunks(1) {
             asked.push(async move {
@@ -199,7 +203,8 @@ impl WaitingServer<'_> {
                 .await
             });
         }
-        let (mut replies, mut problems) = (Vec::new(), Vec::new());
+        let mut replies = Vec::new();
+        let mut problems = Vec::new();
         let answers = join_all(asked).await;
         let is_ipv6 = |addr: &str| addr.starts_with('[');
         let answering = answers.iter().flatten().filter(|(_, reply)| reply.is_ok());
@@ -241,7 +246,8 @@ pub(super) fn responder(
     audit: Option<AuditLog>,
 ) -> Option<FoundingResponder> {
     let secret = security.config.bootstrap_secret.clone()?;
-    let (consensus, signer) = (consensus.clone(), security.trust.signer.clone());
+    let consensus = consensus.clone();
+    let signer = security.trust.signer.clone();
     let reply = move |id: u64, from: SocketAddr| {
         let voters = consensus.voters();
         // A founder can't wait for admission, which may need its vote.

@@ -22,7 +22,8 @@ pub(super) async fn open(data_dir: &Path, size: u64, clock: &SharedClock) -> Opt
     if size == 0 {
         return None;
     }
-    let (dir, now) = (data_dir.join("history"), clock.now());
+    let dir = data_dir.join("history");
+    let now = clock.now();
     let opened = tokio::task::spawn_blocking(move || {
         std::fs::create_dir_all(&dir)?;
         let disk = rustix::fs::statvfs(&dir).map_or(u64::MAX, |stat| stat.f_blocks * stat.f_frsize);

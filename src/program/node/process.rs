@@ -38,7 +38,8 @@ async fn run_parts(
     signals: StopSignals,
     started: impl FnOnce(),
 ) -> Result<(), NodeError> {
-    let (process, stop) = (settings.borrow_and_update().clone(), signals.graceful.clone());
+    let process = settings.borrow_and_update().clone();
+    let stop = signals.graceful.clone();
     let readiness = Readiness::new(&process, &stop);
     let _probes = health::serve(process.health_addr, readiness.clone()).await?;
     if let Some((count, config)) = process.simulate.zip(process.agent.as_ref()) {

@@ -69,7 +69,8 @@ impl RunningProxy {
         let (env, renewing) = match (hosted, &joins) {
             (Some((hosted, _)), _) => (hosted, None),
             (None, Some(joins)) => {
-                let (dir, servers) = (&config.data_dir, servers.clone());
+                let dir = &config.data_dir;
+                let servers = servers.clone();
                 let own = member(&config);
                 let joined = security::join(own, joins, dir, move || servers.clone(), env.clone());
                 let (env, renewing) = joined.await?;
@@ -102,7 +103,8 @@ impl RunningProxy {
         let proxy = Proxy::start(config.clone(), services.clone(), certificates, &env);
         let checks = cluster.clone().report_checks(proxy.clone());
         tokio::spawn(end.clone().run_until_cancelled_owned(checks));
-        let (name, log) = (config.name.to_string(), proxy.access_log());
+        let name = config.name.to_string();
+        let log = proxy.access_log();
         let searches = cluster.clone().serve_access_log(name, log, config.access_log);
         tokio::spawn(end.clone().run_until_cancelled_owned(searches));
         let reporter = Arc::new(StatusReporter {

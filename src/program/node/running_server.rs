@@ -82,7 +82,8 @@ impl Server {
     ) -> Result<Self, NodeError> {
         // Opens the ports first, so that a server whose ports are in use does not touch the log.
         let listeners = ServerListeners::open(&part, &env).await?;
-        let (dir, new_id) = (&part.consensus.data_dir, env.clock.random());
+        let dir = &part.consensus.data_dir;
+        let new_id = env.clock.random();
         let storage = Storage::open(dir, new_id, metrics.clone()).await?;
         let programs = StagedBinaries::below(dir);
         let tuning = Tuning::default().limit_to_memory(memory::limit());
@@ -126,7 +127,8 @@ impl Server {
     ) -> Result<Self, NodeError> {
         let keys = Arc::new(KeyStore::open(&part.keys, &part.consensus.data_dir)?);
         if storage.loaded.entries.is_empty() && storage.loaded.last_purged.is_none() {
-            let (id, format) = (storage.identity.server_id, tuning.format);
+            let id = storage.identity.server_id;
+            let format = tuning.format;
             let waiting = WaitingServer { part: &part, id, format, keys: &keys, env: &env };
             tokio::select! {
                 biased;
@@ -161,7 +163,8 @@ impl Server {
             consensus.stop_at_once().await;
             return Err(error);
         }
-        let (planners, listeners) = (CancellationToken::new(), CancellationToken::new());
+        let planners = CancellationToken::new();
+        let listeners = CancellationToken::new();
         let vault = Vault::new(consensus.clone(), keys);
         let signer = security.as_ref().map(|security| security.trust.signer.clone());
         let gauges = control::gauges::GaugeSources::default();
@@ -192,7 +195,8 @@ impl Server {
         if let Some((config, signer)) = acme.clone().zip(signer.clone()) {
             supervisor.spawn(AcmeClient { consensus: consensus.clone(), signer, config });
         }
-        let (config, env) = (&part.audit, consensus.env());
+        let config = &part.audit;
+        let env = consensus.env();
         AuditExports { config, data_dir: &data_dir, env, metrics: &metrics, gauges: &gauges }
             .start(&supervisor)
             .map_err(NodeError::Audit)?;
@@ -443,8 +447,8 @@ fn start_audit_log(
     if part.security.is_none() || env.offload != Offload::Threads {
         return Ok(None);
     }
-    let (dir, name) =
-        (part.consensus.data_dir.join(audit_log::FILES), part.consensus.name.to_string());
+    let dir = part.consensus.data_dir.join(audit_log::FILES);
+    let name = part.consensus.name.to_string();
     AuditLog::start(dir, name, env.clock.clone(), metrics.clone())
         .map(Some)
         .map_err(NodeError::Audit)
@@ -456,7 +460,8 @@ fn advertise_zookeeper(
     config: &zookeeper::config::Config,
     gauges: &control::gauges::GaugeSources,
 ) {
-    let (host, settings) = (consensus.me().api_addr, api::zk_settings(config));
+    let host = consensus.me().api_addr;
+    let settings = api::zk_settings(config);
     consensus.set_zk_endpoint(ZkEndpoint { settings, ..config.advertised_endpoint(&host) });
     config.tls.iter().for_each(|(_, files)| expiries::export_zookeeper(files, gauges));
 }
@@ -471,7 +476,8 @@ fn serve_members(
     stop: &CancellationToken,
 ) -> JoinHandle<()> {
     let log_refusal = |refusal: RefusedCall| {
-        let (from, method) = (refusal.caller.from, refusal.method);
+        let from = refusal.caller.from;
+        let method = refusal.method;
         tracing::warn!(%from, method, "refused a call: {}", refusal.why);
     };
     let responder =
@@ -486,8 +492,8 @@ fn serve_members(
         .layer(AuditLayer(audit))
         .layer(GateLayer(security.map(|security| Arc::new(security.rules(consensus, log_refusal)))))
         .add_routes(routes);
-    let (trust, stopped) =
-        (security.map(|security| security.trust.clone()), stop.clone().cancelled_owned());
+    let trust = security.map(|security| security.trust.clone());
+    let stopped = stop.clone().cancelled_owned();
     tokio::spawn(async move {
         let served = match trust {
             Some(trust) => {

@@ -45,8 +45,10 @@ impl ServerSecurity {
         hosted: Vec<MemberId>,
         env: &Env,
     ) -> Result<Self, NodeError> {
-        let (dir, name) = (&part.consensus.data_dir, part.consensus.name.as_str());
-        let (net, clock) = (&env.net, &env.clock);
+        let dir = &part.consensus.data_dir;
+        let name = part.consensus.name.as_str();
+        let net = &env.net;
+        let clock = &env.clock;
         let signer = Arc::new(Signer::open(&config, keys, dir, name, net, clock).await?);
         let credentials = signer.own_credentials()?;
         let issue = credentials.identity().issue;
@@ -123,7 +125,8 @@ pub(super) async fn join(
     servers: impl Fn() -> Vec<String> + Send + Sync + 'static,
     env: Env,
 ) -> Result<(Env, AbortOnDropHandle<()>), NodeError> {
-    let (dir, clock) = (dir.to_owned(), env.clock.clone());
+    let dir = dir.to_owned();
+    let clock = env.clock.clone();
     let credentials = agent::join_as(member, joins, &dir, &env.net, &clock).await?;
     let members = MemberNet::shared(env.net.clone(), credentials.clone(), false);
     let rejoining = secret_join::rejoin_loop(

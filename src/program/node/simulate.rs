@@ -61,7 +61,8 @@ impl SimulatedFleet {
         joins: Option<&auth::config::Config>,
         registered: &CancellationToken,
     ) -> Result<Infallible, NodeError> {
-        let (count, env) = (specs.len(), Env::machine());
+        let count = specs.len();
+        let env = Env::machine();
         // The first goes alone, so that a cluster that refuses it issues no further certificates.
         let (first, others) = specs.split_at(count.min(1));
         for chunk in std::iter::once(first).chain(others.chunks(PARALLEL_CONNECTS)) {

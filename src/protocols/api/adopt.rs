@@ -49,7 +49,8 @@ pub(super) async fn adopt_job(
     let view = context.newest().await?;
     let job = admit_one(&context, &caller, &view.state, spec, MissingSecret::Refuse).await?;
     let spec = Arc::clone(&job);
-    let (state, checked) = (view.state.clone(), spec.clone());
+    let state = view.state.clone();
+    let checked = spec.clone();
     let located = move || state.check_job(&checked).map(|()| locate(&state, tasks));
     let (wanted, mut refused) = context.work.parse(bytes, located).await?.map_err(Problem::from)?;
     let mut by_node: BTreeMap<NodeName, Vec<String>> = BTreeMap::new();
@@ -61,7 +62,8 @@ pub(super) async fn adopt_job(
         containers.insert(node.clone(), find_containers(&context, &node, tasks).await);
     }
     let checked = context.work.parse(bytes, move || {
-        let (mut fit, mut adoptions) = (Vec::new(), Vec::new());
+        let mut fit = Vec::new();
+        let mut adoptions = Vec::new();
         for (task, node) in wanted {
             let found = containers.get(&node);
             match adoption(&spec, &task, node, found, fit.len()) {
@@ -96,13 +98,15 @@ pub(super) async fn adopt_job(
         version = made;
     }
     let JobId { project, name } = id;
-    let (project, job) = (project.to_string(), name.to_string());
+    let project = project.to_string();
+    let job = name.to_string();
     Ok(Json(AdoptReply { project, job, version, adopted, refused }))
 }
 
 /// The tasks with their nodes, and the tasks whose host is not a node.
 fn locate(state: &State, tasks: Vec<AdoptTask>) -> (Vec<(AdoptTask, NodeName)>, Vec<RefusedTask>) {
-    let (mut located, mut refused) = (Vec::new(), Vec::new());
+    let mut located = Vec::new();
+    let mut refused = Vec::new();
     for task in tasks {
         match node_of(state, &task.host) {
             Ok(node) => located.push((task, node)),

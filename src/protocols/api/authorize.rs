@@ -49,7 +49,9 @@ pub(crate) async fn check(
         }
         Err(problem) => {
             if let Some(caller) = request.extensions().get::<Caller>() {
-                let (from, who, why) = (caller.from, caller.name(), &problem.detail);
+                let from = caller.from;
+                let who = caller.name();
+                let why = &problem.detail;
                 tracing::debug!(%from, who, "refused a request: {why}");
             }
             ProblemResponse(problem).into_response()
@@ -60,7 +62,8 @@ pub(crate) async fn check(
 async fn admit(guard: &Guard, request: &mut Request) -> Result<(), Problem> {
     let Guard { context, origins, requirements } = guard;
     let route = request.extensions().get::<MatchedPath>().map(MatchedPath::as_str);
-    let (needs, is_route) = (requirements.of(request.method(), route), route.is_some());
+    let needs = requirements.of(request.method(), route);
+    let is_route = route.is_some();
     let tls = request.extensions().get::<ApiConnectionInfo>().is_some_and(|arrival| arrival.tls);
     let caller = request.extensions().get::<Caller>().cloned();
     let caller = caller.ok_or_else(|| Problem::internal("a request without a caller (bug)"))?;

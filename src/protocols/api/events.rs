@@ -190,7 +190,8 @@ async fn page(
     since: Option<u64>,
     query: &EventsQuery,
 ) -> Result<Response, Problem> {
-    let (from_oldest, since) = (since.is_none(), since.unwrap_or(0));
+    let from_oldest = since.is_none();
+    let since = since.unwrap_or(0);
     let limit = query.limit.unwrap_or(API_PAGE_ROWS);
     if !(1..=API_PAGE_ROWS_MAX).contains(&limit) {
         return Err(Problem::bad_request(format!(
@@ -219,7 +220,8 @@ async fn page(
     let expired = Some(filter.last_expired(&view.state)).filter(|index| *index > 0);
     let kept_since = expired.and_then(|index| view.state.event_time_after(index)).map(Time);
     let mut page = EventPage { items: Vec::new(), next_since: since, earlier: 0, kept_since };
-    let (before, is_last) = (query.before, query.last);
+    let before = query.before;
+    let is_last = query.last;
     let fill = move || {
         let mut rows = VecDeque::new();
         for record in records {

@@ -44,7 +44,8 @@ impl<S: Send + Sync> FromRequestParts<S> for ExecParams {
 
 /// Reads a query with these parameters.
 pub(super) fn parse(parts: &Parts, known: &[String]) -> Result<(Exec, ExecReplica), Problem> {
-    let (mut exec, mut replica) = (Exec::default(), ExecReplica::default());
+    let mut exec = Exec::default();
+    let mut replica = ExecReplica::default();
     for (key, value) in pairs(parts)? {
         check_known(&key, known)?;
         let wrong = || Problem::bad_request(format!("?{key}={value} is not valid"));
@@ -128,7 +129,8 @@ pub(super) async fn check_options(
     }
     spec.user = query.user.clone().or(spec.user.take());
     spec.environment.extend(variables);
-    let (caller, state) = (caller.clone(), state.clone());
+    let caller = caller.clone();
+    let state = state.clone();
     blocking(context, move || check_command(&caller, &state, &job, &changed)).await?
 }
 

@@ -151,11 +151,13 @@ pub(super) async fn changes(
     }
     let timeout = Duration::from_millis(IMAGE_QUERY_TIMEOUT_MS);
     for (query, answer) in send_all(context, queries, timeout).await {
-        let (found, id) = (&mut all[query.job], jobs[query.job].id());
+        let found = &mut all[query.job];
+        let id = jobs[query.job].id();
         match answer {
             Ok(lookup) => found.add(&query, lookup),
             Err(why) => {
-                let (name, node) = (query.name(), &query.node);
+                let name = query.name();
+                let node = &query.node;
                 let what = format!(
                     "job {id}: can't check on {node} whether image {name} has changed: {why}"
                 );
@@ -238,7 +240,8 @@ pub(super) async fn warnings(
     state: &State,
     jobs: &[(&JobSpec, Option<NodeName>)],
 ) -> Vec<Vec<String>> {
-    let (mut all, mut queries) = (vec![Vec::new(); jobs.len()], Vec::new());
+    let mut all = vec![Vec::new(); jobs.len()];
+    let mut queries = Vec::new();
     for (index, (spec, node)) in jobs.iter().enumerate() {
         let job = state.job(&spec.id());
         for task in &spec.tasks {

@@ -90,7 +90,8 @@ pub(super) async fn read_job(
 ) -> Result<Indexed<JobStatus>, ProblemResponse> {
     let id = JobId { project: project(query.project.as_deref())?, name };
     let view = context.view(query.consistency).await?;
-    let (now, proxies) = (context.clock.now(), context.proxies.clone());
+    let now = context.clock.now();
+    let proxies = context.proxies.clone();
     blocking(&context, move || {
         let known = view.state.job(&id).ok_or_else(|| Problem::not_found("job", &id))?;
         let mut status = job::status(&view.state, now, &id, known);
@@ -242,6 +243,7 @@ pub(super) fn job_changed_reply(
         return Err(Problem::internal("unexpected reply from the state machine (bug)"));
     };
     let JobId { project, name } = job;
-    let (project, job) = (project.to_string(), name.to_string());
+    let project = project.to_string();
+    let job = name.to_string();
     Ok(axum::Json(JobChanged { project, job, version, changed, warnings: Vec::new() }))
 }

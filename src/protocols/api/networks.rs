@@ -39,7 +39,9 @@ pub(crate) const ROUTES: &[Route] = &[
 ];
 
 fn network_row(state: &crate::state::State, id: &NetworkId, layout: &NetworkLayout) -> NetworkRow {
-    let (contents, mut members, mut warnings) = (&layout.contents, Vec::new(), BTreeSet::new());
+    let contents = &layout.contents;
+    let mut members = Vec::new();
+    let mut warnings = BTreeSet::new();
     let has_proxy = contents.peers.values().any(|peer| peer.proxy);
     for (address, member) in contents.members.iter().filter(|(_, one)| !one.is_caller) {
         let node = state.alloc(member.alloc).map(|one| one.node.to_string()).unwrap_or_default();
@@ -120,7 +122,8 @@ pub(super) async fn list_networks(
 }
 
 fn tunnel_row(state: &crate::state::State, node: &Node) -> TunnelRow {
-    let (host, tunnel) = (state.networks().hosts().get(&node.name), state.tunnel(&node.name));
+    let host = state.networks().hosts().get(&node.name);
+    let tunnel = state.tunnel(&node.name);
     let leases = host.into_iter().flat_map(|host| host.leases.values());
     let addresses = leases.filter(|id| state.alloc(**id).is_some_and(|one| !one.ended())).count();
     let problems = [

@@ -79,7 +79,8 @@ pub(super) async fn exec_new(
         // Its secrets and powers are in reach again, as after `orch restart`.
         let control = Permission::new(Verb::Control, access::Kind::Job);
         caller.needs_on(control, Some(&id.project), Some(id.name.as_str()))?;
-        let (state, spec) = (state.clone(), job.spec().clone());
+        let state = state.clone();
+        let spec = job.spec().clone();
         blocking(&context, move || state.check_job(&spec)).await??;
     }
     check_options(&context, &caller, &state, (&alloc, &task), &query).await?;
@@ -145,14 +146,16 @@ fn replica(
     job: &Job,
     index: Option<u32>,
 ) -> Result<Allocation, Problem> {
-    let (spec, group_node) = (job.spec(), state.group_node(id, job.spec()));
+    let spec = job.spec();
+    let group_node = state.group_node(id, job.spec());
     let home = |index: u32| state.data_node(id, spec, index).map(|home| home.or(group_node));
     let is_current = |alloc: &Allocation| alloc.job == *id && job.runs_current(alloc.version);
     let index_of = |alloc: &Allocation| if alloc.job == *id { alloc.index } else { 0 };
     let group = spec.placement.together.iter().flat_map(|name| state.group(&id.project, name));
     let candidates = state.allocs_of(id).chain(group.flat_map(|(other, _)| state.live_of(other)));
     let candidates = candidates.filter_map(|alloc| {
-        let (node, own) = (state.node(&alloc.node)?, index_of(alloc));
+        let node = state.node(&alloc.node)?;
+        let own = index_of(alloc);
         let is_live = is_current(alloc) && !alloc.ended();
         let is_suitable = || {
             home(own).is_ok_and(|home| home.is_none_or(|home| *home == alloc.node))

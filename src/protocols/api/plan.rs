@@ -94,10 +94,12 @@ pub(super) async fn plan_change(
     spec: Arc<JobSpec>,
     command: Command,
 ) -> Result<JobPlan, Problem> {
-    let (state, now) = (state.clone(), context.clock.now());
+    let state = state.clone();
+    let now = context.clock.now();
     let timeout = ("the plan", "try again when the server is less busy");
     let planned = work_queues::read(&context.work.dry_runs, timeout, move |cancellation| {
-        let (before, said) = (state.job(&spec.id()).cloned(), warnings(&state, &spec));
+        let before = state.job(&spec.id()).cloned();
+        let said = warnings(&state, &spec);
         let mut copy = DryRun { state, now, cancellation: cancellation.clone() };
         copy.plan_command(command, spec, before.as_ref(), said)
     });
@@ -124,7 +126,8 @@ impl DryRun {
         file: &[JobSpec],
         images: &[ImageChanges],
     ) -> Result<Vec<JobPlan>, Problem> {
-        let (original, order) = (self.state.clone(), topological_ranks(file));
+        let original = self.state.clone();
+        let order = topological_ranks(file);
         let mut jobs: Vec<_> = file.iter().zip(images).enumerate().collect();
         jobs.sort_by_key(|(_, (spec, _))| order.get(&spec.id()).copied());
         let mut plans = BTreeMap::new();
@@ -196,7 +199,8 @@ impl DryRun {
             && (old.scaling.is_some() || new.scaling.is_some())
             && old.replicas() != new.replicas()
         {
-            let (from, to) = (old.replicas(), new.replicas());
+            let from = old.replicas();
+            let to = new.replicas();
             said.push(format!("the number of replicas changes from {from} to {to} at once"));
         }
         if spec.placement.together.is_some() {
@@ -408,7 +412,8 @@ mod tests {
     #[test]
     fn a_cancelled_plan_makes_no_further_round() {
         let spec = read("job: web\nimage: nginx:1\n", Format::Yaml).unwrap().remove(0);
-        let (state, cancellation) = (ClusterState::default(), Cancellation::default());
+        let state = ClusterState::default();
+        let cancellation = Cancellation::default();
         let mut copy = DryRun { state, now: Timestamp(1), cancellation };
         assert_eq!(copy.plan_job(&spec, &[], None).unwrap().action, "create");
         copy.cancellation.cancel();

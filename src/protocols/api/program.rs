@@ -154,7 +154,8 @@ pub(super) async fn receive_program(
         upgrades.next.try_lock().map_err(|_| conflict("another upgrade is under way"))?;
     // If this request is dropped, the file may have been replaced or not.
     *next = None;
-    let (programs, part) = (upgrades.programs.clone(), upgrades.programs.part());
+    let programs = upgrades.programs.clone();
+    let part = upgrades.programs.part();
     let received = async {
         write(&programs, body).await?;
         let version = version_of(&part).await.map_err(|why| {
@@ -183,7 +184,8 @@ pub(super) async fn receive_program(
 async fn write(programs: &StagedBinaries, body: Body) -> Result<(), Problem> {
     let failed = |error: io::Error| io_problem(&programs.part(), &error);
     let mut file = tokio::fs::File::from_std(programs.receive().map_err(failed)?);
-    let (mut stream, mut length) = (body.into_data_stream(), 0);
+    let mut stream = body.into_data_stream();
+    let mut length = 0;
     let incomplete = |why: String| Problem::bad_request(format!("incomplete upload: {why}"));
     while let Some(bytes) = timeout(STALL_TIMEOUT, stream.next())
         .await

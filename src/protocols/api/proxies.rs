@@ -137,7 +137,9 @@ pub(super) async fn list_certificates(
     Params(query): Params<Read>,
 ) -> Result<Indexed<Page<CertificateRow>>, ProblemResponse> {
     let view = context.view(query.consistency).await?;
-    let (state, acme, now) = (view.state, context.acme.clone(), context.clock.now());
+    let state = view.state;
+    let acme = context.acme.clone();
+    let now = context.clock.now();
     let items = blocking(&context, move || rows(&state, acme.as_deref(), now)).await?;
     Ok(Indexed(view.applied_index, Page { items, next_cursor: None }))
 }
@@ -217,7 +219,8 @@ pub(super) async fn retry_certificates(
         .into());
     };
     let state = context.newest().await?.state;
-    let (table, now) = (state.certificates(), context.clock.now());
+    let table = state.certificates();
+    let now = context.clock.now();
     let mut names = state.acme_names(config, now);
     if let Some(host) = &host {
         if let Some(why) = config.exclusion(host) {

@@ -41,7 +41,8 @@ pub(super) async fn rebalance(
     }
     caller.audit.describe(json!({ "dry_run": ask.dry_run }));
     let view = context.newest().await?;
-    let (now, mut index) = (context.clock.now(), view.applied_index);
+    let now = context.clock.now();
+    let mut index = view.applied_index;
     let timeout = ("the search for moves", "ask for fewer moves");
     let search = move |_: &_| Ok(propose(&view.state, now, max_moves));
     let proposals = work_queues::read(&context.work.dry_runs, timeout, search).await?;

@@ -149,7 +149,8 @@ pub(super) async fn write_secret(
     }
     let written = context.vault.put(&id, &value, caller.name()).await?;
     caller.audit.describe(json!({ "version": written.version, "changed": written.changed }));
-    let (mut restarted, mut signalled) = (Vec::new(), Vec::new());
+    let mut restarted = Vec::new();
+    let mut signalled = Vec::new();
     let state = context.consensus.views().borrow().state.clone();
     for (job, spec) in state.users_of(&id).filter(|_| written.changed) {
         let runs_on = matches!(spec.kind, JobKind::Service { .. } | JobKind::System);
@@ -159,7 +160,8 @@ pub(super) async fn write_secret(
             Some(OnChange::None) | None => {}
         }
     }
-    let (version, changed) = (written.version, written.changed);
+    let version = written.version;
+    let changed = written.changed;
     Ok(Json(SecretWritten { version, changed, restarted, signalled }))
 }
 
@@ -193,7 +195,8 @@ pub(super) async fn rekey(
     NoIdempotencyKey: NoIdempotencyKey,
 ) -> Result<Json<Rekeyed>, ProblemResponse> {
     let (key, versions) = context.vault.rekey(query.without_keyring).await?;
-    let (key, versions) = (key_name(&key), versions as u64);
+    let key = key_name(&key);
+    let versions = versions as u64;
     caller
         .audit
         .describe(json!({ "key": key, "without_keyring": query.without_keyring.then_some(true) }));

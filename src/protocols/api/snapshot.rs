@@ -336,7 +336,8 @@ impl SnapshotUpload {
         let committed = self.context.propose(&self.caller, None, command).await?;
         fault::point(Point::Restored);
         self.done = true;
-        let (bytes, index) = (self.sent + TRAILER_BYTES as u64, committed.index);
+        let bytes = self.sent + TRAILER_BYTES as u64;
+        let index = committed.index;
         // Another tree begins another epoch.
         let is_newer = |after: &View| epoch_start(after.state.zk().zxid()) > before.zk().zxid();
         let after = self.context.newest().await.ok().filter(|_| is_whole);

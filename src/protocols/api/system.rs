@@ -102,7 +102,8 @@ fn refresh(context: &Context, state: &ClusterState) {
         .all()
         .flat_map(|one| Measure::ALL.iter().map(move |measure| (one, *measure)))
     {
-        let (name, settings) = (&project.name, &project.settings);
+        let name = &project.name;
+        let settings = &project.settings;
         let [guaranteed, max] = [&settings.guaranteed, &settings.max]
             .map(|quota| quota.get(measure).map(|amount| measure.number(amount)));
         let reserved = Some(state.reserved_number(name, measure));

@@ -32,7 +32,8 @@ impl ChronosCall {
         read: impl FnOnce(&ChronosCatalog<'_>) -> Result<T, Problem> + Send + 'static,
     ) -> Result<T, Problem> {
         self.needs_some(READ)?;
-        let (state, caller) = (self.context.newest().await?.state, self.caller.clone());
+        let state = self.context.newest().await?.state;
+        let caller = self.caller.clone();
         blocking(&self.context, move || read(&ChronosCatalog::new(&state, &caller))).await?
     }
 }

@@ -47,7 +47,8 @@ pub(super) async fn put(
     let body = body_within(body, CHRONOS_BODY_BYTES_MAX).await?;
     let state = context.newest().await?.state;
     let now = Timestamp::from_millisecond(context.clock.now().0.cast_signed()).unwrap_or_default();
-    let (view, sender) = (state.clone(), caller.clone());
+    let view = state.clone();
+    let sender = caller.clone();
     let drafted = context.work.parse(body.len(), move || {
         let job = ChronosDefinition::parse(&body, now).map_err(Problem::bad_request)?;
         check_fields(&job, is_scheduled).map_err(Problem::bad_request)?;
@@ -97,7 +98,9 @@ fn draft(
     must_exist: bool,
     now: Timestamp,
 ) -> Result<ChronosDraft, Problem> {
-    let (name, project, state) = (job.name(), all.project(WRITE), all.state);
+    let name = job.name();
+    let project = all.project(WRITE);
+    let state = all.state;
     let elsewhere = all.find(name, WRITE).ok().filter(|known| known.id.project != project);
     if let Some(known) = elsewhere.filter(|_| !all.caller.is_token_of(&project)) {
         let other = &known.id.project;
@@ -205,8 +208,8 @@ async fn propose(call: &ChronosCall, command: Command) -> Result<Response, Probl
 }
 
 async fn start_run(call: &ChronosCall, job: JobId) -> Result<Response, Problem> {
-    let (trigger, by) =
-        ([("kind".to_owned(), "hand".into())].into(), call.caller.name().to_owned());
+    let trigger = [("kind".to_owned(), "hand".into())].into();
+    let by = call.caller.name().to_owned();
     let change = RunChange::Start { job, inputs: BTreeMap::new(), trigger, by };
     propose(call, Command::ChangeRuns(Box::new(change))).await
 }

@@ -31,7 +31,8 @@ impl ChronosCatalog<'_> {
     }
 
     fn render(&self, job: &ChronosJob<'_>) -> Value {
-        let (mut fields, runs) = (Value::Object(job.definition.0.clone()), self.results(job));
+        let mut fields = Value::Object(job.definition.0.clone());
+        let runs = self.results(job);
         for (status, count, last) in [
             (RunStatus::Succeeded, "successCount", "lastSuccess"),
             (RunStatus::Failed, "errorCount", "lastError"),
@@ -133,9 +134,11 @@ pub(super) fn summary(all: &ChronosCatalog<'_>) -> Response {
 pub(super) fn graph(all: &ChronosCatalog<'_>) -> Response {
     // A label that was written by hand can have any name.
     let cell = |name: &str| name.replace([',', '\r', '\n'], " ");
-    let (mut nodes, mut links) = (String::new(), String::new());
+    let mut nodes = String::new();
+    let mut links = String::new();
     for job in &all.jobs {
-        let (name, (status, state)) = (cell(job.definition.name()), all.status(job));
+        let name = cell(job.definition.name());
+        let (status, state) = all.status(job);
         nodes.push_str(&format!("node,{name},{status},{state}\n"));
         for parent in job.definition.parents() {
             links.push_str(&format!("link,{},{name}\n", cell(&parent)));

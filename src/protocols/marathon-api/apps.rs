@@ -52,7 +52,8 @@ pub(super) async fn list_in(call: MarathonCall, group: String) -> MarathonResult
 
 pub(super) async fn read(call: MarathonCall, id: String) -> MarathonResult {
     call.read(move |call, catalog| {
-        let (app, embed) = (catalog.get(&id, App)?, Embed::of_one().with_requested(call));
+        let app = catalog.get(&id, App)?;
+        let embed = Embed::of_one().with_requested(call);
         Ok(raw_json(JsonWriter::wrapped("app", |out| out.entry(catalog, &app, embed))))
     })
     .await
@@ -68,7 +69,8 @@ pub(super) async fn version(call: MarathonCall, id: String, version: String) -> 
         let app = catalog
             .get(&id, App)
             .map_err(|_| MarathonError::unknown("App", &id, Some(&version)))?;
-        let (former, mut out) = (app.at(&version)?, JsonWriter::default());
+        let former = app.at(&version)?;
+        let mut out = JsonWriter::default();
         out.definition(&id, &former.declaration, instances_of(former.spec.kind));
         Ok(raw_json(out.0))
     })

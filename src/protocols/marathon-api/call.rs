@@ -170,7 +170,8 @@ impl MarathonCall {
         + Send
         + 'static,
     ) -> Result<T, MarathonError> {
-        let (view, call) = (self.context().newest().await?, self.clone());
+        let view = self.context().newest().await?;
+        let call = self.clone();
         let now = self.context().consensus.state_time();
         let read_fn = move || read_fn(&call, &AppCatalog::new(&view.state, &call.caller, now));
         match self.body.len() {

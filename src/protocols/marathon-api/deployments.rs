@@ -41,9 +41,11 @@ pub(super) fn is_visible(
 
 /// The active deployments that the caller sees.
 pub(super) fn running(catalog: &AppCatalog<'_>) -> Vec<ActiveDeployment> {
-    let (state, cluster) = (catalog.state, catalog.state.cluster_id());
+    let state = catalog.state;
+    let cluster = catalog.state.cluster_id();
     let of_plans = state.marathon().running().map(|(record, step)| {
-        let (id, plan) = (plans::id(cluster, record.plan.number), record.plan.clone());
+        let id = plans::id(cluster, record.plan.number);
+        let plan = record.plan.clone();
         ActiveDeployment { id, plan, step, record: Some(record.clone()) }
     });
     let others =

@@ -130,7 +130,8 @@ impl<'c> DeploymentDraft<'c> {
     }
 
     pub(super) fn finish(mut self) -> Result<FinishedDraft, MarathonError> {
-        let (catalog, project) = (self.catalog, self.project());
+        let catalog = self.catalog;
+        let project = self.project();
         let (last, last_version) = catalog.state.marathon().last();
         let known = self.edits.keys().filter_map(|id| catalog.any(id)).map(|one| one.version());
         let version = catalog.now.max(known.fold(last_version, Timestamp::max) + Millis(1));
@@ -195,7 +196,8 @@ impl<'c> DeploymentDraft<'c> {
 
     /// The jobs of all apps and pods after the change, by id.
     fn names(&self, project: &ProjectName) -> Result<BTreeMap<String, JobId>, MarathonError> {
-        let (mut jobs, mut given) = (self.catalog.jobs.clone(), BTreeSet::new());
+        let mut jobs = self.catalog.jobs.clone();
+        let mut given = BTreeSet::new();
         for (id, edit) in &self.edits {
             let names: Vec<JobId> = match (edit, self.subject(id, edit)) {
                 (AppEdit::Remove, _) => {
@@ -241,7 +243,8 @@ impl<'c> DeploymentDraft<'c> {
         project: &ProjectName,
         version: Timestamp,
     ) -> Result<Vec<(String, Option<Group>)>, MarathonError> {
-        let (table, caller) = (self.catalog.state.marathon(), self.catalog.caller);
+        let table = self.catalog.state.marathon();
+        let caller = self.catalog.caller;
         let new = writes.iter().filter(|write| write.before.is_none());
         let new: BTreeSet<&str> = new.map(|write| write.id.as_str()).collect();
         let is_app = |id: &str| {
@@ -327,7 +330,8 @@ impl<'d, 'c> WriteBuilder<'d, 'c> {
     }
 
     fn edit(&mut self, id: &str, edit: &AppEdit) -> Result<(), MarathonError> {
-        let (catalog, entry) = (self.draft.catalog, self.draft.subject(id, edit));
+        let catalog = self.draft.catalog;
+        let entry = self.draft.subject(id, edit);
         let job = entry.map(|one| one.job_id).or(self.jobs.get(id)).cloned();
         let job = job.ok_or_else(|| MarathonError::unknown("App", id, None))?;
         let may = |verb| catalog.caller.needs(job_permission(verb), Some(&job.project));
@@ -511,7 +515,8 @@ impl<'d, 'c> WriteBuilder<'d, 'c> {
         if !form.service_ports().contains(&0) {
             return Ok(());
         }
-        let (catalog, edits) = (self.draft.catalog, &self.draft.edits);
+        let catalog = self.draft.catalog;
+        let edits = &self.draft.edits;
         let taken = self.ports.get_or_insert_with(|| {
             let named = edits.values().flat_map(|edit| match edit {
                 AppEdit::Create(form) | AppEdit::Put(form) => form.service_ports(),
@@ -539,13 +544,15 @@ impl<'d, 'c> WriteBuilder<'d, 'c> {
         job: &JobId,
         known: Option<(AppEntry<'_>, &FormerVersion)>,
     ) -> Result<Option<TargetVersion>, MarathonError> {
-        let (mut form, (plan, version)) = (form.clone(), self.plan);
+        let mut form = form.clone();
+        let (plan, version) = self.plan;
         let Some((entry, before)) = known else {
             self.choose_ports(&mut form)?;
             let TranslatedJob { mut spec, mut unmet } =
                 self.translate(&form, job, version, true)?;
             self.resolve_route_conflicts(&mut spec, &mut unmet);
-            let (kind, json) = (form.kind(), form.to_stored());
+            let kind = form.kind();
+            let json = form.to_stored();
             let declaration = Declaration {
                 kind,
                 json,
@@ -554,7 +561,8 @@ impl<'d, 'c> WriteBuilder<'d, 'c> {
                 unmet,
                 plan: Some(plan),
             };
-            let (spec, declaration) = (Arc::new(spec), Arc::new(declaration));
+            let spec = Arc::new(spec);
+            let declaration = Arc::new(declaration);
             return Ok(Some(TargetVersion {
                 spec,
                 declaration,
@@ -562,7 +570,8 @@ impl<'d, 'c> WriteBuilder<'d, 'c> {
                 leave: Vec::new(),
             }));
         };
-        let (id, had) = (entry.id, entry.instances());
+        let id = entry.id;
+        let had = entry.instances();
         if entry.kind() != form.kind() {
             return Err(MarathonError::conflict(format!(
                 "{id} is the id of a {}",
@@ -648,7 +657,8 @@ impl<'d, 'c> WriteBuilder<'d, 'c> {
     /// Puts a port on standby if another job has its route on orch's proxies: marathon-lb refuses
     /// no app for its labels. A port that can't be on standby is not exposed.
     fn resolve_route_conflicts(&mut self, spec: &mut JobSpec, unmet: &mut Vec<String>) {
-        let (job, catalog) = (spec.id(), self.draft.catalog);
+        let job = spec.id();
+        let catalog = self.draft.catalog;
         let stays =
             |other: &&JobId| catalog.id_of(other).is_none_or(|id| self.jobs.contains_key(id));
         unmet.retain(|sentence| !legacy::is_not_exposed(sentence));

@@ -104,7 +104,8 @@ impl MarathonEventReader {
                 tokio::task::consume_budget().await;
                 continue;
             }
-            let (seen, stop) = (self.state.last_event(), self.call.context().stop.clone());
+            let seen = self.state.last_event();
+            let stop = self.call.context().stop.clone();
             let state = tokio::select! {
                 () = stop.cancelled() => return None,
                 view = self.views.wait_for(|view| view.state.last_event() > seen) => view.ok()?.state.clone(),
@@ -254,16 +255,19 @@ impl MarathonEventReader {
 
     /// Sends the events for an accepted request, before its deployment begins.
     fn emit_request_events(&mut self, record: &PlanRecord) {
-        let (plan, mut checks) = (&record.plan, Vec::new());
-        let (client, uri, version) = (&plan.client, &plan.uri, Time(plan.version));
+        let plan = &record.plan;
+        let mut checks = Vec::new();
+        let client = &plan.client;
+        let uri = &plan.uri;
+        let version = Time(plan.version);
         for action in changes(plan) {
             let before = record
                 .before
                 .iter()
                 .find(|(id, _)| *id == action.id)
                 .and_then(|(_, former)| former.as_ref());
-            let (before, after) =
-                (before.map(|former| definition(&action.id, former)), self.target(plan, action));
+            let before = before.map(|former| definition(&action.id, former));
+            let after = self.target(plan, action);
             if action.kind == DefinitionKind::Pod {
                 let kind = match (&before, action.verb) {
                     (_, marathon::ActionKind::Stop) => "pod_deleted_event",
@@ -337,7 +341,8 @@ impl MarathonEventReader {
             if self.state.alloc(*alloc).is_some() { &self.state } else { &self.before }.clone();
         let ports = service_ports(job.spec());
         let latest = task((&state, self.at), (&app, &job), state.alloc(*alloc)?, &ports);
-        let (mut task, mut sent) = (MarathonTaskView { restarts: sent.restarts, ..latest }, sent);
+        let mut task = MarathonTaskView { restarts: sent.restarts, ..latest };
+        let mut sent = sent;
         let is_app = kind_of(&job, task.app) == DefinitionKind::App && check_count(task.spec) > 0;
         let is_killed = match message.report_kind() {
             Some(ReportKind::RestartsExhausted) => {
@@ -391,7 +396,8 @@ impl MarathonEventReader {
     }
 
     fn status(&mut self, task: &MarathonTaskView<'_>, state: &str, condition: &str, message: &str) {
-        let (version, node) = (Time(task.version), &task.alloc.node);
+        let version = Time(task.version);
+        let node = &task.alloc.node;
         for (id, ports) in task.containers() {
             self.emit("status_update_event", || {
                 json!({
@@ -437,7 +443,8 @@ impl MarathonEventReader {
                 with_task_fields(task, json!({ "alive": alive }))
             });
         }
-        let (instance, version) = (task.instance(), Time(task.version));
+        let instance = task.instance();
+        let version = Time(task.version);
         self.emit("instance_health_changed_event", || {
             json!({ "instanceId": instance, "runSpecId": task.app, "runSpecVersion": version, "healthy": alive })
         });

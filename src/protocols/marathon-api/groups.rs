@@ -44,7 +44,8 @@ pub(super) async fn read(call: MarathonCall, id: String) -> MarathonResult {
 
 pub(super) async fn apps(call: MarathonCall, id: String) -> MarathonResult {
     call.read(move |call, catalog| {
-        let (mut out, embed) = (JsonWriter::default(), Embed::default().with_requested(call));
+        let mut out = JsonWriter::default();
+        let embed = Embed::default().with_requested(call);
         // A group can have this name too.
         let named = id::absolute("apps", &id);
         if exists(catalog, &named) {
@@ -113,7 +114,8 @@ fn check_inside(id: &str, group: &str) -> Result<(), InvalidDefinition> {
 pub(super) async fn create(call: MarathonCall, path: String) -> MarathonResult {
     let create = move |call: &MarathonCall, draft: &mut DeploymentDraft<'_>| {
         let sent = call.object()?;
-        let (id, catalog) = (target_group(&sent, &path)?, draft.catalog);
+        let id = target_group(&sent, &path)?;
+        let catalog = draft.catalog;
         let is_stored = id == id::ROOT || catalog.state.marathon().group(&id).is_some();
         if is_stored || catalog.below(&id).any(|one| one.is_app()) {
             let message = format!("Group {id} is already created. Use PUT to change this group.");
@@ -391,7 +393,8 @@ fn set_fields(
             .warnings
             .push(format!("{group}: {key} (lost): it is kept, and has no effect in orch"));
     }
-    let (before, fields) = (Value::Object(before), Value::Object(fields));
+    let before = Value::Object(before);
+    let fields = Value::Object(fields);
     let is_known = known.is_some() || exists(draft.catalog, group);
     let is_same = is_equivalent(&before, &fields)
         && fields

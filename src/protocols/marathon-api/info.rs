@@ -26,8 +26,10 @@ pub(super) fn console(call: &MarathonCall) -> Response {
 }
 
 pub(super) fn info(call: &MarathonCall) -> Response {
-    let (consensus, config) = (&call.context().consensus, call.listener.config);
-    let (leader, port) = (call.listener.leader(), config.addr.port());
+    let consensus = &call.context().consensus;
+    let config = call.listener.config;
+    let leader = call.listener.leader();
+    let port = config.addr.port();
     let host = call.listener.address.rsplit_once(':').map(|(host, _)| host);
     json(&json!({
         "name": "marathon",

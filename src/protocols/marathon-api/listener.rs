@@ -96,7 +96,8 @@ impl Controller for Announcement {
 }
 
 async fn announce(shared: &MarathonListener) -> ControllerResult {
-    let (consensus, address) = (&shared.context.consensus, &shared.address);
+    let consensus = &shared.context.consensus;
+    let address = &shared.address;
     let server = consensus.me().name;
     loop {
         if let Ok(view) = shared.context.newest().await
@@ -176,7 +177,8 @@ impl MarathonListener {
         if !caller.is_anonymous() || route::is_console(request.uri().path()) {
             return None;
         }
-        let (from, role) = (caller.from.ip().to_canonical().to_string(), self.config.anonymous);
+        let from = caller.from.ip().to_canonical().to_string();
+        let role = self.config.anonymous;
         let at = self.context.consensus.state_time();
         let is_known = self.context.consensus.views().borrow().state.marathon().anonymous().any(
             |(known, call)| {

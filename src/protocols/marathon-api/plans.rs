@@ -67,7 +67,8 @@ pub(super) fn steps(
     }
     let order = topological_ranks(specs.values().flatten().map(|spec| &**spec));
     writes.sort_by_key(|write| order.get(&write.job).copied());
-    let (mut steps, mut depths) = (vec![Vec::new(), Vec::new()], BTreeMap::new());
+    let mut steps = vec![Vec::new(), Vec::new()];
+    let mut depths = BTreeMap::new();
     for write in writes.iter() {
         let declared = write.after.as_ref().map(|after| &after.declaration);
         let declared = declared.or(write.before.as_ref().map(|before| &before.declaration));

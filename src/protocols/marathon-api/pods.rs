@@ -117,7 +117,8 @@ pub(super) async fn versions(
     call.read(move |_, catalog| {
         let pod = catalog.get(&id, Pod)?;
         let Some(version) = version else { return Ok(json(&pod.versions())) };
-        let (former, mut out) = (pod.at(&version)?, JsonWriter::default());
+        let former = pod.at(&version)?;
+        let mut out = JsonWriter::default();
         out.definition(&id, &former.declaration, instances_of(former.spec.kind));
         Ok(raw_json(out.0))
     })

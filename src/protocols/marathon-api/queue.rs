@@ -68,7 +68,8 @@ fn entry(out: &mut JsonWriter, catalog: &AppCatalog<'_>, app: &AppEntry<'_>, exp
     } else {
         Default::default()
     };
-    let (mut declined, nodes) = (BTreeMap::new(), catalog.state.node_count());
+    let mut declined = BTreeMap::new();
+    let nodes = catalog.state.node_count();
     for (refusal, count) in refusals.counts() {
         *declined.entry(reason(refusal)).or_insert(0) += count;
     }

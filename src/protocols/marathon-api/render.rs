@@ -66,7 +66,8 @@ impl JsonWriter {
             }
         };
         self.raw(text.strip_suffix('}').unwrap_or(&text));
-        let (version, configured_at) = (Time(declared.version), Time(declared.configured_at));
+        let version = Time(declared.version);
+        let configured_at = Time(declared.configured_at);
         let _ = write!(self.0, ",\"version\":\"{version}\"");
         if declared.kind == DefinitionKind::App {
             let _ = write!(

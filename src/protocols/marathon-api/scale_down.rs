@@ -26,7 +26,8 @@ pub(super) fn surplus(app: &AppEntry<'_>, form: &AppDocument, count: u32) -> Vec
     if form.kills_oldest() {
         staying.reverse();
     }
-    let (spread, mut seen) = (&app.job.spec().placement.spread, BTreeMap::new());
+    let spread = &app.job.spec().placement.spread;
+    let mut seen = BTreeMap::new();
     let rank = |(turn, task): (usize, &&MarathonTaskView<'_>)| {
         let values: Vec<_> = spread
             .iter()

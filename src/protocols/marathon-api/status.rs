@@ -85,7 +85,8 @@ pub(crate) async fn declare_job(
     SizedJsonBody(ask, bytes): SizedJsonBody<DeclareRequest>,
 ) -> Result<StatusCode, ProblemResponse> {
     let job = JobId { project: project(query.project.as_deref())?, name };
-    let (view, now) = (context.newest().await?, context.consensus.state_time());
+    let view = context.newest().await?;
+    let now = context.consensus.state_time();
     let reader = caller.clone();
     let declared = context
         .work

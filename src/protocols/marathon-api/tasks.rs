@@ -39,7 +39,8 @@ fn list_response<'c>(call: &MarathonCall, apps: impl Iterator<Item = AppEntry<'c
 fn endpoints<'c>(apps: impl Iterator<Item = AppEntry<'c>>) -> String {
     let mut text = String::new();
     for app in apps {
-        let (id, ports) = (safe_path(app.id), service_ports(app.job.spec()));
+        let id = safe_path(app.id);
+        let ports = service_ports(app.job.spec());
         let mut tasks = app.tasks(&ports);
         tasks.retain(MarathonTaskView::is_running);
         if ports.is_empty() {
@@ -155,7 +156,9 @@ async fn kill(call: MarathonCall, victims: KillTargets) -> MarathonResult {
         return kill_and_scale(call, victims).await;
     }
     let found = call.read(move |call, catalog| {
-        let (mut allocs, mut shown, mut has_data) = (Vec::new(), Vec::new(), false);
+        let mut allocs = Vec::new();
+        let mut shown = Vec::new();
+        let mut has_data = false;
         victims.find(call, catalog, |app, tasks| {
             has_data |= app.job.spec().has_local_data();
             for task in tasks {

@@ -81,7 +81,8 @@ impl<'s> FrameworkCatalog<'s> {
             offers_of.entry(&offer.job).or_default().push(offer);
         }
         let allocs = |job: &JobId| state.allocs_of(job).map(|alloc| &**alloc);
-        let (mut ids, mut apps) = (app_ids(state).ids, BTreeMap::new());
+        let mut ids = app_ids(state).ids;
+        let mut apps = BTreeMap::new();
         let mut frameworks = Vec::new();
         for (job_id, job) in state.jobs() {
             if !caller.may(Permission::new(Verb::Read, Kind::Job), Some(&job_id.project)) {

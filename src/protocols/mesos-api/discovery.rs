@@ -36,7 +36,8 @@ impl MasterAddress {
     pub(super) fn info(&self, consensus: &Consensus) -> Value {
         let term = consensus.leadership().borrow().term;
         let (host, port) = self.0.rsplit_once(':').unwrap_or_default();
-        let (host, port) = (host.trim_matches(['[', ']']), port.parse::<u16>().unwrap_or_default());
+        let host = host.trim_matches(['[', ']']);
+        let port = port.parse::<u16>().unwrap_or_default();
         json!({
             "id": format!("orch-{}", uuid(consensus.cluster_id(), term)),
             "address": { "hostname": host, "ip": host, "port": port },
@@ -76,8 +77,9 @@ impl MesosDiscovery {
 
     fn changes(&self, state: &State, leads: bool) -> Vec<MesosMasterChange> {
         let Self(consensus, config) = self;
-        let (name, members, known) =
-            (consensus.me().name, consensus.members(), state.mesos_addresses());
+        let name = consensus.me().name;
+        let members = consensus.members();
+        let known = state.mesos_addresses();
         let members: Vec<_> = members.into_iter().map(|server| server.name).collect();
         let own = config.as_ref().map(|config| MasterAddress::own(consensus, config));
         let address = own.clone().map(|own| own.0);
@@ -106,7 +108,8 @@ impl Controller for MesosDiscovery {
 
     fn run<'a>(&'a mut self, _: &'a RunContext) -> BoxFuture<'a, ControllerResult> {
         Box::pin(async move {
-            let (mut leadership, mut logged) = (self.0.leadership(), None);
+            let mut leadership = self.0.leadership();
+            let mut logged = None;
             loop {
                 let now = leadership.borrow_and_update().clone();
                 let state = self.0.views().borrow().state.clone();

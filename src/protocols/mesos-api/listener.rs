@@ -234,8 +234,8 @@ impl MesosListener {
 
     /// libmesos reads no response, and retries for ever.
     fn log_libmesos(&self, from: IpAddr) {
-        let (mut logged, minute) =
-            (self.libmesos_logged.lock(), self.context.clock.now().0 / 60_000);
+        let mut logged = self.libmesos_logged.lock();
+        let minute = self.context.clock.now().0 / 60_000;
         if logged.0 != minute {
             *logged = (minute, BTreeSet::new());
         }

@@ -27,7 +27,8 @@ pub(super) fn of_cluster(
     catalog: &FrameworkCatalog<'_>,
     ended: &mut EndedTasks,
 ) -> BTreeMap<String, f64> {
-    let (state, mut all) = (catalog.state, BTreeMap::new());
+    let state = catalog.state;
+    let mut all = BTreeMap::new();
     let mut put = |name: &str, value: f64| all.insert(format!("master/{name}"), value);
     let nodes = || state.nodes().filter(|node| node.state == NodeState::Ready);
     let total = scalars(sum(nodes().map(|node| node.resources)));

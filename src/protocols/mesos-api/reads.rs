@@ -86,7 +86,8 @@ async fn read_metrics(shared: Arc<MesosListener>, caller: Caller) -> Result<Resp
     let state = context.consensus.views().borrow().state.clone();
     let uptime = context.clock.now().since(shared.started_at).as_duration();
     blocking(&context, move || {
-        let (server, offers) = (Caller::internal(None, Vec::new()), shared.scheduler.offers());
+        let server = Caller::internal(None, Vec::new());
+        let offers = shared.scheduler.offers();
         let catalog = FrameworkCatalog::new(&state, &server, &offers);
         let mut all = metrics::of_cluster(&catalog, &mut shared.ended.lock());
         all.insert("master/tasks_error".to_owned(), shared.scheduler.invalid_tasks() as f64);

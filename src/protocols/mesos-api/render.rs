@@ -81,7 +81,8 @@ fn resources(amount: Resources, ports: impl IntoIterator<Item = (u16, u16)>) -> 
 }
 
 fn task(framework: &str, state: &str, view: &MarathonTaskView<'_>) -> Value {
-    let (alloc, spec) = (view.alloc, view.spec);
+    let alloc = view.alloc;
+    let spec = view.spec;
     let name = match alloc.framework_task() {
         Some(id) => spec.labels.get(LABEL_TASK_NAME).map_or(id, String::as_str).to_owned(),
         None => view.app.trim_start_matches('/').rsplit('/').collect::<Vec<_>>().join("."),

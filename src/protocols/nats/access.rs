@@ -48,7 +48,8 @@ fn check(client: &Client, written: &str, right: TopicRight) -> Result<(), String
     if !written.starts_with('@') && login.may(permission, project, None) {
         return Ok(());
     }
-    let (state, qualified) = (endpoint.state(), subject::qualify(project.as_str(), written));
+    let state = endpoint.state();
+    let qualified = subject::qualify(project.as_str(), written);
     let (owner, rest) = subject::split(&qualified);
     if owner == project.as_str() {
         // A leading wildcard would also match the inboxes of others.

@@ -70,7 +70,8 @@ pub(crate) async fn serve(
         }
     };
     let (reader, writer) = tokio::io::split(stream);
-    let (output, queue) = (client.output.clone(), client.output.clone());
+    let output = client.output.clone();
+    let queue = client.output.clone();
     let writing = AbortOnDropHandle::new(tokio::spawn(async move { queue.write_to(writer).await }));
     let session = ClientSession {
         client: Arc::new(client),
@@ -105,9 +106,10 @@ impl ClientSession {
         mut reader: ReadHalf<Connection>,
         mut parser: Parser,
     ) -> Result<(), &'static str> {
-        let (mut jetstream, mut congested_bytes) =
-            (JetStream::new(self.client.clone(), self.pushes.clone()), 0);
-        let (endpoint, output) = (&self.client.endpoint, &self.client.output);
+        let mut jetstream = JetStream::new(self.client.clone(), self.pushes.clone());
+        let mut congested_bytes = 0;
+        let endpoint = &self.client.endpoint;
+        let output = &self.client.output;
         self.answer(Ok(()));
         loop {
             tokio::task::coop::consume_budget().await;

@@ -68,7 +68,8 @@ impl Link {
             let used = queue.by_project.entry(message.project.clone()).or_default();
             if *used > NATS_PENDING_BYTES_MAX {
                 if !std::mem::replace(&mut queue.has_dropped, true) {
-                    let (server, project) = (&self.client_addr, &message.project);
+                    let server = &self.client_addr;
+                    let project = &message.project;
                     tracing::warn!(%server, %project, "dropping NATS messages for a slow server");
                 }
                 return true;

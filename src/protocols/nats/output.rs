@@ -80,9 +80,11 @@ impl Output {
         headers: &Bytes,
         body: &Bytes,
     ) -> bool {
-        let (gap, end) = (if reply.is_empty() { "" } else { " " }, Bytes::from_static(b"\r\n"));
+        let gap = if reply.is_empty() { "" } else { " " };
+        let end = Bytes::from_static(b"\r\n");
         if self.accepts_headers && !headers.is_empty() {
-            let (size, total) = (headers.len(), headers.len() + body.len());
+            let size = headers.len();
+            let total = headers.len() + body.len();
             let line = format!("HMSG {subject} {sid} {reply}{gap}{size} {total}\r\n");
             self.push(&[&Bytes::from(line), headers, body, &end])
         } else {
@@ -147,7 +149,8 @@ impl Output {
     /// The bytes for the next write; none after the last.
     pub(crate) fn take(&self) -> Option<Vec<u8>> {
         let mut queue = self.queue.lock();
-        let (mut bytes, mut overhead) = (Vec::with_capacity(queue.bytes.min(WRITE_BYTES)), 0);
+        let mut bytes = Vec::with_capacity(queue.bytes.min(WRITE_BYTES));
+        let mut overhead = 0;
         while bytes.len() < WRITE_BYTES
             && let Some(mut chunk) = queue.chunks.pop_front()
         {

@@ -58,7 +58,8 @@ impl Controller for PeerDialer {
         Box::pin(async move {
             let mut tasks: BTreeMap<String, AbortOnDropHandle<()>> = BTreeMap::new();
             loop {
-                let (me, mut members) = (self.0.consensus.me().id, self.0.consensus.members());
+                let me = self.0.consensus.me().id;
+                let mut members = self.0.consensus.members();
                 members.retain(|server| server.id > me);
                 tasks.retain(|addr, task| {
                     !task.is_finished() && members.iter().any(|server| server.rpc_addr == *addr)

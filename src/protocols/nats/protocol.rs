@@ -135,7 +135,9 @@ impl Parser {
         total: &str,
     ) -> Result<Option<Operation>, &'static str> {
         let size = |text: &str| text.parse::<usize>().map_err(|_| MALFORMED);
-        let (headers, total, reply) = (size(headers)?, size(total)?, optional(reply)?);
+        let headers = size(headers)?;
+        let total = size(total)?;
+        let reply = optional(reply)?;
         if total > NATS_PAYLOAD_BYTES_MAX {
             return Err(TOO_LARGE);
         }
@@ -183,7 +185,8 @@ mod tests {
     use super::*;
 
     fn parse(input: &str, chunk: usize) -> Result<Vec<Operation>, &'static str> {
-        let (mut parser, mut all) = (Parser::default(), Vec::new());
+        let mut parser = Parser::default();
+        let mut all = Vec::new();
         for bytes in input.as_bytes().chunks(chunk) {
             parser.input.extend_from_slice(bytes);
             while let Some(operation) = parser.parse()? {

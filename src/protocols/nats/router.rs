@@ -59,7 +59,8 @@ impl Subscription {
     }
 
     fn announcement(&self) -> Change {
-        let (pattern, group) = (self.pattern.clone(), self.group.clone());
+        let pattern = self.pattern.clone();
+        let group = self.group.clone();
         Change::Subscribe(NatsSubscription { id: self.serial.to_string(), pattern, group })
     }
 }
@@ -250,7 +251,8 @@ impl Router {
     /// Sends a message of the server to one client's subscriptions of `inbox`.
     pub(crate) fn send(&mut self, output: &Output, inbox: &str, message: &Message) -> bool {
         let Message { subject, reply, headers, body } = message;
-        let (reply, mut is_sent) = (reply.as_deref().unwrap_or_default(), false);
+        let reply = reply.as_deref().unwrap_or_default();
+        let mut is_sent = false;
         for one in self.matching_own(output, inbox) {
             is_sent |= output.message(&one.sid, subject, reply, headers, body);
             self.count(&one, 1);
@@ -277,7 +279,8 @@ impl Router {
         skip: Option<u64>,
         granted: GrantCheck<'_>,
     ) -> RouteOutcome {
-        let (mut outcome, is_origin) = (RouteOutcome::default(), message.hops == 0);
+        let mut outcome = RouteOutcome::default();
+        let is_origin = message.hops == 0;
         let found = self.matching(&message.subject);
         let mut groups: BTreeMap<&str, Vec<&Subscription>> = BTreeMap::new();
         let mut remote: Vec<&Subscription> = Vec::new();

@@ -135,7 +135,8 @@ pub(super) async fn rollback_source(
         let what = format!("an earlier commit may use all permissions of source {id}");
         caller.needs_rules(&rules, Some(&id.project), &what)?;
     }
-    let (by, to) = (caller.name().to_owned(), commit_prefix("to", body.to)?);
+    let by = caller.name().to_owned();
+    let to = commit_prefix("to", body.to)?;
     Ok(change(&context, &caller, key, &id, SourceAction::Rollback { by, to }).await?)
 }
 

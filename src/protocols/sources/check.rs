@@ -70,7 +70,8 @@ pub(super) async fn plan(
         reader,
         plan: SyncPlan::default(),
     };
-    let (timeout, tried) = (("the check of the commit", "divide the source"), contents.clone());
+    let timeout = ("the check of the commit", "divide the source");
+    let tried = contents.clone();
     let caller = trial.caller.clone();
     let (mut plan, after) =
         work_queues::read(&context.work.commits, timeout, move |cancellation| {
@@ -200,7 +201,8 @@ impl CommitTrial {
             if let WriteAction::Put(ItemContent::Job(spec)) = &write.action
                 && self.plan.warnings.len() < SYNC_DETAILS_KEPT
             {
-                let (id, of_routes) = (spec.id(), expose::warnings(&self.state, spec));
+                let id = spec.id();
+                let of_routes = expose::warnings(&self.state, spec);
                 self.plan.warnings.extend(of_routes.iter().map(|text| format!("job {id}: {text}")));
                 self.plan.warnings.extend(workflow_warnings::warnings(&self.state, spec, &[]));
             }
@@ -234,7 +236,8 @@ impl CommitTrial {
             return Ok(());
         }
         let (kind, name) = subject(&write.key);
-        let (permission, project) = (Permission::new(Verb::Write, kind), Some(&self.id.project));
+        let permission = Permission::new(Verb::Write, kind);
+        let project = Some(&self.id.project);
         self.caller.needs_on(permission, project.filter(|_| permission != WRITE_POLICY), name)?;
         if kind == Kind::Alert {
             self.caller.needs(Permission::new(Verb::Read, Kind::Metrics), project)?;
@@ -260,7 +263,8 @@ impl CommitTrial {
         check_jobs(&self.caller, &self.state, Verb::Write, std::slice::from_ref(&spec))?;
         allow_existing(&self.caller, &self.state, &mut spec);
         self.state.secrets().check(&spec)?;
-        let (id, spec) = (spec.id(), Arc::new(spec));
+        let id = spec.id();
+        let spec = Arc::new(spec);
         let has_ended = matches!(spec.kind, JobKind::Batch { .. })
             && self.state.job(&id).is_some_and(|job| job.outcome.is_some());
         let before = has_ended.then(|| self.state.clone());
@@ -342,8 +346,10 @@ impl CommitTrial {
         contents: &CommitContents,
         write: &ItemWrite,
     ) -> Option<SourceDiffRow> {
-        let (id, key) = (&self.id, &write.key);
-        let (live, new) = (before.item_content(id, key), self.state.item_content(id, key));
+        let id = &self.id;
+        let key = &write.key;
+        let live = before.item_content(id, key);
+        let new = self.state.item_content(id, key);
         let job = if let ItemKey::Job(name) = key { before.job(&id.job(name)) } else { None };
         let old = live.clone().or_else(|| job.map(|job| ItemContent::Job(job.spec().clone())));
         let owned = self.source.items.get(key);

@@ -18,7 +18,8 @@ pub(super) struct Collision {
 
 /// Those without a `name` of their own, and not `external`.
 fn default_names(spec: &JobSpec) -> Vec<String> {
-    let (mut names, prefix) = (Vec::new(), format!("{}_", spec.project));
+    let mut names = Vec::new();
+    let prefix = format!("{}_", spec.project);
     for task in &spec.tasks {
         for mount in &task.volumes {
             let is_external =

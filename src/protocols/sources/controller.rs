@@ -28,9 +28,10 @@ impl Controller for SourceController {
 
     fn run<'a>(&'a mut self, context: &'a RunContext) -> BoxFuture<'a, ControllerResult> {
         Box::pin(async move {
-            let (mut views, mut known) = (self.0.consensus.event_views(), SourceTable::default());
-            let (mut tasks, fetches) =
-                (JoinSet::new(), Arc::new(Semaphore::new(CONCURRENT_FETCHES)));
+            let mut views = self.0.consensus.event_views();
+            let mut known = SourceTable::default();
+            let mut tasks = JoinSet::new();
+            let fetches = Arc::new(Semaphore::new(CONCURRENT_FETCHES));
             let mut workers = BTreeMap::<SourceId, (watch::Sender<()>, AbortHandle)>::new();
             let worker = |id: &SourceId, changes| SourceWorker {
                 context: self.0.clone(),

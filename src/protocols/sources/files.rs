@@ -88,7 +88,9 @@ pub(crate) fn read(
     id: &SourceId,
     spec: &SourceSpec,
 ) -> ReadResult<SourceFiles> {
-    let (project, source, path) = (&id.project, id.name.as_str(), spec.path.trim_matches('/'));
+    let project = &id.project;
+    let source = id.name.as_str();
+    let path = spec.path.trim_matches('/');
     let (directory, name) = split_path(path);
     let (path, only) = if checkout.is_file(path) { (directory, Some(name)) } else { (path, None) };
     let mut listed =
@@ -102,7 +104,9 @@ pub(crate) fn read(
             .filter(|file| file[root.len()..] == *only || is_override(&file[root.len()..]));
         listed = kept.cloned().collect();
     }
-    let (loader, files, separate) = (CheckoutLoader::new(checkout), BTreeSet::new(), spec.separate);
+    let loader = CheckoutLoader::new(checkout);
+    let files = BTreeSet::new();
+    let separate = spec.separate;
     let mut reader = SourceReader { checkout, project, source, separate, root, loader, files };
     let warnings = reader.select(listed)?;
     let foreign = reader.remove_foreign();
@@ -263,7 +267,8 @@ impl SourceReader<'_> {
             Ok(SourceFiles { warnings, ..found })
         });
         self.spend(file, if result.is_ok() { 0 } else { INVALID_FILE_BYTES })?;
-        let (real_path, mut loaded) = (self.real_path(file), self.loader.loaded.take());
+        let real_path = self.real_path(file);
+        let mut loaded = self.loader.loaded.take();
         loaded.retain(|other| *other != real_path && split_path(other).1 != ".env");
         Ok(FileOutcome { file: file.to_owned(), real_path, loaded, result })
     }
@@ -281,7 +286,8 @@ impl SourceReader<'_> {
             let paths: Vec<String> = listed.map(|path| loader.path_of(path)).collect();
             return self.application(&paths, variables);
         }
-        let (text, format) = (self.text(file)?, Format::of_file_name(name));
+        let text = self.text(file)?;
+        let format = Format::of_file_name(name);
         let (mut kind, cost) = classify(&text, format);
         self.spend(file, cost)?;
         let has_default_name = DEFAULT_NAMES.contains(&name);
@@ -348,11 +354,13 @@ impl SourceReader<'_> {
         variables: BTreeMap<String, String>,
     ) -> ReadResult<SourceFiles> {
         let first = paths.first().map_or("", String::as_str);
-        let (loader, mut given) = (self.loader.beside(first), Vec::new());
+        let loader = self.loader.beside(first);
+        let mut given = Vec::new();
         for path in paths {
             given.push(ComposeFile { name: path.clone(), text: self.text(path)? });
         }
-        let (project, separate) = (Some(self.project.clone()), self.separate);
+        let project = Some(self.project.clone());
+        let separate = self.separate;
         let options = ComposeOptions { project, variables, separate, ..ComposeOptions::default() };
         let application = compose::read(given.clone(), Box::new(loader.clone()), &options);
         let application = application.map_err(|error| {
@@ -416,7 +424,8 @@ fn combine(outcomes: Vec<FileOutcome>, warnings: Vec<String>) -> ReadResult<Sour
     }
     let names: BTreeSet<_> = all.jobs.iter().map(|job| job.value.name.clone()).collect();
     for job in dropped.iter().filter(|job| !names.contains(&job.value.name)) {
-        let (file, name) = (&job.file, &job.value.name);
+        let file = &job.file;
+        let name = &job.value.name;
         all.warnings
             .push(format!("{file}: {name} does not run, since another file loads this one"));
     }
@@ -434,7 +443,8 @@ fn combine(outcomes: Vec<FileOutcome>, warnings: Vec<String>) -> ReadResult<Sour
 }
 
 fn duplicates<T>(items: &[FileItem<T>], describe: fn(&T) -> String) -> Vec<FileProblem> {
-    let (mut seen, mut problems) = (BTreeMap::new(), Vec::new());
+    let mut seen = BTreeMap::new();
+    let mut problems = Vec::new();
     for item in items {
         let what = describe(&item.value);
         if let Some((file, line)) = seen.insert(what.clone(), (&item.file, item.line)) {

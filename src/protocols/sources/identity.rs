@@ -58,7 +58,8 @@ pub(super) fn maker_loss(
     if spec.preview_of.is_some() {
         return None;
     }
-    let (by, remedy) = (&spec.put_by, "somebody who answers for the source has to put it again");
+    let by = &spec.put_by;
+    let remedy = "somebody who answers for the source has to put it again";
     let token = match &spec.maker {
         Some(maker) if maker.holder.is_some() => maker,
         Some(maker) => match state.access().token(&maker.name) {
@@ -119,7 +120,8 @@ mod tests {
             |subject| RoleBinding { subject, role: "developer".parse().unwrap(), project: None };
         let token =
             ApiToken { expires_at: Some(Timestamp(10)), ..ApiToken::named("ci".parse().unwrap()) };
-        let (own, mut state) = (bind(Subject::Token(token.name.clone())), State::default());
+        let own = bind(Subject::Token(token.name.clone()));
+        let mut state = State::default();
         let apply = |state: &mut State, command: Command| {
             drop(state.apply(Stamp::default(), &command.into()).reply.unwrap())
         };

@@ -33,7 +33,8 @@ pub(super) fn first_change<'a>(
             wanted.extend(declared.map(|(name, _, network)| (name, (&write.key, network))));
         }
     }
-    let (mut members, mut change) = (BTreeMap::<ClusterName, BTreeSet<String>>::new(), None);
+    let mut members = BTreeMap::<ClusterName, BTreeSet<String>>::new();
+    let mut change = None;
     for (job_id, job) in state.jobs_of(&id.project).filter(|(_, job)| job.active()) {
         for (name, key, old) in networks(job.spec()) {
             let Some(&(item, new)) = wanted.get(&name) else { continue };
@@ -48,7 +49,9 @@ pub(super) fn first_change<'a>(
     }
     let (item, name, key, setting) = change?;
     let jobs = Vec::from_iter(members.remove(&name)?).join(" ");
-    let (suspend, resume, project) = (id.command("suspend"), id.command("resume"), &id.project);
+    let suspend = id.command("suspend");
+    let resume = id.command("resume");
+    let project = &id.project;
     let message = format!(
         "network {key} has a new value of {setting}, but is in use; stop its services first: \
          {suspend} && orch stop --wait {jobs} -p {project} && {resume}"

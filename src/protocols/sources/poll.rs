@@ -10,7 +10,8 @@ use crate::planner::sources::observation;
 pub(super) async fn run(mut worker: SourceWorker) {
     let mut repository = Repository::new(&worker.context, &worker.id);
     let mut retries = Backoff::new(2 * TICK, 300 * TICK);
-    let (mut due, mut polls) = (Instant::now(), 0);
+    let mut due = Instant::now();
+    let mut polls = 0;
     let mut is_restarted = false;
     loop {
         let state = worker.state();

@@ -81,7 +81,8 @@ pub(super) fn parse(
 /// Gives a preview the newest secrets of its template, if it gets those. It keeps one that somebody
 /// has put into it.
 pub(super) async fn copy_secrets(worker: &SourceWorker, source: &Source) -> Result<(), Problem> {
-    let (state, vault) = (worker.state(), &worker.context.vault);
+    let state = worker.state();
+    let vault = &worker.context.vault;
     let Some(parent) = source.spec.preview_of.as_ref().map(|origin| &origin.parent) else {
         return Ok(());
     };
@@ -122,7 +123,8 @@ pub(super) fn restrict(
         skip(&item.file, ItemKey::Policy(item.value.name));
     }
     for item in std::mem::take(&mut files.variables) {
-        let (layer, path) = (&item.value.layer, &item.value.path);
+        let layer = &item.value.layer;
+        let path = &item.value.path;
         let job = if let Layer::Job(job) = layer { Some(job.name.clone()) } else { None };
         let key = |path| ItemKey::Variable(job.clone(), path);
         let is_locked = state.layers().around(layer, path).any(|(other, known)| {
@@ -140,13 +142,15 @@ pub(super) fn restrict(
         {
             let triggers = &mut std::sync::Arc::make_mut(workflow).triggers;
             triggers.retain(|trigger| !matches!(trigger.on, TriggerEvent::Schedule(_)));
-            let (file, name) = (&job.file, &job.value.name);
+            let file = &job.file;
+            let name = &job.value.name;
             files
                 .warnings
                 .push(format!("{file}: skipped the schedule of {name}; see --preview-schedules"));
         }
         if let Err(why) = separate_routes(&mut job.value, &origin.domain) {
-            let (file, message) = (job.file.clone(), why.to_string());
+            let file = job.file.clone();
+            let message = why.to_string();
             return Err(vec![FileProblem { file, line: job.line, column: 0, message }]);
         }
     }
@@ -156,11 +160,14 @@ pub(super) fn restrict(
 /// One request lists the branches of all previews, which read their heads from the state.
 pub(super) async fn run(mut worker: SourceWorker) {
     let mut repository = Repository::new(&worker.context, &worker.id);
-    let (mut due, mut seen) = (Instant::now(), None);
+    let mut due = Instant::now();
+    let mut seen = None;
     loop {
-        let (state, now) = (worker.state(), worker.context.consensus.state_time());
+        let state = worker.state();
+        let now = worker.context.consensus.state_time();
         let source = state.sources().get(&worker.id).cloned().unwrap_or_default();
-        let (spec, cause) = (&source.spec, Some((source.epoch, source.polls)));
+        let spec = &source.spec;
+        let cause = Some((source.epoch, source.polls));
         let is_due = (seen != cause || due <= Instant::now())
             && !state.previews_are_suspended(&worker.id, now);
         let step = if let Some(previews) = spec.previews.as_ref().filter(|_| is_due) {
@@ -203,7 +210,8 @@ async fn take_step(
     source: &Source,
     step: PreviewStep,
 ) -> Result<(), Problem> {
-    let (owned, source) = (worker.clone(), source.clone());
+    let owned = worker.clone();
+    let source = source.clone();
     // In a task of its own, since the end of a preview aborts that of its source.
     let task = tokio::spawn(async move {
         let done = owned.step(&source, SyncStep::Preview(step.clone())).await;

@@ -35,7 +35,8 @@ pub(super) async fn list_sources(
     Params(query): Params<ProjectRead>,
     ListScope(listed): ListScope,
 ) -> Result<Indexed<Page<SourceRow>>, ProblemResponse> {
-    let (view, now) = (context.view(query.consistency).await?, context.consensus.state_time());
+    let view = context.view(query.consistency).await?;
+    let now = context.consensus.state_time();
     Ok(blocking(&context, move || {
         let shown = view.state.sources().all().filter(|(id, _)| listed.includes(&id.project));
         let items = shown.map(|(id, source)| row(&view.state, now, id, source)).collect();
@@ -56,7 +57,8 @@ pub(super) async fn read_source(
     Params(query): Params<ProjectRead>,
 ) -> Result<Indexed<SourceStatus>, ProblemResponse> {
     let id = source_id(query.project.as_deref(), name)?;
-    let (view, now) = (context.view(query.consistency).await?, context.consensus.state_time());
+    let view = context.view(query.consistency).await?;
+    let now = context.consensus.state_time();
     let source = find(&view.state, &id)?;
     Ok(blocking(&context, move || {
         let mut status = status(&view.state, now, &id, &source);

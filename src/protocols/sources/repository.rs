@@ -130,7 +130,8 @@ impl Repository {
         if let Some(origin) = &source.spec.preview_of {
             return Ok(preview_head(state, source, origin));
         }
-        let (name, names) = (&source.spec.reference, ref_names(&source.spec));
+        let name = &source.spec.reference;
+        let names = ref_names(&source.spec);
         let remote = self.remote(state, &source.spec).await?;
         let listed = remote.list_refs(&names).await.map_err(describe)?;
         let mut commits = names.iter().filter_map(|name| listed.get(name));
@@ -156,7 +157,9 @@ impl Repository {
         let remote = self.remote(state, spec).await?;
         let checkout =
             remote.fetch_small_files(object, JOB_FILE_BYTES_MAX).await.map_err(describe_fetch)?;
-        let (state, id, spec) = (Box::new(state.clone()), self.id.clone(), spec.clone());
+        let state = Box::new(state.clone());
+        let id = self.id.clone();
+        let spec = spec.clone();
         let permit = self.context.work.commits.enter().await;
         permit.run(move |_| Arc::new(read(&state, &checkout, &id, &spec))).await.map_err(describe)
     }
@@ -164,7 +167,8 @@ impl Repository {
 
 fn read(state: &State, checkout: &Checkout, id: &SourceId, spec: &SourceSpec) -> CommitContents {
     let verify = |text: &str| checkout.verify(&AllowedSigners::parse(text)?);
-    let (found, signer) = (checkout.commit(), spec.signed_by.as_deref().map(verify).transpose());
+    let found = checkout.commit();
+    let signer = spec.signed_by.as_deref().map(verify).transpose();
     let line = |text: &str| one_line(text, SOURCE_TEXT_BYTES_MAX);
     let commit = Arc::new(SourceCommit {
         id: found.id.to_string(),
@@ -194,7 +198,8 @@ fn read(state: &State, checkout: &Checkout, id: &SourceId, spec: &SourceSpec) ->
             }
             for item in files.variables {
                 let VariableDefinition { layer, path, value, json, locked } = item.value;
-                let (key, value) = ((layer, path), RawBytes(value));
+                let key = (layer, path);
+                let value = RawBytes(value);
                 contents.add(
                     ItemContent::Variable { key, value, json, locked },
                     item.file,

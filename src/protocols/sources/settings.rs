@@ -20,7 +20,8 @@ pub(super) fn invalid(field: &str, why: impl std::fmt::Display) -> Problem {
 }
 
 pub(super) fn duration(field: &str, text: &str, min_secs: u64) -> Result<Millis, Problem> {
-    let (min, max) = (Millis::from_secs(min_secs), Millis(SOURCE_DURATION_MS_MAX));
+    let min = Millis::from_secs(min_secs);
+    let max = Millis(SOURCE_DURATION_MS_MAX);
     match text.parse::<Millis>() {
         Ok(value) if (min..=max).contains(&value) => Ok(value),
         Ok(_) => Err(invalid(field, format!("must be {min} to {max}"))),

@@ -91,8 +91,10 @@ impl CommitCache {
 
 impl SyncLoop {
     async fn advance(&mut self) -> Result<(), Problem> {
-        let (state, id) = (self.worker.state(), self.worker.id.clone());
-        let (source, now) = (find(&state, &id)?, self.worker.context.consensus.state_time());
+        let state = self.worker.state();
+        let id = self.worker.id.clone();
+        let source = find(&state, &id)?;
+        let now = self.worker.context.consensus.state_time();
         if let Some(step) = health_step(&state, &id, now) {
             self.worker.step(&source, step).await?;
         }
@@ -133,7 +135,8 @@ impl SyncLoop {
         commit: &str,
         cause: SyncCause,
     ) -> Result<SyncState, Problem> {
-        let (worker, cache) = (&self.worker, &mut self.cache);
+        let worker = &self.worker;
+        let cache = &mut self.cache;
         let unread = Arc::new(SourceCommit { id: commit.to_owned(), ..SourceCommit::default() });
         let mut contents = Arc::new(CommitContents { commit: unread, ..CommitContents::default() });
         let prepare = async {
@@ -146,10 +149,11 @@ impl SyncLoop {
             Some(Ok(plan)) => plan,
             Some(Err(why)) => SyncPlan { problems: vec![why.detail.into()], ..SyncPlan::default() },
         };
-        let (state, now) = (worker.state(), worker.context.consensus.state_time());
+        let state = worker.state();
+        let now = worker.context.consensus.state_time();
         let writes = if plan.problems.is_empty() { &plan.writes[..] } else { &[] };
-        let (decision, format) =
-            (wait_for_work(&state, &worker.id, source, writes, now), state.format());
+        let decision = wait_for_work(&state, &worker.id, source, writes, now);
+        let format = state.format();
         drop(state);
         match decision {
             WorkDecision::Wait(None) => return Ok(SyncState::Running),
@@ -214,7 +218,9 @@ async fn plan_with_scans(
     worker: &SourceWorker,
     contents: &Arc<CommitContents>,
 ) -> Result<SyncPlan, Problem> {
-    let (context, id, mut has_scanned) = (&worker.context, &worker.id, false);
+    let context = &worker.context;
+    let id = &worker.id;
+    let mut has_scanned = false;
     loop {
         let state = worker.state();
         let source = find(&state, id)?;
@@ -237,7 +243,8 @@ async fn write_batch(
     record: &SyncRecord,
     (writes, admitted): (&[ItemWrite], &[AdmittedJob]),
 ) -> Result<usize, Problem> {
-    let (mut batch, mut bytes) = (Vec::new(), 0);
+    let mut batch = Vec::new();
+    let mut bytes = 0;
     for write in writes.iter().take(SYNC_WRITES_MAX) {
         bytes += codec::to_bytes(write).map_or(0, |encoded| encoded.len());
         if bytes > REQUEST_BYTES_MAX / 4 && !batch.is_empty() {
@@ -286,7 +293,10 @@ pub(super) fn bounded(problem: SyncProblem) -> SyncProblem {
 /// Records a batch of writes, or the end of a sync.
 fn audit(worker: &SourceWorker, record: &SyncRecord, index: u64, writes: &[ItemWrite]) {
     let Some(log) = &worker.context.audit else { return };
-    let (id, state, mut row, mut others) = (&worker.id, worker.state(), log.request(), Vec::new());
+    let id = &worker.id;
+    let state = worker.state();
+    let mut row = log.request();
+    let mut others = Vec::new();
     for write in writes {
         let ItemKey::Job(name) = &write.key else {
             others.push(write.key.to_string());

@@ -192,7 +192,8 @@ impl ClientSocket {
         if self.hub.send(hello).await.is_err() {
             return;
         }
-        let (id, hub) = (self.id, self.hub.clone());
+        let id = self.id;
+        let hub = self.hub.clone();
         let writer = SocketWriter { write, queue, shared, id, hub, last_write: LAST_WRITE_TIMEOUT };
         let writer = tokio::spawn(writer.run(over.clone()));
         tokio::select! {
@@ -230,7 +231,8 @@ impl ClientSocket {
         // The share of a large frame that has not arrived completely.
         let mut reserved = None;
         loop {
-            let (mut frames, mut missing) = (Vec::new(), None);
+            let mut frames = Vec::new();
+            let mut missing = None;
             while let Some(length) = buffer.first_chunk::<4>() {
                 let length = i32::from_be_bytes(*length);
                 let length = usize::try_from(length).unwrap_or(usize::MAX);
@@ -296,7 +298,8 @@ impl ClientSocket {
 /// Splits frames into batches with a maximum count and size; a large frame is alone in one.
 fn split_into_batches(frames: Vec<Bytes>, count: usize, bytes: usize) -> Vec<Vec<Bytes>> {
     let mut batches: Vec<Vec<Bytes>> = Vec::new();
-    let (mut size, mut alone) = (0, false);
+    let mut size = 0;
+    let mut alone = false;
     for frame in frames {
         let is_large = frame.len() >= ZK_LARGE_REQUEST_BYTES;
         alone |= is_large;
@@ -337,7 +340,8 @@ impl<W: AsyncWrite + Unpin> SocketWriter<W> {
     /// Writes until the hub has dropped its end and everything is sent, the client has
     /// disconnected, or the timeout for the last responses has passed.
     async fn run(mut self, over: CancellationToken) {
-        let (let_go, last_write) = (self.shared.closed.clone(), self.last_write);
+        let let_go = self.shared.closed.clone();
+        let last_write = self.last_write;
         let too_late = async {
             let_go.cancelled().await;
             tokio::time::sleep(last_write).await;

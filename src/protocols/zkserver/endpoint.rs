@@ -189,7 +189,8 @@ impl EndpointListener {
         close_token: &CancellationToken,
     ) {
         let mut listener = self.bind(addr).await;
-        let (mut refused, mut warned): (u64, Option<Instant>) = (0, None);
+        let mut refused: u64 = 0;
+        let mut warned: Option<Instant> = None;
         loop {
             let (stream, peer) = match listener.accept().await {
                 Ok(accepted) => accepted,

@@ -136,7 +136,8 @@ impl SessionExpiry {
             leadership: leadership.clone(),
             heartbeats,
         });
-        let (known, answered) = (None, Instant::now());
+        let known = None;
+        let answered = Instant::now();
         let tick = tick.as_duration();
         let usual = REAP_INTERVAL.min(tick * REAP_TICKS);
         let reap_interval = reap_interval.map_or(usual, Millis::as_duration);
@@ -289,10 +290,12 @@ impl SessionExpiry {
     /// Removes empty containers and znodes whose TTL is over; returns whether there are more than
     /// fit into one command.
     async fn reap(&self, term: u64) -> bool {
-        let (state, now) =
-            (self.consensus.views().borrow().state.clone(), self.consensus.state_time());
+        let state = self.consensus.views().borrow().state.clone();
+        let now = self.consensus.state_time();
         let tree = state.zk();
-        let (mut requests, mut bytes, mut more) = (Vec::new(), 0, false);
+        let mut requests = Vec::new();
+        let mut bytes = 0;
+        let mut more = false;
         // The times of imported znodes are those of the ensemble's clocks, so their TTL starts
         // again here.
         let moved = state.zk_imports().filter_map(|(_, import)| import.status.cut_over_at).max();
@@ -303,7 +306,8 @@ impl SessionExpiry {
                 break;
             }
             bytes += path.len();
-            let (op, body) = (Op::DeleteContainer.number(), PathRequest { path }.to_bytes());
+            let op = Op::DeleteContainer.number();
+            let body = PathRequest { path }.to_bytes();
             requests.push(ZkRequest::Op { caller: 0, op, body });
         }
         if requests.is_empty() {

@@ -329,7 +329,8 @@ impl Hub {
                 if !change.is_visible_to(kind == EventKind::Children, conn.asker()) {
                     continue;
                 }
-                let (kind, path) = (kind as i32, path.clone());
+                let kind = kind as i32;
+                let path = path.clone();
                 conn.pipeline.push_event(Event { kind, zxid: change.zxid, path });
                 self.touched.insert(id);
             }
@@ -476,7 +477,8 @@ impl Hub {
     fn sync(&mut self, conn: ConnId, body: Vec<u8>) -> u64 {
         self.next_deferred += 1;
         self.waiters.insert(conn);
-        let (number, consensus) = (self.next_deferred, self.context.consensus.clone());
+        let number = self.next_deferred;
+        let consensus = self.context.consensus.clone();
         self.deferred.push(Box::pin(async move {
             let reached = consensus.read(Consistency::Linearizable).await;
             (conn, number, reached.ok().map(|_| Ok(body)))
@@ -488,8 +490,11 @@ impl Hub {
     fn offload_read(&mut self, id: ConnId, xid: i32, op: Op, body: &[u8]) {
         let Some(conn) = self.conns.get_mut(&id) else { return };
         self.next_deferred += 1;
-        let (number, state, body) = (self.next_deferred, self.view.state.clone(), body.to_vec());
-        let (client, is_tls) = (conn.caller.clone(), conn.is_tls);
+        let number = self.next_deferred;
+        let state = self.view.state.clone();
+        let body = body.to_vec();
+        let client = conn.caller.clone();
+        let is_tls = conn.is_tls;
         let batch = conn.batch.clone();
         let offload = self.context.consensus.env().offload;
         let reconfig = self.context.config.reconfig;
@@ -569,7 +574,8 @@ impl Hub {
             if !conn.pipeline.has_held_write() {
                 continue;
             }
-            let (tree, full) = (self.view.state.zk(), conn.is_full());
+            let tree = self.view.state.zk();
+            let full = conn.is_full();
             let may_pass = |op, body: &[u8]| tree.logged_read_size(op, body);
             for released in conn.pipeline.release(&conn.caller, full, may_pass) {
                 self.enqueue_write(id, released);
@@ -597,8 +603,8 @@ impl Hub {
                 return;
             }
             let Some((item, batch)) = conn.pipeline.pop() else { return };
-            let (took, zxid) =
-                (self.now.duration_since(batch.arrived), self.view.state.zk().zxid());
+            let took = self.now.duration_since(batch.arrived);
+            let zxid = self.view.state.zk().zxid();
             self.sent += 1;
             self.latency.add(took);
             conn.stats.record_response(took, zxid, self.now);

@@ -79,7 +79,8 @@ impl MemberTracker {
 
     fn count(&self, servers: &[MemberStatus], since: Instant) {
         let of_role = |role| servers.iter().filter(|s| s.reachable && s.role == role).count();
-        let (voting, others) = (of_role("follower"), of_role("learner"));
+        let voting = of_role("follower");
+        let others = of_role("learner");
         self.followers.send_replace(Some(FollowerCounts { voting, others, since: Some(since) }));
     }
 
@@ -178,7 +179,8 @@ mod tests {
             let mut bytes = Vec::new();
             for (path, data) in [("", ""), ("/zookeeper", ""), (CONFIG, list)] {
                 bytes.push(ROW_NODE);
-                let (data, stat) = (Some(data.as_bytes()), StatPersisted::default());
+                let data = Some(data.as_bytes());
+                let stat = StatPersisted::default();
                 NodeRow { path, data, acl: -1, stat }.write(&mut bytes);
             }
             step(&mut state, ZkImportStep::Rows { generation: 1, chunk: 0, bytes });

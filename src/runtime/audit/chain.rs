@@ -97,7 +97,8 @@ mod tests {
     #[test]
     fn a_row_is_read_as_it_was_written() {
         let row = AuditRow { server: "s1".into(), kind: "request".into(), ..AuditRow::default() };
-        let (mut link, mut text) = (ChainLink::default(), Vec::new());
+        let mut link = ChainLink::default();
+        let mut text = Vec::new();
         for _ in 0..2 {
             link.append(b"", &serde_json::to_vec(&row).unwrap(), &mut text);
         }

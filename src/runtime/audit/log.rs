@@ -130,7 +130,8 @@ impl AuditLog {
 
 impl Inner {
     fn row(&self, kind: &str) -> AuditRow {
-        let (at, server) = (self.clock.now().into(), self.server.clone());
+        let at = self.clock.now().into();
+        let server = self.server.clone();
         AuditRow { at, server, kind: kind.to_owned(), ..AuditRow::default() }
     }
 }

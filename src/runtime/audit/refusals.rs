@@ -46,7 +46,8 @@ impl RefusalAggregator {
         let reason = (row.from.clone(), row.who.clone(), row.code.clone());
         if !self.known.contains_key(&reason) && self.known.len() >= AUDIT_REFUSERS_MAX {
             // Which of them it was first would mislead.
-            let (from, who) = (None, None);
+            let from = None;
+            let who = None;
             let what = "requests of further addresses".to_owned();
             combine(&mut self.others, AuditRow { from, who, what, ..row });
             return None;

@@ -77,7 +77,8 @@ impl AuditTail {
             return Ok(None);
         };
         for (_, path) in list(&self.dir)?.into_iter().rev() {
-            let (mut file, mut text) = (File::open(path)?, Vec::new());
+            let mut file = File::open(path)?;
+            let mut text = Vec::new();
             file.seek(SeekFrom::Start(file.metadata()?.len().saturating_sub(BATCH_BYTES)))?;
             file.take(BATCH_BYTES).read_to_end(&mut text)?;
             if let Some((last, _)) = last_row(&text) {

@@ -71,7 +71,8 @@ pub fn verify(paths: &[PathBuf]) -> Result<Vec<FileReport>, (PathBuf, io::Error)
     }
     let numbers =
         files.first().and_then(|path| number(path)).zip(files.last().and_then(|path| number(path)));
-    let (mut all, mut before) = (Vec::new(), None);
+    let mut all = Vec::new();
+    let mut before = None;
     for path in files {
         let failed = |error| (path.clone(), error);
         let input = match File::open(&path) {
@@ -138,7 +139,8 @@ fn check_after(mut input: impl BufRead, before: Option<ChainLink>) -> io::Result
     let mut checked = FileReport::default();
     let mut last: Option<ChainLink> = None;
     // Lines that are no rows, and where they begin.
-    let (mut torn, mut torn_at) = (Vec::new(), 0);
+    let mut torn = Vec::new();
+    let mut torn_at = 0;
     let mut text = Vec::new();
     for line in 1.. {
         text.clear();
@@ -220,7 +222,8 @@ fn begins(first: &ParsedRow<'_>, before: Option<ChainLink>) -> Result<ChainLink,
 }
 
 fn follows(before: ChainLink, row: &ParsedRow<'_>) -> Result<(), String> {
-    let (before, number) = (before.number, row.link.number);
+    let before = before.number;
+    let number = row.link.number;
     match number.checked_sub(before) {
         Some(1) => Ok(()),
         Some(2) => Err(format!("row {} is missing", before + 1)),

@@ -142,7 +142,9 @@ impl AuditWriter {
 
     /// Writes a batch of queued rows at once.
     fn write_batch(&mut self, batch: &mut Vec<WriterCommand>) -> Option<oneshot::Sender<()>> {
-        let (mut rows, mut waiting, mut stopped) = (Vec::new(), Vec::new(), None);
+        let mut rows = Vec::new();
+        let mut waiting = Vec::new();
+        let mut stopped = None;
         let now = self.clock.uptime();
         for order in batch.drain(..) {
             match order {
@@ -222,7 +224,8 @@ impl AuditWriter {
         if open.bytes >= self.file_bytes {
             open = self.create(open.number + 1)?;
         }
-        let (mut link, mut text) = (self.link, Vec::new());
+        let mut link = self.link;
+        let mut text = Vec::new();
         let row = |kind: &str| AuditRow {
             at: Time(self.clock.now()),
             server: self.server.clone(),
@@ -230,7 +233,8 @@ impl AuditWriter {
             ..AuditRow::default()
         };
         if open.bytes == 0 {
-            let (previous, keeps) = (Some(hex::encode(link.hash)), Some(self.files_max));
+            let previous = Some(hex::encode(link.hash));
+            let keeps = Some(self.files_max);
             let first = AuditRow { previous, keeps, ..row(FILE) };
             link.append(b"", &json(&first), &mut text);
         } else if !open.torn.is_empty() {
@@ -299,7 +303,8 @@ impl AuditWriter {
                 let file = Arc::new(File::options().read(true).append(true).open(&path)?);
                 let torn = text.get(end..).unwrap_or_default().to_vec();
                 self.record_closed_sizes(number)?;
-                let (bytes, lines) = (text.len() as u64, lines(&text));
+                let bytes = text.len() as u64;
+                let lines = lines(&text);
                 return Ok(ActiveFile { number, file, bytes, lines, torn });
             }
             break;
@@ -335,7 +340,8 @@ impl AuditWriter {
         {
             return;
         }
-        let (files, dir) = (std::mem::take(&mut self.unsynced), self.dir.clone());
+        let files = std::mem::take(&mut self.unsynced);
+        let dir = self.dir.clone();
         let sync = move || {
             let synced = files.iter().try_for_each(|file| file.sync_data());
             if let Err(error) = synced.and_then(|()| sync_directory(&dir)) {

@@ -252,10 +252,8 @@ fn cross_sign_again(
     let (_, predecessor) = X509Certificate::from_der(&old.certificate).ok()?;
     let identifier = stored.get_extension_unique(&OID_X509_EXT_AUTHORITY_KEY_IDENTIFIER).ok()?;
     (identifier.is_none() && stored.issuer() == predecessor.subject()).then_some(())?;
-    let (new, old) = (
-        CertificateAuthority::open(new, keyring).ok()?,
-        CertificateAuthority::open(old, keyring).ok()?,
-    );
+    let new = CertificateAuthority::open(new, keyring).ok()?;
+    let old = CertificateAuthority::open(old, keyring).ok()?;
     let mut params = ca_params(&new.key, new.created_at).ok()?;
     params.not_before = stored.validity().not_before.to_datetime();
     params.not_after = stored.validity().not_after.to_datetime();

@@ -224,7 +224,8 @@ mod tests {
     /// A method that is added to the protocol has to be added to the table.
     #[test]
     fn every_method_of_the_protocol_is_in_the_table() {
-        let (mut service, mut methods) = ("", Vec::new());
+        let mut service = "";
+        let mut methods = Vec::new();
         for line in include_str!("../../../proto/orch.proto").lines() {
             let mut words = line.split([' ', '(']).filter(|word| !word.is_empty());
             match (words.next(), words.next()) {
@@ -245,10 +246,12 @@ mod tests {
         let member = |role, issue| {
             caller(Some(PresentedCertificate::Member(MemberIdentity::new(role, "x", issue))))
         };
-        let (agent, server) = (member(MemberRole::Agent, 5), member(MemberRole::Server, 5));
+        let agent = member(MemberRole::Agent, 5);
+        let server = member(MemberRole::Server, 5);
         let proxy = member(MemberRole::Proxy, 5);
         let revoked = member(MemberRole::Agent, 4);
-        let (nothing, clear) = (caller(Some(PresentedCertificate::Nothing)), caller(None));
+        let nothing = caller(Some(PresentedCertificate::Nothing));
+        let clear = caller(None);
         for (method, who) in METHODS {
             let asks = |caller| rules.check(caller, method).is_ok();
             let only = |role| *who == AllowedCallers::Only(role);

@@ -44,7 +44,9 @@ impl MemberIdentity {
         let certificate = EndEntityCert::try_from(certificate).ok()?;
         let uri = certificate.valid_uri_names().find_map(|uri| uri.strip_prefix(SCHEME))?;
         let mut parts = uri.split('/');
-        let (role, name, issue) = (parts.next()?, parts.next()?, parts.next()?);
+        let role = parts.next()?;
+        let name = parts.next()?;
+        let issue = parts.next()?;
         if parts.next().is_some() {
             return None;
         }

@@ -140,7 +140,8 @@ async fn try_servers<T>(
             match attempt(server).await {
                 Ok(answer) => return Ok(answer),
                 Err(JoinAttemptError::Permanent(why)) => {
-                    let (server, member) = (server.clone(), member.clone());
+                    let server = server.clone();
+                    let member = member.clone();
                     return Err(JoinError::Refused { server, member, why });
                 }
                 Err(JoinAttemptError::Transient(why)) => {

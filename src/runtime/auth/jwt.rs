@@ -82,7 +82,8 @@ fn bytes(text: &str) -> Option<Vec<u8>> {
 impl Jwk {
     fn has_signed(&self, jwt: &Jwt<'_>) -> Option<()> {
         use ring_signature as with;
-        let (algorithm, message) = (jwt.header.alg.as_str(), jwt.signed.as_bytes());
+        let algorithm = jwt.header.alg.as_str();
+        let message = jwt.signed.as_bytes();
         let is_for = self.alg.as_ref().is_none_or(|own| own == algorithm)
             && self.r#use.as_ref().is_none_or(|purpose| purpose == "sig")
             && (jwt.header.kid.is_none() || self.kid.is_none() || self.kid == jwt.header.kid);
@@ -90,7 +91,8 @@ impl Jwk {
         // Some issuers write keys in the other alphabet of Base64.
         let bytes = |text: &str| bytes(&text.replace('+', "-").replace('/', "_"));
         let rsa = |parameters| {
-            let (n, e) = (bytes(&self.n)?, bytes(&self.e)?);
+            let n = bytes(&self.n)?;
+            let e = bytes(&self.e)?;
             // Some issuers write the modulus with a sign.
             let key = RsaPublicKeyComponents { n: n.strip_prefix(&[0]).unwrap_or(&n), e: &e };
             key.verify(parameters, message, &jwt.signature).ok()

@@ -231,7 +231,8 @@ mod tests {
 
     #[test]
     fn an_added_key_opens_and_seals_only_when_it_is_chosen() {
-        let (mut own, other) = (Keyring::create().unwrap(), Keyring::create().unwrap());
+        let mut own = Keyring::create().unwrap();
+        let other = Keyring::create().unwrap();
         own.add(&other).and_then(|()| own.add(&other)).unwrap();
         assert_eq!(own.ids().len(), 2);
         assert_eq!(own.open("a", &other.seal("a", b"b").unwrap()).unwrap().as_slice(), b"b");

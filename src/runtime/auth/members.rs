@@ -269,8 +269,9 @@ async fn accept(
             }
         };
         let Ok(permit) = handshake_permits.clone().acquire_owned().await else { return };
-        let (credentials, connections, ready) =
-            (credentials.clone(), connections.clone(), ready.clone());
+        let credentials = credentials.clone();
+        let connections = connections.clone();
+        let ready = ready.clone();
         let founding = founding.clone();
         tokio::spawn(async move {
             let limit = Duration::from_millis(HANDSHAKE_TIMEOUT_MS);

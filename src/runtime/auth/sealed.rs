@@ -39,7 +39,8 @@ impl Keyring {
         version: u64,
         value: &[u8],
     ) -> Result<(Vec<u8>, Vec<u8>), KeyringError> {
-        let (own, purpose) = (Zeroizing::new(random()?), purpose(id, version));
+        let own = Zeroizing::new(random()?);
+        let purpose = purpose(id, version);
         let key = self.seal(&purpose, &*own)?;
         Ok((key, Self::from_key(own).seal(&purpose, value)?))
     }
@@ -109,7 +110,8 @@ impl Keyring {
         let ([id, alloc, end], _) = said.as_chunks::<8>() else { return None };
         let key = self.job_key(cluster_id, id).filter(|_| keys.contains(id))?;
         hmac::verify(&key, said, signature).ok()?;
-        let (alloc, end) = (u64::from_be_bytes(*alloc), u64::from_be_bytes(*end));
+        let alloc = u64::from_be_bytes(*alloc);
+        let end = u64::from_be_bytes(*end);
         Some(JobTokenClaims { alloc: AllocId(alloc), expires_at: Timestamp(end) })
     }
 
@@ -130,7 +132,8 @@ mod tests {
 
     #[test]
     fn a_ciphertext_opens_only_in_its_own_place() {
-        let (old, pw) = (Keyring::create().unwrap(), id("shop", "pw"));
+        let old = Keyring::create().unwrap();
+        let pw = id("shop", "pw");
         let (key, data) = old.seal_secret(&pw, 1, b"hush").unwrap();
         let sealed = SecretVersion { version: 1, at: Timestamp(0), by: String::new(), key, data };
         assert_eq!(old.open_secret(&pw, &sealed).unwrap().as_slice(), b"hush");
@@ -148,8 +151,8 @@ mod tests {
     #[test]
     fn the_token_of_a_job_can_not_be_changed() {
         let keyring = Keyring::create().unwrap();
-        let (pass, ids) =
-            (JobTokenClaims { alloc: AllocId(7), expires_at: Timestamp(9) }, keyring.ids());
+        let pass = JobTokenClaims { alloc: AllocId(7), expires_at: Timestamp(9) };
+        let ids = keyring.ids();
         let token = keyring.job_token(1, pass).unwrap().into_bytes();
         assert_eq!(keyring.verify_job_token(1, &token, &ids), Some(pass));
         assert_eq!(keyring.verify_job_token(2, &token, &ids), None);

@@ -81,7 +81,9 @@ impl FromStr for JoinSecret {
     type Err = JoinSecretError;
     fn from_str(text: &str) -> Result<Self, JoinSecretError> {
         let mut parts = text.trim().split('.');
-        let (head, authority, secret) = (parts.next(), parts.next(), parts.next());
+        let head = parts.next();
+        let authority = parts.next();
+        let secret = parts.next();
         let decode = |text: Option<&str>| -> Option<[u8; 32]> {
             URL_SAFE_NO_PAD.decode(text?).ok()?.try_into().ok()
         };

@@ -156,7 +156,8 @@ impl SecretClient<'_> {
         };
         let proof = secret.prove(ADMISSION, &admission_parts(&request, &authority));
         request.proof = proof.into();
-        let (net, clock) = (self.net.clone(), self.clock.clone());
+        let net = self.net.clone();
+        let clock = self.clock.clone();
         let net: SharedNet = Arc::new(TokenNet { net, authority: Some(authority), clock });
         let mut client = client(&net, server).await.map_err(reason)?;
         Ok(certificates(client.admit_by_secret(request).await.map_err(reason)?.into_inner().chain))

@@ -58,7 +58,8 @@ pub fn split_secret(secret: &[u8]) -> Result<[String; 2], KeyringError> {
 /// The secret of two such texts; none if they can't belong together.
 fn combine_halves(halves: [&str; 2]) -> Option<Vec<u8>> {
     let [one, other] = halves.map(|half| URL_SAFE_NO_PAD.decode(half).ok());
-    let (one, other) = (one?, other?);
+    let one = one?;
+    let other = other?;
     (one.len() == other.len()).then(|| one.iter().zip(other).map(|(one, two)| one ^ two).collect())
 }
 

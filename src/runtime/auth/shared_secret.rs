@@ -213,7 +213,8 @@ mod tests {
     fn a_proof_is_bound_to_its_message_and_answered_with_the_same_secret() {
         let old: SharedSecret = OLD.parse().unwrap();
         let both: SharedSecret = format!("{NEW}\n{OLD}").parse().unwrap();
-        let (parts, moved) = (["ab", "c"].map(str::as_bytes), ["a", "bc"].map(str::as_bytes));
+        let parts = ["ab", "c"].map(str::as_bytes);
+        let moved = ["a", "bc"].map(str::as_bytes);
         let proof = old.prove("p", &parts);
         assert!(!both.verify("q", &parts, &proof) && !both.verify("p", &moved, &proof));
         assert!(!both.verify("p", &parts, &[]) && !old.verify("r", &[], &both.prove("r", &[])));
@@ -227,7 +228,8 @@ mod tests {
             std::fs::write(dir.path().join(name), text).unwrap();
             Some(SecretFile::new(dir.path().join(name)))
         };
-        let (bootstrap_secret, agent_secret) = (write("servers", OLD), write("agents", NEW));
+        let bootstrap_secret = write("servers", OLD);
+        let agent_secret = write("agents", NEW);
         let config = Config { bootstrap_secret, agent_secret, ..Config::default() };
         assert_eq!(config.check_secret_files(), Ok(()));
         write("agents", &format!("{NEW}\n{OLD}"));

@@ -91,7 +91,8 @@ impl Signer {
         if !has_keys() {
             return Err(JoinError::NoKeyring(keys.path().display().to_string()));
         }
-        let (name, names) = (name.to_owned(), config.names.clone());
+        let name = name.to_owned();
+        let names = config.names.clone();
         Ok(Self { name, names, files, keys, state: Mutex::new(kept), clock: clock.clone() })
     }
 
@@ -119,7 +120,8 @@ impl Signer {
         keys: &KeyStore,
         dir: &Path,
     ) -> Result<(), JoinError> {
-        let (text, authorities) = (Zeroizing::new(copy.keyring), copy.authorities);
+        let text = Zeroizing::new(copy.keyring);
+        let authorities = copy.authorities;
         add_keys(keys, &Keyring::parse(&text).map_err(|error| keys.keyring_error(error))?)?;
         let kept = SignerState { issue: 0, authorities, joined_with: token_digest(config) };
         ServerFiles::new(dir).write_signer_state(&kept)

@@ -147,7 +147,8 @@ impl ServerFiles {
     }
 
     pub(super) fn write_api_address(&self, address: &str) -> Result<(), JoinError> {
-        let (path, text) = (self.dir.join(ADDRESS), format!("{address}\n").into_bytes());
+        let path = self.dir.join(ADDRESS);
+        let text = format!("{address}\n").into_bytes();
         if read(&path)?.as_ref() == Some(&text) { Ok(()) } else { write(&path, &text) }
     }
 

@@ -96,7 +96,8 @@ pub struct FileCertificate {
 impl FileCertificate {
     fn read(files: &WebFiles) -> Result<Arc<Self>, KeyPairError> {
         let pair = Arc::new(pair(files)?);
-        let (mut names, mut has_address) = (Vec::new(), false);
+        let mut names = Vec::new();
+        let mut has_address = false;
         let leaf = pair.cert.first().and_then(|der| X509Certificate::from_der(der).ok());
         let all =
             leaf.as_ref().and_then(|(_, leaf)| leaf.subject_alternative_name().ok().flatten());

@@ -70,11 +70,13 @@ impl Ticker {
 
 /// Follows Raft's metrics for leadership and the end of Raft.
 pub(super) async fn follow_raft(core: Arc<Core>, leadership: watch::Sender<Leadership>) {
-    let (mut metrics, mut servers) = (core.raft.metrics(), core.raft.server_metrics());
+    let mut metrics = core.raft.metrics();
+    let mut servers = core.raft.server_metrics();
     let mut is_over = false;
     loop {
         let (now, failed, is_settled) = {
-            let (metrics, servers) = (metrics.borrow_watched(), servers.borrow_watched());
+            let metrics = metrics.borrow_watched();
+            let servers = servers.borrow_watched();
             // The two are updated one after the other.
             let are_same = metrics.vote == servers.vote
                 && metrics.state == servers.state
@@ -185,7 +187,8 @@ pub(super) async fn compact(core: Arc<Core>) {
     let mut retry = SnapshotBackoff::new();
     let mut calm = IdleDetector::default();
     let mut before = 0;
-    let (mut term, mut busy_until) = (0, Instant::now());
+    let mut term = 0;
+    let mut busy_until = Instant::now();
     let mut ticks = Ticker::every(COMPACTION_INTERVAL);
     while ticks.tick(&core).await {
         core.log.write_committed_hint();
@@ -256,7 +259,8 @@ pub(super) async fn compact(core: Arc<Core>) {
 /// the leader completes membership changes that another one began.
 pub(super) async fn maintain_membership(core: Arc<Core>) {
     let mut ticks = Ticker::every(MEMBERSHIP_INTERVAL);
-    let (mut unfinished, mut silent_since) = (None, BTreeMap::new());
+    let mut unfinished = None;
+    let mut silent_since = BTreeMap::new();
     while ticks.tick(&core).await {
         let view = core.view();
         let cluster_id = view.state.cluster_id();

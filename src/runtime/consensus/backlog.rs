@@ -56,7 +56,8 @@ impl Core {
 /// On the leader: proposes entries that continue the backlog, one at a time, so that other requests
 /// come in between.
 pub(super) async fn drain(core: Arc<Core>) {
-    let (mut event_views, mut leadership) = (core.event_views.clone(), core.leadership.clone());
+    let mut event_views = core.event_views.clone();
+    let mut leadership = core.leadership.clone();
     let work = async {
         while leadership.wait_for(|now| now.ready).await.is_ok()
             && event_views.wait_for(|view| view.state.backlog() > 0).await.is_ok()

@@ -88,7 +88,8 @@ impl RunContext {
     /// Records an error after which the controller continues. It must not contain secrets.
     pub fn failed(&self, error: impl Display) {
         let ErrorTable { clock, metrics, .. } = &*self.errors.0;
-        let (at, mut message) = (clock.now(), error.to_string());
+        let at = clock.now();
+        let mut message = error.to_string();
         message.truncate(message.floor_char_boundary(MESSAGE_BYTES_MAX));
         metrics.controller_errors.with_label_values(&[self.name]).inc();
         let seconds = i64::try_from(at.0 / 1000).unwrap_or_default();

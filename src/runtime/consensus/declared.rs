@@ -51,7 +51,8 @@ impl Core {
         membership: &StoredMembership,
         expect: u32,
     ) -> Result<(), CallError> {
-        let (voters, wanted) = (membership.voter_ids().count(), expect.max(self.expect()));
+        let voters = membership.voter_ids().count();
+        let wanted = expect.max(self.expect());
         if expect == 0 || voters < wanted as usize {
             return Ok(());
         }
@@ -75,7 +76,8 @@ impl Core {
 
     /// Ends the `admin.token` of a server that has left. It makes a new one at its next start.
     async fn revoke_token_of(&self, server: &Server) {
-        let (state, creator) = (self.view().state, format!("server {}", server.name));
+        let state = self.view().state;
+        let creator = format!("server {}", server.name);
         let Some(token) = state.access().tokens().find(|one| one.created_by == creator) else {
             return;
         };
@@ -99,8 +101,11 @@ impl Core {
             };
             (server, status)
         });
-        let (last, now) = (self.view().applied_index, Instant::now());
-        let (before, mut overdue, mut waiting) = (std::mem::take(silent_since), Vec::new(), None);
+        let last = self.view().applied_index;
+        let now = Instant::now();
+        let before = std::mem::take(silent_since);
+        let mut overdue = Vec::new();
+        let mut waiting = None;
         for (server, status) in join_all(asked).await {
             match status {
                 _ if server.id == self.me.id => {}
@@ -202,7 +207,8 @@ impl Consensus {
     /// Whether this server counts for every majority of a cluster that is completely founded.
     pub fn is_full_member(&self) -> bool {
         let core = self.core();
-        let (membership, state) = (core.membership(), core.view().state);
+        let membership = core.membership();
+        let state = core.view().state;
         let is_founded = core.founders().is_none_or(|founders| {
             state.cluster_id() != 0
                 && state.format() >= founders.format

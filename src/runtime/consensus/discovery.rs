@@ -67,7 +67,8 @@ pub(super) fn copy_error(server: &Server, original: &str) -> String {
 }
 
 pub(super) async fn run(core: Arc<Core>) {
-    let (mut ticks, mut due) = (Ticker::every(LEADERLESS_INTERVAL), Instant::now());
+    let mut ticks = Ticker::every(LEADERLESS_INTERVAL);
+    let mut due = Instant::now();
     while ticks.tick(&core).await {
         if core.lacks_majority() || Instant::now() >= due {
             due = Instant::now() + USUAL_INTERVAL;
@@ -124,7 +125,8 @@ impl Core {
     }
 
     async fn discover(&self) {
-        let (members, lacks_majority) = (self.members(), self.lacks_majority());
+        let members = self.members();
+        let lacks_majority = self.lacks_majority();
         let listed = all_addresses(&self.env.net, &self.config.join).await;
         let mut addresses = BTreeSet::from_iter(listed.iter().cloned());
         let announced = std::mem::take(&mut self.discovery.lock().announced);
@@ -141,7 +143,8 @@ impl Core {
             };
             (addr, status.ok(), is_foreign)
         });
-        let (mut foreign, mut answers) = (Vec::new(), BTreeMap::new());
+        let mut foreign = Vec::new();
+        let mut answers = BTreeMap::new();
         for (addr, status, is_foreign) in join_all(asked).await {
             foreign.extend((is_foreign && listed.contains(&addr)).then(|| addr.clone()));
             answers.extend(status.map(|status| (addr, status)));

@@ -43,7 +43,8 @@ impl Peers for GrpcPeers {
         forwarded: bool,
         timeout: Duration,
     ) -> BoxFuture<'static, Result<PeerReply, CallError>> {
-        let (peers, addr) = (self.clone(), addr.to_owned());
+        let peers = self.clone();
+        let addr = addr.to_owned();
         Box::pin(async move {
             let options = CallOptions { id, forwarded, timeout };
             let asked = tokio::time::timeout(timeout, peers.send_call(&addr, options, call)).await;

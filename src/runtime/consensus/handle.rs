@@ -480,7 +480,8 @@ impl Consensus {
     /// If the server is stopping.
     pub async fn checksum_now(&self) -> std::io::Result<(u64, u64)> {
         let view = self.core.view();
-        let (index, state) = (view.applied_index, view.state);
+        let index = view.applied_index;
+        let state = view.state;
         Ok((index, self.core.env.offload.run(move || state.checksum()).await?))
     }
 

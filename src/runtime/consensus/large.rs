@@ -197,7 +197,8 @@ pub(super) async fn drop_abandoned(core: Arc<Core>) {
         if !core.leadership.borrow().ready {
             continue;
         }
-        let (state, now) = (core.view().state, core.state_time());
+        let state = core.view().state;
+        let now = core.state_time();
         let abandoned = state
             .incomplete_requests()
             .filter(|(_, at)| *at + Millis(REQUEST_PARTS_TIMEOUT_MS) <= now)

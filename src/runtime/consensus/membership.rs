@@ -156,7 +156,8 @@ impl Core {
         if replace {
             self.remove_replaced(&server).await?;
         }
-        let (id, member) = (server.id, Member::from(&server));
+        let id = server.id;
+        let member = Member::from(&server);
         let stored = self.membership().get_node(&id).map(|known| known.rpc_addr.clone());
         if let Some(old) = stored.filter(|old| *old != server.rpc_addr)
             && let Ok(status) = self.status_at(&old, id).await
@@ -189,7 +190,8 @@ impl Core {
 
     /// Removes the member that `server` was before it lost its data.
     async fn remove_replaced(&self, server: &Server) -> Result<(), CallError> {
-        let (membership, name) = (self.membership(), server.name.as_str());
+        let membership = self.membership();
+        let name = server.name.as_str();
         let Some((id, old)) = by_name(&membership, name).filter(|(id, _)| *id != server.id) else {
             return Ok(());
         };
@@ -412,7 +414,8 @@ impl Core {
     /// Runs to its end even if the caller gives up, since openraft's leader accepts no writes
     /// meanwhile.
     pub(super) async fn transfer(self: &Arc<Self>, to: &str) -> Result<PeerReply, CallError> {
-        let (core, to) = (self.clone(), to.to_owned());
+        let core = self.clone();
+        let to = to.to_owned();
         let handed_over = self.tasks.spawn(async move { core.run_transfer(&to).await });
         handed_over.await.unwrap_or_else(|error| Err(CallError::NotDone(error.to_string())))
     }

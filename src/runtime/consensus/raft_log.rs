@@ -147,7 +147,8 @@ impl RaftLog {
     pub fn purge_point(&self, upto: u64, entries: u64, bytes: u64) -> Option<u64> {
         self.read(|tail| {
             let covered = tail.positions(tail.first(), upto.saturating_add(1));
-            let (mut kept, mut kept_bytes) = (0, 0);
+            let mut kept = 0;
+            let mut kept_bytes = 0;
             for place in covered.rev() {
                 let entry = &tail.entries[place];
                 kept += 1;

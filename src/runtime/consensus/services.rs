@@ -73,7 +73,8 @@ impl RaftService {
             let message = format!("this address now belongs to server {name}");
             return Err(Status::failed_precondition(message));
         }
-        let (theirs, ours) = (number(request, CLUSTER), self.0.identity().cluster_id);
+        let theirs = number(request, CLUSTER);
+        let ours = self.0.identity().cluster_id;
         if theirs != 0 && ours != 0 && theirs != ours {
             return Err(Status::failed_precondition(OTHER_CLUSTER));
         }
@@ -175,11 +176,13 @@ impl RaftService {
             tracing::warn!("{why}; free disk space in {}", self.0.config.data_dir.display());
             Status::resource_exhausted(why)
         };
-        let (snapshots, meta) = (self.0.snapshots.clone(), meta.clone());
+        let snapshots = self.0.snapshots.clone();
+        let meta = meta.clone();
         let offload = self.0.env.offload;
         let begun = offload.run(move || snapshots.begin(&meta)).await;
         let mut writer = begun.and_then(|begun| begun).map_err(disk)?;
-        let (mut length, mut expected) = (0, None);
+        let mut length = 0;
+        let mut expected = None;
         while expected.is_none() {
             let Some(piece) = pieces.message().await? else { break };
             self.0.record_leader_contact();
@@ -272,8 +275,11 @@ impl Cluster for RaftService {
         let server =
             server.ok_or_else(|| Status::invalid_argument("the request names no server"))?;
         let server = server.map_err(|error| Status::invalid_argument(error.to_string()))?;
-        let (cluster_id, version) = (message.cluster_id, message.version.clone());
-        let (format, replace, expect) = (message.format, message.replace, message.expect);
+        let cluster_id = message.cluster_id;
+        let version = message.version.clone();
+        let format = message.format;
+        let replace = message.replace;
+        let expect = message.expect;
         let call =
             PeerCall::Join(JoinCall { server, cluster_id, version, format, replace, expect });
         match self.dispatch(&request, call).await? {

@@ -87,8 +87,10 @@ impl SnapshotStore {
                 }
             }
         }
-        let (current, counter) = (Mutex::new(current), AtomicU64::new(0));
-        let (written, failures) = (AtomicU64::new(0), AtomicU64::new(0));
+        let current = Mutex::new(current);
+        let counter = AtomicU64::new(0);
+        let written = AtomicU64::new(0);
+        let failures = AtomicU64::new(0);
         Ok(Self(Arc::new(Inner { directory, current, counter, written, failures })))
     }
 

@@ -72,7 +72,8 @@ impl Storage {
     /// If it is in use, damaged or unreadable.
     #[expect(clippy::disallowed_methods, reason = "the simulation has its own `Storage`")]
     pub async fn open(data_dir: &Path, new_id: u64, metrics: Metrics) -> Result<Self, OpenError> {
-        let (log_dir, snapshot_dir) = (data_dir.join("raft"), data_dir.join("snapshots"));
+        let log_dir = data_dir.join("raft");
+        let snapshot_dir = data_dir.join("snapshots");
         let opened = tokio::task::spawn_blocking(move || {
             let opened = LogStore::open(&log_dir, new_id, metrics)?;
             let directory = OsDirectory::open(&snapshot_dir)

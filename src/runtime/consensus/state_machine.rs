@@ -155,7 +155,8 @@ impl StateMachine {
         if requests.is_empty() {
             self.state.skip_entry(index);
         }
-        let (stamp, own_replies) = (Stamp { index, at }, self.own_replies.clone());
+        let stamp = Stamp { index, at };
+        let own_replies = self.own_replies.clone();
         let apply = move |state: &mut State| {
             let replies = requests.iter().zip(state.apply_entry(stamp, &requests));
             let replies =
@@ -216,7 +217,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let mut waiting = Vec::new();
         let mut counts = BTreeMap::new();
         let mut requests = 0;
-        let (mut bytes, mut unseen) = (0, 0);
+        let mut bytes = 0;
+        let mut unseen = 0;
         while let Some(item) = entries.next().await {
             let (entry, responder) = item?;
             // A series of large entries would delay heartbeats.
@@ -277,7 +279,9 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         meta: &SnapshotMeta,
         data: SnapshotData,
     ) -> Result<(), io::Error> {
-        let (snapshots, new_meta, known) = (self.snapshots.clone(), meta.clone(), self.format);
+        let snapshots = self.snapshots.clone();
+        let new_meta = meta.clone();
+        let known = self.format;
         let state = self
             .offload
             .run(move || {
@@ -317,7 +321,8 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
     type SnapshotData = SnapshotData;
 
     async fn build_snapshot(&mut self) -> Result<SmSnapshot, io::Error> {
-        let (meta, state) = (self.meta.clone(), self.state.clone());
+        let meta = self.meta.clone();
+        let state = self.state.clone();
         let snapshots = self.snapshots.clone();
         let saved = self.offload.run(move || snapshots.save(&meta, &state)).await;
         let (meta, snapshot) = match saved.and_then(|saved| saved) {

@@ -49,7 +49,8 @@ impl TimeAnchor {
     /// The cluster time at a later uptime, at which the time of day is `day`.
     fn at(self, uptime: Duration, day: Timestamp) -> Self {
         let passed = micros(uptime.saturating_sub(self.at));
-        let (even, slew) = (self.micros.saturating_add(passed), passed / SLEW);
+        let even = self.micros.saturating_add(passed);
+        let slew = passed / SLEW;
         let day = day.0.saturating_mul(1000);
         let micros = day.clamp(even.saturating_sub(slew), even.saturating_add(slew));
         Self { micros, at: uptime.max(self.at), ..self }
@@ -112,7 +113,8 @@ impl StateTime {
     }
 
     fn set(&self, now: Timestamp, is_from_leader: bool) {
-        let (micros, at) = (now.0.saturating_mul(1000), self.clock.uptime());
+        let micros = now.0.saturating_mul(1000);
+        let at = self.clock.uptime();
         let known = Some(TimeAnchor { micros, at, is_from_leader });
         *self.known.lock().unwrap_or_else(PoisonError::into_inner) = known;
     }

@@ -166,7 +166,8 @@ mod tests {
         let service = ClusterServer::new(Brief::default());
         let server = Server::builder().add_service(service).serve_with_incoming(incoming);
         let server = tokio::spawn(server);
-        let (lines, channels) = (StreamPool::default(), Channels::new(OsNet::shared()));
+        let lines = StreamPool::default();
+        let channels = Channels::new(OsNet::shared());
         let ask = || async {
             let of = Some(question::Of::ReadIndex(ReadIndexRequest {}));
             let question = Question { of, from: 2 };

@@ -295,8 +295,10 @@ impl RaftNetworkV2<TypeConfig> for PeerConnection {
                 self.transport.followers.clone(),
                 self.target,
             );
-            let (transport, target) = (self.transport.clone(), self.target);
-            let (followers, term) = (transport.followers.clone(), first_term);
+            let transport = self.transport.clone();
+            let target = self.target;
+            let followers = transport.followers.clone();
+            let term = first_term;
             // A message that can't be encoded ends the stream, which counts as no progress.
             let messages = input
                 .map(move |rpc| transport.encode_append(target, &rpc).ok())
@@ -367,7 +369,8 @@ impl RaftNetworkV2<TypeConfig> for PeerConnection {
             && status.code() == Code::ResourceExhausted
         {
             let delay = self.snapshot_backoff.next_delay();
-            let (why, seconds) = (status.message(), delay.as_secs());
+            let why = status.message();
+            let seconds = delay.as_secs();
             tracing::warn!("{why}; retrying in {seconds}s");
             tokio::select! {
                 closed = cancel => return Err(StreamingError::Closed(closed)),

@@ -115,7 +115,8 @@ fn append_all(
     let top = SourceEntry { parent: None, path: path.to_owned(), name: name.to_owned() };
     let mut waiting = vec![top];
     while let Some(found) = waiting.pop() {
-        let (path, reach) = (&found.path, found.open_path());
+        let path = &found.path;
+        let reach = found.open_path();
         let data = fs::symlink_metadata(&reach).map_err(at(path));
         match data.and_then(|data| append(builder, &found, &data)) {
             Ok(true) => {}
@@ -177,7 +178,9 @@ fn append(
     found: &SourceEntry,
     data: &Metadata,
 ) -> Result<bool, ArchiveError> {
-    let (path, name, reach) = (&found.path, &found.name, found.open_path());
+    let path = &found.path;
+    let name = &found.name;
+    let reach = found.open_path();
     let kind = data.file_type();
     let mut header = Header::new_gnu();
     header.set_metadata(data);
@@ -469,7 +472,8 @@ mod tests {
             assert!(root.join("sub/link").is_symlink() && root.join("sub/empty").is_dir());
             let run = fs::metadata(root.join("sub/run")).unwrap();
             assert_eq!((run.len(), run.permissions().mode() & 0o7777), (200_000, 0o755));
-            let (was, is) = (dir.path().join("tree/a"), root.join("a"));
+            let was = dir.path().join("tree/a");
+            let is = root.join("a");
             let seconds = |path| {
                 let at = fs::metadata(path).unwrap().modified().unwrap();
                 at.duration_since(SystemTime::UNIX_EPOCH).unwrap().as_secs()

@@ -51,7 +51,8 @@ pub struct Env {
 impl Env {
     /// The real clock, network and threads.
     pub fn machine() -> Self {
-        let (clock, net) = (SystemClock::shared(), OsNet::shared());
+        let clock = SystemClock::shared();
+        let net = OsNet::shared();
         Self {
             clock,
             members: net.clone(),

@@ -14,7 +14,8 @@ fn limit_below(root: &Path) -> Option<u64> {
     let groups = read("proc/self/cgroup");
     let own = groups.lines().flat_map(|line| {
         let mut fields = line.splitn(3, ':').skip(1);
-        let (controllers, path) = (fields.next()?, fields.next()?.trim_start_matches('/'));
+        let controllers = fields.next()?;
+        let path = fields.next()?.trim_start_matches('/');
         let (tree, file) = match controllers {
             "" => ("sys/fs/cgroup", "memory.max"),
             all if all.split(',').any(|name| name == "memory") => {

@@ -72,7 +72,8 @@ mod tests {
 
     #[test]
     fn jitter_takes_off_at_most_half() {
-        let (mut plain, mut random) = (backoff(), backoff().with_jitter(SystemClock::shared()));
+        let mut plain = backoff();
+        let mut random = backoff().with_jitter(SystemClock::shared());
         for _ in 0..20 {
             let full = plain.next_delay();
             assert!((full / 2..full).contains(&random.next_delay()));

@@ -152,8 +152,9 @@ fn stamp(program: &Path) -> io::Result<String> {
 /// # Errors
 /// It can't be read.
 pub fn sha256(path: &Path) -> io::Result<String> {
-    let (mut file, mut sum, mut block) =
-        (File::open(path)?, Context::new(&SHA256), vec![0; 1 << 20]);
+    let mut file = File::open(path)?;
+    let mut sum = Context::new(&SHA256);
+    let mut block = vec![0; 1 << 20];
     loop {
         match file.read(&mut block)? {
             0 => break,
@@ -203,7 +204,8 @@ mod tests {
     fn a_program_that_has_started_is_preferred_until_another_is_installed() {
         let dir = tempfile::tempdir().unwrap();
         let dir = dir.path().canonicalize().unwrap();
-        let (programs, installed) = (StagedBinaries::below(&dir), dir.join("installed-orch"));
+        let programs = StagedBinaries::below(&dir);
+        let installed = dir.join("installed-orch");
         fs::write(&installed, "old").unwrap();
         drop(programs.receive().unwrap());
         programs.record_installed(&installed).unwrap();

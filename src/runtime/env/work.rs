@@ -83,7 +83,8 @@ impl Permit {
         work: impl FnOnce(&Cancellation) -> T + Send + 'static,
     ) -> io::Result<T> {
         let guard = CancelOnDrop::default();
-        let (offload, cancellation) = (self.offload, guard.0.clone());
+        let offload = self.offload;
+        let cancellation = guard.0.clone();
         let work = move || {
             let _permit = self;
             work(&cancellation)
@@ -102,7 +103,8 @@ impl Permit {
     {
         let guard = CancelOnDrop::default();
         let (_waiting, gone) = oneshot::channel::<()>();
-        let (offload, work) = (self.offload, Box::pin(work(guard.0.clone())));
+        let offload = self.offload;
+        let work = Box::pin(work(guard.0.clone()));
         let done = offload.spawn(async move {
             let _permit = self;
             tokio::select! {

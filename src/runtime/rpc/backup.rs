@@ -159,7 +159,8 @@ pub async fn run_worker(
         let _ = tokio::join!(write, read);
         std::future::pending().await
     };
-    let (mut stderr, mut result) = (stderr.take(WORKER_REPLY_BYTES_MAX as u64), Vec::new());
+    let mut stderr = stderr.take(WORKER_REPLY_BYTES_MAX as u64);
+    let mut result = Vec::new();
     tokio::select! {
         done = stderr.read_to_end(&mut result) => drop(done.map_err(failed)?),
         () = relay => {}

@@ -103,7 +103,8 @@ impl BlockWriter {
         let mut file = BufWriter::new(File::create(path.with_extension("new"))?);
         file.write_all(MAGIC)?;
         let index = BlockIndex { span, chunks: Vec::new() };
-        let (labels, columns) = (Vec::new(), Vec::new());
+        let labels = Vec::new();
+        let columns = Vec::new();
         Ok(Self { path: path.to_owned(), file, at: 8, index, labels, columns, bytes: 0 })
     }
 
@@ -199,7 +200,8 @@ impl Block {
         let number = |at: usize| {
             footer[at..].first_chunk().map_or(0, |bytes: &[u8; 4]| u32::from_le_bytes(*bytes))
         };
-        let (length, checksum) = (number(0), number(4));
+        let length = number(0);
+        let checksum = number(4);
         let start = end.checked_sub(u64::from(length)).filter(|_| footer.ends_with(MAGIC));
         let start = start.ok_or_else(|| damaged("it has no end"))?;
         let mut index = vec![0; length as usize];
@@ -212,7 +214,8 @@ impl Block {
         if span.every < GRID_MS || span.places == 0 {
             return Err(damaged("it is of no time"));
         }
-        let (path, warned) = (path.to_owned(), AtomicBool::new(false));
+        let path = path.to_owned();
+        let warned = AtomicBool::new(false);
         Ok(Self { path, span, bytes, file, chunks, warned })
     }
 
@@ -321,7 +324,8 @@ impl Block {
     /// Describes damage to the block, and logs it once.
     pub(crate) fn report_damage(&self, error: &io::Error) -> String {
         let at = |at: i64| jiff::Timestamp::from_millisecond(at).unwrap_or_default();
-        let (from, to) = (at(self.span.start), at(self.span.end()));
+        let from = at(self.span.start);
+        let to = at(self.span.end());
         let text = format!("measurements from {from} to {to} are incomplete here: {error}");
         if !self.warned.swap(true, Ordering::Relaxed) {
             tracing::warn!(file = %self.path.display(), "{text}");

@@ -67,7 +67,9 @@ impl Default for QueryBudget {
 impl QueryBudget {
     /// For a query of a server.
     pub fn new(server: &QueryMemory, cancellation: Cancellation) -> Self {
-        let (server, max, used) = (server.clone(), QUERY_MEMORY_BYTES_MAX, AtomicUsize::new(0));
+        let server = server.clone();
+        let max = QUERY_MEMORY_BYTES_MAX;
+        let used = AtomicUsize::new(0);
         Self(Arc::new(BudgetAccount { server, cancellation, max, used, checks_left: None }))
     }
 
@@ -145,7 +147,9 @@ mod tests {
     fn queries_share_the_memory_of_their_server_and_leave_some_to_small_ones() {
         let server = QueryMemory::default();
         let budget = || QueryBudget::new(&server, Cancellation::default());
-        let (first, second, small) = (budget(), budget(), budget());
+        let first = budget();
+        let second = budget();
+        let small = budget();
         first.reserve(QUERY_MEMORY_BYTES_MAX).unwrap();
         assert_eq!(first.reserve(1), Err(BudgetError::Memory));
         let left = QUERIES_MEMORY_BYTES_MAX - QUERIES_RESERVED_BYTES - QUERY_MEMORY_BYTES_MAX;

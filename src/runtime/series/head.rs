@@ -71,7 +71,8 @@ impl SeriesLimits {
     /// Whether a new series is kept.
     fn admit(&mut self, name: &str, project: &str) -> bool {
         let kind = usize::from(is_detail(name));
-        let (limit, counts) = (self.limit(kind), &mut self.counts[kind]);
+        let limit = self.limit(kind);
+        let counts = &mut self.counts[kind];
         let own = counts.projects.entry(project.to_owned()).or_default();
         if limit.free(*own) == 0 {
             counts.refused.insert(project.to_owned());
@@ -143,7 +144,8 @@ impl HeadBlock {
     fn replay(&mut self, log: File) -> io::Result<File> {
         let length = log.metadata()?.len();
         let mut reader = BufReader::new(&log);
-        let (mut good, mut bytes) = (0, Vec::new());
+        let mut good = 0;
+        let mut bytes = Vec::new();
         while let Some(read) = read_record(&mut reader, &mut bytes) {
             match SampleBatch::unpack(&bytes) {
                 Ok(batch) => self.add_batch(&batch),
@@ -301,7 +303,8 @@ mod tests {
 
     #[test]
     fn details_beyond_their_limit_are_reported_and_displace_nothing() {
-        let (detail, basic) = ("node_cpu_seconds_total", "container_cpu_usage_seconds_total");
+        let detail = "node_cpu_seconds_total";
+        let basic = "container_cpu_usage_seconds_total";
         let any = |limits: &SeriesLimits| limits.dropped().gap(None, &QueryBudget::default());
         let mut limits = nearly_full();
         assert!(limits.admit(detail, "big") && any(&limits).is_none());

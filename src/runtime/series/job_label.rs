@@ -79,7 +79,9 @@ pub(crate) fn added(stored: &Labels) -> Option<Labels> {
     if !stored.get(MARK).is_empty() {
         return Some(stored.with(MARK, ""));
     }
-    let (name, job, task) = (stored.name(), stored.get(LABEL), stored.get(TASK));
+    let name = stored.name();
+    let job = stored.get(LABEL);
+    let task = stored.get(TASK);
     let begins = |prefixes: &[&str]| prefixes.iter().any(|prefix| name.starts_with(prefix));
     if !task.is_empty() {
         // As in Prometheus, `instance` alone tells replicas apart.
@@ -146,7 +148,8 @@ mod tests {
 
     /// A node with two replicas, whose agent is upgraded for the last two measurements.
     fn batch(step: i64) -> SampleBatch {
-        let (is_new, seconds) = (step >= 8, (1000 + step * 15) as f64);
+        let is_new = step >= 8;
+        let seconds = (1000 + step * 15) as f64;
         let mut host = SampleGroup::default();
         host.add("machine_cpu_cores", 4.0);
         let (job, ahead) = if is_new { (HOST, 5000.0) } else { ("", 0.0) };
@@ -166,7 +169,8 @@ mod tests {
     }
 
     fn ask(store: &SeriesStore, text: &str) -> Vec<f64> {
-        let (query, mut data) = (Query::parse(text).unwrap(), QueryData::default());
+        let query = Query::parse(text).unwrap();
+        let mut data = QueryData::default();
         for (key, selection) in query.selections(QuerySteps::once(END)).unwrap() {
             data.put(key, store.select(&selection).unwrap().with_job_labels());
         }

@@ -113,10 +113,13 @@ impl Points {
         let fine = |points: &Self| points.at.get(points.rollups.len()).copied();
         let from = [fine(self), fine(&other)].into_iter().flatten().min().unwrap_or(i64::MAX);
         let mut merged = Self::default();
-        let (one, two) = (std::mem::take(self), other);
-        let (mut i, mut k) = (0, 0);
+        let one = std::mem::take(self);
+        let two = other;
+        let mut i = 0;
+        let mut k = 0;
         while i < one.len() || k < two.len() {
-            let (first, second) = (one.at.get(i).copied(), two.at.get(k).copied());
+            let first = one.at.get(i).copied();
+            let second = two.at.get(k).copied();
             let takes_one = second.is_none_or(|second| first.is_some_and(|first| first <= second));
             let (points, index) = if takes_one { (&one, i) } else { (&two, k) };
             // Of two for the same time, the first is as good as the other.

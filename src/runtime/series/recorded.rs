@@ -70,7 +70,8 @@ impl RecordedSeries {
 
 /// Batches that store samples with exactly these labels.
 pub fn batches(at: i64, samples: &mut dyn Iterator<Item = (Labels, f64)>) -> Vec<SampleBatch> {
-    let (mut groups, mut bytes) = (Vec::new(), BATCH_BYTES);
+    let mut groups = Vec::new();
+    let mut bytes = BATCH_BYTES;
     for (labels, value) in samples {
         if bytes >= BATCH_BYTES {
             groups.push(SampleGroup::new([(MARK, "1".to_owned())]));

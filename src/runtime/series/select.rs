@@ -112,7 +112,8 @@ pub struct MatcherError(String);
 impl Matcher {
     /// The label has this value; an empty value matches series without the label.
     pub fn is(label: &str, value: &str) -> Self {
-        let (label, value) = (label.to_owned(), value.to_owned());
+        let label = label.to_owned();
+        let value = value.to_owned();
         Self { label, how: MatchKind::Is, value, pattern: None }
     }
 

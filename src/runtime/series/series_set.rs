@@ -120,7 +120,9 @@ impl SeriesSet {
     /// # Errors
     /// They can't be encoded.
     pub fn pack(self, bytes: usize) -> Result<Vec<Vec<u8>>, rmp_serde::encode::Error> {
-        let (mut messages, mut parts, mut size) = (Vec::new(), Vec::new(), 0);
+        let mut messages = Vec::new();
+        let mut parts = Vec::new();
+        let mut size = 0;
         let mut series = self.series.into_iter().peekable();
         while let Some((labels, points)) = series.next() {
             size += 17 * points.len() + 41 * points.rollups.len() + labels.bytes().max(256);

@@ -159,7 +159,8 @@ impl SeriesStore {
                 heads.open.insert(key, HeadBlock::open(&path, TIERS[0].span(key.0), now));
             }
         }
-        let (heads, blocks) = (Mutex::new(heads), Mutex::new(blocks));
+        let heads = Mutex::new(heads);
+        let blocks = Mutex::new(blocks);
         Ok(Self(Arc::new(Shared { dir: dir.to_owned(), size, heads, blocks })))
     }
 

@@ -136,7 +136,8 @@ pub fn start(
     let consensus = inner.consensus.clone();
     let handle = ServerHandle { inner };
     if config.rebalance_every > Millis(0) {
-        let (inner, interval) = (handle.inner.clone(), config.rebalance_every);
+        let inner = handle.inner.clone();
+        let interval = config.rebalance_every;
         handle.supervisor().spawn(Rebalancer { inner, interval });
     }
     handle.supervisor().spawn(VolumeMoves { consensus: consensus.clone(), agents: handle.clone() });

@@ -97,7 +97,8 @@ impl MetricsStore {
         supervisor: &Supervisor,
     ) -> (Self, HistoryServer<Self>) {
         let peer_reads = WorkQueue::new(consensus.env().offload, SERIES_PEER_READS_MAX);
-        let (memory, fullest_limit) = (QueryMemory::default(), watch::Sender::new(None));
+        let memory = QueryMemory::default();
+        let fullest_limit = watch::Sender::new(None);
         let this =
             Self(Arc::new(Shared { consensus, store, metrics, memory, peer_reads, fullest_limit }));
         if this.0.store.is_some() {
@@ -124,13 +125,15 @@ impl MetricsStore {
     async fn sample_loop(&self, context: &RunContext) {
         let Shared { consensus, store, metrics, .. } = &*self.0;
         let Some(store) = store else { return };
-        let (mut was_full, mut was_capped) = (false, false);
+        let mut was_full = false;
+        let mut was_capped = false;
         loop {
             let now = millis(consensus);
             let at = (now.div_euclid(GRID_MS) + 1) * GRID_MS;
             tokio::time::sleep(Duration::from_millis((at - now).unsigned_abs())).await;
             let state = consensus.views().borrow().state.clone();
-            let (store, clock) = (store.clone(), consensus.env().clock.clone());
+            let store = store.clone();
+            let clock = consensus.env().clock.clone();
             let time = consensus.state_time();
             // Not a failure: a large cluster is healthy, and there is no remedy.
             let notice = state_series::cap_notice(&state, SERIES_ALLOCATIONS_MAX);
@@ -188,7 +191,9 @@ impl MetricsStore {
         skipped: &[ServerName],
     ) -> Result<(), String> {
         let consensus = &self.0.consensus;
-        let (store, now, me) = (self.0.store.clone(), millis(consensus), consensus.me().id);
+        let store = self.0.store.clone();
+        let now = millis(consensus);
+        let me = consensus.me().id;
         let stored = consensus.env().offload.run(move || -> Result<Vec<Vec<u8>>, String> {
             let mut all = Vec::new();
             for batch in batches {
@@ -294,7 +299,8 @@ impl SeriesReader {
     ) -> Result<SeriesSet, SeriesError> {
         let Self { history, budget, unreachable } = self;
         let Shared { consensus, store, .. } = &*history.0;
-        let (me, before) = (consensus.me().id, budget.used());
+        let me = consensus.me().id;
+        let before = budget.used();
         let mut others = consensus.members();
         others.retain(|server| server.id != me);
         let asked = join_all(others.iter().map(|server| async {
@@ -305,7 +311,8 @@ impl SeriesReader {
         }));
         let own = async {
             let Some(store) = store.clone() else { return Ok(SeriesSet::default()) };
-            let (wanted, budget) = (selection.clone(), budget.clone());
+            let wanted = selection.clone();
+            let budget = budget.clone();
             let found = consensus.env().offload.run(move || store.select_within(&wanted, &budget));
             found.await.unwrap_or_else(|_| Ok(SeriesSet::default()))
         };
@@ -319,7 +326,8 @@ impl SeriesReader {
                 Err(status) => Err(status),
             };
             let Err(status) = received else { continue };
-            let (name, why) = (&server.name, status.message());
+            let name = &server.name;
+            let why = status.message();
             let gap = format!("server {name} can't be asked ({why}); what only it has is missing");
             found.gaps.push(gap);
             if status.code() != Code::ResourceExhausted {
@@ -404,7 +412,8 @@ impl v1::history_server::History for MetricsStore {
         let Some(store) = self.0.store.clone() else {
             return Ok(Response::new(v1::PushReply { off: true }));
         };
-        let (packed, now) = (request.into_inner().batch, millis(&self.0.consensus));
+        let packed = request.into_inner().batch;
+        let now = millis(&self.0.consensus);
         let stored = self.0.consensus.env().offload.run(move || {
             let batch = SampleBatch::unpack(&packed).map_err(|error| error.to_string())?;
             store.append(&batch, &packed, now).map_err(|error| error.to_string())
@@ -422,7 +431,8 @@ impl v1::history_server::History for MetricsStore {
         let Some(store) = self.0.store.clone() else {
             return Ok(Response::new(Box::pin(futures::stream::empty())));
         };
-        let (selection, memory) = (request.into_inner().selection, self.0.memory.clone());
+        let selection = request.into_inner().selection;
+        let memory = self.0.memory.clone();
         let select = move |cancellation: &Cancellation| {
             let budget = QueryBudget::new(&memory, cancellation.clone());
             select_for_peer(&store, &selection, &budget).map(|parts| (parts, budget))

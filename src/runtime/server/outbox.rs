@@ -60,8 +60,10 @@ pub(crate) async fn run<O: Outbox>(
     consensus: &Consensus,
     context: &RunContext,
 ) -> ControllerResult {
-    let (views, mut event_views) = (consensus.views(), consensus.event_views());
-    let (mut calls, mut in_flight) = (FuturesUnordered::new(), BTreeSet::new());
+    let views = consensus.views();
+    let mut event_views = consensus.event_views();
+    let mut calls = FuturesUnordered::new();
+    let mut in_flight = BTreeSet::new();
     let mut next_search = Instant::now();
     loop {
         event_views.mark_unchanged();
@@ -75,7 +77,8 @@ pub(crate) async fn run<O: Outbox>(
         }
         let mut must_search = calls.len() >= O::CONCURRENCY;
         if must_search && next_search <= Instant::now() {
-            let (state, mut pause) = (views.borrow().state.clone(), Duration::ZERO);
+            let state = views.borrow().state.clone();
+            let mut pause = Duration::ZERO;
             let pending = O::pending(&state).inspect(|_| pause += SEARCH_PAUSE);
             for (key, input) in within_shares(pending, &in_flight, O::CONCURRENCY, O::project) {
                 in_flight.insert(key.clone());

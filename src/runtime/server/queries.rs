@@ -69,7 +69,8 @@ impl MetricsReader {
         let mut found = match self.projects.clone() {
             None => self.series.select(selection).await?,
             Some(mut projects) => {
-                let (mut all, before) = (SeriesSet::default(), self.budget().used());
+                let mut all = SeriesSet::default();
+                let before = self.budget().used();
                 for project in projects.clone() {
                     if let Some(end) = self.series.earlier_project_end(&project) {
                         all.add(self.select_after(selection.clone(), &project, end).await?)?;
@@ -107,7 +108,8 @@ impl MetricsReader {
         // Files have labels for their whole time, so only samples show whose series they are.
         let apart =
             if selection.labels_only { SeriesStore::first_time_apart_from(end) } else { i64::MAX };
-        let (from, to) = (selection.from.max(end), selection.to.min(apart));
+        let from = selection.from.max(end);
+        let to = selection.to.min(apart);
         let mut found = SeriesSet::default();
         if from < to {
             let samples = SeriesSelection { from, to, labels_only: false, ..selection.clone() };
@@ -162,7 +164,8 @@ impl MetricsReader {
         &mut self,
         selections: Vec<SeriesSelection>,
     ) -> Result<SeriesSet, MetricsQueryError> {
-        let (mut all, before) = (SeriesSet::default(), self.budget().used());
+        let mut all = SeriesSet::default();
+        let before = self.budget().used();
         for selection in selections {
             all.add(self.select(SeriesSelection { labels_only: true, ..selection }).await?)?;
             self.budget().settle(before + all.bytes())?;

@@ -42,7 +42,8 @@ pub(crate) async fn lost_reporters(
     losses.sort_unstable();
     let mut found = BTreeMap::new();
     for together in losses.chunk_by(|one, next| next - one < BEFORE_LOSS_MS) {
-        let (from, to) = (together[0] - BEFORE_LOSS_MS, together[together.len() - 1]);
+        let from = together[0] - BEFORE_LOSS_MS;
+        let to = together[together.len() - 1];
         for selection in selections {
             let earlier = SeriesSelection { from, to, labels_only: true, ..selection.clone() };
             let series = source.read(earlier, project.cloned()).await?;

@@ -85,15 +85,17 @@ impl ReportCalls {
         if !is_http(url) {
             return Err(format!("secret {secret} is not a valid URL; start it with https://"));
         }
-        let (state, commit, message) =
-            (<&str>::from(report.event), &report.commit, &report.message);
+        let state = <&str>::from(report.event);
+        let commit = &report.commit;
+        let message = &report.message;
         let body = json!({
             "id": report.index, "project": id.project, "source": id.name, "state": state,
             "commit": commit.id, "author": commit.author, "subject": commit.subject,
             "run": report.run.as_ref().map(ToString::to_string),
             "message": message, "text": format!("source {id} {state}: {message}"),
         });
-        let (mut backoff, mut retries) = (Backoff::new(RETRY_DELAY, Duration::MAX), RETRIES);
+        let mut backoff = Backoff::new(RETRY_DELAY, Duration::MAX);
+        let mut retries = RETRIES;
         loop {
             match self.sender.post(url, spec.local, body.to_string()).await {
                 Ok(_) => return Ok(()),

@@ -13,7 +13,8 @@ pub(crate) fn apply(state: &mut State, command: Command) {
 
 /// Services by name and number of replicas, all placed on `n1`.
 pub(crate) fn with_services(services: &[(&str, u32)]) -> State {
-    let (mut state, mut rows) = (State::default(), Placements::default());
+    let mut state = State::default();
+    let mut rows = Placements::default();
     apply(&mut state, Command::RegisterNode { spec: Node::example("n1").spec });
     for &(name, replicas) in services {
         let task = TaskSpec {
@@ -42,7 +43,8 @@ pub(crate) fn with_services(services: &[(&str, u32)]) -> State {
 /// Writes a variable until all earlier events have expired, and one more.
 pub(crate) fn expire_events(state: &mut State) {
     for _ in 0..=EVENTS_KEPT {
-        let (project, path) = (Default::default(), "v".to_owned().try_into().unwrap());
+        let project = Default::default();
+        let path = "v".to_owned().try_into().unwrap();
         apply(state, Command::PutVariable { project, path, value: Vec::new(), if_index: None });
     }
 }

@@ -384,7 +384,8 @@ impl AuthFailure {
                  administrator can create another with: orch token create NAME",
             ),
             Self::Expired(token) => {
-                let (name, end) = (token.audit_name(), Time(token.expires_at.unwrap_or_default()));
+                let name = token.audit_name();
+                let end = Time(token.expires_at.unwrap_or_default());
                 unauthenticated(match token.holder {
                     Some(_) => {
                         format!("login of {name} expired at {end}; log in again: orch login")
@@ -425,7 +426,8 @@ mod tests {
 
     #[test]
     fn a_refusal_names_the_token_the_permission_and_the_remedy() {
-        let (exec, shop) = ("exec".parse().unwrap(), "shop".parse().unwrap());
+        let exec = "exec".parse().unwrap();
+        let shop = "shop".parse().unwrap();
         let refused = caller(Some("developer"), Some("shop"), "").needs(exec, Some(&shop));
         assert_eq!(
             refused.unwrap_err().detail,

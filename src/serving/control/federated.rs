@@ -21,7 +21,8 @@ use crate::state::State;
 /// A token for a holder that has only the roles that are bound to it.
 fn token(holder: TokenHolder, since: Timestamp, end: Timestamp) -> Result<Arc<ApiToken>, Problem> {
     let name = "vouched".parse().map_err(|_| Problem::internal("no name for a token (bug)"))?;
-    let (holder, expires_at) = (Some(holder), Some(end));
+    let holder = Some(holder);
+    let expires_at = Some(end);
     Ok(Arc::new(ApiToken { holder, created_at: since, expires_at, ..ApiToken::named(name) }))
 }
 

@@ -9,7 +9,8 @@ use crate::state::topics::TopicChange;
 use crate::state::{Command, KeyOwner};
 
 pub(crate) fn key_owner(caller: &Caller, command: &Command) -> KeyOwner {
-    let (named, token) = (project_of(command), caller.token().ok().flatten());
+    let named = project_of(command);
+    let token = caller.token().ok().flatten();
     let Some(token) = token.filter(|_| caller.name() != ANONYMOUS_TOKEN) else {
         // Callers without a token, such as webhooks, only differ by the project that they change.
         let caller = format!("{ANONYMOUS_TOKEN} in {}", named.cloned().unwrap_or_default());

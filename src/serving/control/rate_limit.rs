@@ -124,7 +124,8 @@ impl ApiRateLimiter {
 
     /// Counts a request from an address.
     pub(crate) fn check_address(&self, from: IpAddr, now: Duration) -> Result<(), Problem> {
-        let (max, from) = (self.limits().address, host(from));
+        let max = self.limits().address;
+        let from = host(from);
         self.take(RateKey::Address(from), max, SECOND, now).map_err(|wait| {
             let what = format!("{from} sends more than {max} requests a second");
             Problem::rate_limited(&what, wait, "--address-rate-limit")
@@ -133,7 +134,8 @@ impl ApiRateLimiter {
 
     /// Counts a failed login from an address.
     pub(crate) fn count_failed_login(&self, from: IpAddr, now: Duration) -> Result<(), Problem> {
-        let (max, from) = (self.limits().failed_logins, host(from));
+        let max = self.limits().failed_logins;
+        let from = host(from);
         self.take(RateKey::Failures(from), max, MINUTE, now).map_err(|wait| {
             let what = format!("{from} has failed to log in more than {max} times a minute");
             Problem::rate_limited(&what, wait, "--failed-login-limit")
@@ -158,7 +160,8 @@ impl ApiRateLimiter {
         from: IpAddr,
         now: Duration,
     ) -> Result<(), Problem> {
-        let (max, from) = (if self.limits().address == 0 { 0 } else { max }, host(from));
+        let max = if self.limits().address == 0 { 0 } else { max };
+        let from = host(from);
         self.take(key(from), max, MINUTE, now).map_err(|wait| {
             let what = format!("{from} {does} a device login more than {max} times a minute");
             Problem::rate_limited(&what, wait, "--address-rate-limit")
@@ -215,7 +218,8 @@ mod tests {
 
     #[test]
     fn an_allowance_comes_back_with_time() {
-        let (rates, ms) = (rates(), Duration::from_millis);
+        let rates = rates();
+        let ms = Duration::from_millis;
         let passed = |who, now| (0..9).filter(|_| rates.check_caller(who, ms(now)).is_ok()).count();
         assert_eq!(
             [passed("a", 0), passed("b", 0), passed("a", 500), passed("a", 9000)],
@@ -229,7 +233,8 @@ mod tests {
 
     #[test]
     fn polls_of_the_device_flow_are_bounded_unless_addresses_have_no_limit() {
-        let (rates, from) = (rates(), IpAddr::from([192, 0, 2, 1]));
+        let rates = rates();
+        let from = IpAddr::from([192, 0, 2, 1]);
         let passed = || (0..999).filter(|_| rates.device_poll(from, MINUTE).is_ok()).count();
         assert_eq!(passed(), DEVICE_POLLS_MAX as usize);
         rates.set(RateLimits { address: 0, ..rates.limits() });
@@ -238,7 +243,8 @@ mod tests {
 
     #[test]
     fn addresses_of_one_network_count_as_one_and_the_table_is_bounded() {
-        let (rates, now) = (rates(), Duration::ZERO);
+        let rates = rates();
+        let now = Duration::ZERO;
         let ask = |text: &str| rates.check_address(text.parse().unwrap(), now).is_ok();
         assert_eq!(["2001:db8::1", "2001:db8::2", "2001:db8::3"].map(ask), [true, true, false]);
         for number in 0..2 * API_RATES_COUNTED_MAX as u32 {
@@ -249,7 +255,8 @@ mod tests {
 
     #[test]
     fn connections_and_streams_are_counted_while_they_are_open() {
-        let (rates, from) = (rates(), IpAddr::from([192, 0, 2, 1]));
+        let rates = rates();
+        let from = IpAddr::from([192, 0, 2, 1]);
         let mut open: Vec<_> = std::iter::from_fn(|| rates.connection(from)).collect();
         assert_eq!(open.len(), API_ADDRESS_CONNECTIONS_MAX);
         assert!(rates.connection(IpAddr::from([192, 0, 2, 2])).is_some());

@@ -114,7 +114,8 @@ impl TrackedConnection {
             Some(used) if used.token.expires_at < token.expires_at => used.token = token.clone(),
             Some(_) => {}
             None => {
-                let (roles, granted) = (caller.roles.clone(), caller.granted.clone());
+                let roles = caller.roles.clone();
+                let granted = caller.granted.clone();
                 used_tokens.push(UsedToken { token: token.clone(), roles, granted });
             }
         }

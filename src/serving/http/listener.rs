@@ -85,8 +85,10 @@ pub async fn listen(mut listener: Listener, context: Context, router: Router, id
             tracing::debug!(%from, "closed a connection to the API: its address has too many");
             continue;
         };
-        let (router, stop) = (router.clone(), stop.child_token());
-        let (context, registry) = (context.clone(), registry.clone());
+        let router = router.clone();
+        let stop = stop.child_token();
+        let context = context.clone();
+        let registry = registry.clone();
         connections.spawn(async move {
             let tracked = context.security.is_some().then(|| registry.register());
             match accept_tls(stream, from, &context, tracked.as_ref()).await {

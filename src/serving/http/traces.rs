@@ -42,7 +42,8 @@ impl Drop for RequestSpan {
         if !has_failed && !self.has_proposed.load(Ordering::Relaxed) {
             return;
         }
-        let (method, route) = (self.method.as_str(), self.route.as_str());
+        let method = self.method.as_str();
+        let route = self.route.as_str();
         let times = (self.start, self.context.consensus.state_time());
         let span = TraceSpan::new(&format!("{method} {route}"), self.own, self.parent, times)
             .server()
@@ -80,7 +81,8 @@ async fn trace(State(context): State<Context>, mut request: Request, next: Next)
             sampled: true,
         },
     };
-    let (start, has_proposed) = (context.consensus.state_time(), Arc::new(AtomicBool::new(false)));
+    let start = context.consensus.state_time();
+    let has_proposed = Arc::new(AtomicBool::new(false));
     request.extensions_mut().insert(RequestTrace { span: own, has_proposed: has_proposed.clone() });
     let mut span =
         RequestSpan { context, own, parent, method, route, start, has_proposed, status: None };

@@ -24,7 +24,8 @@ pub fn app_ids(state: &State) -> AppIds<'_> {
     let runs_on = |job: &Job| matches!(job.spec().kind, JobKind::Service { .. } | JobKind::System);
     let mut all: Vec<_> = state.jobs().filter(|(_, job)| !job.purged && runs_on(job)).collect();
     all.sort_by_key(|(_, job)| job.labelled_at.unwrap_or(job.created_at));
-    let (mut jobs, mut ids) = (BTreeMap::new(), BTreeMap::new());
+    let mut jobs = BTreeMap::new();
+    let mut ids = BTreeMap::new();
     let labelled = all.iter().filter_map(|(job_id, job)| {
         let label = state.app_id(job_id, job).filter(|label| id::check(label).is_ok())?;
         Some((*job_id, Some(label.clone())))

@@ -98,7 +98,8 @@ fn unsaved(state: &State, job: &Job, saved: &BTreeSet<&VolumeId>) -> Option<Stri
 }
 
 fn warnings(state: &State, plan: &BackupPlan, sources: &[BackupSource]) -> Vec<String> {
-    let (spec, mut all) = (&plan.spec, Vec::new());
+    let spec = &plan.spec;
+    let mut all = Vec::new();
     if let BackupTarget::Directory { node, path } = &spec.target
         && let Some(own) = sources.iter().find(|source| source.copy.node == *node)
     {
@@ -132,7 +133,8 @@ fn warnings(state: &State, plan: &BackupPlan, sources: &[BackupSource]) -> Vec<S
 }
 
 pub fn row(state: &State, plan: &BackupPlan, now: Timestamp) -> BackupRow {
-    let (spec, sources) = (&plan.spec, state.backup_sources(plan));
+    let spec = &plan.spec;
+    let sources = state.backup_sources(plan);
     let (status, message) = match (plan.failure(), plan.late_since(now)) {
         _ if plan.is_paused => {
             let run = plan.id.command("run");
@@ -213,7 +215,8 @@ pub fn choose_restore<'c>(
     request: &RestoreBackup,
 ) -> Result<RestoreChoice<'c>, String> {
     let named = request.snapshot.as_ref().map(|id| BackupSnapshot::find(all, id)).transpose()?;
-    let (all, typed) = (named.map_or(all, std::slice::from_ref), &request.volume);
+    let all = named.map_or(all, std::slice::from_ref);
+    let typed = &request.volume;
     let base = |item: &BackupItem| VolumeId::of_copy(&item.name, false).0.name;
     let matches =
         |it: &BackupItem| it.name == *typed || matches_name(&base(it), it.project.as_str(), typed);
@@ -240,7 +243,8 @@ pub fn choose_restore<'c>(
         .map_err(|why| format!("volume {typed} {why}"))?;
     let earlier = all.iter().find(|one| one.items.iter().any(|item| wanted(item) && !is_own(item)));
     let warning = earlier.map(|one| {
-        let (id, at) = (one.short_id(), one.at.to_rfc3339());
+        let id = one.short_id();
+        let at = one.at.to_rfc3339();
         format!("an earlier copy of {typed} was last saved at {at}; for that, add --snapshot {id}")
     });
     let is_only = copies.len() == 1;

@@ -103,9 +103,10 @@ pub fn report(
     currency: String,
     includes: &dyn Fn(&JobId) -> bool,
 ) -> CostReport {
-    let (since, this_month) =
-        (BudgetPeriod::Day.around(since).start, BudgetPeriod::Month.around(now));
-    let (mut total, mut month) = (Amounts::default(), Amount(0));
+    let since = BudgetPeriod::Day.around(since).start;
+    let this_month = BudgetPeriod::Month.around(now);
+    let mut total = Amounts::default();
+    let mut month = Amount(0);
     let mut workflows = BTreeMap::<(&JobId, &str), Amounts>::new();
     let mut steps = workflows.clone();
     for ((day, job, step), spent) in state.budgets().days().filter(|(key, _)| includes(&key.1)) {
@@ -127,7 +128,8 @@ pub fn report(
     });
     let mut runs: Vec<_> = runs.collect();
     runs.sort_unstable();
-    let (projection, cost) = (projection(month, now), format!("{} {currency}", total.get(COST)));
+    let projection = projection(month, now);
+    let cost = format!("{} {currency}", total.get(COST));
     CostReport {
         message: format!(
             "cost {} since {:.10}; {month} in this month, projected to reach {projection:.2}",

@@ -16,7 +16,8 @@ pub fn list(
 ) -> Endpoints {
     let endpoints =
         state.endpoints(id, job).flat_map(|alloc| of_replica(state, job, alloc, port)).collect();
-    let (project, job) = (id.project.to_string(), id.name.to_string());
+    let project = id.project.to_string();
+    let job = id.name.to_string();
     Endpoints { project, job, index, endpoints }
 }
 

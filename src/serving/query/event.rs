@@ -196,7 +196,8 @@ fn row_without_subject(record: &EventRecord) -> EventRow {
             project: Some(job.project.to_string()),
             job: Some(job.name.to_string()),
             message: {
-                let (from, to) = (scaling.decision.from, crate::view::autoscale::sentence(scaling));
+                let from = scaling.decision.from;
+                let to = crate::view::autoscale::sentence(scaling);
                 if from == scaling.decision.to {
                     format!("stays at {to}")
                 } else {

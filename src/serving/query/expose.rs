@@ -28,7 +28,8 @@ pub fn warnings(state: &State, spec: &JobSpec) -> Vec<String> {
 }
 
 fn problems(state: &State, spec: &JobSpec, exposed: &ExposeSpec) -> Vec<String> {
-    let (rules, mut found) = (&exposed.rules, Vec::new());
+    let rules = &exposed.rules;
+    let mut found = Vec::new();
     for (name, value) in rules.request_headers.iter().chain(&rules.response_headers) {
         if value.split('$').skip(1).any(|rest| rest.starts_with(char::is_lowercase)) {
             found.push(format!("header {name} is sent as written; proxies have no $variables"));

@@ -32,7 +32,8 @@ fn unacknowledged(state: &State, id: &JobId) -> usize {
 /// For a disconnected framework: since when, and when it is torn down.
 pub(crate) fn disconnection(state: &State, id: &JobId) -> Option<String> {
     let Disconnection { since, deadline } = state.frameworks().of_job(id)?.disconnected?;
-    let (since, deadline) = (Time(since), Time(deadline));
+    let since = Time(since);
+    let deadline = Time(deadline);
     Some(format!("disconnected since {since}; teardown at {deadline} unless it subscribes again"))
 }
 

@@ -57,7 +57,8 @@ pub fn summary(job: &Job, incident: &Incident) -> String {
 /// An incident as a row.
 pub fn row(now: Timestamp, id: &JobId, job: &Job, incident: &Incident) -> IncidentRow {
     let last = &incident.last;
-    let (since, until) = (Time(last.at - OUTPUT_BEFORE), Time(last.at + Millis::from_secs(1)));
+    let since = Time(last.at - OUTPUT_BEFORE);
+    let until = Time(last.at + Millis::from_secs(1));
     IncidentRow {
         project: id.project.to_string(),
         job: id.name.to_string(),

@@ -71,7 +71,8 @@ fn count_runs(state: &State, id: &JobId) -> ReplicaCounts {
 
 /// The tasks of a framework that have not ended, without reading them.
 fn count_tasks(state: &State, id: &JobId, job: &Job) -> ReplicaCounts {
-    let (totals, live) = (state.totals_of(id), state.live_count(id) as u32);
+    let totals = state.totals_of(id);
+    let live = state.live_count(id) as u32;
     if !job.active() {
         return ReplicaCounts { stopping: live, ..ReplicaCounts::default() };
     }
@@ -88,7 +89,8 @@ fn count_tasks(state: &State, id: &JobId, job: &Job) -> ReplicaCounts {
 
 /// The counts of a service whose replicas are all ready, without reading them; none for other jobs.
 fn count_steady(state: &State, id: &JobId, job: &Job) -> Option<ReplicaCounts> {
-    let (totals, desired) = (state.totals_of(id), job.replicas());
+    let totals = state.totals_of(id);
+    let desired = job.replicas();
     let is_steady = matches!(job.spec().kind, JobKind::Service { .. })
         && job.active()
         && totals.with_warning == 0
@@ -124,8 +126,10 @@ fn count(state: &State, id: &JobId, job: &Job) -> ReplicaCounts {
     let has_error = |alloc: &Allocation| {
         alloc.health == Health::Unhealthy || alloc.tasks.values().any(|task| !task.error.is_empty())
     };
-    let (mut has_scrape_error, mut may_fail) = (false, false);
-    let (mut with_error, mut with_message) = (None::<&Allocation>, None::<&Allocation>);
+    let mut has_scrape_error = false;
+    let mut may_fail = false;
+    let mut with_error = None::<&Allocation>;
+    let mut with_message = None::<&Allocation>;
     for alloc in state.allocs_of(id).map(|alloc| &**alloc) {
         may_fail = may_fail
             || (allocation::gave_up(job, alloc) && state.live_in(id, alloc.index).next().is_none())
@@ -295,7 +299,8 @@ fn row_of(now: Timestamp, id: &JobId, job: &Job, counts: &ReplicaCounts) -> JobR
 
 /// The summary of a job.
 pub fn sentence(state: &State, now: Timestamp, id: &JobId, job: &Job) -> String {
-    let (counts, missing) = (&count(state, id, job), &missing(state, id, job));
+    let counts = &count(state, id, job);
+    let missing = &missing(state, id, job);
     SummaryInput { state, now, id, job, counts, missing }.sentence()
 }
 
@@ -508,7 +513,8 @@ pub fn unplaced(state: &State, spec: &JobSpec, replicas: u32) -> Option<Unplaced
     let (index, explanation) = why_unplaced(state, spec);
     if let Some(index) = index {
         let mut unplaced = of_explanation(state, &explanation, replicas);
-        let (name, why) = (&spec.name, &explanation.refusals);
+        let name = &spec.name;
+        let why = &explanation.refusals;
         unplaced.message =
             format!("{} not placed; {name}.{index}: {why}", format_replicas(replicas));
         unplaced.summary = Some(unplaced.message.clone());
@@ -592,7 +598,8 @@ fn standby(state: &State, id: &JobId, job: &Job) -> Vec<String> {
 
 fn outdated_nodes(state: &State, job: &Job) -> Option<String> {
     let nodes = crate::planner::progress::skipped_nodes(state, job);
-    let (first, count) = (nodes.first()?, nodes.len());
+    let first = nodes.first()?;
+    let count = nodes.len();
     Some(format!(
         "{count} of its nodes take no new work, and keep an old version; see orch node status {first}"
     ))
@@ -626,7 +633,8 @@ pub fn warnings(state: &State, spec: &JobSpec) -> Vec<String> {
 
 /// A warning if the project's maximum is too low for all replicas of a job beside the other jobs.
 fn above_quota(state: &State, spec: &JobSpec) -> Option<String> {
-    let (project, id) = (&spec.project, spec.id());
+    let project = &spec.project;
+    let id = spec.id();
     let settings =
         &state.projects().get(project).filter(|one| one.settings.max.limits_jobs())?.settings;
     let mut spec = spec.clone();

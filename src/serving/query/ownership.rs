@@ -33,7 +33,9 @@ pub fn names(state: &State, project: &ProjectName) -> (Vec<NameRow>, u64) {
 /// The exceptions of a job, without names that have since been shared with it.
 pub fn exceptions(state: &State, id: &JobId) -> Vec<ExceptionRow> {
     let Some(kept) = state.exceptions(id) else { return Vec::new() };
-    let (table, meter, project) = (state.ownership(), WorkMeter::unlimited(), &id.project);
+    let table = state.ownership();
+    let meter = WorkMeter::unlimited();
+    let project = &id.project;
     let powers = kept.powers.iter().map(|one| (one.to_string(), format!("{}:job", one.verb())));
     let names = kept.names.iter().filter_map(|name| {
         let overlap = || table.overlap(name, &meter, |_, claim| !claim.allows(project));

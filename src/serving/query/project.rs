@@ -34,7 +34,8 @@ fn waiting<'s>(
 
 /// A project as a row, in a cluster of this capacity.
 pub fn row(state: &State, project: &Project, capacity: Resources) -> ProjectRow {
-    let (name, settings) = (&project.name, &project.settings);
+    let name = &project.name;
+    let settings = &project.settings;
     let cover = state.coverage(name, capacity);
     let borrowed = state.projects().held(name).resources.minus(cover.covered_from(0));
     let quota = Measure::ALL.iter().map(|measure| {

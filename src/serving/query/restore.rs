@@ -53,8 +53,10 @@ fn job_warnings(before: &State, after: &State) -> [Option<String>; 4] {
 }
 
 fn topic_warnings(before: &State, after: &State) -> [Option<String>; 7] {
-    let (old, new) = (before.topics(), after.topics());
-    let (mut removed, mut rewound) = (Vec::new(), Vec::new());
+    let old = before.topics();
+    let new = after.topics();
+    let mut removed = Vec::new();
+    let mut rewound = Vec::new();
     for topic in old.all() {
         for one in topic.subscriptions() {
             match new.get(&topic.id).and_then(|topic| topic.subscription(&one.id)) {
@@ -74,7 +76,8 @@ fn topic_warnings(before: &State, after: &State) -> [Option<String>; 7] {
     let mut returned = Vec::new();
     for (topic, known) in new.all().filter_map(|topic| Some((topic, old.get(&topic.id)?))) {
         for one in topic.subscriptions().filter(|one| known.subscription(&one.id).is_none()) {
-            let (backlog, stored) = (topic.backlog_of(one), topic.count());
+            let backlog = topic.backlog_of(one);
+            let stored = topic.count();
             returned.push(format!("{} of {} ({backlog} of {stored} messages)", one.id, topic.id));
         }
     }

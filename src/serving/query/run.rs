@@ -221,7 +221,8 @@ fn of_gate(
         TimeoutAction::Skip => "steps that need it are skipped",
         TimeoutAction::Continue => "the run goes on",
     };
-    let (id, name) = (&run.id, &step.name);
+    let id = &run.id;
+    let name = &step.name;
     match &gate.awaits {
         GateCondition::Approve { from, .. } => {
             let from: Vec<_> = from.iter().map(|name| name.as_str()).collect();
@@ -385,7 +386,8 @@ pub fn ledger(run: &Run, server: String) -> Ledger {
 /// The current or last backfill of a job.
 pub fn backfill(state: &State, id: &JobId) -> Option<BackfillStatus> {
     let known = state.runs().backfill(id)?;
-    let (total, succeeded) = (known.total, known.succeeded);
+    let total = known.total;
+    let succeeded = known.succeeded;
     let failed = known.started.saturating_sub(succeeded + known.running.len() as u32);
     let (verb, word) = match failed {
         _ if known.active() => ("is", "running"),

@@ -109,7 +109,8 @@ pub(crate) fn replicas(count: u32) -> String {
 impl SummaryInput<'_> {
     /// The summary.
     pub(crate) fn sentence(&self) -> String {
-        let (id, job) = (self.id, self.job);
+        let id = self.id;
+        let job = self.job;
         let text = match (job.outcome, job.stopped, job.spec().kind) {
             (Some(outcome), _, _) => self.ended(outcome),
             (None, true, _) => match self.counts.stopping {
@@ -222,7 +223,8 @@ impl SummaryInput<'_> {
             _ => now,
         };
         if let Some(why) = self.state.first_trigger_pause(self.id) {
-            let (why, id) = (why.sentence(), self.id);
+            let why = why.sentence();
+            let id = self.id;
             return format!("{now}; {why}; a successful run resumes it: orch runs start {id}");
         }
         let schedules = run::schedules(self.state, self.now, self.id, self.job);
@@ -237,7 +239,8 @@ impl SummaryInput<'_> {
 
     /// The summary of the latest deployment; none if that of the replicas is enough.
     fn of_deployment(&self) -> Option<String> {
-        let (state, job) = (self.state, self.job);
+        let state = self.state;
+        let job = self.job;
         let latest = state.latest_deployment(job)?;
         let from = latest.from.filter(|from| !job.runs_current(*from));
         let version = latest.version;
@@ -284,7 +287,8 @@ impl SummaryInput<'_> {
     }
 
     fn in_progress(&self, latest: &Deployment, from: u64) -> String {
-        let (state, job) = (self.state, self.job);
+        let state = self.state;
+        let job = self.job;
         let progress = progress(state, self.now, job, latest);
         let set = crate::planner::progress::awaited_set_size(state, job);
         let strategy = job.spec().update.strategy;
@@ -319,7 +323,9 @@ impl SummaryInput<'_> {
 
     /// Why its project blocks the placement of further replicas.
     fn project_block(&self) -> Option<PlacementBlock> {
-        let (state, project, job) = (self.state, &self.id.project, self.job);
+        let state = self.state;
+        let project = &self.id.project;
+        let job = self.job;
         let is_under_way = state.live_of(self.id).count() as u32 > job.replicas();
         let held = state.projects().held(project);
         if job.allows_overlap() && !is_under_way {
@@ -363,7 +369,8 @@ impl SummaryInput<'_> {
 
     /// `1 of 3 replicas updated and ready`.
     fn format_updated(&self) -> String {
-        let (desired, new) = (self.counts.desired, self.counts.up_to_date);
+        let desired = self.counts.desired;
+        let new = self.counts.up_to_date;
         format!("{new} of {desired} replicas updated and ready")
     }
 
@@ -388,7 +395,8 @@ impl SummaryInput<'_> {
 
     fn placement_problem(&self) -> Option<ReplicaProblem> {
         let first = *self.missing.first()?;
-        let (state, spec) = (self.state, self.job.spec());
+        let state = self.state;
+        let spec = self.job.spec();
         let name = &self.id.name;
         let explanation = explain_replica(state, spec, first, None);
         match explanation.refusals.most_frequent() {
@@ -491,7 +499,8 @@ impl SummaryInput<'_> {
             }
             _ if text.is_empty() => ReplicaProblem::Starting(match alloc.status {
                 AllocStatus::Pending => {
-                    let (node, name) = (&alloc.node, &self.id.name);
+                    let node = &alloc.node;
+                    let name = &self.id.name;
                     format!("waiting for the agent on {node} to start {name}.{}", alloc.index)
                 }
                 AllocStatus::Running => format!("{who} is running, but not ready yet"),

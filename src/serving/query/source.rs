@@ -19,7 +19,8 @@ pub fn condition(
     id: &SourceId,
     source: &Source,
 ) -> (&'static str, String) {
-    let (sync, target) = (id.command("sync"), short_commit(source.target().unwrap_or_default()));
+    let sync = id.command("sync");
+    let target = short_commit(source.target().unwrap_or_default());
     let waiting = source.waiting.as_ref().filter(|one| one.epoch == source.epoch).map(|one| {
         let jobs = Vec::from_iter(one.jobs.iter().take(5).map(|name| name.as_str())).join(", ");
         if now < one.until {

@@ -509,7 +509,8 @@ proptest! {
 #[test]
 fn a_ledger_of_release_0_2_0_does_not_show_the_webhook() {
     use crate::state::runs::RunChange;
-    let (mut cluster, url) = (Cluster::new(0), "https://chat.example/T0KEN");
+    let mut cluster = Cluster::new(0);
+    let url = "https://chat.example/T0KEN";
     let job = cluster.submit(&format!(
         "job: a\non_failure: {{ webhook: '{url}' }}\nsteps: {{ a: {{ job: b }} }}"
     ));

@@ -111,7 +111,8 @@ fn describe_refusal(state: &State, spec: &JobSpec, refusal: &NodeRefusal) -> Opt
         NodeRefusal::TooSmall { resource } => {
             let total_of = |node: &Node| part(node.resources, *resource);
             let node = state.nodes().max_by_key(|node| total_of(node))?;
-            let (needs, has) = (amount(*resource, part(needs, *resource)), total_of(node));
+            let needs = amount(*resource, part(needs, *resource));
+            let has = total_of(node);
             let has = format_quantity(*resource, has);
             Some(format!("the job needs {needs}, and the largest node, {}, has {has}", node.name))
         }
@@ -212,7 +213,8 @@ fn oversized_gang(state: &State, spec: &JobSpec) -> Option<String> {
     let suitable = state.nodes().filter(|node| refusal_when_empty(state, spec, node).is_none());
     let all = suitable.map(|node| node.resources).reduce(Resources::plus)?;
     let kind = all.lacks(needs)?;
-    let (needs, has) = (amount(kind, part(needs, kind)), format_quantity(kind, part(all, kind)));
+    let needs = amount(kind, part(needs, kind));
+    let has = format_quantity(kind, part(all, kind));
     Some(format!(
         "the gang needs {needs}, and the suitable nodes have {has}; it waits for more nodes"
     ))

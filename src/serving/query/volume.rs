@@ -65,7 +65,9 @@ fn from_backup(state: &State, id: &VolumeId, copy: &CopyId) -> Option<String> {
     let known = state.volumes().get(id)?.copies.get(copy)?;
     let has_node = state.node(&copy.node).is_some();
     let last = known.backup.as_ref().filter(|_| known.is_gone() || !has_node)?;
-    let (name, at, command) = (&id.name, last.at.to_rfc3339(), last.backup.command("restore"));
+    let name = &id.name;
+    let at = last.at.to_rfc3339();
+    let command = last.backup.command("restore");
     let node = if has_node { "" } else { " --node NODE" };
     Some(format!("volume {name} has a backup of {at}: {command} {name}{node}"))
 }

@@ -29,7 +29,8 @@ pub fn warnings(state: &State, spec: &JobSpec, file: &[JobSpec]) -> Vec<String> 
         let of_state = || state.job(&id).filter(|job| !job.purged).map(|job| &**job.spec());
         file.iter().find(|job| job.id() == id).or_else(of_state)
     };
-    let (id, meter) = (spec.id(), WorkMeter::new(CHECK_WORK_MS * MILLISECOND));
+    let id = spec.id();
+    let meter = WorkMeter::new(CHECK_WORK_MS * MILLISECOND);
     let missing = state.layers().missing_in(&id, workflow, &meter).map(|(.., why)| why);
     let mut found = workflow.warnings();
     found.extend(missing.take(WARNINGS_SHOWN));
@@ -140,13 +141,15 @@ impl ApprovalSkips {
 
 /// Steps and triggers that follow another workflow even if that has skipped an approval.
 fn skipped_approvals(workflow: &Workflow, find: JobLookup<'_>) -> Vec<String> {
-    let (mut known, mut found) = (BTreeMap::new(), Vec::new());
+    let mut known = BTreeMap::new();
+    let mut found = Vec::new();
     let needs =
         workflow.steps.iter().flat_map(|step| step.needs.iter().map(move |need| (step, need)));
     for (step, need) in needs {
         let needed = &workflow.steps[usize::from(need.step)];
         let StepAction::Job(JobStep { job, .. }) = &needed.action else { continue };
-        let (skips, name) = (ApprovalSkips::of(job, 0, find, &mut known), &needed.name);
+        let skips = ApprovalSkips::of(job, 0, find, &mut known);
+        let name = &needed.name;
         let why = match need.until {
             _ if found.len() == WARNINGS_SHOWN => break,
             RequiredOutcome::Succeeded if skips.by_timeout => {
@@ -157,7 +160,8 @@ fn skipped_approvals(workflow: &Workflow, find: JobLookup<'_>) -> Vec<String> {
             }
             _ => continue,
         };
-        let (path, step) = (workflow.path_of(step), &step.name);
+        let path = workflow.path_of(step);
+        let step = &step.name;
         found.push(format!("{path}needs: {step} also runs if {job} skips an approval {why}"));
     }
     for (job, event) in workflow.triggers.iter().flat_map(|trigger| trigger.on.job_events()) {

@@ -34,7 +34,8 @@ static SERVICES: LazyLock<(Services, LegacyDomain)> = LazyLock::new(|| {
 
 /// The range and the members of cluster networks, from which their names are answered.
 fn feed_topology(data: &[u8]) {
-    let (text, mut topology) = (String::from_utf8_lossy(data), NodeTopology::default());
+    let text = String::from_utf8_lossy(data);
+    let mut topology = NodeTopology::default();
     if let Ok(range) = text.parse::<NetworkRange>() {
         assert!(range.blocks().len() >= 4, "{range}");
     }

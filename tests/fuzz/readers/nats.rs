@@ -9,7 +9,8 @@ pub fn feed(data: &[u8]) {
 }
 
 fn parse(data: &[u8], chunk: usize) -> (Vec<Operation>, Option<&'static str>) {
-    let (mut parser, mut operations) = (Parser::default(), Vec::new());
+    let mut parser = Parser::default();
+    let mut operations = Vec::new();
     for bytes in data.chunks(chunk) {
         parser.input.extend_from_slice(bytes);
         while let Some(parsed) = parser.parse().transpose() {

@@ -9,7 +9,8 @@ pub fn feed(data: &[u8]) {
 
 /// All that was decoded, and the number of bytes after the response if it is complete.
 fn decode(data: &[u8], size: usize) -> Result<(Vec<u8>, Option<usize>), MalformedResponse> {
-    let (mut decoder, mut decoded) = (ResponseDecoder::default(), Vec::new());
+    let mut decoder = ResponseDecoder::default();
+    let mut decoded = Vec::new();
     let mut input = bytes::BytesMut::new();
     for packet in data.chunks(size) {
         input.extend_from_slice(packet);

@@ -17,6 +17,7 @@ pub fn feed(data: &[u8]) {
     }
     assert!(reader.offset() <= data.len() as u64);
     let written = writer.finish().expect("memory takes it");
-    let (ours, theirs) = (written.get(16..), data.get(16..written.len()));
+    let ours = written.get(16..);
+    let theirs = data.get(16..written.len());
     assert!(reader.offset() == 0 || ours == theirs, "entries are written differently");
 }

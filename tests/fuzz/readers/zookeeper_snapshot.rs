@@ -12,7 +12,8 @@ pub fn feed(data: &[u8]) {
         return;
     }
     let Ok(mut reader) = SnapshotReader::open(data) else { panic!("it was read before") };
-    let (mut sessions, mut acls) = (Vec::new(), Vec::new());
+    let mut sessions = Vec::new();
+    let mut acls = Vec::new();
     let mut nodes = Vec::new();
     while let Some(row) = reader.next_row().expect("it was read before") {
         match row {

@@ -128,7 +128,8 @@ fn pid(report: &AllocReport) -> Option<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn readiness_comes_and_goes_and_nothing_is_restarted() {
-    let (leader, page) = (Leader::start().await, Page::start(503).await);
+    let leader = Leader::start().await;
+    let page = Page::start(503).await;
     let _agent = Agent::start(&leader, RuntimeChoice::Process);
     let order = with_readiness(on_port(1, page.port), http("/ready?a=1"));
     leader.order(&[order], &[], &[]).await;
@@ -152,7 +153,8 @@ async fn readiness_comes_and_goes_and_nothing_is_restarted() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_slow_check_is_one_in_flight() {
-    let (leader, page) = (Leader::start().await, Page::start(NEVER).await);
+    let leader = Leader::start().await;
+    let page = Page::start(NEVER).await;
     let _agent = Agent::start(&leader, RuntimeChoice::Process);
     let check = HealthCheck { timeout: Millis(300), ..http("/slow") };
     let order = with_readiness(on_port(1, page.port), check);
@@ -187,7 +189,8 @@ async fn a_port_that_takes_no_connection_is_not_alive() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_never_answers_is_restarted_until_it_has_failed() {
-    let (leader, page) = (Leader::start().await, Page::start(500).await);
+    let leader = Leader::start().await;
+    let page = Page::start(500).await;
     let _agent = Agent::start(&leader, RuntimeChoice::Process);
     let mut order = with_liveness(on_port(1, page.port), http("/"));
     Arc::make_mut(&mut order.spec).restart.attempts = 1;

@@ -323,7 +323,8 @@ async fn logs_are_followed_and_commands_run_inside() {
     let frame = |frame| Ok(SessionFrame { frame: Some(frame) });
     ends.to.send(frame(Frame::Stdin("typed\n".into()))).await.unwrap();
     ends.to.send(frame(Frame::StdinEnd(StdinEnd {}))).await.unwrap();
-    let (mut out, mut err) = (Vec::new(), Vec::new());
+    let mut out = Vec::new();
+    let mut err = Vec::new();
     let code = loop {
         match next(&mut ends).await {
             Frame::Stdout(bytes) => out.extend_from_slice(&bytes),
@@ -419,11 +420,13 @@ impl EngineProxy {
 
     fn open(&mut self) {
         let listener = tokio::net::UnixListener::bind(&self.socket).unwrap();
-        let (cuts, cut) = (self.cuts.clone(), self.cut.clone());
+        let cuts = self.cuts.clone();
+        let cut = self.cut.clone();
         self.open = Some(tokio::spawn(async move {
             let mut lines = tokio::task::JoinSet::new();
             while let Ok((near, _)) = listener.accept().await {
-                let (cuts, cut) = (cuts.clone(), cut.clone());
+                let cuts = cuts.clone();
+                let cut = cut.clone();
                 lines.spawn(async move {
                     let far =
                         tokio::net::UnixStream::connect("/var/run/docker.sock").await.unwrap();

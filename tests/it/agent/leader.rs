@@ -72,7 +72,8 @@ impl Leader {
             address: listener.local_addr().unwrap(),
             stop: CancellationToken::new(),
         };
-        let (service, stop) = (Service(leader.inner.clone()), leader.stop.clone());
+        let service = Service(leader.inner.clone());
+        let stop = leader.stop.clone();
         tokio::spawn(async move {
             let serve = tonic::transport::Server::builder()
                 .add_service(AgentsServer::new(service))
@@ -296,7 +297,8 @@ impl Agents for Service {
             line.try_send(message(to_agent::Message::Sync(inner.sync.clone()))).unwrap();
             inner.line = Some(line.clone());
         }
-        let (inner, weak) = (self.0.clone(), line.downgrade());
+        let inner = self.0.clone();
+        let weak = line.downgrade();
         drop(line);
         tokio::spawn(async move {
             while let Ok(Some(FromAgent { message: Some(said) })) = incoming.message().await {

@@ -15,7 +15,8 @@ fn running(report: &AllocReport) -> bool {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_agent_finds_the_leader_and_comes_back_to_it() {
-    let (follower, leader) = (Leader::start().await, Leader::start().await);
+    let follower = Leader::start().await;
+    let leader = Leader::start().await;
     follower.point_to(leader.address);
     let _agent = Agent::start(&follower, RuntimeChoice::Process);
     let (hello, spec) = leader.hello_number(1).await;
@@ -31,7 +32,8 @@ async fn an_agent_finds_the_leader_and_comes_back_to_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_of_an_older_term_is_refused() {
-    let (old, new) = (Leader::start().await, Leader::start().await);
+    let old = Leader::start().await;
+    let new = Leader::start().await;
     new.set_term(5);
     old.assign(&[service(1, vec![task("web", Process, shell("sleep 600"))])]);
     let agent = Agent::start(&new, RuntimeChoice::Process);

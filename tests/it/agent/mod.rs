@@ -77,7 +77,8 @@ impl Agent {
         let _ = (&mut self.task).await;
         // Its tasks let go of the data directory when they are dropped.
         let lock = std::fs::File::open(self.dir.path().join("agent/lock")).unwrap();
-        let (nobody, free) = (FlockOperation::NonBlockingLockExclusive, FlockOperation::Unlock);
+        let nobody = FlockOperation::NonBlockingLockExclusive;
+        let free = FlockOperation::Unlock;
         while rustix::fs::flock(&lock, nobody).is_err() {
             tokio::time::sleep(std::time::Duration::from_millis(20)).await;
         }

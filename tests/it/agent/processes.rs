@@ -80,7 +80,8 @@ async fn a_process_runs_with_its_environment_and_ends_when_asked() {
     web.stop_signal = Some("USR1".to_owned());
     leader.order(&[service(1, vec![web])], &[], &[]).await;
     let report = leader.report_that(1, "running", running).await;
-    let (pid, shim) = (pid_of(&report), parent_of(pid_of(&report)));
+    let pid = pid_of(&report);
+    let shim = parent_of(pid_of(&report));
     wait_until("its first line", SHORT, || {
         let log = std::fs::read_to_string(format!("/proc/{pid}/cwd/../log/log"));
         log.ok().filter(|log| log.contains("prod")).ok_or_else(|| "nothing yet".to_owned())
@@ -155,7 +156,8 @@ async fn a_process_that_dies_is_started_again_and_its_shim_as_well() {
     let restarts = |report: &AllocReport| report.tasks.values().map(|t| t.restarts).sum::<u32>();
     let second = leader.report_that(1, "second run", |r| running(r) && restarts(r) == 1).await;
     assert_eq!(second.tasks.values().next().unwrap().exit_code, Some(137));
-    let (pid, shim) = (pid_of(&second), parent_of(pid_of(&second)));
+    let pid = pid_of(&second);
+    let shim = parent_of(pid_of(&second));
     kill(shim, Signal::KILL);
     leader.report_that(1, "third run", |r| running(r) && restarts(r) == 2).await;
     wait_until("the end of the orphan", SHORT, || {

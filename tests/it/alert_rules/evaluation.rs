@@ -74,13 +74,15 @@ fn alerts_wait_for_a_lost_node_until_it_is_removed() {
     let mut rules =
         RuleHarness::new(None, &file("{ alert: A, expr: load }, { alert: B, expr: sum(load) }"));
     let spec = Node::example("n1").spec;
-    let (node, agent_id) = (spec.name.clone(), spec.agent_id);
+    let node = spec.name.clone();
+    let agent_id = spec.agent_id;
     rules.apply(Command::RegisterNode { spec });
     for name in ["load", NODE_CPU_USED] {
         rules.series(name, &[("instance", "n1")], "1");
     }
     rules.evaluate(0);
-    let (state, reason) = (NodeState::Lost, "silent".into());
+    let state = NodeState::Lost;
+    let reason = "silent".into();
     rules.apply(Command::SetNodeState { node: node.clone(), agent_id, state, reason });
     assert!(rules.evaluate(600).1.ends_with("run: orch node remove n1") && rules.firing() == 2);
     rules.apply(Command::RemoveNode { node });

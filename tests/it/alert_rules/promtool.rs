@@ -24,7 +24,8 @@ fn rules_fire_as_in_prometheus() {
     for number in ["0", "0.00001234", "0.5", "-61.26", "1000", "1234567", "98765432109"] {
         add("number", &[("is", number)], &[number; 14].join(" "));
     }
-    let (mut cases, mut fired) = (Vec::new(), BTreeSet::new());
+    let mut cases = Vec::new();
+    let mut fired = BTreeSet::new();
     for minute in 0..14 {
         assert_eq!(rules.evaluate(minute).1, "");
         for name in ["Chained", "Repeated", "Load", "Absent", "Number"] {

@@ -98,7 +98,8 @@ impl TestApi {
                 message: word.message,
                 kind: None,
             };
-            let (node, agent_id) = (alloc.node.clone(), 1);
+            let node = alloc.node.clone();
+            let agent_id = 1;
             self.propose(Command::ReportAllocs { node, agent_id, reports: vec![report] }).await;
         }
     }
@@ -117,7 +118,8 @@ impl TestApi {
                 message: String::new(),
                 kind: None,
             };
-            let (node, agent_id) = (alloc.node.clone(), 1);
+            let node = alloc.node.clone();
+            let agent_id = 1;
             self.propose(Command::ReportAllocs { node, agent_id, reports: vec![report] }).await;
         }
     }
@@ -313,6 +315,7 @@ aloud!(one_whose_data_is_on_a_lost_node, api, {
     api.submit(&file).await.ok();
     api.settle(|_| Some(ready())).await;
     let node = api.state().allocs().next().unwrap().node.clone();
-    let (state, reason) = (NodeState::Lost, "not heard for 10s".into());
+    let state = NodeState::Lost;
+    let reason = "not heard for 10s".into();
     api.propose(Command::SetNodeState { node, agent_id: 1, state, reason }).await;
 });

@@ -85,7 +85,8 @@ async fn the_list_has_each_named_port_of_each_ready_replica() {
     let list = api.get("/v1/jobs/web/endpoints").await.ok().value();
     let rows = list["endpoints"].as_array().unwrap();
     assert_eq!(rows.len(), 2, "{list}");
-    let (dns, http) = (&rows[0], &rows[1]);
+    let dns = &rows[0];
+    let http = &rows[1];
     assert_eq!((&dns["port"], &dns["protocol"]), (&"dns".into(), &"udp".into()));
     assert_eq!((&http["port"], &http["protocol"]), (&"http".into(), &"tcp".into()));
     for (key, expected) in

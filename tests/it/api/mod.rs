@@ -239,7 +239,8 @@ impl TestApi {
                 message: String::new(),
                 kind: None,
             };
-            let (node, agent_id) = (alloc.node.clone(), 1);
+            let node = alloc.node.clone();
+            let agent_id = 1;
             self.propose(Command::ReportAllocs { node, agent_id, reports: vec![report] }).await;
         }
     }
@@ -268,7 +269,8 @@ async fn one_server(directory: &Path) -> Consensus {
         join: Vec::new(),
         tuning: Tuning::default(),
     };
-    let (env, metrics) = (Env::machine(), Metrics::new().unwrap());
+    let env = Env::machine();
+    let metrics = Metrics::new().unwrap();
     let (consensus, services) = Consensus::open(config, env, metrics).await.unwrap();
     tokio::spawn(async move {
         let incoming = TcpListenerStream::new(listener);

@@ -122,7 +122,8 @@ async fn nodes_that_are_gone_are_named() {
     let mut api = reverted().await;
     *api.agents.opened.lock().unwrap() = None;
     let node = "n1".parse::<orch::model::name::NodeName>().unwrap();
-    let (state, reason) = (NodeState::Lost, "not heard for 10s".into());
+    let state = NodeState::Lost;
+    let reason = "not heard for 10s".into();
     api.propose(Command::SetNodeState { node: node.clone(), agent_id: 1, state, reason }).await;
     let end = Frame::Exit(Exit { code: 0 });
     let (lines, _) = read(&mut api, "/v1/allocations/a3/logs", end).await;

@@ -47,7 +47,8 @@ fn large_bodies_are_not_parsed_on_the_threads_that_serve_requests() {
 async fn deep_bodies_are_refused() {
     let api = TestApi::start().await;
     let nested = |open: &str, close: &str| open.repeat(20_000) + &close.repeat(20_000);
-    let (lists, maps) = (nested("[", "]"), nested("{a=", "}"));
+    let lists = nested("[", "]");
+    let maps = nested("{a=", "}");
     for (path, kind, body) in [
         ("/v1/jobs", JSON, lists.clone()),
         ("/v1/jobs", "application/x-orch-job", format!("{{\"a\": {lists}}}")),

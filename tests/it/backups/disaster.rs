@@ -23,7 +23,8 @@ fn all_hosts_are_lost_and_every_saved_row_returns() {
         found.unwrap().replacen("sh", key, 1)
     };
     let directory = tempfile::tempdir().unwrap();
-    let (shared, bin) = (directory.path().display().to_string(), postgres());
+    let shared = directory.path().display().to_string();
+    let bin = postgres();
     std::fs::write(directory.path().join("server"), SERVER).unwrap();
     let sql = |text: &str| format!("{bin}/psql -h {shared} -U db -Atqc '{text}' postgres");
     let install = || {

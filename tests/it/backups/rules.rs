@@ -60,7 +60,8 @@ fn a_restore_does_not_guess_between_copies() {
         ("a", "a", Some(""), "ambiguous"),
         ("", "a", None, "has no snapshot"),
     ] {
-        let (all, snapshot) = (snapshots(saved), snapshot.map(str::to_owned));
+        let all = snapshots(saved);
+        let snapshot = snapshot.map(str::to_owned);
         let request = RestoreBackup { volume: "db".into(), snapshot, ..RestoreBackup::default() };
         let found = match choose_restore(copies.chars().map(copy).collect(), &all, &request) {
             Ok(one) => format!("{} for {:?}", one.snapshot.id, one.copy.map(|it| it.copy.node)),

@@ -105,7 +105,8 @@ fn an_imported_job_can_be_read_changed_and_sent_back() {
     orch(&cluster, &migrate).ok();
 
     let specs = || ["by-hand", "load", "report"].map(spec);
-    let (before, listed) = (specs(), http.get(JOBS).value());
+    let before = specs();
+    let listed = http.get(JOBS).value();
     for (index, path) in [SCHEDULED, SCHEDULED, DEPENDENT].into_iter().enumerate() {
         for (key, value) in jobs[index].as_object().unwrap() {
             assert_eq!(listed[index][key], *value, "{key}");
@@ -135,7 +136,8 @@ fn what_is_not_honoured_or_permitted_is_named() {
     let (cluster, address) = start(true);
     let anonymous = Http::new(address);
     let client = |flags| anonymous.with_token(Some(&token(&cluster, flags)));
-    let (admin, none) = (client("all --role admin"), Value::Null);
+    let admin = client("all --role admin");
+    let none = Value::Null;
     let load = job("load", json!({ "owner": "a@example.org" }));
     expect(&admin, "PUT", SCHEDULED, &load, 400, "not found");
     expect(&admin, "POST", SCHEDULED, &load, 204, "owner: orch sends no mail");
@@ -162,7 +164,8 @@ fn what_is_not_honoured_or_permitted_is_named() {
     expect(&anonymous, "GET", JOBS, &none, 401, "--chronos-anonymous");
     anonymous.get("/ping").ok();
     orch(&cluster, "project create shop").ok();
-    let (viewer, shop) = (client("reads --role viewer"), client("shop --role admin -p shop"));
+    let viewer = client("reads --role viewer");
+    let shop = client("shop --role admin -p shop");
     expect(&viewer, "POST", SCHEDULED, &load, 403, "write:job");
     for (method, path) in [("PUT", LOAD), ("DELETE", LOAD), ("DELETE", "/scheduler/task/kill/load")]
     {
@@ -181,7 +184,8 @@ fn what_is_not_honoured_or_permitted_is_named() {
 #[test]
 fn a_run_within_its_epsilon_is_started_or_reported() {
     let (cluster, address) = start(false);
-    let (http, schedule) = (Http::new(address), "R1/2024-01-01T00:00:00Z/P1D");
+    let http = Http::new(address);
+    let schedule = "R1/2024-01-01T00:00:00Z/P1D";
     let late = job("load", json!({ "schedule": schedule, "epsilon": "P99999D" }));
     let file = cluster.job_file(&json!([late]).to_string());
     orch(&cluster, &format!("migrate cron {file} --dry-run")).ok().says(&["is still due"]);

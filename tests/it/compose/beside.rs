@@ -157,7 +157,8 @@ const INSPECT: &str = "id; hostname; pwd; cat /run/secrets/password /run/secrets
 fn containers_are_the_same_as_those_of_docker_compose() {
     // Unused elsewhere: several runs may share an engine.
     let unique = std::process::id();
-    let (project, net) = (format!("all{unique}"), (unique % 120) as u8);
+    let project = format!("all{unique}");
+    let net = (unique % 120) as u8;
     let _volumes = Volumes(project.clone());
     let mut cluster = Cluster::start(1);
     let directory = cluster.path().join("shop");

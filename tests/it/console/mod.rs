@@ -170,7 +170,8 @@ fn an_incident_is_traced_to_its_cause() {
 
 #[test]
 fn a_source_is_compared_synced_and_rolled_back() {
-    let (cluster, git) = (Cluster::single("process"), GitServer::start());
+    let cluster = Cluster::single("process");
+    let git = GitServer::start();
     let web = "job: web\nreplicas: 1\ncommand: [sleep, '1000']\nstop_grace: 1s\n";
     let broken = "job: api\ncommand: [sleep, '1000']\nreplicsa: 1\n";
     let first = git.commit("Add web", &[("prod/web.yaml", web), ("broken/api.yaml", broken)]);
@@ -227,7 +228,8 @@ fn a_volume_is_backed_up_and_moved() {
          volumes: [{ source: pages, target: pages }]\n",
     );
     let root = cluster.path().join("targets").display().to_string();
-    let (to, password) = (format!("--to=n2:{root}/daily"), format!("{root}/password"));
+    let to = format!("--to=n2:{root}/daily");
+    let password = format!("{root}/password");
     std::fs::create_dir(&root).unwrap();
     std::fs::write(&password, "open sesame").unwrap();
     cluster.agent("n2", &["--runtime", "process", "--volume-root", &root]);
@@ -303,7 +305,8 @@ fn a_person_logs_in_at_an_issuer() {
     let host = cluster.server("s1", &["--tls-name", "console.example"]);
     let console = "https://console.example:7400";
     let provider = Provider::start(&format!("{console}/ui/login"));
-    let (url, secret) = (provider.url(), provider.secret_file());
+    let url = provider.url();
+    let secret = provider.secret_file();
     let client = ["--client-id", "orch", "--client-secret-file", &secret];
     cluster.orch(&[&["issuer", "put", "sso", "--url", &url][..], &client].concat()).ok();
     cluster.orch(&["role", "bind", "viewer", "group:sso/web", "-p", "shop"]).ok();

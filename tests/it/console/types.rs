@@ -11,7 +11,8 @@ use serde_json::{Value, json};
 fn types_are_those_of_the_api() {
     let console = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/console");
     let directory = tempfile::tempdir().unwrap();
-    let (document, made) = (directory.path().join("api.json"), directory.path().join("api.d.ts"));
+    let document = directory.path().join("api.json");
+    let made = directory.path().join("api.d.ts");
     let mut api: Value =
         serde_json::to_value(orch::api::openapi(orch::node::ADDED_ROUTES)).unwrap();
     // The routes are used by name.
@@ -24,7 +25,8 @@ fn types_are_those_of_the_api() {
         .output()
         .expect("the libraries of the console are missing; run: scripts/console install");
     assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
-    let (known, made) = (console.join("app/lib/schema.d.ts"), fs::read_to_string(&made).unwrap());
+    let known = console.join("app/lib/schema.d.ts");
+    let made = fs::read_to_string(&made).unwrap();
     if std::env::var_os("ORCH_WRITE_TABLES").is_some() {
         fs::write(&known, &made).unwrap();
     }

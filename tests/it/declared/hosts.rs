@@ -63,8 +63,8 @@ fn servers_and_agents_find_each_other_at_new_addresses_and_a_copy_is_refused() {
     let copy = format!("{dir}-copy");
     assert!(std::process::Command::new("cp").args(["-a", &dir, &copy]).status().unwrap().success());
     cluster.start_member("s2");
-    let (address, original) =
-        (LoopbackAddress::next(), cluster.member("s2").address.port(7401).to_string());
+    let address = LoopbackAddress::next();
+    let original = cluster.member("s2").address.port(7401).to_string();
     let [api, rpc] = [7400, 7401].map(|port| address.port(port).to_string());
     let flags =
         ["server", "--name", "s2", "--data-dir", &copy, "--api-addr", &api, "--rpc-addr", &rpc];
@@ -79,7 +79,8 @@ fn servers_and_agents_find_each_other_at_new_addresses_and_a_copy_is_refused() {
 #[test]
 fn a_server_of_another_cluster_in_join_raises_an_alert() {
     for start in [Cluster::secure, Cluster::start] {
-        let (mut cluster, other) = (start(1), start(1));
+        let mut cluster = start(1);
+        let other = start(1);
         let address = other.member("s1").address.port(7401).to_string();
         set_flag(&mut cluster, "s1", "--join", &address);
         cluster.restart("s1");

@@ -19,7 +19,8 @@ const ADMINS: [&str; 2] = ["first-0123456789abcdef", "second-0123456789abcdef"];
 
 /// Replaces a file atomically, and returns its path.
 fn write(cluster: &Cluster, name: &str, text: &str) -> String {
-    let (new, path) = (cluster.path().join("new"), cluster.path().join(name));
+    let new = cluster.path().join("new");
+    let path = cluster.path().join(name);
     fs::write(&new, format!("{text}\n")).unwrap();
     fs::rename(new, &path).unwrap();
     path.display().to_string()
@@ -44,9 +45,11 @@ fn wait_for_log(cluster: &Cluster, name: &str, part: &str) {
 
 /// Asks for a server's certificate with the secret in `file`, until the audit log has the refusal.
 fn is_refused_as_server(cluster: &Cluster, server: &str, file: &str) -> bool {
-    let (net, clock) = (OsNet::shared(), SystemClock::shared());
+    let net = OsNet::shared();
+    let clock = SystemClock::shared();
     let member = MemberId { role: MemberRole::Server, name: "s2".to_owned() };
-    let (servers, file) = ([server.to_owned()], SecretFile::new(file));
+    let servers = [server.to_owned()];
+    let file = SecretFile::new(file);
     let key = MemberKey::generate().unwrap();
     let refused = async {
         while !cluster.orch(&["audit", "-o", "json"]).stdout.contains("--bootstrap-secret-file") {
@@ -79,7 +82,8 @@ fn secrets_from_files_admit_their_roles_and_rotate_without_a_restart() {
         orch(&["ca", "fetch", "--join", &server, "--agent-secret-file", file, "--wait", "1ms"])
     };
     fetch(&servers).code(1).says(&["--agent-secret-file differs"]);
-    let (pem, api) = (fetch(&agents).stdout, cluster.api_address("s1"));
+    let pem = fetch(&agents).stdout;
+    let api = cluster.api_address("s1");
     let status = |token: &str| Http::secure(&api, &pem, Some(token)).get("/v1/tokens").status;
     for token in ADMINS {
         write(&cluster, "admin", token);
@@ -92,7 +96,8 @@ fn secrets_from_files_admit_their_roles_and_rotate_without_a_restart() {
     assert!(is_refused_as_server(&cluster, &server, &agents));
 
     // The agent waits until the server has its secret. The proxy still has the old one.
-    let (old, new) = (write(&cluster, "old", AGENTS), write(&cluster, "rotated", ROTATED));
+    let old = write(&cluster, "old", AGENTS);
+    let new = write(&cluster, "rotated", ROTATED);
     cluster.add_agent("n1", &["--runtime", "process"]);
     spawn(&mut cluster, "n1", &new);
     wait_for_log(&cluster, "n1", "--agent-secret-file differs");

@@ -108,8 +108,9 @@ impl Clients {
         for task in self.tasks {
             self.server_addresses.runtime.block_on(task).unwrap();
         }
-        let (server_addresses, history, plan) =
-            (self.server_addresses.clone(), self.history.clone(), self.plan);
+        let server_addresses = self.server_addresses.clone();
+        let history = self.history.clone();
+        let plan = self.plan;
         let last = async move {
             for at in 0..server_addresses.servers.len() {
                 let one = || One {
@@ -150,7 +151,8 @@ async fn tidy(server_addresses: ServerAddresses, plan: Plan) -> Result<(), Strin
         let request = VersionRequest { path: &plan.node(at), version: -1 };
         let pending = client.request(Op::Delete.number(), &request).await.map_err(said)?;
         let gone = pending.await.map_err(said)?;
-        let (entry, path) = (&server_addresses.servers[0].1, plan.variable(at));
+        let entry = &server_addresses.servers[0].1;
+        let path = plan.variable(at);
         let url = format!("http://{entry}/v1/variables/{path}");
         let deleted = http.delete(url).send().await.map_err(|error| error.to_string())?;
         let fine = [0, ErrorCode::NoNode.number()].contains(&gone.err)
@@ -196,7 +198,8 @@ impl One {
     }
 
     fn note(&self, server: &str, path: &str, begin: u64, end: Option<u64>, seen: Seen) {
-        let (client, server) = (self.name.clone(), server.to_owned());
+        let client = self.name.clone();
+        let server = server.to_owned();
         self.history.note(Row { client, server, path: path.to_owned(), begin, end, seen });
     }
 }
@@ -233,10 +236,8 @@ impl Rest {
 
     async fn run(mut self) {
         while self.one.goes_on() {
-            let (server, path) = (
-                self.one.below(self.one.server_addresses.servers.len()),
-                self.one.below(self.one.plan.paths),
-            );
+            let server = self.one.below(self.one.server_addresses.servers.len());
+            let path = self.one.below(self.one.plan.paths);
             match self.one.below(20) {
                 0..8 => drop(self.read(server, path).await),
                 8..15 => {

@@ -28,9 +28,11 @@ fn connect(server_addresses: &ServerAddresses) -> Client {
 /// A node that goes with the client's session.
 fn make(server_addresses: &ServerAddresses, client: &Client, path: &str) {
     wait_until(&format!("{path} to be made"), LONG, || {
-        let (client, path) = (client.clone(), path.to_owned());
+        let client = client.clone();
+        let path = path.to_owned();
         let made = server_addresses.runtime.spawn(async move {
-            let (data, acl) = (Some(&b""[..]), vec![Acl::open()]);
+            let data = Some(&b""[..]);
+            let acl = vec![Acl::open()];
             let request = CreateRequest { path: &path, data, acl, flags: 1 };
             client.request(Op::Create.number(), &request).await?.await?.done()
         });
@@ -47,7 +49,8 @@ fn is_there(
     client: &Client,
     path: &str,
 ) -> Result<bool, String> {
-    let (client, path) = (client.clone(), path.to_owned());
+    let client = client.clone();
+    let path = path.to_owned();
     let found = server_addresses.runtime.spawn(async move {
         let sync = client.request(Op::Sync.number(), &PathRequest { path: &path }).await?;
         let request = WatchRequest { path: &path, watch: false };

@@ -101,8 +101,8 @@ impl Curves {
             let shown = |value: f64| format!("{:.1}", value / per);
             let values = || points.iter().map(|(_, value)| *value);
             let highest = values().fold(0.0, f64::max);
-            let (first, last) =
-                (values().next().unwrap_or(0.0), values().next_back().unwrap_or(0.0));
+            let first = values().next().unwrap_or(0.0);
+            let last = values().next_back().unwrap_or(0.0);
             let rise = line(second_half(points)).map_or(0.0, |line| line.rise);
             let verdict = match quantity.floor() {
                 None => "-",
@@ -140,7 +140,8 @@ fn line(points: &[(f64, f64)]) -> Option<Line> {
     }
     let count = points.len() as f64;
     let mean_of = |of: &dyn Fn(&(f64, f64)) -> f64| points.iter().map(of).sum::<f64>() / count;
-    let (x, y) = (mean_of(&|point| point.0), mean_of(&|point| point.1));
+    let x = mean_of(&|point| point.0);
+    let y = mean_of(&|point| point.1);
     let variance = mean_of(&|point| (point.0 - x).powi(2));
     if variance == 0.0 {
         return None;

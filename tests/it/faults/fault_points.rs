@@ -189,7 +189,8 @@ impl Victim {
         for (key, value) in BUSY {
             cluster.set_environment(name, key, Some(value));
         }
-        let (acknowledged, deaths) = (Vec::new(), Vec::new());
+        let acknowledged = Vec::new();
+        let deaths = Vec::new();
         Self { cluster, name: name.to_owned(), written: 0, acknowledged, disk: None, deaths }
     }
 
@@ -228,7 +229,8 @@ impl Victim {
 
     /// Writes through a server, the victim or another.
     fn write(&mut self, through: &str) {
-        let (number, http) = (self.written, self.cluster.http(through));
+        let number = self.written;
+        let http = self.cluster.http(through);
         self.written += 1;
         let reply =
             http.send("PUT", &format!("/v1/variables/{}", path(number)), &[], value(number));
@@ -239,7 +241,8 @@ impl Victim {
 
     /// Writes until it dies.
     fn write_until_it_dies(&mut self) {
-        let (name, max) = (self.name.clone(), self.written + 2000);
+        let name = self.name.clone();
+        let max = self.written + 2000;
         while self.runs() {
             assert!(self.written < max, "it never passes the last of {:?}", self.deaths);
             self.write(&name);
@@ -249,7 +252,8 @@ impl Victim {
     /// It has died, where it was to.
     #[track_caller]
     fn has_died(&mut self) {
-        let (name, deaths) = (self.name.clone(), &self.deaths);
+        let name = self.name.clone();
+        let deaths = &self.deaths;
         let what = format!("{name} to die: {deaths:?}");
         let status = wait_until(&what, LONG, || {
             if self.cluster.process(&name).is_running() {
@@ -536,7 +540,8 @@ fn while_a_saved_state_comes_back() {
     let file = file.to_str().unwrap();
     (0..100).for_each(|_| victim.write("s1"));
     victim.cluster.orch(&["snapshot", "save", file]).ok();
-    let (written, acknowledged) = (victim.written, victim.acknowledged.clone());
+    let written = victim.written;
+    let acknowledged = victim.acknowledged.clone();
     for point in points_of(Life::Restore) {
         (0..10).for_each(|_| victim.write("s1"));
         victim.cluster.kill("s1");

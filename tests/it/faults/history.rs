@@ -251,7 +251,8 @@ mod tests {
     use super::*;
 
     fn row(client: &str, begin: u64, end: u64, op: VariableOp) -> Row {
-        let (client, server) = (client.to_owned(), "s1".to_owned());
+        let client = client.to_owned();
+        let server = "s1".to_owned();
         let path = "v/1".to_owned();
         Row { client, server, path, begin, end: Some(end), seen: Seen::Variable(op) }
     }

@@ -380,7 +380,9 @@ mod tests {
     /// Thousands of operations with twelve clients at once, some of them never answered.
     #[test]
     fn long_histories_are_judged_quickly() {
-        let (mut rows, mut now, mut value) = (Vec::new(), 10, 0_u8);
+        let mut rows = Vec::new();
+        let mut now = 10;
+        let mut value = 0_u8;
         for round in 0..1500_u64 {
             value = value.wrapping_add(1);
             rows.push((now, now + 9, Op::Write(value)));

@@ -156,7 +156,8 @@ mod tests {
     use super::*;
 
     fn row(begin: u64, end: u64, seen: Seen) -> Row {
-        let (client, server) = ("c".to_owned(), "s1".to_owned());
+        let client = "c".to_owned();
+        let server = "s1".to_owned();
         Row { client, server, path: "/n".to_owned(), begin, end: Some(end), seen }
     }
 

@@ -79,7 +79,8 @@ mod tests {
 
     /// What is left of the files when the power was cut with one seed: by name, which bytes.
     fn left(directory: &Path, seed: u64, preload: &Preload, more: &[(&str, &str)]) -> Left {
-        let (root, control) = (directory.join(format!("root-{seed}")), directory.join("control"));
+        let root = directory.join(format!("root-{seed}"));
+        let control = directory.join("control");
         std::fs::create_dir(&root).unwrap();
         let done = Command::new(directory.join("check"))
             .arg(&root)
@@ -110,7 +111,8 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let preload = Preload::build(directory.path());
         compile(CHECK, &directory.path().join("check"), &[]);
-        let (mut contents, mut names) = (BTreeSet::new(), BTreeSet::new());
+        let mut contents = BTreeSet::new();
+        let mut names = BTreeSet::new();
         for seed in 1..=60 {
             let left = left(directory.path(), seed, &preload, &[]);
             names.insert(left.keys().cloned().collect::<Vec<_>>());

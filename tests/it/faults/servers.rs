@@ -159,7 +159,8 @@ impl Servers {
     /// For clients.
     pub fn server_addresses(&self) -> ServerAddresses {
         let entry = |at: usize| {
-            let (name, host) = (self.members[at].name.clone(), address(at));
+            let name = self.members[at].name.clone();
+            let host = address(at);
             (name, format!("{host}:{API_PORT}"), format!("{host}:{ZK_PORT}"))
         };
         let servers = Arc::new((0..self.count()).map(entry).collect());
@@ -167,10 +168,10 @@ impl Servers {
     }
 
     fn start_one(&mut self, at: usize) {
-        let (rpc, api) =
-            (format!("{}:{RPC_PORT}", address(at)), format!("{}:{API_PORT}", address(at)));
-        let (zk, join) =
-            (format!("{}:{ZK_PORT}", address(at)), format!("{}:{RPC_PORT}", address(0)));
+        let rpc = format!("{}:{RPC_PORT}", address(at));
+        let api = format!("{}:{API_PORT}", address(at));
+        let zk = format!("{}:{ZK_PORT}", address(at));
+        let join = format!("{}:{RPC_PORT}", address(0));
         let member = &mut self.members[at];
         let data = member.data.display().to_string();
         let mut arguments = vec!["server", "--insecure", "--name", &member.name];

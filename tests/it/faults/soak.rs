@@ -135,7 +135,8 @@ impl Report {
     }
 
     fn show(&self) {
-        let (seed, curves) = (self.seed, &self.sampler.curves);
+        let seed = self.seed;
+        let curves = &self.sampler.curves;
         println!("\nsoak of {:?}, ORCH_FAULTS_SEED={seed}\n", self.sampler.began.elapsed());
         println!("{}", curves.table());
         let mut kinds: Vec<String> = self.faults.iter().map(|fault| format!("{fault:?}")).collect();

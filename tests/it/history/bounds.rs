@@ -14,7 +14,8 @@ const ENDLESS: &str = "max_over_time(quantile_over_time(0.9,vector(time())[2d:1s
 /// The status, and the type and text of the error.
 fn ask(http: &Http, route: &str, form: &str) -> (u16, String) {
     let kind = [("content-type", "application/x-www-form-urlencoded")];
-    let (path, form) = (format!("/prometheus/api/v1/{route}"), form.replace('+', "%2B"));
+    let path = format!("/prometheus/api/v1/{route}");
+    let form = form.replace('+', "%2B");
     let reply = http.send("POST", &path, &kind, form.into()).unwrap();
     let answer: Value = serde_json::from_slice(&reply.body).unwrap();
     let text = |field: &str| answer[field].as_str().unwrap_or_default().to_owned();

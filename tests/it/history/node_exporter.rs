@@ -47,8 +47,8 @@ fn key(labels: &Value) -> String {
 
 impl NodeExporter {
     pub(super) fn start() -> Self {
-        let (address, directory) =
-            (LoopbackAddress::next().port(19100), tempfile::tempdir().unwrap());
+        let address = LoopbackAddress::next().port(19100);
+        let directory = tempfile::tempdir().unwrap();
         let mut command = Command::new("prometheus-node-exporter");
         command
             .arg(format!("--web.listen-address={address}"))
@@ -67,10 +67,12 @@ impl NodeExporter {
     /// Compares the series of the node `n1`, and evaluates what dashboards and rules ask of them.
     pub(super) fn compare(self, server: &Http) {
         let rows = wait_for(server, "{__name__=~'node_.+',job='node',instance='n1'}");
-        let (before, after) = (&self.before, scrape(&self.http));
+        let before = &self.before;
+        let after = scrape(&self.http);
         let mut compared = 0;
         for (labels, value) in &rows {
-            let (key, name) = (key(labels), labels["__name__"].as_str().unwrap());
+            let key = key(labels);
+            let name = labels["__name__"].as_str().unwrap();
             let (Some(first), Some(last)) = (before.get(&key), after.get(&key)) else {
                 // Other tests add and remove devices and mounts, and load kernel modules.
                 let is_lasting = labels["device"].is_null() && !name.contains("conntrack");

@@ -283,7 +283,8 @@ impl Drop for Prometheus {
 
 impl Prometheus {
     fn start(directory: &Path, samples: &str) -> Self {
-        let (file, data) = (directory.join("samples"), directory.join("data"));
+        let file = directory.join("samples");
+        let data = directory.join("data");
         std::fs::write(&file, samples).unwrap();
         let made = Command::new("promtool")
             .args(["tsdb", "create-blocks-from", "openmetrics"])
@@ -440,7 +441,9 @@ fn questions_have_the_answers_of_prometheus() {
             None => query.evaluate_range(steps, &data),
         }
     };
-    let (mut asked, mut answered, mut wrong) = (0, 0, Vec::new());
+    let mut asked = 0;
+    let mut answered = 0;
+    let mut wrong = Vec::new();
     for text in questions() {
         let mut check = |ours: Result<QueryResult, _>, theirs: Option<Lines>| {
             asked += 1;
@@ -459,7 +462,9 @@ fn questions_have_the_answers_of_prometheus() {
                 prometheus.ask("query", &text, &times),
             );
         }
-        let (from, to, every) = (BEGIN + 40 * GRID_MS + OFF, end - GRID_MS + OFF, 90_000);
+        let from = BEGIN + 40 * GRID_MS + OFF;
+        let to = end - GRID_MS + OFF;
+        let every = 90_000;
         let times = format!("start={}&end={}&step={}", from / 1000, to / 1000, every / 1000);
         let steps = QuerySteps::new(from, to, every).unwrap();
         check(answer(&text, steps, None), prometheus.ask("query_range", &text, &times));

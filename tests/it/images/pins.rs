@@ -9,7 +9,8 @@ use crate::support::docker::{docker, require_image, wait_for_removal};
 #[test]
 fn a_rebuild_replaces_compose_services_and_a_revert_has_the_old_image() {
     let image = BuiltImage::unique();
-    let (cluster, name) = (Cluster::single("docker"), &image.name);
+    let cluster = Cluster::single("docker");
+    let name = &image.name;
     let early = compose(
         &cluster,
         &format!("  early: {{ image: '{name}', restart: 'no', network_mode: none }}\n"),
@@ -63,7 +64,8 @@ fn a_rebuild_replaces_compose_services_and_a_revert_has_the_old_image() {
 #[test]
 fn a_digest_is_pulled_again_and_only_unused_images_of_the_agent_are_removed() {
     let registry = Registry::start();
-    let (image, foreign) = (BuiltImage::new(registry.image(), "SIGKILL"), BuiltImage::unique());
+    let image = BuiltImage::new(registry.image(), "SIGKILL");
+    let foreign = BuiltImage::unique();
     let publish = |line: &str| {
         let id = image.build(&[line]);
         registry.push();
@@ -80,7 +82,8 @@ fn a_digest_is_pulled_again_and_only_unused_images_of_the_agent_are_removed() {
         )
     };
     let exists = |id: &str| docker(&["image", "inspect", id]).is_ok();
-    let (first, built) = (publish("ENV CODE=1"), foreign.build(&[]));
+    let first = publish("ENV CODE=1");
+    let built = foreign.build(&[]);
     let web = cluster.job_file(&text("web", &image.name));
     run(&cluster, &web).ok();
     let old = container(&cluster, "web")["Id"].as_str().unwrap().to_owned();

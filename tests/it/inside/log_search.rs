@@ -106,7 +106,8 @@ fn pages(http: &Http) {
         json!(["shop", "web", "error"])
     );
     let line = search(http, "grep=Exception.1").pop().unwrap();
-    let (id, at) = (line["id"].as_str().unwrap(), line["at"].as_str().unwrap());
+    let id = line["id"].as_str().unwrap();
+    let at = line["at"].as_str().unwrap();
     let before = texts(http, &format!("allocation={id}&until={at}&last=2"));
     assert_eq!(before, ["earlier", "a", "Exception 1"]);
     assert_eq!(texts(http, &format!("since={at}&first=2")), ["Exception 1", "b", "later"]);

@@ -120,7 +120,8 @@ fn it_goes_on_over_kills_breaks_and_new_versions() {
     let follower = Running::start(&cluster, &other, &["logs", "ticker", "-f"]);
     let grown = |by: usize| {
         let before = follower.lines();
-        let (zero, one) = (of("0", &before).len(), of("1", &before).len());
+        let zero = of("0", &before).len();
+        let one = of("1", &before).len();
         follower.wait("more of both copies", |lines| {
             of("0", lines).len() >= zero + by && of("1", lines).len() >= one + by
         })

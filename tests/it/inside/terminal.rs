@@ -30,7 +30,8 @@ impl Terminal {
             .unwrap();
         let pty = Arc::new(pty);
         let shown = Arc::new(Mutex::new(String::new()));
-        let (from, to) = (pty.clone(), shown.clone());
+        let from = pty.clone();
+        let to = shown.clone();
         std::thread::spawn(move || {
             let mut bytes = [0; 4096];
             while let Ok(read @ 1..) = (&*from).read(&mut bytes) {

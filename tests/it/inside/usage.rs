@@ -33,7 +33,8 @@ fn what_is_used_is_known_on_every_server() {
     for server in ["s1", "s2"] {
         wait_until("both to be measured", LONG, || {
             let value = rows(server, &[]);
-            let (busy, holds) = (of(&value, "busy"), of(&value, "holds"));
+            let busy = of(&value, "busy");
+            let holds = of(&value, "holds");
             let fine = busy["cpu"].as_f64().is_some_and(|cpu| cpu > 0.1 && cpu < 1.0)
                 && busy["memory_limit"] == 64 << 20
                 && busy["memory"].as_u64().is_some_and(|bytes| bytes > 0)

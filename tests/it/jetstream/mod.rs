@@ -55,7 +55,8 @@ fn clients_get_the_same_results_as_from_nats_server() {
         token.json()["secret"].as_str().unwrap().to_owned()
     });
 
-    let (own, peer) = (format!("tls://{own}"), format!("nats://{peer}"));
+    let own = format!("tls://{own}");
+    let peer = format!("nats://{peer}");
     for script in ["client.py", "client.cjs"] {
         let expected = run_script(script, &authority, &[&peer]);
         assert_eq!(run_script(script, &authority, &[&own, &admin]), expected, "{script}");

@@ -203,14 +203,16 @@ fn job_files_read() {
 /// The cluster has no nodes, so that no task of an example runs.
 #[test]
 fn every_job_file_is_accepted() {
-    let (cluster, git) = (Cluster::secure(1), GitServer::start());
+    let cluster = Cluster::secure(1);
+    let git = GitServer::start();
     let paths = ["deploy/README", "envs/prod/README", "envs/staging/README"];
     git.commit("Add the directories", &paths.map(|path| (path, "")));
     cluster.orch(&["project", "create", "shop"]).ok();
     for path in ["db/host", "db/port"] {
         cluster.orch(&["var", "put", path, "1"]).ok();
     }
-    let (mut faults, mut submitted) = (Vec::new(), 0);
+    let mut faults = Vec::new();
+    let mut submitted = 0;
     for Page { name: page, part, .. } in PAGES {
         for (language, text, line) in Document::read(format!("src/manual/{page}.md")).blocks() {
             let mut submit = |arguments: &[&str]| {
@@ -223,7 +225,8 @@ fn every_job_file_is_accepted() {
             if language == "yaml" && text.starts_with("policy:") {
                 continue;
             } else if language == "yaml" {
-                let (file, jobs) = (cluster.job_file(&text), read(&text, Format::Yaml).unwrap());
+                let file = cluster.job_file(&text);
+                let jobs = read(&text, Format::Yaml).unwrap();
                 for job in &jobs {
                     for secret in job.secrets() {
                         cluster

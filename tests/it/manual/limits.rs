@@ -40,7 +40,9 @@ impl Constant<'_> {
 }
 
 fn constants(source: &str) -> Vec<Constant<'_>> {
-    let (mut all, mut section, mut doc) = (Vec::new(), "", Vec::new());
+    let mut all = Vec::new();
+    let mut section = "";
+    let mut doc = Vec::new();
     let mut lines = source.lines().map(str::trim);
     while let Some(line) = lines.next() {
         if let Some(text) = line.strip_prefix("///") {
@@ -202,7 +204,9 @@ fn every_limit_is_in_the_manual_or_marked_as_internal() {
 #[test]
 fn a_maximum_outside_the_limits_is_marked_as_internal() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
-    let (mut left, mut faults, mut marked) = (vec![root.clone()], Vec::new(), 0);
+    let mut left = vec![root.clone()];
+    let mut faults = Vec::new();
+    let mut marked = 0;
     while let Some(path) = left.pop() {
         let file = path.strip_prefix(&root).unwrap().to_str().unwrap();
         let is_skipped =

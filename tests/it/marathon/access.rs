@@ -107,7 +107,8 @@ fn callers_without_a_token_have_the_role_that_is_named_and_tls_can_be_required()
 #[test]
 fn a_page_of_another_site_changes_nothing_and_settings_must_fit() {
     let (cluster, marathon) = super::start(&[]);
-    let (origin, app) = ([("origin", "http://elsewhere.example")], sleeper("/web", json!({})));
+    let origin = [("origin", "http://elsewhere.example")];
+    let app = sleeper("/web", json!({}));
     let reply = marathon.http.send("POST", "/v2/apps", &origin, app.to_string().into()).unwrap();
     assert_eq!(reply.status, 403);
     let dir = cluster.path().join("unused").display().to_string();

@@ -174,7 +174,8 @@ fn go_marathon_and_traefik_read_what_they_expect() {
 #[test]
 fn after_a_migration_an_old_client_scales_updates_and_rolls_back() {
     let (cluster, marathon) = start(&["docker"]);
-    let (host, mark) = (cluster.member("n1").address.to_string(), std::process::id());
+    let host = cluster.member("n1").address.to_string();
+    let mark = std::process::id();
     let task = format!("shop_web.instance-{mark}-api._app.1");
     let old = Container::of_mesos(&format!("mesos-{mark}-api"), &task, true, &host, 31_001);
     let mut app = web("/shop/web", "first");

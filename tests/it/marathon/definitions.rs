@@ -43,7 +43,8 @@ fn has(sent: &Value, read: &Value, at: &str) {
 }
 
 fn goes_in_and_out(marathon: &Marathon, sent: &Value, file: &Path) {
-    let (id, at) = (sent["id"].as_str().unwrap_or_default(), file.display().to_string());
+    let id = sent["id"].as_str().unwrap_or_default();
+    let at = file.display().to_string();
     let (path, key) = match sent {
         _ if sent["groups"].is_array() => (format!("/v2/groups{id}"), ""),
         _ if sent["containers"].is_array() => (format!("/v2/pods{id}"), ""),

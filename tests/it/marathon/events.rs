@@ -50,8 +50,8 @@ fn events_come_in_marathons_names_and_order() {
             "deployment_success",
         ],
     );
-    let (updates, task) =
-        (of_type(&events, "status_update_event"), &marathon.tasks("/shop/web", 1)[0]);
+    let updates = of_type(&events, "status_update_event");
+    let task = &marathon.tasks("/shop/web", 1)[0];
     assert_eq!(each(&updates, "taskStatus"), ["TASK_STAGING", "TASK_RUNNING"]);
     assert_eq!((&updates[1]["taskId"], &updates[1]["host"]), (&task["id"], &task["host"]));
     assert_eq!(of_type(&events, "api_post_event")[0]["appDefinition"]["cmd"], app["cmd"]);

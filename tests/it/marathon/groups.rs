@@ -7,7 +7,8 @@ use super::{each, sleeper, start};
 /// Each step as text.
 fn steps(plan: &Value) -> Vec<String> {
     let step = |step: &Value| {
-        let (verbs, apps) = (each(&step["actions"], "action"), each(&step["actions"], "app"));
+        let verbs = each(&step["actions"], "action");
+        let apps = each(&step["actions"], "app");
         let mut all: Vec<_> =
             verbs.iter().zip(apps).map(|(verb, app)| format!("{verb} {app}")).collect();
         all.sort();

@@ -42,7 +42,8 @@ impl Stream {
 
     /// The events up to the next one of this type.
     pub fn through(&mut self, last: &str) -> Value {
-        let (mut events, began) = (Vec::new(), std::time::Instant::now());
+        let mut events = Vec::new();
+        let began = std::time::Instant::now();
         loop {
             assert!(began.elapsed() < LONG, "no {last} after {events:#?}");
             let line = self.line();

@@ -8,7 +8,8 @@ use super::{each, sleeper, start};
 #[test]
 fn the_first_failed_check_makes_a_task_unhealthy_and_zero_never_kills_it() {
     let (cluster, marathon) = start(&["process"]);
-    let (page, address) = (cluster.path().join("ok"), cluster.member("n1").address);
+    let page = cluster.path().join("ok");
+    let address = cluster.member("n1").address;
     std::fs::write(&page, "").unwrap();
     // The app does not declare the port.
     let more = json!({
@@ -46,7 +47,8 @@ fn the_first_failed_check_makes_a_task_unhealthy_and_zero_never_kills_it() {
 fn each_start_has_its_own_id_and_exit_code_0_is_no_failure() {
     let (cluster, marathon) = start(&["process"]);
     let mut events = Stream::open(&marathon, "?event_type=status_update_event");
-    let (starts, go) = (cluster.path().join("starts"), cluster.path().join("go"));
+    let starts = cluster.path().join("starts");
+    let go = cluster.path().join("go");
     let cmd = format!(
         "echo $MESOS_TASK_ID $PORT_18333 >>{}; until test -e {go}; do sleep 0.1; done; \
          code=$(cat {go}); rm {go}; exit ${{code:-0}}",

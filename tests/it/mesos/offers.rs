@@ -80,7 +80,8 @@ fn quota_and_policies_of_the_role_s_project_apply() {
 
     orch(&cluster, "project set shop --max cpu=none").ok();
     framework.call("REVIVE", Value::Null);
-    let (one, other) = (framework.offer(), framework.offer());
+    let one = framework.offer();
+    let other = framework.offer();
     let spread = framework.accept(&[&one, &other], &task("two-nodes", SLEEP));
     assert_status(&spread, "TASK_DROPPED", "REASON_INVALID_OFFERS");
     assert_status(&framework.reconcile("two-nodes"), "TASK_UNKNOWN", "REASON_RECONCILIATION");

@@ -94,7 +94,8 @@ fn updates_are_repeated_until_acknowledged_and_tasks_outlive_a_failover() {
 #[test]
 fn unsupported_calls_are_refused_by_name_and_an_unread_stream_is_closed() {
     let (cluster, master) = start();
-    let (protobuf, call) = ("application/x-protobuf", subscription("etl", json!({})));
+    let protobuf = "application/x-protobuf";
+    let call = subscription("etl", json!({}));
     let mut framework = Framework::open(master, &[], &call);
     request(master, SCHEDULER, &[("content-type", protobuf)], "\x10\x01")
         .assert(400, "framework_info");

@@ -14,7 +14,8 @@ fn gateway() -> String {
         docker(&["network", "inspect", "bridge", "--format", &format]).unwrap()
     };
     // An engine that has just made its bridge leaves it out: it is the first address.
-    let (gateway, subnet) = (setting("Gateway"), setting("Subnet"));
+    let gateway = setting("Gateway");
+    let subnet = setting("Subnet");
     let first = || format!("{}.1", subnet.rsplit_once('.').unwrap().0);
     if gateway.contains('.') { gateway } else { first() }
 }

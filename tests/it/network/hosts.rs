@@ -29,13 +29,15 @@ struct Hosts {
 impl Hosts {
     fn start() -> Self {
         let hub = Namespace::hub(HUB);
-        let (n1, n2) = (hub.host("n1", N1), hub.host("n2", N2));
+        let n1 = hub.host("n1", N1);
+        let n2 = hub.host("n2", N2);
         for host in [&n1, &n2] {
             host.file("resolv.conf", SETTINGS);
         }
         let directory = tempfile::Builder::new().prefix("orch-it-").tempdir().unwrap();
         let mut hosts = Self { hub, n1, n2, processes: Vec::new(), directory };
-        let (api, rpc) = (format!("{N1}:7400"), format!("{N1}:7401"));
+        let api = format!("{N1}:7400");
+        let rpc = format!("{N1}:7401");
         hosts.spawn("s1", &["server", "--api-addr", &api, "--rpc-addr", &rpc]);
         wait_until("the server to answer", SHORT, || match hosts.orch(&["node", "ls"]) {
             output if output.code == 0 => Ok(()),

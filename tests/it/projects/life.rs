@@ -102,11 +102,13 @@ fn members_have_their_role_in_a_project_and_only_administrators_make_one() {
     let admin = cluster.http("s1");
     let token = |name: &str, role: &str| {
         let created = admin.json("POST", "/v1/tokens", &json!({ "name": name, "role": role }));
-        let (cluster, secret) = (&cluster, created.value()["secret"].clone());
+        let cluster = &cluster;
+        let secret = created.value()["secret"].clone();
         // A connection ends when its token loses a role.
         move || cluster.http("s1").with_token(secret.as_str())
     };
-    let (ann, bob) = (token("ann", "viewer"), token("bob", "developer"));
+    let ann = token("ann", "viewer");
+    let bob = token("bob", "developer");
     let job = |project| json!({ "job": "web", "project": project, "image": "a" });
     let refused = bob().json("POST", "/v1/jobs", &job("new"));
     assert!(refused.status == 403 && refused.text().contains("project"), "{}", refused.text());
@@ -126,7 +128,8 @@ fn members_have_their_role_in_a_project_and_only_administrators_make_one() {
     orch(&cluster, "project set shop --member ann=admin").ok();
     let more = json!({ "max": { "cpu": 1000 } });
     assert_eq!(ann().json("PATCH", "/v1/projects/shop", &more).status, 403, "not her own quota");
-    let (stream, (ended, end)) = (ann().timeout(10 * LONG), std::sync::mpsc::channel());
+    let stream = ann().timeout(10 * LONG);
+    let (ended, end) = std::sync::mpsc::channel();
     let open = || admin.get("/metrics").text().contains("\norch_api_event_streams 1");
     std::thread::spawn(move || ended.send(stream.try_get("/v1/events?project=shop").is_err()));
     wait_until("her stream to be open", LONG, || open().then_some(()).ok_or_else(String::new));

@@ -92,7 +92,8 @@ fn a_scanner_is_asked_and_its_digest_runs() {
         }
         Json(json!({ "allowed": image == "good:1", "digest": digest(), "message": "CVE-1" }))
     };
-    let (runtime, address) = (tokio::runtime::Runtime::new().unwrap(), LoopbackAddress::next());
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let address = LoopbackAddress::next();
     let listener = runtime.block_on(tokio::net::TcpListener::bind(address.port(8080))).unwrap();
     runtime.spawn(async { axum::serve(listener, Router::new().route("/", post(scan))).await });
 

@@ -38,7 +38,8 @@ fn orders_recover_from_faults_of_the_authority() {
     cluster.set_secure(true);
     let root = cluster.path().join("authority.pem");
     let authority = MockAuthority::start(&root);
-    let (directory, root) = (authority.directory("staging"), root.display().to_string());
+    let directory = authority.directory("staging");
+    let root = root.display().to_string();
     cluster.server("s1", &["--acme", "--acme-directory", &directory, "--acme-ca", &root]);
     faults_are_reported_and_delay_no_other_name(&cluster, &authority);
     orders_continue_after_a_crash(&mut cluster, &authority);
@@ -102,7 +103,8 @@ fn staging_certificates_are_replaced(cluster: &mut Cluster, authority: &MockAuth
 fn a_bound_account_orders_a_wildcard_through_the_dns_webhook() {
     let mut cluster = Cluster::empty();
     cluster.set_secure(true);
-    let (own, key) = (LoopbackAddress::next(), "abcd".repeat(16));
+    let own = LoopbackAddress::next();
+    let key = "abcd".repeat(16);
     let _pebble = Pebble::with_binding(cluster.path(), own, own, Some(key.as_str()));
     let (sender, calls) = mpsc::channel();
     let webhook = move |uri: Uri, headers: HeaderMap, axum::Json(body): axum::Json<Value>| {
@@ -114,7 +116,8 @@ fn a_bound_account_orders_a_wildcard_through_the_dns_webhook() {
         sender.send(format!("{uri} {}", headers["authorization"].to_str().unwrap())).unwrap();
         std::future::ready(())
     };
-    let (runtime, router): (_, axum::Router) = (runtime(), axum::Router::new().fallback(webhook));
+    let runtime = runtime();
+    let router: axum::Router = axum::Router::new().fallback(webhook);
     let listener = runtime.block_on(tokio::net::TcpListener::bind(own.port(9090))).unwrap();
     runtime.spawn(async move { axum::serve(listener, router).await });
     fs::write(cluster.path().join("eab"), &key).unwrap();

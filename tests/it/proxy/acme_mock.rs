@@ -150,7 +150,8 @@ impl MockAuthority {
     /// Writes the certificate of its server to `root`.
     pub(super) fn start(root: &Path) -> Self {
         let _ = rustls::crypto::ring::default_provider().install_default();
-        let (address, runtime) = (LoopbackAddress::next().port(14_000), super::runtime());
+        let address = LoopbackAddress::next().port(14_000);
+        let runtime = super::runtime();
         let made = rcgen::generate_simple_self_signed([address.ip().to_string()]).unwrap();
         std::fs::write(root, made.cert.pem()).unwrap();
         let key = PrivateKeyDer::Pkcs8(made.signing_key.serialize_der().into());

@@ -29,7 +29,8 @@ fn services_follow_their_load_and_a_request_waits_for_the_first_replica() {
     let more = "expose: { http: { host: web.example } }\nshutdown_delay: 0s\n\
                 autoscale: { min: 0, max: 2, requests: 500/s, down: { stabilization: 2s } }";
     cluster.submit(&web(1, 1, more));
-    let (runtime, client) = (runtime(), browser(&cluster, &["web.example"], &[proxy]));
+    let runtime = runtime();
+    let client = browser(&cluster, &["web.example"], &[proxy]);
     wait_for(&runtime, &client, "http://web.example/", "version 1");
 
     status_shows("queue", "2 replicas, since the query was 15 per replica of a target of 10");

@@ -67,8 +67,8 @@ fn bad_clients_are_refused_and_others_notice_nothing() {
         "job: raw\nreplicas: 1\ncommand: sleep 1000\nports: {{ http: \"{PORT}:{PORT}\" }}\n\
          expose: {{ http: {{ host: raw.example }} }}\n"
     ));
-    let (runtime, client) =
-        (runtime(), browser(&cluster, &["web.example", "raw.example"], &[proxy]));
+    let runtime = runtime();
+    let client = browser(&cluster, &["web.example", "raw.example"], &[proxy]);
     wait_for(&runtime, &client, "http://web.example/", "version 1");
     wait_for(&runtime, &client, "http://raw.example/", "ok");
     seen.lock().unwrap().clear();

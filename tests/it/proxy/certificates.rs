@@ -30,20 +30,23 @@ fn certificates_of_operators_are_checked_and_shared() {
     cluster.agent("n1", &["--runtime", "process"]);
     let proxies = ["p1", "p2"].map(|name| cluster.proxy(name, &[]));
     cluster.run(&web(1, 1, "expose: { http: { host: web.example } }"));
-    let (runtime, client) = (runtime(), browser(&cluster, &["web.example"], &proxies));
+    let runtime = runtime();
+    let client = browser(&cluster, &["web.example"], &proxies);
     wait_for(&runtime, &client, "https://web.example/", "version 1");
     let file = |name: &str, text: &str| {
         let path = cluster.path().join(name);
         fs::write(&path, text).unwrap();
         path.display().to_string()
     };
-    let (own, other) = (self_signed("web.example"), self_signed("web.example"));
+    let own = self_signed("web.example");
+    let other = self_signed("web.example");
     let halves = |pem: &str| {
         let at = pem.find("-----BEGIN PRIVATE").unwrap();
         (pem[..at].to_owned(), pem[at..].to_owned())
     };
     let (certificate, key) = halves(&own);
-    let (certificate, key) = (file("cert.pem", &certificate), file("key.pem", &key));
+    let certificate = file("cert.pem", &certificate);
+    let key = file("key.pem", &key);
     let stranger = file("other.pem", &halves(&other).1);
     let add = |files: &[&str]| cluster.orch(&[&["certificate", "add"], files].concat());
     add(&[&certificate]).code(4).says(&["no private key"]);

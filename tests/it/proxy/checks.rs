@@ -49,7 +49,8 @@ fn a_check_finds_failures_that_retries_hide_and_passes_a_good_version() {
     let proxy = cluster.proxy("p1", &[]);
     cluster.run(SMOKE);
     cluster.run(&web(1, 1, STEPS));
-    let (runtime, client) = (runtime(), browser(&cluster, &["web.example"], &[proxy]));
+    let runtime = runtime();
+    let client = browser(&cluster, &["web.example"], &[proxy]);
     wait_for(&runtime, &client, URL, "version 1");
     // A check needs 100 requests to each version, more than one client sends on a busy machine.
     let load = [&client; 4].map(Clone::clone).map(|client| {

@@ -31,11 +31,15 @@ struct Callers {
 
 impl Callers {
     fn start(runtime: &tokio::runtime::Runtime, client: &Client, url: &'static str) -> Self {
-        let (answered, troubles, stop) = (Arc::default(), Arc::default(), Arc::default());
+        let answered = Arc::default();
+        let troubles = Arc::default();
+        let stop = Arc::default();
         let this = Self { answered, troubles, stop, tasks: Vec::new() };
         let call = |caller: usize| {
-            let (client, answered) = (client.clone(), this.answered.clone());
-            let (troubles, stop) = (this.troubles.clone(), this.stop.clone());
+            let client = client.clone();
+            let answered = this.answered.clone();
+            let troubles = this.troubles.clone();
+            let stop = this.stop.clone();
             runtime.spawn(async move {
                 while !stop.load(Relaxed) {
                     match super::get(&client, url).await {
@@ -132,7 +136,8 @@ fn callers_of_proxies_lose_nothing_but_what_a_victim_had() {
     cluster.run(&web(0, 4, EXPOSED));
     wait_ready(&cluster, None);
     // Names with the addresses of both proxies: when one refuses, a client takes the next.
-    let (runtime, client) = (runtime(), browser(&cluster, &["web.example"], &proxies));
+    let runtime = runtime();
+    let client = browser(&cluster, &["web.example"], &proxies);
     wait_for(&runtime, &client, "https://web.example/", "version 0");
     let callers = Callers::start(&runtime, &client, "https://web.example/");
 

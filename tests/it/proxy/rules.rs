@@ -39,7 +39,8 @@ fn passwords_follow_their_secret_and_outlive_the_servers() {
     cluster.orch(&["run", &file("web.yaml", &job)]).code(4).says(&["line 1 has no hash"]);
     put(&htpasswd("first")).ok();
     cluster.run(&job);
-    let (runtime, client) = (runtime(), browser(&cluster, &["web.example"], &[proxy]));
+    let runtime = runtime();
+    let client = browser(&cluster, &["web.example"], &[proxy]);
     let expect = |password: &str, status: u16| {
         wait_until("the status", LONG, || {
             let request = client.get("https://web.example/").basic_auth("ann", Some(password));

@@ -12,7 +12,8 @@ fn canaries_get_their_share_until_they_are_promoted() {
     let more = "expose: { http: { host: web.example } }\n\
                 update: { canary: 1, traffic: 10%, min_healthy: 0s }";
     cluster.run(&web(1, 2, more));
-    let (runtime, client) = (runtime(), browser(&cluster, &["web.example"], &[proxy]));
+    let runtime = runtime();
+    let client = browser(&cluster, &["web.example"], &[proxy]);
     wait_for(&runtime, &client, "http://web.example/", "version 1");
     cluster.submit(&web(2, 2, more));
     wait_for(&runtime, &client, "http://web.example/", "version 2");

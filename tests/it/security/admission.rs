@@ -90,7 +90,8 @@ fn a_forbidden_job_is_refused_and_audited_by_every_protocol() {
     let mut cluster = Cluster::empty();
     cluster.set_secure(true);
     let host = cluster.add_server("s1", &[]);
-    let (marathon, master) = (host.port(8080), host.port(5050));
+    let marathon = host.port(8080);
+    let master = host.port(5050);
     for (flag, address) in [("--marathon-addr", marathon), ("--mesos-addr", master)] {
         cluster.arguments("s1").extend([flag.to_owned(), address.to_string()]);
     }
@@ -125,7 +126,8 @@ fn a_forbidden_job_is_refused_and_audited_by_every_protocol() {
         };
 
         let file = format!("job: web\nreplicas: 1\n{}\n", case.job);
-        let (path, yaml) = (format!("/v1/jobs?project={project}"), "application/yaml");
+        let path = format!("/v1/jobs?project={project}");
+        let yaml = "application/yaml";
         let answer = rest.send("POST", &path, &[("content-type", yaml)], file.clone().into());
         check(answer.unwrap().text(), project, "POST /v1/jobs");
 

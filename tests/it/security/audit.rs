@@ -130,7 +130,8 @@ fn a_row_names_the_token_the_member_and_who_had_neither() {
 
     // One list of both servers, in the order of time.
     let output = cluster.orch(&["audit", "--what", "/v1/variables", "--since", "1h"]).ok();
-    let (a, b) = (output.stdout.find("variables/a"), output.stdout.find("variables/b"));
+    let a = output.stdout.find("variables/a");
+    let b = output.stdout.find("variables/b");
     assert!(a.is_some() && a < b, "{output}");
     cluster.kill("s2");
     wait_until("the missing server to be named", LONG, || {

@@ -137,7 +137,8 @@ fn a_row_says_what_was_changed_and_has_no_value() {
     let mut cluster = Cluster::empty();
     cluster.set_secure(true);
     let marathon = crate::marathon::server(&mut cluster, "s1", &["--marathon-anonymous", "admin"]);
-    let (http, pki) = (cluster.http("s1"), Pki::new("web.example"));
+    let http = cluster.http("s1");
+    let pki = Pki::new("web.example");
     let host = pki.text("server.pem") + &pki.text("server.key");
     let last = || rows(&cluster, "s1").into_iter().rfind(|row| row["kind"] == "request").unwrap();
     let details = |row: Value| {
@@ -147,13 +148,15 @@ fn a_row_says_what_was_changed_and_has_no_value() {
     let app = json!({ "id": "/team/app", "cmd": "sleep 9", "env": { "KEY": "hush-env" } });
     marathon.post("/v2/apps", &app).ok();
     marathon.put("/v2/apps/team/app?force=true", &json!({ "instances": 2 })).ok();
-    let (row, listed) = (last(), http.get("/v1/jobs").ok().value()["items"][0].take());
+    let row = last();
+    let listed = http.get("/v1/jobs").ok().value()["items"][0].take();
     let job = json!({ "project": "default", "job": listed["job"], "version": listed["version"] });
     assert_eq!((&row["jobs"], details(row.clone()).as_str()), (&json!([job]), "apps=/team/app"));
     marathon.delete("/v2/apps/team/app?force=true").ok();
     assert!(details(last()).contains("removed_apps=/team/app"), "{}", last());
 
-    let (mut covered, mut wrong) = (BTreeSet::from_iter(WITHOUT.iter().copied()), Vec::new());
+    let mut covered = BTreeSet::from_iter(WITHOUT.iter().copied());
+    let mut wrong = Vec::new();
     let document = http.get("/v1/openapi.json").ok().value();
     for (route, name, body, wanted) in requests(&pki.text("ca.pem"), &host) {
         let answer = send(&http, route.split_once(' ').unwrap(), name, &body);

@@ -41,7 +41,8 @@ impl OnTerminal {
         let shown = Arc::new(Mutex::new(String::new()));
         let to = shown.clone();
         let reader = std::thread::spawn(move || {
-            let (mut near, mut bytes) = (File::from(near), [0; 4096]);
+            let mut near = File::from(near);
+            let mut bytes = [0; 4096];
             while let Ok(read @ 1..) = near.read(&mut bytes) {
                 to.lock().unwrap().push_str(&String::from_utf8_lossy(&bytes[..read]));
             }
@@ -263,7 +264,8 @@ fn text(path: &Path) -> String {
 
 #[test]
 fn contexts_keep_clusters_with_their_tokens() {
-    let (cluster, other) = (Cluster::secure(1), Cluster::start(1));
+    let cluster = Cluster::secure(1);
+    let other = Cluster::start(1);
     let home = Home(cluster.path().join("home"));
     let (authorities, token) = cluster.login("s1").unwrap();
     let address = cluster.api_address("s1");
@@ -313,8 +315,12 @@ fn a_new_cluster_says_how_others_join_on_a_terminal_only() {
     let directory = tempfile::tempdir().unwrap();
     let address = LoopbackAddress::next();
     let dir = text(directory.path());
-    let (api, rpc, zk) = (address.port(7400), address.port(7401), address.port(2181));
-    let (api, rpc, zk) = (api.to_string(), rpc.to_string(), zk.to_string());
+    let api = address.port(7400);
+    let rpc = address.port(7401);
+    let zk = address.port(2181);
+    let api = api.to_string();
+    let rpc = rpc.to_string();
+    let zk = zk.to_string();
     let arguments = ["server", "--name", "s1", "--data-dir", &dir, "--api-addr", &api];
     let arguments = [&arguments[..], &["--rpc-addr", &rpc, "--zk-addr", &zk]].concat();
     let server = OnTerminal::start(&[], &arguments);

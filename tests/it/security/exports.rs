@@ -27,7 +27,8 @@ impl Pki {
             params.not_after = rcgen::date_time_ymd(2040, 1, 1);
             params
         };
-        let (mut authority, key) = (params("ca"), KeyPair::generate().unwrap());
+        let mut authority = params("ca");
+        let key = KeyPair::generate().unwrap();
         authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         authority.key_usages = vec![KeyUsagePurpose::KeyCertSign];
         fs::write(this.path("ca.pem"), authority.self_signed(&key).unwrap().pem()).unwrap();
@@ -86,7 +87,8 @@ fn metrics(cluster: &Cluster) -> String {
 #[test]
 fn rsyslog_reads_the_local_socket_and_gets_a_client_certificate() {
     let address = LoopbackAddress::next();
-    let (pki, foreign) = (Pki::new(&address.to_string()), Pki::new("other"));
+    let pki = Pki::new(&address.to_string());
+    let foreign = Pki::new("other");
     let _rsyslog = rsyslog(&pki, address);
     let mut cluster = Cluster::empty();
     cluster.set_secure(true);
@@ -113,7 +115,8 @@ fn rsyslog_reads_the_local_socket_and_gets_a_client_certificate() {
     let text = metrics(&cluster);
     assert!(text.contains(waiting) && !text.contains(&format!("{waiting} 0")), "{text}");
 
-    let (cert, key) = (foreign.path("client.pem"), foreign.path("client.key"));
+    let cert = foreign.path("client.pem");
+    let key = foreign.path("client.key");
     cluster.arguments("s1").extend(["--audit-cert", &cert, "--audit-key", &key].map(str::to_owned));
     cluster.restart("s1");
     appears(&["check that it trusts the one of --audit-cert"], || cluster.log("s1"));
@@ -125,7 +128,8 @@ fn rsyslog_reads_the_local_socket_and_gets_a_client_certificate() {
     let lost = "orch_audit_lost_rows_total{destination=\"syslog\"} 0";
     appears(&[&format!("{waiting} 0"), &expiry, lost, "kind=\"audit_ca\""], || metrics(&cluster));
 
-    let (dir, other) = (pki.path("unused"), pki.path("server.key"));
+    let dir = pki.path("unused");
+    let other = pki.path("server.key");
     let receiver = format!("tls://{}", address.port(6514));
     let flags = ["--audit-syslog", &receiver, "--audit-cert", &cert];
     let check = |more: &[&str]| orch(&[&["server", "--data-dir", &dir], &flags[..], more].concat());

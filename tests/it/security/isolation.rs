@@ -126,7 +126,8 @@ fn every_way_to_change_a_job_needs_the_permissions_of_its_keys() {
 
 #[test]
 fn names_have_an_owner_in_the_cluster_and_in_the_engine() {
-    let (image, mark) = (require_image(), format!("owned-{}", std::process::id()));
+    let image = require_image();
+    let mark = format!("owned-{}", std::process::id());
     let _volumes = Volumes(mark.clone());
     let (mut cluster, developer) = start();
     cluster.agent("n1", &["--runtime", "docker"]);

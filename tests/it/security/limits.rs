@@ -59,7 +59,8 @@ fn receive(listener: TcpListener, http: bool) -> Arc<Mutex<String>> {
     let kept = received.clone();
     std::thread::spawn(move || {
         for (number, stream) in listener.incoming().flatten().enumerate().take(1000) {
-            let (mut stream, mut text) = (BufReader::new(stream), String::new());
+            let mut stream = BufReader::new(stream);
+            let mut text = String::new();
             while http
                 && !text.ends_with("\r\n\r\n")
                 && stream.read_line(&mut text).unwrap_or(0) > 0
@@ -86,11 +87,12 @@ fn arrives(received: &Mutex<String>, parts: &[&str]) {
 
 #[test]
 fn reads_of_secrets_reach_syslog_and_a_webhook_also_after_an_outage() {
-    let (address, directory) = (LoopbackAddress::next(), tempfile::tempdir().unwrap());
+    let address = LoopbackAddress::next();
+    let directory = tempfile::tempdir().unwrap();
     let token = directory.path().join("token");
     std::fs::write(&token, "hush-webhook\n").unwrap();
-    let (syslog, webhook) =
-        (format!("tcp://{}", address.port(5140)), format!("http://{}/rows", address.port(8088)));
+    let syslog = format!("tcp://{}", address.port(5140));
+    let webhook = format!("http://{}/rows", address.port(8088));
     let flags = ["--audit-syslog", &syslog, "--audit-webhook", &webhook];
     let mut cluster =
         server(&[&flags[..], &["--audit-token-file", token.to_str().unwrap()]].concat());

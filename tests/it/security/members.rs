@@ -280,7 +280,9 @@ fn the_authority_is_replaced_without_a_failed_request() {
     let counts = std::thread::scope(|scope| {
         // Clients that only know the old authority, with a new connection for each request.
         let load = ["s1", "s2", "s3"].map(|server| {
-            let (address, before, token) = (cluster.api_address(server), &before, &login.1);
+            let address = cluster.api_address(server);
+            let before = &before;
+            let token = &login.1;
             let stop = &stop;
             scope.spawn(move || {
                 let mut count = 0;

@@ -7,7 +7,8 @@ fn a_secure_server_answers_pages_under_its_own_names_only() {
     let mut cluster = Cluster::empty();
     cluster.set_secure(true);
     cluster.server("s1", &["--tls-name", "orch.example"]);
-    let (http, address) = (cluster.http("s1"), cluster.api_address("s1"));
+    let http = cluster.http("s1");
+    let address = cluster.api_address("s1");
     let ask = |headers: &[(&str, &str)]| {
         let reply = http.send("GET", "/v1/jobs", headers, Vec::new()).unwrap();
         let code = if reply.status == 200 { "".into() } else { reply.value()["code"].clone() };

@@ -17,7 +17,8 @@ const BACK: &str = "http://127.0.0.1/callback";
 
 /// A cluster at which the people of a provider log in.
 fn with_logins(servers: usize) -> (Cluster, Provider) {
-    let (mut cluster, provider) = (Cluster::empty(), Provider::start(BACK));
+    let mut cluster = Cluster::empty();
+    let provider = Provider::start(BACK);
     cluster.set_secure(true);
     for name in ["s1", "s2"].iter().take(servers) {
         cluster.add_server(name, &[]);
@@ -25,7 +26,8 @@ fn with_logins(servers: usize) -> (Cluster, Provider) {
         cluster.start_member(name);
     }
     cluster.check_leaks_on_drop();
-    let (url, secret) = (provider.url(), provider.secret_file());
+    let url = provider.url();
+    let secret = provider.secret_file();
     let settings =
         ["--client-id", "orch", "--client-secret-file", &secret, "--user-claim", "email"];
     cluster.orch(&[&["issuer", "put", "sso", "--url", &url][..], &settings].concat()).ok();
@@ -79,7 +81,8 @@ fn a_person_logs_in_and_has_the_roles_of_their_groups() {
     let home = cluster.path().join("home").display().to_string();
     let settings = [("ORCH_CONFIG_DIR", home.as_str())];
     let orch = |arguments: &[&str]| orch_with(&settings, arguments, b"");
-    let (address, authorities) = (cluster.api_address("s1"), cluster.login("s1").unwrap().0);
+    let address = cluster.api_address("s1");
+    let authorities = cluster.login("s1").unwrap().0;
     let first = ["--addr", &address, "--cacert", authorities.to_str().unwrap()];
     let refused = log_in(&settings, &first, &provider, "bob", false).code(4);
     refused.says(&["user:sso/bob@example.org has no role: claim groups has \"guests\""]);
@@ -201,19 +204,22 @@ fn a_client_certificate_names_a_user_and_their_groups() {
         settings.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         CertifiedIssuer::self_signed(settings, KeyPair::generate().unwrap()).unwrap()
     };
-    let (own, foreign) = (authority(), authority());
+    let own = authority();
+    let foreign = authority();
     let [authorities, file] = ["corp.pem", "ann.pem"].map(|name| cluster.path().join(name));
     std::fs::write(&authorities, own.pem()).unwrap();
     cluster.orch(&["issuer", "put", "corp", "--client-ca", authorities.to_str().unwrap()]).ok();
     cluster.orch(&["role", "bind", "viewer", "group:corp/ops"]).ok();
     let whoami = |issuer: &CertifiedIssuer<'_, KeyPair>, until: i32| {
-        let (mut settings, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
+        let mut settings = CertificateParams::default();
+        let key = KeyPair::generate().unwrap();
         settings.distinguished_name.push(DnType::CommonName, "ann");
         settings.distinguished_name.push(DnType::OrganizationName, "ops");
         settings.not_after = date_time_ymd(until, 1, 1);
         let certificate = settings.signed_by(&key, issuer).unwrap();
         std::fs::write(&file, certificate.pem() + &key.serialize_pem()).unwrap();
-        let (address, trusted) = (cluster.api_address("s1"), cluster.login("s1").unwrap().0);
+        let address = cluster.api_address("s1");
+        let trusted = cluster.login("s1").unwrap().0;
         let settings = [
             ("ORCH_ADDR", address.as_str()),
             ("ORCH_CACERT", trusted.to_str().unwrap()),

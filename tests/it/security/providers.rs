@@ -66,13 +66,15 @@ impl Logins {
         });
         let answer = json!({ "issuer": "sso", "redirect_uri": BACK, "ticket": begun["ticket"], "answer": answer });
         let reply = self.nobody.json("POST", "/v1/login/finish", &answer);
-        let (status, reply) = (reply.status, reply.value());
+        let status = reply.status;
+        let reply = reply.value();
         let Some(secret) = reply["secret"].as_str() else {
             return format!("{status} {}", reply["detail"].as_str().unwrap());
         };
         // On a connection of its own, which ends with the login.
         let who = self.cluster.http("s1").with_token(Some(secret)).get("/v1/whoami").ok().value();
-        let (name, warning) = (who["name"].as_str().unwrap(), reply["warning"].as_str());
+        let name = who["name"].as_str().unwrap();
+        let warning = reply["warning"].as_str();
         format!("{status} {name} {} {}.", who["groups"], warning.unwrap_or("no warning"))
     }
 
@@ -236,7 +238,8 @@ fn keys_are_read_over_tls(logins: &Logins) {
     put(&logins.provider.url, &[]).code(4).says(&["more than 5 redirects"]);
     logins.provider.behavior().keys_at = None;
 
-    let (host, directory) = (LoopbackAddress::next(), logins.cluster.path());
+    let host = LoopbackAddress::next();
+    let directory = logins.cluster.path();
     let openssl = |arguments: String| {
         let mut command = Command::new("openssl");
         command.args(arguments.split_whitespace()).current_dir(directory);
@@ -250,12 +253,14 @@ fn keys_are_read_over_tls(logins: &Logins) {
         (format!("/CN={ip} -addext subjectAltName=DNS:id.example"), Some("add this one")),
     ];
     for (port, (subject, refusal)) in (9001..).zip(names) {
-        let (address, files) = (host.port(port), format!("{port}.pem"));
+        let address = host.port(port);
+        let files = format!("{port}.pem");
         let made =
             openssl(format!("{request} -subj {subject} -out {files} -keyout {port}.key")).output();
         assert!(made.as_ref().unwrap().status.success(), "{made:?}");
         // One answer is both its discovery document and its key set.
-        let (url, path) = (format!("https://{address}/{port}"), ".well-known/openid-configuration");
+        let url = format!("https://{address}/{port}");
+        let path = ".well-known/openid-configuration";
         let document = json!({ "issuer": url, "jwks_uri": format!("{url}/{path}"), "keys": [] });
         let file = directory.join(format!("{port}/{path}"));
         std::fs::create_dir_all(file.parent().unwrap()).unwrap();
@@ -283,7 +288,8 @@ fn the_device_flow_waits_for_its_confirmation_at_any_server() {
     let logins = Logins::start(&["s1", "s2"]);
     let Logins { cluster, provider, nobody, .. } = &logins;
     let home = cluster.path().join("home").display().to_string();
-    let (address, authorities) = (cluster.api_address("s2"), cluster.login("s2").unwrap().0);
+    let address = cluster.api_address("s2");
+    let authorities = cluster.login("s2").unwrap().0;
     let log_in = |second_ms: &str, errors: &[(u16, &str)]| {
         let error = |(status, code): &(u16, &str)| match *code {
             "" => (*status, Value::Null),
@@ -328,7 +334,8 @@ fn the_device_flow_waits_for_its_confirmation_at_any_server() {
     let poll = |http: &Http, ticket: &str| {
         http.json("POST", "/v1/login/device/finish", &json!({ "issuer": "sso", "ticket": ticket }))
     };
-    let (other, ticket) = (cluster.http("s2").with_token(None), begun["ticket"].as_str().unwrap());
+    let other = cluster.http("s2").with_token(None);
+    let ticket = begun["ticket"].as_str().unwrap();
     provider.behavior().errors = [(400, json!({ "error": "slow_down", "interval": 20 }))].into();
     let slower = poll(&other, ticket);
     assert_eq!(
@@ -342,7 +349,8 @@ fn the_device_flow_waits_for_its_confirmation_at_any_server() {
 
     // While the provider does not answer, requests beyond the limit don't reach it.
     std::thread::scope(|scope| {
-        let (stalled, (done, answers)) = (provider.behavior(), std::sync::mpsc::channel());
+        let stalled = provider.behavior();
+        let (done, answers) = std::sync::mpsc::channel();
         for done in vec![done; ISSUER_REQUESTS_MAX + 1] {
             scope.spawn(move || done.send(poll(nobody, "other code").text()));
         }

@@ -140,7 +140,8 @@ fn a_job_deploys_with_a_token_that_is_renewed_and_ends_with_its_node() {
         let said = ask(&first, "/v1/whoami");
         if said.contains("token of a job expired") { Ok(()) } else { Err(said) }
     });
-    let (address, trusted) = (cluster.api_address("s1"), cluster.login("s1").unwrap().0);
+    let address = cluster.api_address("s1");
+    let trusted = cluster.login("s1").unwrap().0;
     let settings = [
         ("ORCH_ADDR", &*address),
         ("ORCH_CACERT", trusted.to_str().unwrap()),

@@ -51,7 +51,8 @@ fn roles_in_several_projects_show_those_and_no_others() {
              command: ls\ntrigger: {{ cron: '0 3 * * *' }}\n"
         );
         let send = |method, path: &str, body: &str| {
-            let (path, kind) = (format!("{path}?project={project}"), "application/yaml");
+            let path = format!("{path}?project={project}");
+            let kind = "application/yaml";
             admin.send(method, &path, &[("content-type", kind)], body.into()).unwrap().ok();
         };
         send("POST", "/v1/jobs", &jobs);
@@ -68,7 +69,8 @@ fn roles_in_several_projects_show_those_and_no_others() {
     let both = cluster.orch(&["token", "create", "both"]).ok().says(&[roles]).stdout;
     let own = cluster.orch(&["token", "create", "own", "--role", "developer", "-p", "blog"]).ok();
     let own = own.says(&["developer in project blog, developer in project shop (binding)"]).stdout;
-    let (token, own) = (both.trim(), admin.with_token(Some(own.trim())));
+    let token = both.trim();
+    let own = admin.with_token(Some(own.trim()));
     let both = admin.with_token(Some(token));
 
     let time = jiff::Timestamp::from_second(at).unwrap();

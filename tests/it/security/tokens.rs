@@ -91,7 +91,8 @@ fn a_token_is_known_and_revoked_on_all_servers() {
 #[test]
 fn requests_without_a_token_may_do_what_everybody_may() {
     let cluster = Cluster::secure(1);
-    let (admin, nobody) = (cluster.http("s1"), cluster.http("s1").with_token(None));
+    let admin = cluster.http("s1");
+    let nobody = cluster.http("s1").with_token(None);
     assert_eq!(nobody.get("/metrics").status, 401);
     let request = json!({ "name": "everybody", "allow": ["read:metrics"] });
     let created = admin.json("POST", "/v1/tokens", &request).ok().value();

@@ -10,7 +10,8 @@ fn words(line: &str) -> Vec<&str> {
 
 #[test]
 fn create_refuses_what_exists_and_put_does_not() {
-    let (cluster, git) = (Cluster::secure(1), GitServer::start());
+    let cluster = Cluster::secure(1);
+    let git = GitServer::start();
     git.commit("Begin", &[("README", "")]);
     let orch = |line: &str| cluster.orch(&words(line));
     let file = |text| cluster.job_file(text);

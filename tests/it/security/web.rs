@@ -34,7 +34,8 @@ fn another_certificate_is_served_and_read_again_when_it_changes() {
     let mut cluster = Cluster::empty();
     cluster.set_secure(true);
     let path = |name: &str| files.path().join(name).display().to_string();
-    let (cert, key) = (path("cert.pem"), path("key.pem"));
+    let cert = path("cert.pem");
+    let key = path("key.pem");
     let address = cluster.add_server("s1", &["--tls-cert", &cert, "--tls-key", &key]);
     let first = write_pair(files.path(), &address.to_string());
     cluster.spawn("s1");
@@ -61,7 +62,8 @@ fn another_certificate_is_served_and_read_again_when_it_changes() {
 fn clients_of_zookeeper_get_the_cluster_s_certificate() {
     let mut cluster = Cluster::empty();
     cluster.set_secure(true);
-    let (zk, name) = (LoopbackAddress::next().port(2281).to_string(), "zk.example");
+    let zk = LoopbackAddress::next().port(2281).to_string();
+    let name = "zk.example";
     cluster.server("s1", &["--zk-tls-addr", &zk, "--tls-name", name]);
     let mut roots = RootCertStore::empty();
     let file = cluster.login("s1").unwrap().0;

@@ -74,7 +74,8 @@ async fn the_leader_asks_for_the_reports_whose_digests_differ() {
     unknown.id.0 += 1;
     for (report, differs) in [(known, false), (unready, true), (other_task, true), (unknown, true)]
     {
-        let (alloc, digest) = (report.id.0, orch::rpc::digest::of_report(&report).unwrap());
+        let alloc = report.id.0;
+        let digest = orch::rpc::digest::of_report(&report).unwrap();
         let digests = vec![v1::ReportDigest { alloc, digest }];
         agent
             .say(from_agent::Message::ReportDigests(v1::ReportDigests { sequence, digests }))
@@ -357,7 +358,8 @@ async fn after_a_restore_agents_receive_everything_again() {
     server.run(1).await;
     agent.order_to_run().await;
 
-    let (length, checksum) = (saved.len() as u64, xxhash_rust::xxh3::xxh3_64(&saved));
+    let length = saved.len() as u64;
+    let checksum = xxhash_rust::xxh3::xxh3_64(&saved);
     server.propose(Command::RestoreChunk { offset: 0, bytes: saved }).await;
     server.propose(Command::RestoreCommit { length, checksum, keep_zk: false }).await;
     assert_eq!(agent.sync().await, v1::Sync::default());

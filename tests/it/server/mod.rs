@@ -87,7 +87,8 @@ async fn member(number: usize, join: Vec<String>, config: Config) -> Member {
     let addr = listener.local_addr().unwrap().to_string();
     let data = tempfile::tempdir().unwrap();
     let metrics = Metrics::new().unwrap();
-    let (env, clock) = (Env::machine(), SystemClock::shared());
+    let env = Env::machine();
+    let clock = SystemClock::shared();
     let consensus_config = orch::consensus::Config {
         data_dir: data.path().to_owned(),
         name: format!("s{number}").parse().unwrap(),

@@ -11,7 +11,8 @@ use crate::support::git_server::GitServer;
 #[test]
 fn a_source_has_its_roles_up_to_its_maker_and_is_audited() {
     let shop = Fixture::new(Cluster::secure(1));
-    let (first, author) = (shop.start_web(0, ""), "Ada <ada@example.com>");
+    let first = shop.start_web(0, "");
+    let author = "Ada <ada@example.com>";
     let audit = || orch(&shop.cluster, "audit --who source:shop/shop -o json").ok();
     wait_for_text(&first, || audit().stdout);
     audit().says(&["SYNC /v1/sources/shop", author, "\"web\""]);
@@ -52,7 +53,8 @@ fn webhooks_of_github_gitlab_and_gitea_cause_a_poll() {
     let shop = Fixture::new(Cluster::secure(1));
     shop.start_web(0, "--every 1h");
     let hook = shop.orch("source hook shop -o json").ok().json();
-    let (secret, body) = (hook["secret"].as_str().unwrap(), br#"{"ref": "refs/heads/main"}"#);
+    let secret = hook["secret"].as_str().unwrap();
+    let body = br#"{"ref": "refs/heads/main"}"#;
     let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes()), body);
     let signature: String = tag.as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
     for (header, value) in [

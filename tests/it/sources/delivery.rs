@@ -71,7 +71,8 @@ fn a_poll_without_a_change_is_one_request_and_no_log_entry() {
     let index = || shop.http.get("/v1/sources").ok().headers["orch-index"].clone();
     // A new cluster has entries of its own at first.
     wait_until("a whole poll without a log entry", SHORT, || {
-        let (before, requests) = (index(), shop.git.state().requests);
+        let before = index();
+        let requests = shop.git.state().requests;
         shop.wait_for_request(requests + 1);
         let sent = shop.git.state().requests - requests;
         if index() == before { Ok(()) } else { Err(format!("entries in {sent} requests")) }

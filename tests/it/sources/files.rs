@@ -20,7 +20,8 @@ fn all_kinds_of_files_are_applied_in_order_and_a_mistake_changes_nothing() {
         ("envs/prod/up.yaml", "groups: [{ name: a, rules: [{ alert: ShopDown, expr: up == 0 }] }]"),
         ("envs/test/broken.yaml", "["),
     ];
-    let (first, url) = (shop.git.commit("Open the shop", &files), &shop.git.url);
+    let first = shop.git.commit("Open the shop", &files);
+    let url = &shop.git.url;
     shop.orch(&format!(
         "source put shop --git {url} --ref main --path envs/prod --every 1m --prune"
     ))
@@ -40,7 +41,8 @@ fn all_kinds_of_files_are_applied_in_order_and_a_mistake_changes_nothing() {
         ("project: other", "envs/prod/z.yaml:3", "the source is in shop"),
         ("privileged: true", "envs/prod/z.yaml:1", "policy plain"),
     ] {
-        let (web, wrong) = (service("web", 0, "two"), format!("job: z\nimage: z:1\n{line}\n"));
+        let web = service("web", 0, "two");
+        let wrong = format!("job: z\nimage: z:1\n{line}\n");
         let files = [
             ("envs/prod/values.yaml", "variables: { db/host: db2 }\n"),
             ("envs/prod/web.yaml", web.as_str()),
@@ -126,7 +128,9 @@ fn only_a_new_collision_of_applications_and_a_definition_that_is_no_longer_recog
             "services: {{ {name}-db: {{ image: a, scale: 0, volumes: ['data:/d'] }} }}\nvolumes: {{ data: }}\n"
         )
     };
-    let (wiki, blog, web) = (application("wiki"), application("blog"), service("web", 0, "one"));
+    let wiki = application("wiki");
+    let blog = application("blog");
+    let web = service("web", 0, "one");
     let files = [
         ("wiki/compose.yaml", wiki.as_str()),
         ("wiki/package.json", "{}"),

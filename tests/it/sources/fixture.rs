@@ -40,8 +40,8 @@ impl Fixture {
 
     #[track_caller]
     pub fn put(&self, source: &str, flags: &str) {
-        let ((project, name), url) =
-            (source.split_once('/').unwrap_or((source, source)), &self.git.url);
+        let (project, name) = source.split_once('/').unwrap_or((source, source));
+        let url = &self.git.url;
         let line =
             format!("source put {name} --git {url} --ref main -p {project} --detach {flags}");
         orch(&self.cluster, line.trim()).ok();

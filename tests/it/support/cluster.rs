@@ -442,8 +442,8 @@ impl Cluster {
             let address = format!("http://{address}");
             return orch_with(&[("ORCH_ADDR", &address)], arguments, input);
         };
-        let (address, authorities) =
-            (format!("https://{address}"), authorities.display().to_string());
+        let address = format!("https://{address}");
+        let authorities = authorities.display().to_string();
         let clock = self.clock_environment();
         let mut environment = vec![
             ("ORCH_ADDR", address.as_str()),

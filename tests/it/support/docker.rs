@@ -254,7 +254,8 @@ impl Container {
     /// Starts one that serves `hello`.
     pub fn of_mesos(name: &str, task: &str, label: bool, address: &str, port: u16) -> Self {
         let label = if label { format!("MESOS_TASK_ID={task}") } else { "other=x".to_owned() };
-        let (task, publish) = (format!("MESOS_TASK_ID={task}"), format!("{address}:{port}:8080"));
+        let task = format!("MESOS_TASK_ID={task}");
+        let publish = format!("{address}:{port}:8080");
         let script =
             "echo up; mkdir -p /www; echo hello >/www/index.html; exec httpd -f -p 8080 -h /www";
         let id = docker(&[

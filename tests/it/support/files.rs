@@ -39,10 +39,12 @@ impl FileServer {
         let listener = TcpListener::bind(LoopbackAddress::next().port(0)).unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
         let requests = Arc::<Mutex<Vec<String>>>::default();
-        let (root, log) = (dir.clone(), requests.clone());
+        let root = dir.clone();
+        let log = requests.clone();
         std::thread::spawn(move || {
             for stream in listener.incoming().flatten() {
-                let (root, log) = (root.clone(), log.clone());
+                let root = root.clone();
+                let log = log.clone();
                 std::thread::spawn(move || serve(stream, &root, &log));
             }
         });

@@ -138,7 +138,8 @@ impl Http {
         }
         let exchange = self.runtime.spawn(async {
             let response = request.send().await.map_err(|error| format!("{error:?}"))?;
-            let (status, headers) = (response.status().as_u16(), response.headers().clone());
+            let status = response.status().as_u16();
+            let headers = response.headers().clone();
             let body = response.bytes().await.map_err(|error| format!("{error:?}"))?.to_vec();
             Ok(Reply { status, headers, body })
         });

@@ -21,7 +21,8 @@ pub fn has_value(bytes: &[u8]) -> bool {
 
 /// The files below a directory that have one, and the processes with one in their arguments.
 pub fn leaks(directory: &Path) -> Vec<String> {
-    let (mut found, mut pending) = (Vec::new(), vec![directory.to_owned()]);
+    let mut found = Vec::new();
+    let mut pending = vec![directory.to_owned()];
     while let Some(path) = pending.pop() {
         if path.is_symlink() {
             continue;

@@ -62,8 +62,8 @@ impl MockProvider {
         let runtime = runtime.worker_threads(1).enable_all().build().unwrap();
         let address = LoopbackAddress::next().port(9000);
         let listener = runtime.block_on(tokio::net::TcpListener::bind(address)).unwrap();
-        let (url, behavior) =
-            (format!("http://{address}/"), Arc::<Mutex<ProviderBehavior>>::default());
+        let url = format!("http://{address}/");
+        let behavior = Arc::<Mutex<ProviderBehavior>>::default();
         let router =
             axum::Router::new().fallback(answer).with_state((url.clone(), behavior.clone()));
         runtime.spawn(async { axum::serve(listener, router).await });

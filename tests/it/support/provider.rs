@@ -26,8 +26,8 @@ pub struct Provider {
 impl Provider {
     /// Sends browsers back to this address; to any port, if it is a loopback one.
     pub fn start(redirect_uri: &str) -> Self {
-        let (address, directory) =
-            (LoopbackAddress::next().port(9000), tempfile::tempdir().unwrap());
+        let address = LoopbackAddress::next().port(9000);
+        let directory = tempfile::tempdir().unwrap();
         let mut provider =
             Self { address, redirect_uri: redirect_uri.into(), directory, process: None };
         provider.restart("RS256");

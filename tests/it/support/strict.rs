@@ -36,7 +36,8 @@ pub fn connect_with(
 ) {
     let trusted = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&trusted, authority).unwrap();
-    let (host, port) = (address.ip().to_string(), address.port().to_string());
+    let host = address.ip().to_string();
+    let port = address.port().to_string();
     let mut openssl = Command::new("openssl");
     openssl.envs(environment.iter().cloned());
     openssl.args(["s_client", "-x509_strict", "-verify_return_error", "-connect"]);

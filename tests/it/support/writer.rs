@@ -43,7 +43,8 @@ impl Writers {
         let acknowledged = Arc::new(Mutex::new(Vec::new()));
         let tasks = (0..count)
             .map(|writer| {
-                let (stop, acknowledged) = (stop.clone(), acknowledged.clone());
+                let stop = stop.clone();
+                let acknowledged = acknowledged.clone();
                 runtime.spawn(write(writer, servers.to_vec(), stop, acknowledged))
             })
             .collect();

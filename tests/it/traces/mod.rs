@@ -61,7 +61,8 @@ fn wait_for_warning(cluster: &Cluster, text: &str) {
 
 #[test]
 fn a_trace_stays_connected_through_a_follower_and_a_new_leader() {
-    let (registry, address) = (Registry::start(), LoopbackAddress::next());
+    let registry = Registry::start();
+    let address = LoopbackAddress::next();
     let mut cluster = Cluster::empty();
     let headers = cluster.path().join("headers").display().to_string();
     std::fs::write(&headers, format!("Authorization: Bearer {SECRET}\n")).unwrap();
@@ -77,8 +78,8 @@ fn a_trace_stays_connected_through_a_follower_and_a_new_leader() {
     cluster.wait_for_node("n1", "ready");
     let leader = cluster.leader();
     let follower = cluster.servers().into_iter().find(|name| *name != leader).unwrap();
-    let (url, parent) =
-        (format!("http://{}", cluster.api_address(&follower)), format!("00-{TRACE}-{CALLER}-01"));
+    let url = format!("http://{}", cluster.api_address(&follower));
+    let parent = format!("00-{TRACE}-{CALLER}-01");
     let environment = [("ORCH_ADDR", url.as_str()), ("TRACEPARENT", parent.as_str())];
 
     // The collector accepts connections and never answers; then it is gone.

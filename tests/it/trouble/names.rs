@@ -34,8 +34,10 @@ impl Named {
     }
 
     fn server(&mut self, number: u8) {
-        let (api, rpc) = (format!("10.9.0.10{number}:7400"), format!("10.9.0.10{number}:7401"));
-        let (name, advertised) = (format!("s{number}"), format!("s{number}.{DOMAIN}:7401"));
+        let api = format!("10.9.0.10{number}:7400");
+        let rpc = format!("10.9.0.10{number}:7401");
+        let name = format!("s{number}");
+        let advertised = format!("s{number}.{DOMAIN}:7401");
         let first = format!("s1.{DOMAIN}:7401");
         let mut arguments =
             vec!["server", "--api-addr", &api, "--rpc-addr", &rpc, "--advertise-rpc", &advertised];

@@ -43,7 +43,8 @@ fn a_server_put_back_from_an_older_copy_stops_and_says_why() {
             .json("PUT", &format!("/v1/variables/{path}"), &serde_json::json!(1))
             .ok();
     };
-    let (data, copy) = (cluster.member(&victim).data_dir.clone(), cluster.path().join("copy"));
+    let data = cluster.member(&victim).data_dir.clone();
+    let copy = cluster.path().join("copy");
     write(&cluster, "early");
     cluster.stop(&victim);
     let copied = std::process::Command::new("cp").arg("-a").args([&data, &copy]).status().unwrap();
@@ -74,7 +75,8 @@ fn a_server_with_writes_that_the_majority_has_forgotten_stops_and_says_why() {
     let leader = cluster.leader();
     let mut others = cluster.servers();
     others.retain(|server| *server != leader);
-    let (data, copy) = (cluster.member(&others[0]).data_dir.clone(), cluster.path().join("copy"));
+    let data = cluster.member(&others[0]).data_dir.clone();
+    let copy = cluster.path().join("copy");
     cluster.stop(&others[0]);
     let copied = std::process::Command::new("cp").arg("-a").args([&data, &copy]).status().unwrap();
     assert!(copied.success());

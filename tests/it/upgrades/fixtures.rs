@@ -292,7 +292,8 @@ fn the_data_directory_of_every_release_is_opened() {
 #[test]
 fn strict_clients_accept_the_authorities_of_every_release() {
     for (path, manifest) in releases().into_iter().filter(|(_, one)| one.secure.is_some()) {
-        let ((mut cluster, _), name) = (server_at(&manifest), &manifest.server);
+        let (mut cluster, _) = server_at(&manifest);
+        let name = &manifest.server;
         unpack(&path.join("data.tar.gz"), &cluster.member(name).data_dir);
         cluster.start_member(name);
         for count in [2, 3] {
@@ -304,7 +305,8 @@ fn strict_clients_accept_the_authorities_of_every_release() {
                 let issuer = std::fs::read_to_string(cluster.login(name).unwrap().0).unwrap();
                 if issuer.starts_with(&certificate(&rows[0])) { Ok(()) } else { Err(issuer) }
             });
-            let (clock, address) = (cluster.clock_environment(), cluster.api_address(name));
+            let clock = cluster.clock_environment();
+            let address = cluster.api_address(name);
             for row in rows {
                 strict::connect_with(&clock, address.parse().unwrap(), None, &certificate(row));
             }

@@ -42,7 +42,8 @@ fn start_stripped(cluster: &mut Cluster) -> PathBuf {
 
 /// A program that prints `version` for `orch version`, and fails as a server.
 fn broken(cluster: &Cluster, version: &str) -> PathBuf {
-    let (source, program) = (cluster.path().join("broken.c"), cluster.path().join("orch"));
+    let source = cluster.path().join("broken.c");
+    let program = cluster.path().join("orch");
     let text = format!(
         "#include <stdio.h>\nint main(int n, char **_) {{ puts(\"{version}\"); return n != 2; }}"
     );
@@ -82,7 +83,8 @@ fn servers_are_upgraded_in_turn_and_a_failure_stops_at_the_first() {
     };
     let running = replica(&cluster);
     cluster.orch(&["server", "transfer", "s1"]).ok();
-    let (old, instances) = (of_all(&cluster, "sha256"), of_all(&cluster, "instance"));
+    let old = of_all(&cluster, "sha256");
+    let instances = of_all(&cluster, "instance");
 
     let url = published(&broken(&cluster, "orch 9.0.0 x"));
     upgrade(&cluster, &url, &["--sha256", &"0".repeat(64)]).code(1).says(&["its SHA-256 is"]);
@@ -131,7 +133,8 @@ fn servers_are_upgraded_in_turn_and_a_failure_stops_at_the_first() {
 fn what_is_no_program_or_not_allowed_changes_nothing() {
     let mut cluster = Cluster::secure(1);
     let instance = of_all(&cluster, "instance");
-    let (text, cut) = (cluster.path().join("text"), cluster.path().join("cut"));
+    let text = cluster.path().join("text");
+    let cut = cluster.path().join("cut");
     fs::write(&text, "!<arch>\n").unwrap();
     fs::write(&cut, b"\x1f\x8b\x08").unwrap();
     upgrade(&cluster, &text, &[]).code(1).says(&["neither a program nor an archive", "apt"]);

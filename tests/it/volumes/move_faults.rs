@@ -34,8 +34,10 @@ impl MovingDatabase {
     fn start(servers: usize) -> Self {
         let mut cluster = Cluster::secure(servers);
         cluster.agent("n1", &["--runtime", "process"]);
-        let (shell, directory) = (Shell::admin(&cluster), tempfile::tempdir().unwrap());
-        let (shared, bin) = (directory.path().display().to_string(), postgres());
+        let shell = Shell::admin(&cluster);
+        let directory = tempfile::tempdir().unwrap();
+        let shared = directory.path().display().to_string();
+        let bin = postgres();
         std::fs::write(directory.path().join("server"), SERVER).unwrap();
         shell.run(&format!("chmod 777 {shared}; chmod 711 {}", cluster.path().display())).ok();
         cluster.submit(&format!(
@@ -75,7 +77,8 @@ impl MovingDatabase {
 
     /// Begins a move, and returns in this phase of it.
     fn move_until(&self, phase: &str, bandwidth: &str) {
-        let ([from, to], shared) = (self.nodes, &self.shared);
+        let [from, to] = self.nodes;
+        let shared = &self.shared;
         let [old, new] = [from, to].map(|node| self.volumes(node) + "/db-data");
         let begin = format!(
             "touch {shared}/{phase}; rm -f {new}/first; head -c 12M /dev/urandom > {old}/first
@@ -120,7 +123,8 @@ impl MovingDatabase {
 
     /// The source gets no new work meanwhile, as in a drain.
     fn fill_target(&self, phase: &str, bandwidth: &str) {
-        let (from, target) = (self.nodes[0], self.volumes(self.nodes[1]));
+        let from = self.nodes[0];
+        let target = self.volumes(self.nodes[1]);
         let _disk = SmallDisk::mount(target.as_ref(), "100m");
         self.shell.run(&format!("orch node eligible {from} off")).ok();
         self.move_until(phase, bandwidth);

@@ -33,7 +33,8 @@ fn an_application_moves_with_all_its_volumes_and_follows_a_drain_back() {
     append("n1");
     let [old, new] =
         [&one, &two].map(|socket| socket.with_file_name("data/volumes/shop_data/_data"));
-    let (old, new) = (old.display(), new.display());
+    let old = old.display();
+    let new = new.display();
     shell
         .run(&format!("cd {old}; head -c 8M /dev/urandom > big; ln big same; setfacl -m u:7:r ."))
         .ok();

@@ -16,9 +16,10 @@ fn a_run_reports_what_has_happened() {
 }
 
 fn runs_take_turns_with_a_batch_job(cluster: &Cluster) {
-    let (log, go) = (cluster.path().join("loaded"), cluster.path().join("go"));
-    let (shown, wait) =
-        (log.display(), format!("until test -e {}; do sleep 0.05; done", go.display()));
+    let log = cluster.path().join("loaded");
+    let go = cluster.path().join("go");
+    let shown = log.display();
+    let wait = format!("until test -e {}; do sleep 0.05; done", go.display());
     let file = format!(
         "job: loader\ncommand: [sh, -c, 'test -n \"$DAY\" || exit 0; echo start $DAY >> {shown}; {wait}; \
          echo done $DAY >> {shown}']\n---\njob: daily\ninputs: {{ day: string }}\n\
@@ -69,7 +70,8 @@ fn a_webhook_follows_overlap(cluster: &Cluster) {
         );
         run(cluster, &file).ok();
         let made = cluster.orch(&["runs", "hook", overlap, "-o", "json"]).ok().json();
-        let (path, secret) = (made["path"].as_str().unwrap(), made["secret"].as_str().unwrap());
+        let path = made["path"].as_str().unwrap();
+        let secret = made["secret"].as_str().unwrap();
         let call = || {
             let body = br#"{ "v": 1 }"#.to_vec();
             cluster.http("s1").send("POST", path, &[("x-gitlab-token", secret)], body).unwrap()

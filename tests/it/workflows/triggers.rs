@@ -80,7 +80,8 @@ fn a_program_starts_a_run_with_its_secret() {
         )
         .ok();
     let made = cluster.orch(&["runs", "hook", "caller", "-o", "json"]).ok().json();
-    let (path, secret) = (made["path"].as_str().unwrap(), made["secret"].as_str().unwrap());
+    let path = made["path"].as_str().unwrap();
+    let secret = made["secret"].as_str().unwrap();
     let nobody = http.with_token(None);
     let call = |headers: &[(&str, &str)], body: &Value| {
         nobody.send("POST", path, headers, body.to_string().into_bytes()).unwrap()

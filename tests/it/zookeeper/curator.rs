@@ -77,7 +77,8 @@ impl Drop for Curator {
 /// Data, ACL and stat of all znodes, without those of the latch, which Curator creates anew.
 fn whole_tree(server: SocketAddr) -> BTreeMap<String, (Vec<u8>, Vec<Acl>, Stat)> {
     let mut client = connect(server);
-    let (mut tree, mut next) = (BTreeMap::new(), vec!["/".to_owned()]);
+    let mut tree = BTreeMap::new();
+    let mut next = vec!["/".to_owned()];
     while let Some(path) = next.pop() {
         let listed = client.call(Op::GetChildren, &WatchRequest { path: &path, watch: false });
         let listed = listed.unwrap().unwrap();
@@ -158,7 +159,8 @@ fn curator_keeps_its_chroot_and_finds_its_way_back() {
     curator.ask("config");
     assert_eq!(curator.ask("servers"), servers);
     curator.ask("create /after");
-    let (session, here) = (curator.ask("session"), whole_tree(endpoint));
+    let session = curator.ask("session");
+    let here = whole_tree(endpoint);
     assert!(
         here.contains_key("/tenant/after") && !here.contains_key("/after"),
         "{:?}",

@@ -131,7 +131,9 @@ fn an_epoch_in_which_nothing_was_written_keeps_nobody_out() {
         assert!(come(epoch | 1).await.is_err(), "it has seen a write that never came here");
         let mut wire = come(epoch).await.unwrap();
         // Of what it watched, it is told what has changed here.
-        let (data, exist, child) = (vec!["/app", "/app/a"], Vec::new(), Vec::new());
+        let data = vec!["/app", "/app/a"];
+        let exist = Vec::new();
+        let child = Vec::new();
         let watches = SetWatchesRequest { relative_zxid: epoch, data, exist, child };
         wire.to.add_request(-8, Op::SetWatches.number(), &watches);
         wire.to.flush().await.unwrap();
@@ -162,9 +164,11 @@ impl LossyWay {
     fn to(server: &str, max: usize, hangs: bool) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
-        let (lost, stop) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicBool::new(false)));
+        let lost = Arc::new(AtomicUsize::new(0));
+        let stop = Arc::new(AtomicBool::new(false));
         let server = server.trim_start_matches("http://").to_owned();
-        let (counted, stopped) = (lost.clone(), stop.clone());
+        let counted = lost.clone();
+        let stopped = stop.clone();
         let accepting = std::thread::spawn(move || {
             for stream in listener.incoming() {
                 if stopped.load(Ordering::SeqCst) {
@@ -197,7 +201,8 @@ fn carry(client: &TcpStream, server: &TcpStream, lost: &AtomicUsize, max: usize,
     let loses = AtomicBool::new(false);
     let loses = &loses;
     std::thread::scope(|scope| {
-        let (mut from, mut to) = (server, client);
+        let mut from = server;
+        let mut to = client;
         scope.spawn(move || {
             let mut block = [0; 64 << 10];
             while let Ok(count @ 1..) = from.read(&mut block) {
@@ -215,8 +220,10 @@ fn carry(client: &TcpStream, server: &TcpStream, lost: &AtomicUsize, max: usize,
             }
             let _ = (from.shutdown(Shutdown::Both), to.shutdown(Shutdown::Both));
         });
-        let (mut from, mut to) = (client, server);
-        let (mut block, mut said) = ([0; 64 << 10], Vec::new());
+        let mut from = client;
+        let mut to = server;
+        let mut block = [0; 64 << 10];
+        let mut said = Vec::new();
         while let Ok(count @ 1..) = from.read(&mut block) {
             said.extend_from_slice(&block[..count]);
             let asks = said.windows(b"\"cut_over\"".len()).any(|words| words == b"\"cut_over\"");

@@ -252,7 +252,8 @@ fn the_same_rows_give_the_same_file() {
     let dir = DataDir::find(zookeeper.data_dir(0), None).unwrap();
     for file in dir.snapshots() {
         let bytes = fs::read(&file.path).unwrap();
-        let (mut sessions, mut acls) = (Vec::new(), Vec::new());
+        let mut sessions = Vec::new();
+        let mut acls = Vec::new();
         let mut nodes = Vec::new();
         let mut reader = SnapshotReader::open(bytes.as_slice()).unwrap();
         while let Some(row) = reader.next_row().unwrap() {
@@ -266,7 +267,9 @@ fn the_same_rows_give_the_same_file() {
         }
         let mut writer = SnapshotWriter::new(Vec::new(), sessions.iter(), acls.iter()).unwrap();
         for (path, data, acl, stat) in &nodes {
-            let (data, acl, stat) = (data.as_deref(), *acl, *stat);
+            let data = data.as_deref();
+            let acl = *acl;
+            let stat = *stat;
             writer.node(&NodeRow { path, data, acl, stat }).unwrap();
         }
         let written = writer.finish(reader.tail().unwrap()).unwrap();

@@ -130,7 +130,8 @@ fn many(nodes: usize) -> tempfile::TempDir {
 fn with_nodes(nodes: usize, bytes: usize) -> tempfile::TempDir {
     let target = tempfile::tempdir().unwrap();
     let file = File::create(target.path().join("snapshot.100000000")).unwrap();
-    let (sessions, acls): ([SessionRow; 0], [AclRow; 0]) = ([], []);
+    let sessions: [SessionRow; 0] = [];
+    let acls: [AclRow; 0] = [];
     let out = std::io::BufWriter::new(file);
     let mut writer = SnapshotWriter::new(out, sessions.iter(), acls.iter()).unwrap();
     let mut node = |path: &str, data: &[u8]| {
@@ -221,7 +222,8 @@ pub(super) fn make_nodes(client: &mut Client, top: &str, from: usize, count: usi
         let paths: Vec<String> =
             (first..first + TOGETHER).map(|number| format!("{top}/{number:06}")).collect();
         let create = |path| {
-            let (data, acl) = (Some(data.as_slice()), vec![Acl::open()]);
+            let data = Some(data.as_slice());
+            let acl = vec![Acl::open()];
             MultiOp::Create(CreateRequest { path, data, acl, flags: 0 })
         };
         client.multi(paths.iter().map(|path| create(path)).collect());
@@ -231,7 +233,8 @@ pub(super) fn make_nodes(client: &mut Client, top: &str, from: usize, count: usi
 /// The digest that the last transaction of a directory says its tree has.
 fn last_digest(dir: &Path) -> u64 {
     let dir = DataDir::find(dir, None).unwrap();
-    let (mut transactions, mut last) = (dir.transactions(0), None);
+    let mut transactions = dir.transactions(0);
+    let mut last = None;
     while let Some((_, bytes)) = transactions.next_transaction().unwrap() {
         last = Transaction::from_bytes(bytes).unwrap().digest.or(last);
     }
@@ -290,7 +293,8 @@ fn with_wrong_digests(from: &Path, wrong: impl Fn(usize) -> bool) -> tempfile::T
     let dir = DataDir::find(from, None).unwrap();
     let first = &dir.snapshots()[0];
     fs::copy(&first.path, target.path().join(first.path.file_name().unwrap())).unwrap();
-    let (mut transactions, mut all) = (dir.transactions(first.zxid), Vec::new());
+    let mut transactions = dir.transactions(first.zxid);
+    let mut all = Vec::new();
     while let Some((_, bytes)) = transactions.next_transaction().unwrap() {
         all.push(bytes.to_vec());
     }

@@ -35,7 +35,8 @@ const ME: &str = "me:xlpJGzVhaayvpHfFn/RwowgwqI4=";
 
 /// Some of everything; the sessions live until the clients are dropped.
 fn fill(zookeeper: &ZooKeeper) -> Vec<Client> {
-    let (mut client, other) = (connect(zookeeper, 0), connect(zookeeper, 1));
+    let mut client = connect(zookeeper, 0);
+    let other = connect(zookeeper, 1);
     client.create("/app", b"data", mode::PERSISTENT);
     client.create("/app/box", b"", mode::CONTAINER);
     client.create_ttl("/app/ttl", b"", 3_600_000);
@@ -271,7 +272,8 @@ fn a_copy_is_proven_while_the_source_is_written_and_shows_wrong_digests() {
     let stop = Arc::new(AtomicBool::new(false));
     // The root beside its children: that is what ZooKeeper gets wrong.
     let write = |act: fn(&mut Client)| {
-        let (mut client, stop) = (connect(&zookeeper, 0), stop.clone());
+        let mut client = connect(&zookeeper, 0);
+        let stop = stop.clone();
         std::thread::spawn(move || {
             while !stop.load(Ordering::Relaxed) {
                 act(&mut client);
@@ -300,8 +302,8 @@ fn a_copy_is_proven_while_the_source_is_written_and_shows_wrong_digests() {
 fn client_ports(zookeeper: &ZooKeeper) -> String {
     let client_ports: Vec<String> = (0..zookeeper.count())
         .map(|index| {
-            let (client_port, behind) =
-                (LoopbackAddress::next().port(CLIENT_PORT), zookeeper.client_address(index));
+            let client_port = LoopbackAddress::next().port(CLIENT_PORT);
+            let behind = zookeeper.client_address(index);
             let listener = TcpListener::bind(client_port).unwrap();
             std::thread::spawn(move || {
                 for here in listener.incoming() {

@@ -95,13 +95,15 @@ fn nodes_and_multis_of_fifty_megabytes_are_written_replicated_and_read() {
     });
     cluster.wait_for_voters(3);
     let leader = servers.iter().position(|name| *name == cluster.leader()).unwrap();
-    let (one, other) = ((leader + 1) % 3, (leader + 2) % 3);
+    let one = (leader + 1) % 3;
+    let other = (leader + 2) % 3;
     let mut at_leader = connect(addresses[leader]);
     let mut at_follower = connect(addresses[one]);
     // It does nothing meanwhile, and keeps its connection.
     let mut idle = connect(addresses[other]);
 
-    let (first, second) = (data(49, 1), data(42, 2));
+    let first = data(49, 1);
+    let second = data(42, 2);
     at_leader.create("/by-leader", &first, mode::PERSISTENT);
     at_follower.create("/by-follower", b"short", mode::PERSISTENT);
     at_follower.set("/by-follower", Some(&second)).unwrap();
@@ -214,7 +216,8 @@ fn an_ensemble_with_a_large_buffer_moves_with_transactions_of_that_size() {
     let options = Options::default().java(&java).java("-Xmx1500m");
     let zookeeper = ZooKeeper::ensemble(2, options.property("maxSessionTimeout", "600000"));
     let mut client = connect(zookeeper.client_address(zookeeper.leader()));
-    let (before, later) = (data(47, 1), data(45, 2));
+    let before = data(47, 1);
+    let later = data(45, 2);
     client.create("/before", &before, mode::PERSISTENT);
     client.create("/many", b"", mode::PERSISTENT);
 

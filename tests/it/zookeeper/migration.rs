@@ -194,7 +194,8 @@ impl LoadClients {
             ..ClientOptions::default()
         };
         let shared = Arc::new(Shared::default());
-        let (mut clients, mut tasks) = (Vec::new(), Vec::new());
+        let mut clients = Vec::new();
+        let mut tasks = Vec::new();
         for number in 0..count {
             let (client, mut events) = Client::connect(&ensemble, options.clone()).await.unwrap();
             tokio::spawn(async move { while events.next().await.is_some() {} });

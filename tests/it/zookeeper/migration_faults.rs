@@ -281,7 +281,8 @@ pub(super) struct OpenPort {
 impl OpenPort {
     pub(super) fn new() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let (address, stop) = (listener.local_addr().unwrap(), Arc::new(AtomicBool::new(false)));
+        let address = listener.local_addr().unwrap();
+        let stop = Arc::new(AtomicBool::new(false));
         let stopped = stop.clone();
         let accepting = std::thread::spawn(move || {
             while listener.accept().is_ok() && !stopped.load(Ordering::SeqCst) {}

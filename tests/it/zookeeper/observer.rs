@@ -39,7 +39,8 @@ impl Load {
         let mut client = Client::connect(first, 10_000).unwrap();
         client.create("/load", b"", mode::PERSISTENT);
         let threads = (0..writers).map(|writer| {
-            let (stop, addresses) = (stop.clone(), addresses.clone());
+            let stop = stop.clone();
+            let addresses = addresses.clone();
             client.create(&format!("/load/{writer}"), b"", mode::PERSISTENT);
             std::thread::spawn(move || {
                 let mut rounds = 0;

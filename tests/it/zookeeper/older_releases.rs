@@ -200,7 +200,9 @@ fn write_log(directory: &Path, paths: &[&str]) {
     let mut log = LogWriter::new(File::create(directory.join(log_name(first))).unwrap()).unwrap();
     for (zxid, path) in (first..).zip(paths) {
         let header = TxnHeader { client_id: 1, cxid: 1, zxid, time: 1, op: Op::Create.number() };
-        let (acl, kind, parent_cversion) = (vec![Acl::open()], CreateKind::Persistent, 1);
+        let acl = vec![Acl::open()];
+        let kind = CreateKind::Persistent;
+        let parent_cversion = 1;
         let txn = CreateTxn { path, data: Some(b"x"), acl, kind, parent_cversion };
         log.append(&Transaction { header, txn: Txn::Create(txn), digest: None }.to_bytes())
             .unwrap();

@@ -41,7 +41,8 @@ fn no_live_session_sees_the_tree_go_back() {
     let flags = ["--zk-max-session-timeout", "10m", "--zk-server-list", "never"];
     cluster.server("s1", &[&["--zk-addr", &endpoint.to_string()], &flags[..]].concat());
     cluster.wait_for_voters(1);
-    let (mut first, mut second) = (connect(endpoint), connect(endpoint));
+    let mut first = connect(endpoint);
+    let mut second = connect(endpoint);
     let list = wait_until("the server list", LONG, || {
         let list = String::from_utf8(first.get("/zookeeper/config").unwrap()).unwrap();
         if list.is_empty() { Err(list) } else { Ok(list) }

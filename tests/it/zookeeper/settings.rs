@@ -44,10 +44,12 @@ fn the_printed_flags_keep_the_clients_working_and_the_missing_ones_are_named() {
     for (number, client) in clients.iter_mut().enumerate() {
         client.create(&format!("/member-{number}"), b"", mode::EPHEMERAL);
     }
-    let (large, id) = (vec![7; 3_000_000], Id { scheme: "ip".into(), id: "192.0.2.1".into() });
+    let large = vec![7; 3_000_000];
+    let id = Id { scheme: "ip".into(), id: "192.0.2.1".into() };
     clients[0].create_with("/private", &large, mode::PERSISTENT, vec![Acl { perms: PERM_ALL, id }]);
     let with_ttl = |client: &mut Client| {
-        let (data, acl) = (None, vec![Acl::open()]);
+        let data = None;
+        let acl = vec![Acl::open()];
         let plain = MultiOp::Create(CreateRequest { path: "/a", data, acl: acl.clone(), flags: 0 });
         let brief = CreateTtlRequest { path: "/brief", data, acl, flags: mode::TTL, ttl: 1000 };
         let ops = vec![plain.clone(), MultiOp::CreateTtl(brief.clone()), plain];

@@ -157,8 +157,11 @@ impl Tree {
                 CreateKind::Container => CONTAINER_OWNER,
                 CreateKind::Ttl(ms) => EphemeralOwner::Ttl(ms).number(),
             };
-            let (czxid, mzxid, pzxid) = (zxid, zxid, zxid);
-            let (ctime, mtime) = (header.time, header.time);
+            let czxid = zxid;
+            let mzxid = zxid;
+            let pzxid = zxid;
+            let ctime = header.time;
+            let mtime = header.time;
             let zero = StatPersisted::default();
             let stat = StatPersisted { czxid, mzxid, pzxid, ctime, mtime, ephemeral_owner, ..zero };
             let data = create.data.map(<[u8]>::to_vec);
@@ -187,10 +190,12 @@ impl Tree {
         let paths: BTreeSet<_> = self.nodes.keys().chain(other.nodes.keys()).collect();
         let node = paths.into_iter().find(|path| self.nodes.get(*path) != other.nodes.get(*path));
         if let Some(path) = node {
-            let (ours, theirs) = (self.nodes.get(path), other.nodes.get(path));
+            let ours = self.nodes.get(path);
+            let theirs = other.nodes.get(path);
             return Some(format!("{path}: {ours:?} and {theirs:?}"));
         }
-        let (ours, theirs) = (&self.sessions, &other.sessions);
+        let ours = &self.sessions;
+        let theirs = &other.sessions;
         (ours != theirs).then(|| format!("sessions {ours:?} and {theirs:?}"))
     }
 

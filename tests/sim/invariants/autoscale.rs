@@ -9,7 +9,8 @@ const SLACK: u64 = 1000;
 
 pub fn check(index: u64, before: &State, now: &State) {
     for (id, job) in now.autoscaled() {
-        let (policy, new) = (job.spec().autoscale.as_ref().unwrap(), job.scaling.as_ref().unwrap());
+        let policy = job.spec().autoscale.as_ref().unwrap();
+        let new = job.scaling.as_ref().unwrap();
         let replicas = job.replicas();
         assert!((policy.min..=policy.max).contains(&replicas), "entry {index}: {new:?}");
         let Some(old) = before.job(id).and_then(|job| job.scaling.as_ref()) else { continue };

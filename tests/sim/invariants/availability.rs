@@ -34,7 +34,8 @@ pub fn check(index: u64, before: &State, now: &State) {
                 before.allocs_of(id).filter(counts).map(|alloc| alloc.index).collect();
             places.len() as u32
         };
-        let (were, are) = (available(&BTreeSet::new()), available(&stopped));
+        let were = available(&BTreeSet::new());
+        let are = available(&stopped);
         assert!(
             are == were || are >= promised,
             "entry {index} breaks the promise of {id}: {were} of {replicas} were available, {are} \

@@ -14,7 +14,8 @@ pub fn check(index: u64, state: &State) {
     for run in state.runs().of(&RELEASE.parse().unwrap()) {
         let id = AccountId::Run(run.id.clone(), None);
         let account = state.budgets().account(&id, state.stamp().at);
-        let (spent, reserved) = (account.spent.get("tokens").0, account.reserved.get("tokens").0);
+        let spent = account.spent.get("tokens").0;
+        let reserved = account.reserved.get("tokens").0;
         let entries = run.ledger.iter().filter(|entry| entry.step.starts_with("build."));
         let started = entries.filter(|entry| entry.what == "started").count() as u64;
         let cells = run.steps[usize::from(run.workflow.step("build").unwrap().0)].cells.values();

@@ -6,7 +6,8 @@ use orch::state::{NodeUse, State};
 pub fn check(index: u64, state: &State) {
     for node in state.nodes() {
         let mut used = NodeUse::default();
-        let (mut ports, mut gpus) = (0, vec![0_u32; node.resources.gpu as usize]);
+        let mut ports = 0;
+        let mut gpus = vec![0_u32; node.resources.gpu as usize];
         for alloc in state.allocs_on(&node.name).filter(|alloc| !alloc.ended()) {
             used.reserve(alloc);
             ports += alloc.reserved_ports.len();

@@ -9,7 +9,8 @@ pub fn check(index: u64, before: &State, now: &State) {
     for path in before.zk().expirable() {
         let Some(node) = before.zk().get(path) else { continue };
         let EphemeralOwner::Ttl(ttl) = node.owner() else { continue };
-        let (created, due) = (node.persisted().czxid, node.persisted().mtime + ttl);
+        let created = node.persisted().czxid;
+        let due = node.persisted().mtime + ttl;
         let same = |node: &orch::state::znodes::Znode| node.persisted().czxid == created;
         // Clients that go back where they came from take it with them.
         let trees = now.zk_imports().map(|(_, import)| &import.tree).chain([now.zk()]);

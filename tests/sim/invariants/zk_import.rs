@@ -27,7 +27,8 @@ impl ImportChecker {
     pub fn check(&mut self, index: u64, state: &State) {
         let Some(source) = &self.source else { return };
         let Some((name, import)) = state.zk_imports().next() else { return };
-        let (status, copy) = (&import.status, &import.tree);
+        let status = &import.status;
+        let copy = &import.tree;
         let before = self.last.replace((index, status.phase));
         let is_new = before.is_none_or(|(_, phase)| phase != status.phase);
         match status.phase {

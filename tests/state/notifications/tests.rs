@@ -71,7 +71,8 @@ impl Fixture {
     }
 
     fn due(&self, second: u64) -> Option<Notification> {
-        let (queue, now) = (self.queue(), at(second));
+        let queue = self.queue();
+        let now = at(second);
         queue.due(&|alert| self.0.is_suppressed(queue, alert, now), now).ok()
     }
 

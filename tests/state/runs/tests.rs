@@ -150,7 +150,8 @@ impl Played {
             kind: None,
         };
         let node = Node::example("n1");
-        let (node, agent_id) = (node.name.clone(), node.agent_id);
+        let agent_id = node.agent_id;
+        let node = node.name.clone();
         self.apply(Command::ReportAllocs { node, agent_id, reports: vec![report] });
     }
 
@@ -176,7 +177,8 @@ impl Played {
     }
 
     fn retry(&mut self, run: &str, from: Option<&str>) -> Result<Reply, crate::state::Rejected> {
-        let (run, from) = (run.parse().unwrap(), from.map(str::to_owned));
+        let run = run.parse().unwrap();
+        let from = from.map(str::to_owned);
         self.change(RunChange::Retry { run, from, by: "ann".to_owned() })
     }
 
@@ -186,7 +188,9 @@ impl Played {
         step: &str,
         yes: bool,
     ) -> Result<Reply, crate::state::Rejected> {
-        let (run, step, by) = (run.parse().unwrap(), step.to_owned(), "bob".to_owned());
+        let run = run.parse().unwrap();
+        let step = step.to_owned();
+        let by = "bob".to_owned();
         self.change(RunChange::Answer { run, step, yes, answers: BTreeMap::new(), by })
     }
 
@@ -308,7 +312,8 @@ fn a_lost_node_costs_no_attempt_and_what_is_done_stays_done() {
     for _ in 0..2 {
         assert_eq!(played.place().len(), 1);
         let node = Node::example("n1");
-        let (name, agent_id) = (node.name.clone(), node.agent_id);
+        let name = node.name.clone();
+        let agent_id = node.agent_id;
         played.apply(Command::SetNodeState {
             node: name,
             agent_id,
@@ -406,7 +411,8 @@ fn timers_keep_their_time_when_cluster_time_is_set_back() {
     let steps = "steps: { nap: { gate: sleep, for: 5s }, long: { gate: sleep, for: 1h } }";
     let mut played = Played::new(&format!("job: a\ntimeout: 1m\n{steps}\n"));
     played.start("a", &[]).unwrap();
-    let (from, to) = (played.now, Timestamp(1000));
+    let from = played.now;
+    let to = Timestamp(1000);
     assert_eq!(played.apply(Command::SetTime { from, to }).reply, Ok(Reply::Done));
     played.now = to;
     played.wait(Millis(4999));
@@ -539,7 +545,9 @@ fn a_step_starts_another_job_and_waits_for_it() {
     let job = played.state.job(&"b".parse().unwrap()).unwrap().clone();
     assert_eq!((job.current().version, job.spec().tasks[0].environment["A"].as_str()), (2, "1"));
     let mut placements = Placements::default();
-    let (node, previous, step) = ("n1".parse().unwrap(), None, None);
+    let node = "n1".parse().unwrap();
+    let previous = None;
+    let step = None;
     let row = Placement {
         job: "b".parse().unwrap(),
         version: 2,

@@ -30,7 +30,8 @@ fn create(token: JoinToken, rotate: bool) -> Command {
 }
 
 fn admit(secret: u8, name: &str, key: u8) -> Command {
-    let (token, key) = (Digest([secret; 32]), Digest([key; 32]));
+    let token = Digest([secret; 32]);
+    let key = Digest([key; 32]);
     change(AccessChange::Admit { token, member: member(MemberRole::Agent, name), key })
 }
 
@@ -102,7 +103,8 @@ pub(super) fn arb_change() -> impl Strategy<Value = Command> {
         (0..3_u8, 0..2_u8).prop_map(|(node, key)| by_secret(&format!("n{node}"), key)),
         (5..8_u8).prop_map(declare),
         (0..3_u64, 0..3_u64, 0..50_000_u64).prop_map(|(at, after, until)| {
-            let (after, until) = (Timestamp(after), Timestamp(until));
+            let after = Timestamp(after);
+            let until = Timestamp(until);
             change(AccessChange::RotateAuthority { authority: authority(at), after, until })
         }),
     ]
@@ -230,7 +232,8 @@ fn a_server_s_own_agent_keeps_its_name() {
 fn a_replaced_authority_is_trusted_for_a_while() {
     let mut state = State::default();
     let rotate = |at, after, until| {
-        let (after, until) = (Timestamp(after), Timestamp(until));
+        let after = Timestamp(after);
+        let until = Timestamp(until);
         change(AccessChange::RotateAuthority { authority: authority(at), after, until })
     };
     let applied = run(
@@ -254,7 +257,8 @@ fn a_restored_snapshot_leaves_access_alone() {
         change(AccessChange::CreateToken { token: token(name, secret), replace: false })
     };
     let restore = |bytes: Vec<u8>| {
-        let (length, checksum) = (bytes.len() as u64, xxhash_rust::xxh3::xxh3_64(&bytes));
+        let length = bytes.len() as u64;
+        let checksum = xxhash_rust::xxh3::xxh3_64(&bytes);
         [
             Command::RestoreChunk { offset: 0, bytes },
             Command::RestoreCommit { length, checksum, keep_zk: false },
@@ -308,8 +312,10 @@ fn tokens_of_servers_that_are_no_members_end_with_format_3() {
         state.access().tokens().map(|token| token.name.to_string()).collect()
     };
     for (format, restored) in [(2, &["admin-s1", "admin-s3", "ci"][..]), (3, &["admin-s1", "ci"])] {
-        let (mut new, bytes) = (cluster(8, format), bytes_of(&old));
-        let (length, checksum) = (bytes.len() as u64, xxhash_rust::xxh3::xxh3_64(&bytes));
+        let mut new = cluster(8, format);
+        let bytes = bytes_of(&old);
+        let length = bytes.len() as u64;
+        let checksum = xxhash_rust::xxh3::xxh3_64(&bytes);
         let commit = Command::RestoreCommit { length, checksum, keep_zk: false };
         run(&mut new, [Command::RestoreChunk { offset: 0, bytes }, commit]);
         assert_eq!(names(&new), restored);
@@ -327,14 +333,16 @@ fn a_snapshot_sealed_by_another_keyring_asks_for_it() {
     };
     let start =
         |cluster_id| [Command::RaiseFormat { format: 2 }, Command::FoundCluster { cluster_id }];
-    let (mut old, mut new) = (State::default(), State::default());
+    let mut old = State::default();
+    let mut new = State::default();
     run(&mut old, start(7));
     run(&mut old, [found(1), Command::SubmitJob { spec: service("web", 1), if_version: None }]);
     run(&mut new, start(8));
     run(&mut new, [found(2)]);
     let restore = || {
         let bytes = bytes_of(&old);
-        let (length, checksum) = (bytes.len() as u64, xxhash_rust::xxh3::xxh3_64(&bytes));
+        let length = bytes.len() as u64;
+        let checksum = xxhash_rust::xxh3::xxh3_64(&bytes);
         [
             Command::RestoreChunk { offset: 0, bytes },
             Command::RestoreCommit { length, checksum, keep_zk: false },
@@ -400,7 +408,8 @@ fn with_authority() -> State {
 
 #[test]
 fn a_secret_admits_a_used_name_unless_it_is_connected_or_revoked() {
-    let (mut state, n1) = (with_authority(), member(MemberRole::Agent, "n1"));
+    let mut state = with_authority();
+    let n1 = member(MemberRole::Agent, "n1");
     let key = |key| by_secret("n1", key);
     let applied = run(&mut state, [key(1), key(2), register("n1"), key(2), key(3)]);
     assert!(state.access().refuses(&n1, issue(&applied[0])));

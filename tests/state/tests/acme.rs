@@ -18,7 +18,8 @@ pub(super) fn order(host: &str, bytes: usize) -> CertificateChange {
 }
 
 pub(super) fn failed() -> CertificateChange {
-    let (reason, again_at) = ("no".to_owned(), Timestamp(9));
+    let reason = "no".to_owned();
+    let again_at = Timestamp(9);
     CertificateChange::Failed(IssuanceFailure { host: shop(), attempts: 1, reason, again_at })
 }
 
@@ -43,7 +44,8 @@ fn after(state: &mut State, changes: Vec<CertificateChange>) -> [bool; 3] {
     run(state, [Command::RaiseFormat { format: 3 }]);
     run(state, changes.into_iter().map(|one| Command::ChangeCertificates(Box::new(one))));
     *state = snapshot::read(&mut bytes_of(state).as_slice()).unwrap();
-    let (table, host) = (state.certificates(), shop());
+    let table = state.certificates();
+    let host = shop();
     [table.order(&host).is_some(), table.failure(&host).is_some(), table.renewable(&host).is_some()]
 }
 
@@ -69,7 +71,8 @@ fn certificates_of_another_directory_are_due_also_after_a_restore() {
     assert_eq!(after(state, vec![directory("staging")]), [false, false, true]);
     assert_eq!(after(state, vec![directory("production"), issued()]), [false, false, true]);
     after(state, vec![CertificateChange::Remove(shop())]);
-    let (length, checksum) = (bytes.len() as u64, xxhash_rust::xxh3::xxh3_64(&bytes));
+    let length = bytes.len() as u64;
+    let checksum = xxhash_rust::xxh3::xxh3_64(&bytes);
     let commit = Command::RestoreCommit { length, checksum, keep_zk: false };
     run(state, [Command::RestoreChunk { offset: 0, bytes }, commit]);
     assert!(state.certificates().get(&shop()).is_some());

@@ -44,7 +44,8 @@ fn an_anomaly_starts_and_ends_once_and_is_purged_with_its_job() {
     let read = snapshot::read(&mut bytes.as_slice()).unwrap();
     assert!(read.anomalies().all().eq(state.anomalies().all()));
     run(&mut state, [Command::StopJob { job: id("j0"), purge: true }]);
-    let (allocs, jobs) = (Vec::new(), vec![id("j0")]);
+    let allocs = Vec::new();
+    let jobs = vec![id("j0")];
     run(&mut state, [Command::CollectGarbage { allocs, jobs, replies_before: Timestamp(0) }]);
     assert!(!emits(&mut state, start(0, 1)));
     assert_eq!(state.anomalies().all().count(), 0);

@@ -296,7 +296,8 @@ proptest! {
             let layer = Layer::Job(id("web")).chain().swap_remove(layer);
             let edit = VariableEdit::Put { value: VALUES[value].into(), json: true, lock: Some(lock) };
             let _ = wholly(&mut state, VariableChange::new((layer, PATHS[path].parse().unwrap()), edit, None).into());
-            let (meter, mut task) = (WorkMeter::unlimited(), spec.tasks[0].clone());
+            let meter = WorkMeter::unlimited();
+            let mut task = spec.tasks[0].clone();
             let tree = state.layers().tree(&Layer::Job(id("web")), &PathSet::all(), &meter);
             render(&mut task, &tree, &mut { usize::MAX }, &meter).unwrap();
             prop_assert_eq!(&state.job(&id("web")).unwrap().spec().tasks[0], &task);
@@ -373,7 +374,8 @@ fn a_snapshot_has_each_version_of_a_workflow_once() {
         let marker = format!("marker-{number}-");
         bytes_of(state).windows(marker.len()).filter(|bytes| *bytes == marker.as_bytes()).count()
     };
-    let (old, mut new) = (history(2), history(3));
+    let old = history(2);
+    let mut new = history(3);
     assert_eq!([count(&old, 25), count(&new, 25), count(&new, 1)], [4, 1, 1]);
     for state in [&old, &new] {
         let again = read_again(state);

@@ -21,7 +21,8 @@ pub(super) fn set(limit: Option<u64>) -> Command {
 }
 
 pub(super) fn raise() -> Command {
-    let (run, limits) = (RunId { job: id("web"), number: 1 }, parse_usage("cost=3").0);
+    let run = RunId { job: id("web"), number: 1 };
+    let limits = parse_usage("cost=3").0;
     BudgetChange::Raise { run, step: None, limits, by: "ann".to_owned() }.into()
 }
 
@@ -67,8 +68,9 @@ fn the_bytes_of_budgets_are_pinned() {
 
 #[test]
 fn a_budget_is_deleted_and_restored_with_its_project() {
-    let (mut state, mut backup, name) =
-        (State::default(), State::default(), ProjectName::default());
+    let mut state = State::default();
+    let mut backup = State::default();
+    let name = ProjectName::default();
     run(&mut state, [Command::RaiseFormat { format: 3 }, set(Some(5))]);
     testing::save_project_rows(&state, &name, &mut backup);
     testing::remove_project_rows(&mut state, &name);

@@ -144,7 +144,8 @@ fn certificates_are_kept_with_what_went_wrong() {
             change(CertificateChange::Remove(host())),
         ],
     );
-    let (large, missing) = (Some(RejectedCode::TooLarge), Some(RejectedCode::NotFound));
+    let large = Some(RejectedCode::TooLarge);
+    let missing = Some(RejectedCode::NotFound);
     assert_eq!(codes(&applied), [None, None, large, missing]);
     assert!(state.certificates().failure(&host()).is_some());
     let put = CertificateChange::Put(certificate("shop.example", CertificateOrigin::Acme));
@@ -164,7 +165,8 @@ fn certificates_are_kept_with_what_went_wrong() {
         ..certificate("shop.example", CertificateOrigin::Given)
     };
     let other = certificate("other.example", CertificateOrigin::Given);
-    let (length, checksum) = (bytes.len() as u64, xxhash_rust::xxh3::xxh3_64(&bytes));
+    let length = bytes.len() as u64;
+    let checksum = xxhash_rust::xxh3::xxh3_64(&bytes);
     let mut next = State::default();
     run(
         &mut next,

@@ -359,7 +359,8 @@ fn entry(at: Timestamp, request: &Request) -> Vec<u8> {
 /// The pinned entries of a log. Decoding loses nothing of them.
 fn entries(name: &str) -> Vec<(Timestamp, Request)> {
     let bytes = file(name);
-    let (mut rest, mut all) = (bytes.as_slice(), Vec::new());
+    let mut rest = bytes.as_slice();
+    let mut all = Vec::new();
     while let Some((length, after)) = rest.split_first_chunk() {
         let (pinned, after) = after.split_at(u32::from_be_bytes(*length) as usize);
         let (at, mut requests) = codec::decode_batch(pinned).unwrap();
@@ -383,7 +384,8 @@ fn replay(scenario: &Scenario, between: fn(State) -> State) -> (String, State) {
         let [reply, emitted, snapshot] =
             [codec::to_bytes(&reply).unwrap(), codec::to_bytes(&events).unwrap(), bytes_of(&state)]
                 .map(|bytes| xxh3_64(&bytes) as u32);
-        let (word, count) = (request.command.as_str(), events.len());
+        let word = request.command.as_str();
+        let count = events.len();
         let work = if scenario.state_format < 3 { String::new() } else { format!("work={work} ") };
         writeln!(
             transcript,

@@ -74,7 +74,8 @@ fn a_launch_of_an_earlier_subscription_is_refused() {
 #[test]
 fn a_task_and_its_id_are_kept_until_its_end_is_acknowledged() {
     let (mut state, epoch) = cluster();
-    let (allocs, jobs) = (vec![AllocId(1)], Vec::new());
+    let allocs = vec![AllocId(1)];
+    let jobs = Vec::new();
     let expire = Command::CollectGarbage { allocs, jobs, replies_before: Timestamp(0) };
     run(&mut state, [acknowledge(1), report("n1", 1, AllocStatus::Complete), expire.clone()]);
     let Ok(Reply::Launched(again)) = apply(&mut state, launch(epoch, "t")) else { panic!() };
@@ -110,7 +111,8 @@ fn a_restore_runs_no_task_again_and_ends_subscriptions() {
     golden("snapshot-frameworks-v1.bin", &bytes);
     assert_eq!(snapshot::read(&mut bytes.as_slice()).unwrap().frameworks(), state.frameworks());
 
-    let (length, checksum) = (bytes.len() as u64, xxhash_rust::xxh3::xxh3_64(&bytes));
+    let length = bytes.len() as u64;
+    let checksum = xxhash_rust::xxh3::xxh3_64(&bytes);
     run(
         &mut state,
         [

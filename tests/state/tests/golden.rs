@@ -261,7 +261,8 @@ fn each_of_the_newer_parts_alone_needs_format_2() {
         |spec| spec.placement.together = Some("shop".parse().unwrap()),
         |spec| spec.tasks[0].legacy_environment = Some(LegacyEnvironment::Compose),
         |spec| {
-            let (source, target) = (VolumeSource::Own, "/work".into());
+            let source = VolumeSource::Own;
+            let target = "/work".into();
             spec.tasks[0].volumes = vec![VolumeMount { source, target, read_only: false }];
         },
         |spec| {
@@ -383,7 +384,8 @@ fn a_saved_state_that_a_server_of_the_cluster_may_not_know_is_refused() {
     let mut newer = State::default();
     run(&mut newer, [Command::RaiseFormat { format: 2 }]);
     let restore = |bytes: Vec<u8>| {
-        let (length, checksum) = (bytes.len() as u64, xxhash_rust::xxh3::xxh3_64(&bytes));
+        let length = bytes.len() as u64;
+        let checksum = xxhash_rust::xxh3::xxh3_64(&bytes);
         [
             Command::RestoreChunk { offset: 0, bytes },
             Command::RestoreCommit { length, checksum, keep_zk: false },

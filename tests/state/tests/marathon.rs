@@ -8,7 +8,8 @@ use crate::state::marathon::{JobWrite, MarathonChange, MarathonDeploy, TargetVer
 
 /// A plan with one step for each of these: a job, its version, its replicas, and those that end.
 fn deploy(number: u64, changes: &[(&str, u64, u32, &[u32])]) -> Command {
-    let (version, project) = (Timestamp(number), ProjectName::default());
+    let version = Timestamp(number);
+    let project = ProjectName::default();
     let write = |(name, if_version, replicas, leave): &(&str, u64, u32, &[u32])| {
         let declaration = Arc::new(Declaration {
             kind: DefinitionKind::App,

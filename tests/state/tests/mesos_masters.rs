@@ -63,7 +63,8 @@ fn each_leader_replaces_the_znode_once() {
 
 #[test]
 fn there_is_no_znode_beside_that_of_a_real_master() {
-    let (mut state, path) = (published(), "/mesos/json.info_0000000001");
+    let mut state = published();
+    let path = "/mesos/json.info_0000000001";
     run(&mut state, [create(path), create("/mesos/log_replicas"), publish("/mesos", 1)]);
     assert_eq!(names(&state, "/mesos"), ["json.info_0000000001", "log_replicas"]);
     let delete = zk(Op::Delete, VersionRequest { path, version: -1 }.to_bytes());

@@ -44,7 +44,8 @@ fn receiver(project: Option<ProjectName>, name: &str) -> Arc<Receiver> {
 
 /// One change of each kind, for a receiver that is put in the log entry `version`.
 fn notifications(version: u64) -> Vec<Command> {
-    let (ops, old) = (receiver(None, "ops"), receiver(None, "old"));
+    let ops = receiver(None, "ops");
+    let old = receiver(None, "old");
     let silence = |alert: &str| Arc::new(Silence { alert: alert.into(), ..Silence::default() });
     let delivered = vec![(AlertId { project: None, fingerprint: 1 }, 1, false)];
     let all = [
@@ -85,7 +86,8 @@ fn report_exits(alloc: u64, restarts: u32) -> Command {
             at == 0,
         );
     }
-    let (exits, scrape_error) = (Some(Box::new(exits)), "refused".into());
+    let exits = Some(Box::new(exits));
+    let scrape_error = "refused".into();
     let task = TaskState { restarts, exits, scrape_error, ..TaskState::default() };
     let mut command = report("n0", alloc, AllocStatus::Running);
     if let Command::ReportAllocs { reports, .. } = &mut command {
@@ -130,7 +132,8 @@ pub(super) fn arb_change() -> impl Strategy<Value = Command> {
 fn the_bytes_of_monitoring_are_pinned() {
     let traced = |command: Command| Request { trace: Some(SPAN), ..Request::from(command) };
     let requests: Vec<_> = commands().into_iter().map(traced).collect();
-    let (mut state, at) = (State::default(), Timestamp(1000));
+    let mut state = State::default();
+    let at = Timestamp(1000);
     let mut writer = codec::BatchWriter::new(at);
     for (request, index) in requests.iter().zip(1..) {
         state.apply(Stamp { index, at }, request).reply.unwrap();
@@ -139,7 +142,8 @@ fn the_bytes_of_monitoring_are_pinned() {
     let job = state.job(&id("j0")).unwrap();
     assert_eq!((job.current().version, job.current().trace), (2, Some(SPAN)));
     assert_eq!(job.incidents().next().unwrap().failures, 4);
-    let (entry, bytes) = (writer.finish(), bytes_of(&state));
+    let entry = writer.finish();
+    let bytes = bytes_of(&state);
     golden("log-entry-monitoring-v1.bin", &entry);
     golden("snapshot-monitoring-v1.bin", &bytes);
     assert_eq!(codec::decode_batch(&entry).unwrap().1, requests);
@@ -192,7 +196,8 @@ fn a_restored_project_has_only_the_saved_rules_and_their_alerts() {
     run(&mut state, [Command::from(NotificationChange::PutReceiver(ops.clone()))]);
     fire(&mut state, "kept", 1, 1);
     fire(&mut state, "changed", 2, 1);
-    let (saved, stamp) = (state.clone(), state.stamp());
+    let saved = state.clone();
+    let stamp = state.stamp();
     run(&mut state, [Command::from(NotificationChange::RemoveReceiver(ops.id.clone()))]);
     fire(&mut state, "changed", 3, 1);
     fire(&mut state, "added", 4, 1);

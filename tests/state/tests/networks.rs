@@ -67,7 +67,8 @@ fn with_nodes(count: u8) -> State {
 
 #[test]
 fn no_address_block_or_key_has_two_holders() {
-    let (mut state, spec) = (with_nodes(5), member());
+    let mut state = with_nodes(5);
+    let spec = member();
     assert_eq!(state.networks().shortage(&node(5)), Some("no free block in --network-range"));
     run(&mut state, changes(2, 2));
     let leased: Vec<_> = (2..300)
@@ -111,7 +112,8 @@ fn services_share_no_block_with_a_node_and_keep_their_addresses_in_a_restore() {
     let services = |state: &State| {
         Vec::from_iter(state.networks().services().values().map(|at| at.octets()[3]))
     };
-    let (mut full, mut state) = (with_nodes(4), with_nodes(3));
+    let mut full = with_nodes(4);
+    let mut state = with_nodes(3);
     for state in [&mut full, &mut state] {
         run(state, [Command::RaiseFormat { format: 4 }, assign(1, 7), assign(2, 7), assign(3, 9)]);
     }

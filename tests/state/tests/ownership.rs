@@ -90,7 +90,8 @@ fn refused(state: &mut State, command: Command, part: &str) {
 
 fn restore(state: &mut State, saved: &State) -> Command {
     let bytes = bytes_of(saved);
-    let (length, checksum) = (bytes.len() as u64, xxh3_64(&bytes));
+    let length = bytes.len() as u64;
+    let checksum = xxh3_64(&bytes);
     ok(state, Command::RestoreChunk { offset: 0, bytes });
     crate::state::secrets::SecretChange::RestoreWithoutKeys { length, checksum, keep_zk: false }
         .into()
@@ -272,7 +273,8 @@ fn a_compose_service_reserves_nothing_unless_a_quota_or_an_older_server_counts()
         ok(&mut state, command);
         let spec = state.job(&id(name)).unwrap().spec();
         assert_eq!(state.powers(spec), []);
-        let (reserved, task) = (spec.reserved(), &spec.tasks[0]);
+        let reserved = spec.reserved();
+        let task = &spec.tasks[0];
         (reserved.cpu_milli, reserved.memory >> 20, task.resources.memory, task.options.cpu_shares)
     };
     assert_eq!(stored(3, "blog/web", ""), (0, 0, None, Some(1024)));
@@ -314,7 +316,8 @@ fn a_job_of_another_project_does_not_delay_a_stop() {
     for (secure, project, delays) in
         [(true, "shop", false), (true, "bank", true), (false, "shop", true)]
     {
-        let (mut state, web) = (cluster(3, secure), format!("{project}/web"));
+        let mut state = cluster(3, secure);
+        let web = format!("{project}/web");
         let mut spec = job(&web, "depends_on: [bank/db]");
         spec.tasks[0].ports.clear();
         let submitted = Command::SubmitJob { spec: spec.into(), if_version: None };
@@ -344,7 +347,8 @@ fn jobs_keep_what_they_had_when_projects_were_separated() {
         ok(&mut state, submit("blog/web", &expose("path: /blog")));
         state
     };
-    let (mut upgraded, mut secured) = (before(2, true), before(3, false));
+    let mut upgraded = before(2, true);
+    let mut secured = before(3, false);
     ok(&mut upgraded, Command::RaiseFormat { format: 3 });
     ok(&mut secured, found());
     let mut restored = cluster(3, true);
@@ -451,7 +455,8 @@ fn a_route_keeps_the_job_that_it_called_before_format_4() {
         ok(&mut state, submit("blog/web", &had));
         state
     };
-    let (mut upgraded, mut secured) = (before(3, true), before(4, false));
+    let mut upgraded = before(3, true);
+    let mut secured = before(4, false);
     assert!(upgraded.exceptions(&id("blog/web")).is_none());
     ok(&mut upgraded, Command::RaiseFormat { format: 4 });
     ok(&mut secured, found());

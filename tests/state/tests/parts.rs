@@ -23,7 +23,8 @@ fn part(id: u64, number: u32, bytes: &[u8]) -> Command {
 
 #[test]
 fn the_whole_is_applied_once_whatever_the_order_of_its_parts() {
-    let (mut state, parts) = (State::default(), cut(3));
+    let mut state = State::default();
+    let parts = cut(3);
     let whole = Command::WholeRequest { id: 1, parts: 3 };
     for number in [2, 0, 2] {
         apply(&mut state, part(1, number, &parts[number as usize])).unwrap();

@@ -36,7 +36,8 @@ pub(super) fn arb_change() -> impl Strategy<Value = Command> {
 
 #[test]
 fn only_a_drained_node_is_stopped_and_not_by_another_cluster() {
-    let (mut state, spec) = (State::default(), Node::example("n1").spec);
+    let mut state = State::default();
+    let spec = Node::example("n1").spec;
     let drain = Command::DrainNode { node: spec.name.clone(), deadline: None };
     run(&mut state, [Command::RaiseFormat { format: 3 }, Command::RegisterNode { spec }]);
     let [put, stop, failure, ..] = <[Command; 5]>::try_from(changes(3)).unwrap();

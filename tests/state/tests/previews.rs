@@ -18,7 +18,8 @@ pub(super) fn parent() -> SourceId {
 }
 
 pub(super) fn create_like() -> Command {
-    let (like, by) = (parent().project, "ann".into());
+    let like = parent().project;
+    let by = "ann".into();
     let change = ProjectChange::CreateLike { like, edit: Box::default(), inactive: false, by };
     Command::ChangeProject { project: "copy".parse().unwrap(), change }
 }
@@ -59,7 +60,8 @@ fn a_preview_that_is_restored_after_its_end_is_an_ordinary_project() {
 #[test]
 fn a_template_is_copied_whole_or_not_at_all() {
     for (count, copied) in [(3, 3), (COPIED_VARIABLES_MAX + 1, 0)] {
-        let (mut state, name) = (State::default(), "copy".parse().unwrap());
+        let mut state = State::default();
+        let name = "copy".parse().unwrap();
         run(&mut state, [Command::RaiseFormat { format: 3 }]);
         let put = |number: usize| Command::PutVariable {
             project: parent().project,

@@ -66,7 +66,8 @@ fn policy(check: Option<PolicyCheck>, scanned: bool) -> Command {
 /// Asks about image `a`, and answers.
 fn scan(allowed: bool) -> [Command; 2] {
     let scan = ((None, "base".parse().unwrap()), "a".to_owned());
-    let (digest, at) = (Some("sha256:00ff".into()), Timestamp(0));
+    let digest = Some("sha256:00ff".into());
+    let at = Timestamp(0);
     let verdict = ScanVerdict { allowed, digest, message: "it has a hole".into(), at };
     [PolicyChange::Ask(vec![scan.clone()]), PolicyChange::Judge(scan, verdict)]
         .map(|change| Command::ChangeRules(Box::new(change)))
@@ -163,7 +164,8 @@ fn a_completed_project_is_read_only_and_a_deleted_one_waits_for_its_replicas() {
     refused(&mut state, delete(false), "1 job (web), 1 variable (a)");
     done(&mut state, [delete(true)]);
     refused(&mut state, web("shop"), "is being deleted");
-    let (allocs, jobs) = (vec![AllocId(1)], vec![id("shop/web")]);
+    let allocs = vec![AllocId(1)];
+    let jobs = vec![id("shop/web")];
     let collect = Command::CollectGarbage { allocs, jobs, replies_before: Timestamp(0) };
     done(&mut state, [report("n1", 1, AllocStatus::Stopped), collect]);
     assert!(state.projects().get(&name("shop")).is_none() && state.variables().count() == 0);
@@ -262,7 +264,8 @@ fn a_value_that_schemas_have_not_seen_is_refused() {
     done(&mut state, [schema]);
     let value = |path| put(Layer::Project(name("shop")), path, "1", None);
     refused(&mut state, value("a"), "was checked");
-    let (first, second) = (checked(&state, value("a")), checked(&state, value("b")));
+    let first = checked(&state, value("a"));
+    let second = checked(&state, value("b"));
     done(&mut state, [first]);
     refused(&mut state, second, "was checked");
 }

@@ -20,7 +20,8 @@ fn read_again(reason: &Reason) -> Reason {
 
 #[test]
 fn encodings_codes_and_the_texts_of_older_formats_are_pinned() {
-    let (examples, mut lines) = (examples(), String::new());
+    let examples = examples();
+    let mut lines = String::new();
     assert_eq!(examples.len(), Reason::TAGS.len(), "add an example to reasons.txt");
     for (reason, tag) in examples.iter().zip(Reason::TAGS) {
         let json = serde_json::to_value(reason).unwrap();

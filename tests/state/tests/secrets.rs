@@ -20,7 +20,8 @@ fn keys(ids: &[u8], after: &[u8]) -> Command {
 }
 
 fn put(name: &str, version: u64, key: u8) -> Command {
-    let (key, data) = (vec![key; 9], vec![1]);
+    let key = vec![key; 9];
+    let data = vec![1];
     let version = SecretVersion { version, at: Timestamp(0), by: "ann".into(), key, data };
     SecretChange::Put { id: secret(name), version }.into()
 }
@@ -31,7 +32,8 @@ fn reseal(name: &str, from: u8, to: u8) -> Command {
 }
 
 fn role(name: &str) -> Command {
-    let (name, rules) = (name.parse().unwrap(), ["write:job:web-*".parse().unwrap()].into());
+    let name = name.parse().unwrap();
+    let rules = ["write:job:web-*".parse().unwrap()].into();
     RoleChange::Put(CustomRole { name, rules, changed_at: Timestamp(0), changed_by: "ann".into() })
         .into()
 }
@@ -42,7 +44,8 @@ fn binding(role: &str, subject: &str, project: Option<&str>) -> RoleBinding {
 }
 
 fn issuer(name: &str) -> Command {
-    let (name, proof) = (name.parse().unwrap(), AuthMethod::Certificates("pem".into()));
+    let name = name.parse().unwrap();
+    let proof = AuthMethod::Certificates("pem".into());
     RoleChange::PutIssuer(Issuer {
         name,
         proof,
@@ -93,7 +96,8 @@ pub(super) fn arb_change() -> impl Strategy<Value = Command> {
 
 #[test]
 fn a_version_is_taken_only_with_its_number_and_the_key_that_seals() {
-    let (mut state, conflict) = (State::default(), Some(RejectedCode::Conflict));
+    let mut state = State::default();
+    let conflict = Some(RejectedCode::Conflict);
     let commands = [
         put("a", 1, 1),
         keys(&[1], &[]),
@@ -145,7 +149,8 @@ fn an_issuer_with_a_separator_of_groups_needs_format_3() {
             require: Default::default(),
             ttl: crate::model::time::Millis(1),
         };
-        let (name, proof) = ("sso".parse().unwrap(), AuthMethod::Oidc(Box::new(provider)));
+        let name = "sso".parse().unwrap();
+        let proof = AuthMethod::Oidc(Box::new(provider));
         let issuer = Issuer { name, proof, changed_at: Timestamp(1), changed_by: String::new() };
         Command::from(RoleChange::PutIssuer(issuer)).format()
     };

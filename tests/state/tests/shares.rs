@@ -113,7 +113,8 @@ fn alert(project: &str, number: usize) -> Alert {
 
 /// Fires and resolves alerts; returns whether the first receiver keeps them all.
 fn notify(state: &mut State, project: &str, numbers: Range<usize>) -> bool {
-    let (dropped, stamp) = (queue(state).status.dropped, state.stamp());
+    let dropped = queue(state).status.dropped;
+    let stamp = state.stamp();
     for alert in numbers.map(|number| Arc::new(alert(project, number))) {
         testing::fire_alert(state, stamp, &alert);
         testing::resolve_alert(state, stamp, &alert);
@@ -149,7 +150,8 @@ fn framework(project: &str) -> Command {
 }
 
 fn binding(project: &str, number: usize) -> RoleBinding {
-    let (subject, role) = (format!("token:t{number}").parse().unwrap(), "viewer".parse().unwrap());
+    let subject = format!("token:t{number}").parse().unwrap();
+    let role = "viewer".parse().unwrap();
     RoleBinding { subject, role, project: Some(name(project)) }
 }
 
@@ -312,7 +314,9 @@ fn many_due_alerts_of_one_project_delay_none_of_another() {
 
 #[test]
 fn a_key_belongs_to_its_caller_and_is_recognized_across_the_upgrade() {
-    let (mut state, ann, bob) = (cluster(3), ("big", "ann"), ("small", "bob"));
+    let mut state = cluster(3);
+    let ann = ("big", "ann");
+    let bob = ("small", "bob");
     assert_eq!(send(&mut state, ann, "old", put("big", 1)), Ok(true));
     assert_eq!(send(&mut state, bob, "old", put("small", 1)), Err(RejectedCode::KeyReused));
     apply_all(&mut state, [Command::RaiseFormat { format: 4 }]);
@@ -334,7 +338,8 @@ fn a_snapshot_has_each_alert_once() {
             Alert { annotations: [("summary".into(), "a text".into())].into(), ..alert("big", 0) };
         apply_all(&mut state, (0..3).map(|number| receiver(Some("big"), number)));
         apply_all(&mut state, [AlertChange::Activate(vec![one.clone().into()]).into()]);
-        let (bytes, read) = (bytes_of(&state), reread(&state));
+        let bytes = bytes_of(&state);
+        let read = reread(&state);
         assert_eq!(bytes.windows(6).filter(|part| part == b"a text").count(), copies);
         let active = read.alerts().get(&one.id).unwrap();
         assert_eq!((&**active, Arc::strong_count(active)), (&one, 4));
@@ -353,12 +358,14 @@ fn the_history_of_a_new_project_starts_after_a_deleted_one_and_a_restore_keeps_i
     let start =
         |state: &State| reread(state).earlier_project_end(&name("small")).map(|end| end.event);
     let mut state = cluster(3);
-    let (first, first_end) = (state.clone(), delete(&mut state));
+    let first = state.clone();
+    let first_end = delete(&mut state);
     apply_all(&mut state, [Command::RaiseFormat { format: 4 }, put("small", 0)]);
     assert_eq!(start(&state), Some(first_end));
     let retry = |state: &mut State| send(state, ("small", "ci"), "k", put("small", 1));
     assert_eq!(retry(&mut state), Ok(true));
-    let (second, second_end) = (state.clone(), delete(&mut state));
+    let second = state.clone();
+    let second_end = delete(&mut state);
     assert_eq!(retry(&mut state), Ok(false));
     for (saved, wanted) in [(first, None), (second, Some(first_end))] {
         let mut restored = state.clone();

@@ -49,9 +49,11 @@ fn what_was_on_its_way_does_not_undo_it() {
 fn a_snapshot_from_the_future_is_restored_into_the_present() {
     let mut saved = begun(WRONG);
     entry(&mut saved, WRONG, register("n1").into()).unwrap();
-    let (mut state, bytes) = (saved.clone(), bytes_of(&saved));
+    let mut state = saved.clone();
+    let bytes = bytes_of(&saved);
     set(&mut state, WRONG, RIGHT).unwrap();
-    let (length, checksum) = (bytes.len() as u64, xxhash_rust::xxh3::xxh3_64(&bytes));
+    let length = bytes.len() as u64;
+    let checksum = xxhash_rust::xxh3::xxh3_64(&bytes);
     entry(&mut state, WRONG, Command::RestoreChunk { offset: 0, bytes }.into()).unwrap();
     entry(&mut state, WRONG, Command::RestoreCommit { length, checksum, keep_zk: false }.into())
         .unwrap();

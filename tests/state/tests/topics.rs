@@ -42,7 +42,8 @@ pub(super) fn put(spec: TopicSpec) -> Command {
 }
 
 pub(super) fn subscribe(by: &str, spec: SubscriptionSpec) -> Command {
-    let (spec, mode) = (Arc::new(spec), PutMode::Upsert);
+    let spec = Arc::new(spec);
+    let mode = PutMode::Upsert;
     TopicChange::Subscribe { topic: topic(), subscription: worker(by), spec, mode }.into()
 }
 
@@ -271,7 +272,8 @@ fn five_deliveries_make_a_dead_letter_that_is_redriven_after_a_snapshot() {
         assert!(shop.settle(receipt, answer));
     }
     let [second] = shop.pull([2]);
-    let (bytes, used) = (bytes_of(&shop.0), shop.0.topics().used());
+    let bytes = bytes_of(&shop.0);
+    let used = shop.0.topics().used();
     golden("snapshot-topics-v1.bin", &bytes);
     let mut shop = Shop(snapshot::read(&mut bytes.as_slice()).unwrap());
     assert_eq!((bytes_of(&shop.0), shop.0.topics().used()), (bytes, used));
@@ -284,7 +286,8 @@ fn five_deliveries_make_a_dead_letter_that_is_redriven_after_a_snapshot() {
 
 #[test]
 fn limits_refuse_without_using_up_the_id_and_expiry_frees_everything() {
-    let (retention, keep) = (TopicRetention::WorkQueue, Some(Millis::from_secs(60)));
+    let retention = TopicRetention::WorkQueue;
+    let keep = Some(Millis::from_secs(60));
     let spec = TopicSpec { size: 400, retention, keep, ..plain() };
     let mut shop = Shop::new(spec, SubscriptionSpec { idle_timeout: keep, ..once() });
     let message = Message { id: Some("i".into()), ..keyed("a") };

@@ -183,7 +183,8 @@ pub(super) fn application(
     if active.is_empty() && report.is_empty() {
         report.add(tree.at, "services", "no service is active; add one, or --profile");
     }
-    let (names, secrets) = (names.into_keys().collect(), model.secrets.into_inner());
+    let names = names.into_keys().collect();
+    let secrets = model.secrets.into_inner();
     let builds = model.builds.unwrap_or_default().into_inner();
     Some(Application {
         project,

@@ -49,7 +49,8 @@ pub(super) fn write(
     report: &mut Diagnostics,
 ) {
     let ComposeService { model: whole, name, fields } = service;
-    let (image, build) = (fields.get("image"), fields.get("build"));
+    let image = fields.get("image");
+    let build = fields.get("build");
     let tag = match &image {
         Some(image) => image.scalar_text().into_owned(),
         None => format!("{}-{name}", whole.compose_project).to_lowercase(),

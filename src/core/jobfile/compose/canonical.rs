@@ -10,7 +10,8 @@ const LISTS: [&str; 5] = ["env_file", "dns", "dns_search", "dns_opt", "tmpfs"];
 
 pub(super) fn service(service: &mut Node) {
     for entry in service.entries_mut() {
-        let (key, node) = (entry.key.as_str(), &mut entry.value);
+        let key = entry.key.as_str();
+        let node = &mut entry.value;
         match key {
             "environment" | "labels" | "sysctls" | "networks" => make_map(node),
             "deploy" => node.get_mut("labels").into_iter().for_each(make_map),

@@ -36,9 +36,11 @@ pub(super) fn write(service: &ComposeService<'_>, job: &mut MapBuilder, report: 
 /// The words of a command, and the operator at which it ends.
 fn split(text: &str) -> Result<(Vec<String>, Option<char>), String> {
     const UNCLOSED: &str = "has an unclosed quote or a trailing backslash";
-    let (mut words, mut word) = (Vec::new(), None::<String>);
+    let mut words = Vec::new();
+    let mut word = None::<String>;
     // The characters that close a quote, and a command substitution, which stays in one word.
-    let (mut quote, mut substitution) = (None, None);
+    let mut quote = None;
+    let mut substitution = None;
     let mut operator = None;
     let mut chars = text.chars();
     while let Some(c) = chars.next() {

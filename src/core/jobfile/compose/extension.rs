@@ -91,7 +91,8 @@ fn name_port(exposed: &mut Entry, job: &mut MapBuilder) {
     }
     let has = |port: &Entry, key, text| port.value.get(key).and_then(Node::as_str) == Some(text);
     let protocol = exposed.value.get("mode").and_then(Node::as_str).filter(|mode| *mode == "udp");
-    let (number, suffix) = (exposed.key.clone(), protocol.map_or("", |_| "-udp"));
+    let number = exposed.key.clone();
+    let suffix = protocol.map_or("", |_| "-udp");
     let protocol = protocol.unwrap_or("tcp");
     let mut ports = job.get("ports").into_iter().flat_map(Node::entries);
     let known =

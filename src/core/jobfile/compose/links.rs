@@ -60,7 +60,8 @@ fn has_no_replicas(service: &Entry) -> bool {
 
 /// Whether `from` is `to`, or depends on it through any others.
 fn depends_on(order: &BTreeMap<&str, BTreeSet<String>>, from: &str, to: &str) -> bool {
-    let (mut pending, mut seen) = (vec![from], BTreeSet::from([from]));
+    let mut pending = vec![from];
+    let mut seen = BTreeSet::from([from]);
     while let Some(service) = pending.pop() {
         let needed = order.get(service).into_iter().flatten().map(String::as_str);
         pending.extend(needed.filter(|needed| seen.insert(needed)));

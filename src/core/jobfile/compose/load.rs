@@ -60,7 +60,8 @@ impl<'r> ComposeLoader<'r> {
 
     /// The merged files; none if reading can't continue.
     pub(super) fn load(&mut self, given: Vec<ComposeFile>) -> Option<Node> {
-        let (mut whole, scope) = (None, FileScope::default());
+        let mut whole = None;
+        let scope = FileScope::default();
         for file in given {
             let number = self.add_file(Position::default(), "", file)?;
             whole = Some(self.merge(whole, number, &scope)?);

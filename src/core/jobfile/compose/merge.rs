@@ -116,7 +116,9 @@ fn port_merge_key(node: &Node) -> Option<String> {
             let (numbers, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
             let mut parts = numbers.rsplitn(3, ':');
             let mut next = || parts.next().unwrap_or_default().to_owned();
-            let (target, published, address) = (next(), next(), next());
+            let target = next();
+            let published = next();
+            let address = next();
             [address, published, target, protocol.to_owned()]
         }
         _ => {

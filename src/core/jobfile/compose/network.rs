@@ -118,7 +118,8 @@ pub(super) fn distinct_names(
     // The engine knows these by another name than their key.
     declared.sort_by_key(|one| given_name(&one.value).is_some() || is_external(&one.value));
     let keys = std::iter::once(DEFAULT).chain(declared.iter().map(|one| one.key.as_str()));
-    let (mut taken, mut names) = (BTreeMap::new(), BTreeMap::new());
+    let mut taken = BTreeMap::new();
+    let mut names = BTreeMap::new();
     for key in keys.filter(|key| joined.contains(*key)) {
         let name = normalize_name(key);
         let first = *taken.entry(name.clone()).or_insert(key);
@@ -169,7 +170,8 @@ pub(super) fn write(
     if whole.name_of(name) != *name {
         also.insert((*name).to_owned());
     }
-    let (mut networks, mut has_cluster) = (MapBuilder::at(service.at), false);
+    let mut networks = MapBuilder::at(service.at);
+    let mut has_cluster = false;
     let repeated = also.iter().map(|alias| Node::text(service.at, alias).cost()).sum();
     for Entry { key, at, value } in joined {
         if report.spend(at, &format!("services.{name}.networks"), repeated).is_none() {

@@ -35,7 +35,8 @@ pub(super) fn write(
         return false;
     }
     let shares_node = replicas > 1 && service.model.groups.contains_key(service.name);
-    let (mut written, mut exposed) = (MapBuilder::at(list.at()), MapBuilder::at(list.at()));
+    let mut written = MapBuilder::at(list.at());
+    let mut exposed = MapBuilder::at(list.at());
     let is_spread = service.model.spread && service.fields.get("network_mode").is_none();
     let mut is_fixed = false;
     for ComposePort { item, name, mut port } in read(service, &list, notes, report) {
@@ -100,7 +101,8 @@ fn read<'n>(
     report: &mut Diagnostics,
 ) -> Vec<ComposePort<'n>> {
     let mut ports: Vec<ComposePort<'n>> = Vec::new();
-    let (mut places, mut names) = (BTreeMap::new(), BTreeSet::new());
+    let mut places = BTreeMap::new();
+    let mut names = BTreeSet::new();
     for item in list.list(report, PORTS_MAX, "a list").unwrap_or_default() {
         let node = in_job_form(service.name, item.node.clone(), notes);
         let found = from_list(&Item { node: &node, path: item.path.clone() }, report);

@@ -119,7 +119,8 @@ fn on_node(policy: ComposeRestartPolicy<'_>, job: &MapBuilder) -> MapBuilder {
 /// Writes the policies of a service. By default it is restarted if it fails. `once`: it is complete
 /// when it has succeeded, regardless of the file.
 pub(super) fn write(policy: ComposeRestartPolicy<'_>, once: bool, job: &mut MapBuilder) {
-    let (at, condition) = (job.position(), policy.condition);
+    let at = job.position();
+    let condition = policy.condition;
     let mut reschedule = MapBuilder::at(at);
     if condition == RestartCondition::Never || policy.attempts.is_some() {
         reschedule.text("attempts", at, "0");

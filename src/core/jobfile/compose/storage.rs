@@ -33,7 +33,8 @@ pub(super) fn volumes(
     let mut written = Vec::new();
     for item in items.unwrap_or_default() {
         let mut volume = MapBuilder::at(item.at());
-        let (mut bind, mut engine) = (MapBuilder::at(item.at()), MapBuilder::at(item.at()));
+        let mut bind = MapBuilder::at(item.at());
+        let mut engine = MapBuilder::at(item.at());
         let yes = || Node::new(item.at(), Value::Bool(true));
         let source = if let Value::Map(_) = &item.node.value {
             let Some(map) = item.fields(report, "a map") else { continue };

@@ -282,7 +282,8 @@ fn ports_volumes_and_networks_are_those_of_compose() {
     let text = "services: { a: { image: x, ports: ['80:80/udp'], scale: 2, volumes: [v:/v] } }\nvolumes: { v: }";
     assert!(problems(text)[0].contains("can't all publish the same port"));
     // The same port in short and long form is one.
-    let (short, long) = ("ports: ['8080:80']", "ports: [{ target: 80, published: 8080 }]");
+    let short = "ports: ['8080:80']";
+    let long = "ports: [{ target: 80, published: 8080 }]";
     let file = |ports: &str| format!("services: {{ a: {{ image: x, {ports} }} }}");
     let merged = read_files(&["1", "2"], &[("1", &file(short)), ("2", &file(long))]).unwrap();
     assert_eq!(merged.jobs[0].tasks[0].ports.len(), 1);

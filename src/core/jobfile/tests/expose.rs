@@ -16,7 +16,8 @@ fn a_host_or_a_path_means_http_and_a_port_tcp() {
         "{WEB}expose:\n  http: {{ host: Shop.example, path: /cart/, balance: least-requests }}\n  \
          db: {{ port: 5432 }}\n"
     ));
-    let (http, db) = (&job.expose[&"http".parse().unwrap()], &job.expose[&"db".parse().unwrap()]);
+    let http = &job.expose[&"http".parse().unwrap()];
+    let db = &job.expose[&"db".parse().unwrap()];
     assert_eq!((http.mode, http.port, http.balance), (Mode::Http, None, Balance::LeastRequests));
     assert_eq!(http.route_keys().next().unwrap().to_string(), "shop.example/cart");
     assert_eq!((db.mode, db.port), (Mode::Tcp, Some(ServicePort::Fixed(5432))));

@@ -15,7 +15,8 @@ fn at(text: &str) -> Timestamp {
 }
 
 fn cron(pattern: &str, zone: &str) -> Schedule {
-    let (times, zone) = (Recurrence::Cron(pattern.parse().unwrap()), zone.parse().unwrap());
+    let times = Recurrence::Cron(pattern.parse().unwrap());
+    let zone = zone.parse().unwrap();
     Schedule { zone, ..Schedule::new(times) }
 }
 
@@ -54,7 +55,8 @@ fn clocks_that_change_leave_out_no_day_and_repeat_none() {
 
 #[test]
 fn a_period_counts_from_its_first_time() {
-    let (period, from) = (Millis::from_secs(7200), at("2026-01-01T03:00:00Z"));
+    let period = Millis::from_secs(7200);
+    let from = at("2026-01-01T03:00:00Z");
     let every = Schedule { times: Recurrence::Every { period, from }, ..cron("@daily", "UTC") };
     assert_eq!(times(&every, "2025-12-31T00:00:00Z", 2), ["01-01 03:00", "01-01 05:00"]);
     assert_eq!(times(&every, "2026-01-01T05:00:00Z", 1), ["01-01 07:00"]);
@@ -241,8 +243,9 @@ fn field(min: u32, max: u32) -> impl Strategy<Value = (String, u64)> {
         value().prop_map(|a| (a.to_string(), 1 << a)),
         (value(), value()).prop_map(|(a, b)| (format!("{a},{b}"), 1 << a | 1 << b)),
         (value(), value(), 1_usize..4).prop_map(move |(a, b, step)| {
-            let (a, b) = (a.min(b), a.max(b));
-            (format!("{a}-{b}/{step}"), bits(a, b, step))
+            let first = a.min(b);
+            let last = a.max(b);
+            (format!("{first}-{last}/{step}"), bits(first, last, step))
         }),
     ]
 }
@@ -353,7 +356,8 @@ fn a_year_has_the_times_of_debians_cron() {
         ("Pacific/Apia", 2011),
     ] {
         let wakeups = wakeups(zone, year);
-        let (start, end) = (wakeups[0].at, wakeups[wakeups.len() - 1].at);
+        let start = wakeups[0].at;
+        let end = wakeups[wakeups.len() - 1].at;
         let changes = wakeups.iter().filter(|wakeup| !wakeup.is_new || !wakeup.skipped.is_empty());
         let changes: Vec<Timestamp> = changes.map(|wakeup| wakeup.at).step_by(10).collect();
         let groups = by_minute(&wakeups);

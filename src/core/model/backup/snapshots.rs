@@ -45,7 +45,8 @@ impl BackupItem {
         let (kind, rest) = tag.strip_prefix("orch-")?.split_once('=')?;
         let (project, rest) = rest.split_once('/')?;
         let (name, series) = rest.split_once('/').filter(|(name, _)| is_volume_name(name))?;
-        let (kind, project) = (kind.parse().ok()?, project.parse().ok()?);
+        let kind = kind.parse().ok()?;
+        let project = project.parse().ok()?;
         Some(Self { kind, project, name: name.to_owned(), series: series.to_owned() })
     }
 }
@@ -99,7 +100,9 @@ impl BackupSnapshot {
             [only] => Ok(only),
             ref several => {
                 let each = several.iter().take(CHOICES_SHOWN).map(|(one, item)| {
-                    let (id, at, host) = (one.short_id(), one.at.to_rfc3339(), &one.host);
+                    let id = one.short_id();
+                    let at = one.at.to_rfc3339();
+                    let host = &one.host;
                     format!("{id} ({} on {host}, {at})", item.name)
                 });
                 Err(format!(

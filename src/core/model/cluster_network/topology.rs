@@ -258,7 +258,8 @@ impl NodeTopology {
         }
         // Also while it is not ready: replicas of a database find each other to become ready.
         let (replica, name) = name.split_once('.')?;
-        let (index, alloc) = (replica.parse::<u32>().ok(), replica.parse::<AllocId>().ok());
+        let index = replica.parse::<u32>().ok();
+        let alloc = replica.parse::<AllocId>().ok();
         let (address, _) = named(name)
             .into_iter()
             .filter(|(_, one)| Some(one.index) == index || Some(one.alloc) == alloc)

@@ -214,7 +214,8 @@ impl TypeChecker<'_> {
                 return self.each([one, other], Type::Boolean);
             }
             (Operator::Equal | Operator::NotEqual, _) => {
-                let (left, right) = (self.term(one), self.term(other));
+                let left = self.term(one);
+                let right = self.term(other);
                 let result = match operator {
                     Operator::Equal => "is never true",
                     _ => "is never false",
@@ -242,7 +243,8 @@ impl TypeChecker<'_> {
 
     fn compare(&mut self, one: (&Term, &Type), other: (&Term, &Type), result: &str) {
         if !one.1.can_equal(other.1) {
-            let (one, other) = (describe_term(one.0, one.1), describe_term(other.0, other.1));
+            let one = describe_term(one.0, one.1);
+            let other = describe_term(other.0, other.1);
             self.found.push(format!("has a comparison that {result}: {one} with {other}"));
         }
     }

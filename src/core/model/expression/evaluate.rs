@@ -273,7 +273,8 @@ impl<'s> Evaluator<'s> {
         {
             return Ok(Cow::Owned(value));
         }
-        let (whole, at) = (self.listed(of)?, at?);
+        let whole = self.listed(of)?;
+        let at = at?;
         match (&*whole, &*at) {
             (Value::Map(_), Value::Text(key)) => self.part(whole, key, of),
             (Value::List(items), Value::Int(at)) => {
@@ -304,7 +305,8 @@ impl<'s> Evaluator<'s> {
             return call(function, &[&value]);
         }
         if let (Function::Contains, [list, part]) = (function, arguments) {
-            let (list, part) = (self.listed_operand(list)?, self.operand(part)?);
+            let list = self.listed_operand(list)?;
+            let part = self.operand(part)?;
             return match &*list {
                 Value::List(items) => Ok(Value::Bool(self.contains(items, &part))),
                 _ => call(function, &[&list, &part]),

@@ -84,7 +84,9 @@ pub(super) fn order_of_too_long(one: &Value, other: &Value) -> Option<Ordering> 
 
 /// JSON with quotes around each number that [is too long](is_too_long); none if it has none.
 pub fn quote_too_long(json: &[u8]) -> Option<Vec<u8>> {
-    let (mut quoted, mut copied, mut at) = (Vec::new(), 0, 0);
+    let mut quoted = Vec::new();
+    let mut copied = 0;
+    let mut at = 0;
     let is_part = |byte: &&u8| byte.is_ascii_digit() || b"+-.eE".contains(byte);
     let mut is_in_string = false;
     while let Some(byte) = json.get(at) {

@@ -48,7 +48,8 @@ pub fn pieces(text: &str) -> Result<Vec<TextPart<'_>>, ExpressionError> {
 
 /// Where an expression ends: at the first `}}` outside of strings.
 fn end_of(text: &str) -> Option<usize> {
-    let (mut quote, mut escaped) = (None, false);
+    let mut quote = None;
+    let mut escaped = false;
     for (at, c) in text.char_indices() {
         match quote {
             _ if escaped => escaped = false,

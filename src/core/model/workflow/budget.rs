@@ -188,10 +188,12 @@ fn check_name(name: &str) -> Result<(), String> {
 /// The sums of the valid lines of `$ORCH_USAGE`, and the problem of the first other one.
 pub fn parse_usage(text: &str) -> (Amounts, Option<String>) {
     // Rounded only at the end: a line may have less than a millionth.
-    let (mut sums, mut problem) = (BTreeMap::<&str, f64>::new(), None);
+    let mut sums = BTreeMap::<&str, f64>::new();
+    let mut problem = None;
     for (index, line) in text.lines().enumerate().filter(|(_, line)| !line.trim().is_empty()) {
         let (name, number) = line.split_once('=').unwrap_or_default();
-        let (name, number) = (name.trim(), number.trim().parse().unwrap_or(f64::NAN));
+        let name = name.trim();
+        let number = number.trim().parse().unwrap_or(f64::NAN);
         let why = if check_name(name).is_err() || Amount::new(number).is_err() {
             "is not valid; write NAME=NUMBER, for example tokens=1200".to_owned()
         } else if sums.len() == USAGE_NAMES_MAX && !sums.contains_key(name) {

@@ -49,7 +49,8 @@ impl JobSpec {
         if step.image().is_none() {
             return;
         }
-        let (from, to) = (&mut step.options, &mut owner.options);
+        let from = &mut step.options;
+        let to = &mut owner.options;
         to.networks = take(&mut from.networks);
         to.hostname = take(&mut from.hostname);
         to.dns = take(&mut from.dns);

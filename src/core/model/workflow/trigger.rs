@@ -34,7 +34,8 @@ impl Trigger {
 
     /// Whether its inputs read a field of `trigger` without testing it with `has`.
     pub fn reads(&self, field: &str) -> bool {
-        let (wanted, mut reads) = (["trigger", field], false);
+        let wanted = ["trigger", field];
+        let mut reads = false;
         for value in self.inputs.values() {
             value.each_text(&mut |text| {
                 reads |= text::expressions(text).iter().flatten().any(|one| {

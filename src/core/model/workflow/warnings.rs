@@ -218,7 +218,8 @@ fn step_value_type(
     path: &[&str],
 ) -> Result<Type, String> {
     const ENDED: [&str; 4] = ["succeeded", "failed", "skipped", "cancelled"];
-    let (name, is_matrix) = (&other.name, !other.matrix.is_empty());
+    let name = &other.name;
+    let is_matrix = !other.matrix.is_empty();
     let outputs = match &other.action {
         StepAction::Task(task) => Some(&task.outputs),
         StepAction::Gate(gate) => gate.awaits.answers(),

@@ -32,7 +32,8 @@ type Finding = (CheckVerdict, String);
 
 /// The restarts of the old and the new version so far.
 pub(super) fn restarts(state: &State, job: &Job) -> [u64; 2] {
-    let (id, mut sums) = (job.spec().id(), [0; 2]);
+    let id = job.spec().id();
+    let mut sums = [0; 2];
     let is_sound = |node| state.node(node).is_none_or(|node| node.blocking_fault().is_none());
     for alloc in state.allocs_of(&id).filter(|alloc| is_sound(&alloc.node)) {
         let count: u64 = alloc.tasks.values().map(|task| u64::from(task.restarts)).sum();
@@ -57,7 +58,8 @@ pub(super) struct RunningCheck<'a> {
 
 impl RunningCheck<'_> {
     pub(super) fn decide(&self) -> Option<(StepDecision, Option<CanaryReport>)> {
-        let (steps, checks) = (self.steps, &self.steps.spec.checks);
+        let steps = self.steps;
+        let checks = &self.steps.spec.checks;
         let [old, new] = self.figures();
         let project = &self.job.spec().project;
         let test = checks.job.clone().map(|name| JobId { project: project.clone(), name });
@@ -174,7 +176,8 @@ impl RunningCheck<'_> {
             (Comparison::WithinLimit, None) => Passed,
             (Comparison::Unknown, None) => Inconclusive,
         };
-        let ([old, new], limit) = (values, percent(limit));
+        let [old, new] = values;
+        let limit = percent(limit);
         let detail = match self.counts().each_ref().map(AttemptCounts::total) {
             [_, 0] => "no request has reached the canaries through a proxy".to_owned(),
             [before, after] => format!(
@@ -202,7 +205,8 @@ impl RunningCheck<'_> {
 
     /// A canary that has become ready again since the check began, while no old replica has.
     fn unsteady_canary(&self) -> Option<String> {
-        let (id, since) = (self.job.spec().id(), self.steps.since?);
+        let id = self.job.spec().id();
+        let since = self.steps.since?;
         let is_unsteady = |alloc: &&Arc<Allocation>| {
             alloc.started_at().is_some_and(|at| at + self.job.spec().update.min_healthy <= since)
                 && alloc.ready_since > since

@@ -42,7 +42,8 @@ pub fn decide(
     deployment: &Deployment,
     inputs: &CheckInputs,
 ) -> Option<StepChange> {
-    let (steps, job) = (deployment.judged_steps()?, state.job(&deployment.job)?);
+    let steps = deployment.judged_steps()?;
+    let job = state.job(&deployment.job)?;
     let is_paused = deployment.running_steps().is_none();
     if is_paused && !state.has(Rule::PausedChecks) {
         return None;
@@ -78,8 +79,11 @@ pub(super) fn step_wait(
     steps: &StepProgress,
     now: Timestamp,
 ) -> PendingCondition {
-    let (id, since) = (&deployment.job, steps.since.unwrap_or(deployment.progress_at));
-    let (mut what, mut until, mut then) = (steps.to_string(), None, "");
+    let id = &deployment.job;
+    let since = steps.since.unwrap_or(deployment.progress_at);
+    let mut what = steps.to_string();
+    let mut until = None;
+    let mut then = "";
     match steps.since.and(steps.current()) {
         Some(UpdateStep::Manual) => {
             let verb = if steps.done + 1 < steps.spec.steps.len() { "resume" } else { "promote" };

@@ -81,7 +81,8 @@ pub(super) fn p95(times: &BTreeMap<u32, u64>) -> Option<u32> {
 
 /// Whether the old version fails too often to have a latency, while the new one works.
 pub(super) fn lacks_baseline([old, new]: &[AttemptCounts; 2]) -> bool {
-    let (old_errors, new_times) = (old.errors as f64, total(&new.times));
+    let old_errors = old.errors as f64;
+    let new_times = total(&new.times);
     old_errors >= REQUESTS_MIN && total(&old.times) < REQUESTS_MIN && new_times >= REQUESTS_MIN
 }
 

@@ -49,8 +49,10 @@ impl ServiceScaler {
         inputs: &ScalingInputs,
     ) -> Option<ScalingChange> {
         let job = state.job(id).filter(|job| job.active())?;
-        let (policy, known) = (job.spec().autoscale.as_ref()?, job.scaling.as_ref()?);
-        let (now, from) = (inputs.now, known.decision.to);
+        let policy = job.spec().autoscale.as_ref()?;
+        let known = job.scaling.as_ref()?;
+        let now = inputs.now;
+        let from = known.decision.to;
         let last = self.last.take();
         let decision = match known.pinned_until {
             _ if state.inactive_block(&id.project).is_some() => return None,
@@ -83,9 +85,11 @@ impl ServiceScaler {
         policy: &AutoscalePolicy,
         inputs: &ScalingInputs,
     ) -> ScalingDecision {
-        let (now, from) = (inputs.now, job.replicas());
+        let now = inputs.now;
+        let from = job.replicas();
         // Also for other signals: a proxy that is cut off knows only the replicas that it had.
-        let (mut readings, mut gap) = (Vec::new(), inputs.traffic_gap(state, job));
+        let mut readings = Vec::new();
+        let mut gap = inputs.traffic_gap(state, job);
         for &(signal, target) in &policy.targets {
             let load = inputs.load(state, (id, job), signal, target as f64 / 1000.0);
             gap = gap.or_else(|| load.gap().map(str::to_owned));
@@ -167,7 +171,8 @@ impl ServiceScaler {
 /// How many of `wanted` replicas its project's quota allows.
 fn within_quota(state: &State, id: &JobId, job: &Job, wanted: u32) -> u32 {
     let placed: BTreeSet<u32> = state.live_of(id).map(|alloc| alloc.index).collect();
-    let (mut held, each) = (state.projects().held(&id.project), job.spec().reserved());
+    let mut held = state.projects().held(&id.project);
+    let each = job.spec().reserved();
     for count in placed.len() as u32..wanted {
         if state.placement_block(&id.project, held, each).is_some() {
             return count;

@@ -156,9 +156,12 @@ fn latency(traffic: &[ServiceTraffic]) -> Option<f64> {
         let active: u64 = traffic.iter().map(|one| u64::from(one.active)).sum();
         return (active < RESPONSES_MIN).then_some(0.0);
     }
-    let (rank, mut low, mut below) = (0.95 * all as f64, 0.0, 0.0);
+    let rank = 0.95 * all as f64;
+    let mut low = 0.0;
+    let mut below = 0.0;
     for (bound, count) in buckets {
-        let (high, count) = (bound as f64 / 1000.0, count as f64);
+        let high = bound as f64 / 1000.0;
+        let count = count as f64;
         if count >= rank {
             return Some(low + (high - low) * (rank - below) / (count - below));
         }

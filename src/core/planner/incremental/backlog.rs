@@ -70,7 +70,8 @@ impl Backlog {
         if self.jobs.contains_key(id) {
             return;
         }
-        let (key, since) = (ShapeKey::of(state, id, job), job.current().at);
+        let key = ShapeKey::of(state, id, job);
+        let since = job.current().at;
         let known = self.shapes.entry(key.clone()).or_insert_with(|| {
             self.active.insert(key.clone(), usize::MAX);
             let needs = shape::needs(state, id, job);
@@ -217,7 +218,8 @@ impl Backlog {
         let budget = size.div_ceil(projects.len().max(1));
         for mut queue in projects.into_values() {
             queue.sort_unstable();
-            let (mut taken, mut total) = (BTreeSet::new(), 0);
+            let mut taken = BTreeSet::new();
+            let mut total = 0;
             for (_, id, cost) in queue {
                 if total >= budget {
                     selection.project_prefixes.push(taken.clone());

@@ -72,8 +72,10 @@ impl DirtySet {
     /// None if anything may have changed.
     fn read_events(&mut self, state: &State, now: Timestamp, backlog: &mut Backlog) -> Option<()> {
         let events = state.events_after(self.cursor?).ok()?;
-        let (mut freed, mut placed) = (BTreeSet::new(), BTreeSet::new());
-        let (mut changed, mut reported) = (BTreeSet::new(), BTreeSet::new());
+        let mut freed = BTreeSet::new();
+        let mut placed = BTreeSet::new();
+        let mut changed = BTreeSet::new();
+        let mut reported = BTreeSet::new();
         let mut rules_changed = false;
         for record in &events {
             match &record.event {

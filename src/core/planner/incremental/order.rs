@@ -8,7 +8,8 @@ use crate::state::{Command, Placements};
 
 /// The jobs with placements, each with the position of its last one.
 pub(super) fn last_rows(commands: &[Command]) -> BTreeMap<JobId, usize> {
-    let (mut last, mut position) = (BTreeMap::new(), 0);
+    let mut last = BTreeMap::new();
+    let mut position = 0;
     for command in commands {
         let Command::Place(rows) = command else { continue };
         for run in rows.job.chunk_by(|one, other| one == other) {

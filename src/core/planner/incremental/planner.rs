@@ -123,7 +123,8 @@ impl Planner {
         // Jobs get every other pass, even if a command for the cluster is refused again and again.
         let was_cluster = self.scope.jobs.is_empty();
         let is_cluster_due = self.dirty.cluster_at.is_some_and(|at| at <= now);
-        let (mut selection, mut overtaking) = (Selection::default(), BTreeSet::new());
+        let mut selection = Selection::default();
+        let mut overtaking = BTreeSet::new();
         if was_cluster || !is_cluster_due {
             (selection, overtaking) = self.select(state, now);
         }
@@ -225,7 +226,8 @@ impl Planner {
     fn select(&mut self, state: &State, now: Timestamp) -> (Selection, BTreeSet<JobId>) {
         let mut small = self.admit(state, now);
         self.yield_to_frameworks(state, now);
-        let (mut first, mut cost) = (BTreeSet::new(), 0);
+        let mut first = BTreeSet::new();
+        let mut cost = 0;
         if self.unsized_jobs[0].is_empty() {
             self.unsized_jobs.swap(0, 1);
         }

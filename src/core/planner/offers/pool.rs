@@ -127,7 +127,8 @@ impl OfferPool {
     /// # Errors
     /// Why they are not valid; nothing has changed then.
     pub fn accept(&mut self, epoch: u64, ids: &[OfferId]) -> Result<(NodeName, Capacity), String> {
-        let (mut node, mut capacity) = (None, Capacity::default());
+        let mut node = None;
+        let mut capacity = Capacity::default();
         for id in ids.iter().collect::<BTreeSet<_>>() {
             let held = self.held(*id).filter(|held| id.epoch == epoch && !held.is_accepted);
             let held = held.ok_or_else(|| {
@@ -417,7 +418,8 @@ impl OfferPool {
             let Some(own) = own else { continue };
             let is_usable = node.is_some_and(|node| self.may_use(state, &own.job, node));
             let gpu = if own.takes_gpus { free.resources.gpu } else { 0 };
-            let (all, project) = (Resources { gpu, ..free.resources }, own.job.project.clone());
+            let all = Resources { gpu, ..free.resources };
+            let project = own.job.project.clone();
             let resources = within_quota(state, &project, self.offered_to(&project), all);
             let Some(own) = self.subscribers.get_mut(&epoch) else { continue };
             own.mark_checked(name);

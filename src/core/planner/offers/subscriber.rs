@@ -88,7 +88,8 @@ impl Subscriber {
 
     /// Filters the node of an offer for its role.
     pub(super) fn set_filter(&mut self, offer: &Offer, declined: Capacity, until: Timestamp) {
-        let (node, role) = (&offer.node, &offer.role);
+        let node = &offer.node;
+        let role = &offer.role;
         let of_node = self.filters.entry(node.clone()).or_default();
         if let Some((earlier, _)) = of_node.insert(role.clone(), (until, declined)) {
             self.filter_ends.remove(&(earlier, node.clone(), role.clone()));

@@ -33,7 +33,9 @@ pub fn decide(state: &State, pool: &Pool, now: Timestamp) -> Option<Command> {
     if pool.paused {
         return None;
     }
-    let (spec, status, data) = (&pool.spec, pool.status.clone(), state.nodes_with_data());
+    let spec = &pool.spec;
+    let status = pool.status.clone();
+    let data = state.nodes_with_data();
     let mut planner = PoolPlanner { state, spec, now, data, status, events: Vec::new() };
     planner.follow_stops();
     planner.follow_members();
@@ -117,7 +119,8 @@ impl<'s> PoolPlanner<'s> {
 
     /// Ends the stops of nodes that are gone, which removes them: one at a time, to bound the work.
     fn follow_stops(&mut self) {
-        let (state, mut has_removed) = (self.state, false);
+        let state = self.state;
+        let mut has_removed = false;
         for (name, request) in self.status.stopping.clone() {
             let is_done = match state.node(&name) {
                 // It may still join, and must get no work then.
@@ -142,7 +145,8 @@ impl<'s> PoolPlanner<'s> {
     }
 
     fn follow_members(&mut self) {
-        let (spec, status) = (self.spec, &mut self.status);
+        let spec = self.spec;
+        let status = &mut self.status;
         let known = std::mem::take(&mut status.members);
         let prefix = format!("{}-", spec.name);
         for node in self.state.nodes().filter(|node| node.class == spec.class) {
@@ -221,7 +225,8 @@ impl<'s> PoolPlanner<'s> {
 
     /// Names for further nodes, and the last of their numbers.
     fn next_names(&self, count: usize) -> (Vec<NodeName>, u64) {
-        let (mut names, mut number) = (Vec::new(), self.status.last_number);
+        let mut names = Vec::new();
+        let mut number = self.status.last_number;
         while names.len() < count {
             number += 1;
             let Ok(name) = format!("{}-{number}", self.spec.name).parse::<NodeName>() else {
@@ -235,7 +240,8 @@ impl<'s> PoolPlanner<'s> {
     }
 
     fn request_nodes(&mut self, count: usize, why: &str) {
-        let ((names, last), from) = (self.next_names(count), self.status.wanted());
+        let (names, last) = self.next_names(count);
+        let from = self.status.wanted();
         let message = format!("from {from} to {} nodes: {why}", from + names.len());
         let request = self.call_provider(PoolEvent::Growing, message);
         self.status.last_number = last;
@@ -310,7 +316,8 @@ impl<'s> PoolPlanner<'s> {
         }
         // Bisects for the fewest nodes that place as much as all allowed ones.
         let rest = self.with_more(&base, limit).waiting();
-        let (mut few, mut enough) = (0_usize, limit);
+        let mut few = 0_usize;
+        let mut enough = limit;
         while enough - few > 1 {
             let middle = few.midpoint(enough);
             if self.with_more(&base, middle).waiting() <= rest {
@@ -329,7 +336,8 @@ impl<'s> PoolPlanner<'s> {
 
     /// Why the pool can't do without a node.
     fn reason_to_keep(&self, node: &Node) -> Option<String> {
-        let (state, name) = (self.state, &node.name);
+        let state = self.state;
+        let name = &node.name;
         if let Some(job) = self.data_on(name) {
             return Some(format!("{name} has data of {job}"));
         }
@@ -405,7 +413,9 @@ impl<'s> PoolPlanner<'s> {
         if self.status.demand_since.is_some() || !self.status.booting.is_empty() {
             return "more nodes are needed".into();
         }
-        let (after, mut kept, mut due) = (self.spec.shrink_after, Vec::new(), Vec::new());
+        let after = self.spec.shrink_after;
+        let mut kept = Vec::new();
+        let mut due = Vec::new();
         for node in self.members() {
             if !node.is_schedulable() {
                 kept.push(format!("{} is not connected or not eligible", node.name));

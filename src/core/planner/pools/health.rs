@@ -27,14 +27,15 @@ pub fn mass_loss(state: &State, status: &PoolStatus) -> Option<String> {
 fn lost_share(nodes: Vec<&Arc<Node>>) -> Option<(usize, usize)> {
     let lost = nodes.iter().filter(|node| node.state == NodeState::Lost);
     let last = lost.clone().map(|node| node.state_since).max()?;
-    let (lost, all) =
-        (lost.count(), nodes.iter().filter(|node| node.registered_at <= last).count());
+    let lost = lost.count();
+    let all = nodes.iter().filter(|node| node.registered_at <= last).count();
     (lost >= 2 && 3 * lost > all).then_some((lost, all))
 }
 
 /// The failures of a pool's provider and nodes.
 pub fn failures(pool: &Pool) -> Vec<String> {
-    let (class, status) = (&pool.spec.class, &pool.status);
+    let class = &pool.spec.class;
+    let status = &pool.status;
     let all = [
         pool.paused.then(|| "paused by a restore; put the pool again to resume".to_owned()),
         pool.error.as_ref().map(|error| format!("the provider is failing: {error}")),

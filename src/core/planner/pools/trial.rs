@@ -79,7 +79,8 @@ impl Trial {
     }
 
     fn plan(&self, scope: &PlanScope) -> Plan {
-        let (now, node_timeout) = (self.now, Millis(u64::MAX));
+        let now = self.now;
+        let node_timeout = Millis(u64::MAX);
         plan(&self.state, &PlanInputs { now, node_timeout, ..PlanInputs::default() }, scope)
     }
 

@@ -77,14 +77,17 @@ impl<'s> ProjectAccounts<'s> {
         &mut self,
         request: &PlacementRequest<'s>,
     ) -> Option<PlacementBlock> {
-        let (state, project, replica) = (self.state, &request.id.project, request.spec.reserved());
+        let state = self.state;
+        let project = &request.id.project;
+        let replica = request.spec.reserved();
         let now = state.placement_block(project, *self.held(project), replica);
         now.or_else(|| state.placement_block(project, *self.projected.get(project)?, replica))
     }
 
     /// Counts a replica that was placed.
     pub(super) fn place(&mut self, request: &PlacementRequest<'s>) {
-        let (project, one) = (&request.id.project, QuotaUsage::one(request.spec.reserved()));
+        let project = &request.id.project;
+        let one = QuotaUsage::one(request.spec.reserved());
         let held = self.held(project);
         *held = held.plus(one);
         self.projected.entry(project).and_modify(|later| *later = later.plus(one));
@@ -125,7 +128,8 @@ impl<'s> ProjectAccounts<'s> {
         request: &PlacementRequest<'s>,
         alloc: &'s Allocation,
     ) -> bool {
-        let (own, theirs) = (&request.id.project, &alloc.job.project);
+        let own = &request.id.project;
+        let theirs = &alloc.job.project;
         self.state.priorities_decide(own, theirs)
             && (self.cover(theirs).is_borrowed(alloc.id) || self.is_covered(request))
     }
@@ -139,7 +143,8 @@ impl<'s> ProjectAccounts<'s> {
         has_weaker: bool,
         is_taken: impl Fn(AllocId) -> bool,
     ) -> Option<Vec<AllocId>> {
-        let (state, project) = (self.state, &request.id.project);
+        let state = self.state;
+        let project = &request.id.project;
         let max = &state.projects().get(project)?.settings.max;
         let mut held = self.projected_usage(project);
         // A maximum that was lowered keeps what runs.

@@ -71,7 +71,8 @@ fn start(world: &mut World, name: &str, held: &Held) {
     spec.placement.gang = held.kind == Kind::Gang;
     world.submit(&spec);
     let state = world.state.clone();
-    let (mut fleet, mut rows) = (Fleet::new(&state), crate::state::Placements::default());
+    let mut fleet = Fleet::new(&state);
+    let mut rows = crate::state::Placements::default();
     // A replica that does not fit is left out.
     (0..runs)
         .filter_map(|index| fleet.try_place(&ask(&state, name, index, None)))
@@ -126,7 +127,8 @@ proptest! {
         helds.iter().enumerate().for_each(|(at, held)| start(&mut world, &format!("h{at}"), held));
         world.submit(&with_port(service("new", 1, cpu * 100, priority), port));
         let state = world.state.clone();
-        let (request, mut fleet) = (ask(&state, "new", 0, None), Fleet::new(&state));
+        let request = ask(&state, "new", 0, None);
+        let mut fleet = Fleet::new(&state);
         if fleet.place(&request).is_ok() {
             return Ok(());
         }
@@ -138,7 +140,8 @@ proptest! {
                     let places = (0..live.len()).filter(|at| (chosen >> at & 1 == 1) == is_gone);
                     places.map(|at| live[at]).collect::<Vec<_>>()
                 };
-                let (gone, stay) = (part(true), part(false));
+                let gone = part(true);
+                let stay = part(false);
                 let used: u64 = stay.iter().map(|alloc| alloc.reserved.cpu_milli).sum();
                 let is_taken = stay.iter().flat_map(|alloc| alloc.reserved_ports.iter()).any(|one| Some(one.0) == port);
                 if used + cpu * 100 <= 1000 && !is_taken && gone.iter().all(|one| state.priority_of(one) < priority) {

@@ -34,7 +34,8 @@ pub fn explain(state: &State, spec: &JobSpec) -> PlacementExplanation {
 /// Whether [`explain`] would certainly find a node. It stops at the first one, and is false for jobs
 /// that need more than free capacity.
 pub fn certainly_fits(state: &State, spec: &JobSpec) -> bool {
-    let (size, placement) = (spec.reserved(), &spec.placement);
+    let size = spec.reserved();
+    let placement = &spec.placement;
     let has_rules = placement.max_per_node.is_some()
         || placement.limits_values()
         || placement.gang
@@ -68,7 +69,10 @@ pub fn explain_replica(
     let mut nodes = NodeTable::new(state);
     let mut replica_spread = ReplicaSpread::new(state, &mut nodes, &id, spec);
     let now = state.stamp().at;
-    let (version, node, failed, turned_down) = (0, None, None, None);
+    let version = 0;
+    let node = None;
+    let failed = None;
+    let turned_down = None;
     let request = PlacementRequest {
         id: &id,
         version,

@@ -239,7 +239,8 @@ impl<'s> Fleet<'s> {
     ) -> Option<NodeIndex> {
         let accepts = |name: &NodeName| {
             let at = self.view.nodes.find(name)?;
-            let (state, node) = (self.state, &self.view.nodes[at]);
+            let state = self.state;
+            let node = &self.view.nodes[at];
             let is_suitable = job.suitable.contains(at)
                 || (state.resumes_on(request.id, request.index, node)
                     && refusal::refusal_when_empty(state, request.spec, node).is_none());
@@ -326,7 +327,8 @@ impl<'s> Fleet<'s> {
 
     /// The projected use of a node, with the ports and devices that are in use now.
     fn now_and_later(&self, at: NodeIndex) -> Option<NodeUse> {
-        let (mut both, now) = (self.projected.get(&at)?.clone(), &self.view.uses[at]);
+        let mut both = self.projected.get(&at)?.clone();
+        let now = &self.view.uses[at];
         both.ports.extend(now.ports.iter().copied());
         both.gpus.raise_to(&now.gpus);
         Some(both)
@@ -339,7 +341,9 @@ impl<'s> Fleet<'s> {
         request: &PlacementRequest<'s>,
         at: NodeIndex,
     ) -> Option<Placement> {
-        let (node, size, both) = (&self.view.nodes[at], job.spread.size, self.now_and_later(at));
+        let node = &self.view.nodes[at];
+        let size = job.spread.size;
+        let both = self.now_and_later(at);
         let taken = both.as_ref().unwrap_or(&self.view.uses[at]);
         let ports = choose_ports(request, node, taken).ok()?;
         let scorer = job.searches.gpus.as_mut().filter(|_| size.gpu_milli > 0);

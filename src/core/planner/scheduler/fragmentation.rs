@@ -180,7 +180,8 @@ impl Packing {
         let whole = (self.shape.gpu_milli / u64::from(DEVICE)) as usize;
         let share = (self.shape.gpu_milli % u64::from(DEVICE)) as u16;
         let mut devices = node.devices.to_vec();
-        let (mut kept, mut device) = (f64::NEG_INFINITY, None);
+        let mut kept = f64::NEG_INFINITY;
+        let mut device = None;
         if share == 0 {
             for free in devices.iter_mut().filter(|free| **free == DEVICE).take(whole) {
                 *free = 0;
@@ -213,7 +214,9 @@ impl Packing {
         let Some(classes) = self.classes.get(&node.model) else { return 0.0 };
         let supported = (node.free_cpu_milli as f64 * self.gpu_per_cpu)
             .min(node.free_memory as f64 * self.gpu_per_memory);
-        let (mut gpu_milli, mut value, mut sum) = (0, 0.0, 0.0);
+        let mut gpu_milli = 0;
+        let mut value = 0.0;
+        let mut sum = 0.0;
         for class in classes {
             if class.gpu_milli != gpu_milli {
                 gpu_milli = class.gpu_milli;
@@ -247,7 +250,8 @@ mod tests {
     }
 
     fn gpu_node(free_cores: u64, devices: &[u16]) -> GpuNode<'_> {
-        let (memory, free_cpu_milli) = (1 << 40, free_cores * 1000);
+        let memory = 1 << 40;
+        let free_cpu_milli = free_cores * 1000;
         GpuNode {
             model: 1,
             cpu_milli: 96_000,

@@ -57,11 +57,15 @@ impl<'s> Fleet<'s> {
         overdue: Option<Timestamp>,
     ) -> Result<Vec<Placement>, GangRefusal> {
         let Some(first) = requests.first() else { return Ok(Vec::new()) };
-        let (account, group_nodes) =
-            (self.accounts.save(&first.id.project), self.group_nodes.clone());
+        let account = self.accounts.save(&first.id.project);
+        let group_nodes = self.group_nodes.clone();
         self.undo = Some(GangUndoLog { nodes: Vec::new(), preemption_work: self.preemption.work });
-        let (mut rows, mut victims, mut reserved) = (Vec::new(), Vec::new(), ReservedNodes::new());
-        let (mut why, mut freed, mut kept) = (None, None, None);
+        let mut rows = Vec::new();
+        let mut victims = Vec::new();
+        let mut reserved = ReservedNodes::new();
+        let mut why = None;
+        let mut freed = None;
+        let mut kept = None;
         let has_prospect = requests.iter().all(|request| {
             if let Some(row) = self.try_place(request) {
                 rows.push(row);

@@ -100,7 +100,8 @@ fn free_devices(view: &FleetView, at: NodeIndex) -> impl Iterator<Item = u16> {
 }
 
 fn gpu_node<'a>(view: &FleetView, at: NodeIndex, devices: &'a [u16]) -> GpuNode<'a> {
-    let (all, free) = (view.nodes[at].resources, view.loads[at].free);
+    let all = view.nodes[at].resources;
+    let free = view.loads[at].free;
     GpuNode {
         model: view.gpu_demand.as_ref().map_or(1, |demand| demand.nodes[at].0),
         cpu_milli: all.cpu_milli,
@@ -114,7 +115,8 @@ fn gpu_node<'a>(view: &FleetView, at: NodeIndex, devices: &'a [u16]) -> GpuNode<
 impl GpuScorer {
     pub(super) fn new(state: &State, view: &mut FleetView, spec: &JobSpec) -> Self {
         let demand = view.gpu_demand.get_or_insert_with(|| GpuDemand::new(state, &view.nodes));
-        let (shape, usable) = (demand.shape(spec, spec.reserved()), demand.usable.clone());
+        let shape = demand.shape(spec, spec.reserved());
+        let usable = demand.usable.clone();
         let view = &*view;
         let devices: Vec<_> = usable.iter().flat_map(|at| free_devices(view, *at)).collect();
         let mut rest = &devices[..];

@@ -104,7 +104,8 @@ impl<'s> VictimCosts<'s> {
 impl<'s> Fleet<'s> {
     /// The allocations of a node that this pass can still preempt, oldest first.
     pub(super) fn preemptible_on(&mut self, node: &'s NodeName) -> Vec<Preemptible<'s>> {
-        let (costs, victims) = (&mut self.preemption.costs, &self.preemption.victims);
+        let costs = &mut self.preemption.costs;
+        let victims = &self.preemption.victims;
         if let Some(known) = costs.nodes.get(node) {
             return known.clone();
         }

@@ -98,8 +98,9 @@ impl NodeOccupants {
             .collect();
         active.sort_unstable_by_key(|(cost, _)| *cost);
         let mut occupants = Self::default();
-        let (mut sum, mut largest, mut newest) =
-            (Resources::default(), Resources::default(), AllocId(0));
+        let mut sum = Resources::default();
+        let mut largest = Resources::default();
+        let mut newest = AllocId(0);
         for (cost, alloc) in active {
             sum = sum.plus(alloc.reserved);
             largest = larger(largest, alloc.reserved);

@@ -113,7 +113,8 @@ impl<'s> Fleet<'s> {
         if self.preemption.stopping.is_some() {
             return;
         }
-        let (state, by_node) = (self.state, self.preemption.stopping.insert(BTreeMap::new()));
+        let state = self.state;
+        let by_node = self.preemption.stopping.insert(BTreeMap::new());
         let allocs: Vec<_> =
             self.view.stopping(state).iter().filter_map(|id| state.alloc(*id)).collect();
         for alloc in allocs {
@@ -305,7 +306,8 @@ impl<'s> Fleet<'s> {
         let all = self.preemptible_on(&node.name);
         let all = self.preemption.costs.of(&all);
         let used = self.projected_use(at).into_owned();
-        let (mut then, mut borrowed) = (used.clone(), Vec::new());
+        let mut then = used.clone();
+        let mut borrowed = Vec::new();
         for (cost, alloc) in all {
             if self.may_reclaim(request, alloc) {
                 then.release(alloc);

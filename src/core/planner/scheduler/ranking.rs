@@ -51,7 +51,8 @@ impl TournamentTree {
 
     /// The first position with the top score.
     fn winner(&self) -> usize {
-        let (half, mut at) = (self.0.len() / 2, 1);
+        let half = self.0.len() / 2;
+        let mut at = 1;
         while at < half {
             at = 2 * at + usize::from(self.0[2 * at] < self.0[2 * at + 1]);
         }
@@ -138,11 +139,13 @@ impl<'s> Fleet<'s> {
         let mut best: Option<(NodeRank, NodeIndex)> = None;
         for (number, tree) in ranking.trees.iter_mut().enumerate() {
             let group = &job.suitable.groups[number];
-            let (alike, preference) = (job.spread.alike(group.nodes[0]), group.preference);
+            let alike = job.spread.alike(group.nodes[0]);
+            let preference = group.preference;
             let rank = |score| NodeRank::new(alike, preference, score);
             while tree.top() > REFUSED && best.is_none_or(|(top, _)| rank(tree.top()) >= top) {
                 let position = tree.winner();
-                let (total, at) = (rank(tree.top()), job.suitable.groups[number].nodes[position]);
+                let total = rank(tree.top());
+                let at = job.suitable.groups[number].nodes[position];
                 if best.is_some_and(|(top, known)| total == top && known < at) {
                     break;
                 }
@@ -199,7 +202,8 @@ impl<'s> Fleet<'s> {
         request: &PlacementRequest<'s>,
         at: NodeIndex,
     ) -> f64 {
-        let (load, size) = (&self.view.loads[at], &job.spread.size);
+        let load = &self.view.loads[at];
+        let size = &job.spread.size;
         if !load.has(size) || !job.spread.other_jobs_allow(at) {
             REFUSED
         } else if size.gpu > 0 || size.gpu_milli > 0 {

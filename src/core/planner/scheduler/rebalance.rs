@@ -190,7 +190,8 @@ impl<'s> JobReplicas<'s> {
     }
 
     fn gain(&self, from: usize, to: usize) -> Gain {
-        let (from, to) = (&self.candidates[from], &self.candidates[to]);
+        let from = &self.candidates[from];
+        let to = &self.candidates[to];
         let even = self.spread_gain(from, to).map_or(0, |(_, gain)| gain);
         let apart = from.members - to.members - 1;
         (even, 6000 * apart + 4 * (to.preference - from.preference))
@@ -241,11 +242,12 @@ impl<'s> JobReplicas<'s> {
     }
 
     fn move_reason(&self, found: CandidateMove) -> String {
-        let (from, to) =
-            (&self.candidates[self.members[found.member].candidate], &self.candidates[found.to]);
+        let from = &self.candidates[self.members[found.member].candidate];
+        let to = &self.candidates[found.to];
         let named = |value: Option<&str>| value.unwrap_or("(none)").to_owned();
         if let Some((at, 1..)) = self.spread_gain(from, to) {
-            let (many, few) = (from.values[at], to.values[at]);
+            let many = from.values[at];
+            let few = to.values[at];
             return format!(
                 "{} {} has {} of the replicas, {} has {}",
                 self.spec.placement.spread[at],
@@ -256,7 +258,8 @@ impl<'s> JobReplicas<'s> {
             );
         }
         if from.members > to.members + 1 {
-            let (many, few) = (from.members, to.members);
+            let many = from.members;
+            let few = to.members;
             return format!(
                 "{} has {many} of the replicas, {} has {few}",
                 from.node.name, to.node.name
@@ -353,10 +356,8 @@ impl<'s> RebalanceState<'s> {
         why: String,
     ) {
         let member = job_replicas.members[found.member];
-        let (from, to) = (
-            job_replicas.candidates[member.candidate].node,
-            job_replicas.candidates[found.to].node,
-        );
+        let from = job_replicas.candidates[member.candidate].node;
+        let to = job_replicas.candidates[found.to].node;
         for uses in [&mut self.during, &mut self.after] {
             let used = uses.entry(&to.name).or_default();
             used.resources = used.resources.plus(member.alloc.reserved);

@@ -61,7 +61,8 @@ impl<'s> Fleet<'s> {
         let mut best: Option<(usize, NodeIndex, NodeUse)> = None;
         for at in self.nodes_for(job, request) {
             let occupants = self.view.occupants(state, at);
-            let (count, frees) = (occupants.runs_before(due), occupants.run_resources);
+            let count = occupants.runs_before(due);
+            let frees = occupants.run_resources;
             if count == 0
                 || best.as_ref().is_some_and(|(fewest, ..)| count >= *fewest)
                 || reserved.contains_key(&at)

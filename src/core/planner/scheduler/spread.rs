@@ -98,7 +98,8 @@ impl<'s> ReplicaSpread<'s> {
         // A job that is only being explained is not in the state.
         let own = placement.avoid.iter().filter(|_| state.job(job).is_none());
         let avoided = state.avoid_rules(job).chain(own).map(|rule| {
-            let (domains, presence) = (nodes.domains(&rule.by), nodes.presence(state, &rule.job));
+            let domains = nodes.domains(&rule.by);
+            let presence = nodes.presence(state, &rule.job);
             let is_taken = vec![false; domains.count + nodes.len()];
             let mut avoided = AvoidedDomains { rule, domains, is_taken, seen: 0 };
             (0..nodes.len())
@@ -237,7 +238,8 @@ impl<'s> ReplicaSpread<'s> {
     fn violated_rule(&self, at: NodeIndex) -> Option<String> {
         let placement = &self.spec.placement;
         self.limited.iter().find_map(|counts| {
-            let (subject, here) = (counts.subject, counts.beside(at));
+            let subject = counts.subject;
+            let here = counts.beside(at);
             match placement.max_per.get(subject) {
                 Some(max) if here >= *max => Some(format!("max_per {subject}: {max}")),
                 _ => (placement.same.contains(subject) && here == 0 && self.total > 0)

@@ -71,7 +71,8 @@ impl SuitableNodes {
     fn new(state: &State, nodes: &mut NodeTable, request: &PlacementRequest<'_>) -> Self {
         let spread: Vec<_> =
             request.spec.placement.spread.iter().map(|subject| nodes.domains(subject)).collect();
-        let (mut refusals, mut groups) = (NodeRefusals::default(), Vec::new());
+        let mut refusals = NodeRefusals::default();
+        let mut groups = Vec::new();
         let mut positions = vec![None; nodes.len()];
         let mut numbers: BTreeMap<(Vec<usize>, i64), usize> = BTreeMap::new();
         for (at, node) in nodes.iter() {
@@ -104,7 +105,8 @@ impl SuitableNodes {
 impl JobRequirements {
     /// Whether another job has the same nodes. Compares all that `refusal::kind_refusal` reads.
     fn matches(&self, state: &State, request: &PlacementRequest<'_>) -> bool {
-        let (one, other) = (&*self.spec, request.spec);
+        let one = &*self.spec;
+        let other = request.spec;
         let goes_anywhere = |spec: &JobSpec| {
             state.projects().get(&spec.project).is_none_or(|own| own.settings.nodes.is_empty())
         };

@@ -179,7 +179,8 @@ pub(super) fn service(name: &str, replicas: u32, cpu: u64, priority: u8) -> JobS
 }
 
 pub(super) fn with_data(mut spec: JobSpec) -> JobSpec {
-    let (image, pull) = ("db:1".to_owned(), crate::model::job::PullPolicy::default());
+    let image = "db:1".to_owned();
+    let pull = crate::model::job::PullPolicy::default();
     spec.tasks[0].runtime = TaskRuntime::Docker { image, pull, registry: None };
     spec.tasks[0].volumes.push(VolumeMount {
         source: VolumeSource::Named("data".into()),
@@ -504,7 +505,8 @@ fn only_the_run_whose_parent_has_a_budget_avoids_an_old_agent() {
     use crate::model::workflow::StepAction;
     use crate::state::runs::RunChange;
 
-    let (mut world, mut spec) = (World::new(&[]), Node::example("old").spec);
+    let mut world = World::new(&[]);
+    let mut spec = Node::example("old").spec;
     spec.attributes.insert(NodeSpec::OPTIONS.into(), String::new());
     world.apply(Command::RaiseFormat { format: 3 });
     world.apply(Command::RegisterNode { spec });

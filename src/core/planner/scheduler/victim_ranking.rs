@@ -57,7 +57,8 @@ impl<'s> Fleet<'s> {
         job: &mut FleetJobView<'s>,
         request: &PlacementRequest<'s>,
     ) -> Option<(NodeIndex, Vec<AllocId>)> {
-        let (state, priority) = (self.state, request.spec.priority);
+        let state = self.state;
+        let priority = request.spec.priority;
         if !self.view.census(state).has_priority_below(priority) {
             return None;
         }
@@ -86,7 +87,8 @@ impl<'s> Fleet<'s> {
             let victims = best.victims.iter().filter_map(|id| Some(&**state.alloc(*id)?));
             let costs = &mut self.preemption.costs;
             let victims: Vec<_> = victims.map(|alloc| costs.read(state, alloc)).collect();
-            let (at, victims) = (*at, costs.of(&victims));
+            let at = *at;
+            let victims = costs.of(&victims);
             if job.spread.refusal(request, at, &self.view.nodes[at]).is_none()
                 && victims.iter().all(|(_, alloc)| self.accounts.outranks(request, alloc))
                 && victims.iter().rev().map(|(cost, _)| cost).le(&best.costs)

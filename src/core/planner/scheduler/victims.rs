@@ -93,7 +93,8 @@ impl VictimSearch {
         };
         let range = u64::from(last.saturating_sub(first)) + 1;
         let ports_used = in_range(&mut used.ports.iter().map(|(port, _)| *port));
-        let (all, reserved) = (node.resources, request.spec.reserved());
+        let all = node.resources;
+        let reserved = request.spec.reserved();
         let lack = |all: u64, used: u64, more: u64| (used.saturating_add(more)).saturating_sub(all);
         let has_shares =
             reserved.gpu_milli > 0 || weaker.iter().any(|(_, alloc)| alloc.reserved.gpu_milli > 0);
@@ -117,7 +118,8 @@ impl VictimSearch {
             if chosen > 0 { lack(range, ports_used, chosen) } else { 0 },
         ];
         let capacity = [all.cpu_milli, all.memory, all.disk, all.gpu_total_milli(), range];
-        let (mut must, mut may) = (Vec::new(), Vec::with_capacity(weaker.len()));
+        let mut must = Vec::new();
+        let mut may = Vec::with_capacity(weaker.len());
         for (cost, alloc) in weaker {
             let held = alloc.reserved;
             let gives = [
@@ -239,7 +241,8 @@ fn device_victims(
     size: Resources,
     weaker: &[(VictimCost, &Allocation)],
 ) -> Vec<AllocId> {
-    let (mut used, mut victims) = (used.clone(), Vec::new());
+    let mut used = used.clone();
+    let mut victims = Vec::new();
     while !has_devices(gpus, &used, size) {
         let clear = |device: u32| {
             let lacks =

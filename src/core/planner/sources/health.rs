@@ -70,7 +70,8 @@ pub fn health(state: &State, id: &SourceId, source: &Source, now: Timestamp) -> 
 /// The step that records another health of the applied commit. With drift, something else runs.
 pub fn health_step(state: &State, id: &SourceId, now: Timestamp) -> Option<SyncStep> {
     let source = state.sources().get(id)?;
-    let (commit, known) = (source.synced()?, source.applied.last()?.healthy_since.is_some());
+    let commit = source.synced()?;
+    let known = source.applied.last()?.healthy_since.is_some();
     let is_healthy = source.items.values().all(|item| item.drift.is_none())
         && health(state, id, source, now) == SourceHealth::Healthy;
     (is_healthy != known).then(|| SyncStep::Health(commit.to_owned(), is_healthy))

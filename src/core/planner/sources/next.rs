@@ -29,7 +29,8 @@ pub fn next_sync(
     if is_waiting(state, id, source, now) {
         return NextSync::Idle;
     }
-    let (inactive, is_held) = (state.inactive_block(&id.project), source.hold.is_some());
+    let inactive = state.inactive_block(&id.project);
+    let is_held = source.hold.is_some();
     let error = source.error.as_ref().filter(|_| !is_held);
     if let Some(request) = &source.request {
         let obstacle = inactive
@@ -39,7 +40,8 @@ pub fn next_sync(
             (Some(why), ..) => NextSync::Decline(why),
             (_, None, _) => NextSync::Decline(format!("source {id} has no commit to apply yet")),
             (_, Some(target), Some(named)) if !target.starts_with(named) => {
-                let (target, named) = (short_commit(target), short_commit(named));
+                let target = short_commit(target);
+                let named = short_commit(named);
                 let diff = id.command("diff");
                 NextSync::Decline(format!("the commit is {target}, not {named}; see: {diff}"))
             }
@@ -87,7 +89,8 @@ pub fn soaked_commit(
             "after: there is no source {after} with the same URL and ref; put one of them again"
         )
     })?;
-    let (head, current) = (source.head.as_ref(), source.current.as_ref().map(|commit| &commit.id));
+    let head = source.head.as_ref();
+    let current = source.current.as_ref().map(|commit| &commit.id);
     let is_taken = |one: &&AppliedCommit| {
         let healthy = one.healthy_since.map(|since| now.since(since)).or(one.healthy_for);
         let id = Some(&one.commit.id);
@@ -122,7 +125,8 @@ pub fn observation(source: &Source, polled: Result<Option<String>, String>) -> O
         (Err(error), Some(known)) => is_alike(error, known),
         _ => false,
     };
-    let (head, error) = (polled.clone().ok().flatten(), polled.err());
+    let head = polled.clone().ok().flatten();
+    let error = polled.err();
     (source.awaits_poll || !is_known).then_some(SyncStep::Observe { head, error })
 }
 

@@ -31,8 +31,11 @@ pub fn branches_step(
     source: &Source,
     listed: Result<BTreeMap<String, String>, String>,
 ) -> Option<PreviewStep> {
-    let (pattern, own) = (&source.spec.previews.as_ref()?.branches, ref_names(&source.spec));
-    let (known, mut changed, mut error) = (&source.branches, BTreeMap::new(), None);
+    let pattern = &source.spec.previews.as_ref()?.branches;
+    let own = ref_names(&source.spec);
+    let known = &source.branches;
+    let mut changed = BTreeMap::new();
+    let mut error = None;
     match listed {
         Ok(refs) if own.iter().any(|name| refs.contains_key(name)) => {
             let others = refs.iter().filter(|(name, _)| !own.contains(*name));

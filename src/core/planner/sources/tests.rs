@@ -109,7 +109,8 @@ impl Fixture {
 
     fn purge(&mut self, name: &str) {
         self.apply(Command::StopJob { job: name.parse().unwrap(), purge: true }).unwrap();
-        let (allocs, jobs) = (Vec::new(), vec![name.parse().unwrap()]);
+        let allocs = Vec::new();
+        let jobs = vec![name.parse().unwrap()];
         self.apply(Command::CollectGarbage { allocs, jobs, replies_before: Timestamp(0) }).unwrap();
     }
 
@@ -231,7 +232,8 @@ fn a_broken_commit_holds_up_neither_repairs_nor_the_next_commit() {
 
 #[test]
 fn a_reverted_version_waits_for_a_commit_or_a_request() {
-    let (mut f, bad) = (Fixture::new(false), "{ job: a, image: bad, replicas: 1 }");
+    let mut f = Fixture::new(false);
+    let bad = "{ job: a, image: bad, replicas: 1 }";
     f.push("1", &[A]);
     f.end_deployment(false);
     f.push("2", &[bad]);

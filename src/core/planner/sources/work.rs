@@ -30,7 +30,8 @@ fn batch_progress(state: &State, id: &JobId, item: &OwnedItem) -> ReleaseProgres
     if job.is_some_and(|job| job.active()) && (is_as_written || item.has_failed) {
         ReleaseProgress::Running(format!("job {} has not completed yet", id.name))
     } else if item.has_failed || (is_as_written && outcome == Some(JobOutcome::Failed)) {
-        let (name, project) = (&id.name, &id.project);
+        let name = &id.name;
+        let project = &id.project;
         let how = if job.is_some() && outcome.is_none() { "was stopped" } else { "has failed" };
         ReleaseProgress::Failed(format!(
             "job {name} {how}; push a fix, or run it again: orch restart {name} -p {project}"

@@ -215,7 +215,8 @@ fn a_backlog_scales_from_zero_and_a_missing_subscription_starts_one_replica() {
     assert_eq!(s.run(400, None), 1);
     assert!(s.sentence().contains("the backlog was not measured"));
     let topic = TopicId::new(&web().project, "a").unwrap();
-    let (spec, mode) = (TopicSpec::named("a").into(), PutMode::Create);
+    let spec = TopicSpec::named("a").into();
+    let mode = PutMode::Create;
     s.cluster.apply(TopicChange::Put { topic: topic.clone(), spec, mode }.into());
     assert_eq!(s.run(400, None), 0);
 
@@ -223,13 +224,15 @@ fn a_backlog_scales_from_zero_and_a_missing_subscription_starts_one_replica() {
   now: { matrix: { at: '${{ 35 }}' }, publish: { topic: a, body: x } }
   later: { matrix: { at: '${{ 35 }}' }, publish: { topic: a, body: x, delay: 1h } }";
     let spec = jobfile::read(text, Format::Yaml).unwrap().remove(0);
-    let (job, (inputs, trigger, by)) = (spec.id(), Default::default());
+    let job = spec.id();
+    let (inputs, trigger, by) = Default::default();
     s.cluster.submit(spec);
     s.cluster.apply(Command::ChangeRuns(Box::new(RunChange::Start { job, inputs, trigger, by })));
     assert_eq!((s.run(1, None), s.run(60, None)), (1, 1));
 
     let subscription = SubscriptionId::new(&web().project, "work").unwrap();
-    let (spec, mode) = (Default::default(), PutMode::Create);
+    let spec = Default::default();
+    let mode = PutMode::Create;
     s.cluster.apply(TopicChange::Subscribe { topic, subscription, spec, mode }.into());
     assert_eq!(s.run(60, None), 4);
 }

@@ -118,7 +118,8 @@ fn errors_against_none_fail_early_and_end_the_traffic_at_once() {
 fn an_abort_in_a_pause_ends_the_traffic_also_without_a_revert() {
     let mut cluster = in_check("errors: 1%");
     after(&mut cluster, 600, &measured(0));
-    let (deployment, reason) = (DeploymentId(2), "aborted".into());
+    let deployment = DeploymentId(2);
+    let reason = "aborted".into();
     cluster.apply(Command::FailDeployment { deployment, reason, revert: false });
     after(&mut cluster, 600, &measured(0));
     assert_eq!(serving(&cluster), [1; 3]);

@@ -226,7 +226,8 @@ fn a_job_stays_with_another_one() {
     assert_eq!(nodes(&cluster, "web"), nodes(&cluster, "db"));
     assert!(!nodes(&cluster, "web").contains(&first) && cluster.running("web").len() == 2);
     let alloc = cluster.running("db")[0].id;
-    let (reason, to) = (StopReason::Moved, None);
+    let reason = StopReason::Moved;
+    let to = None;
     cluster.apply(Command::MoveAllocs { moves: vec![AllocMove { alloc, reason, to }] });
     cluster.settle();
     assert_eq!(nodes(&cluster, "web"), nodes(&cluster, "db"));

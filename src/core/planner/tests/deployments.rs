@@ -140,7 +140,8 @@ fn a_second_set_beside_a_rollout_that_was_not_over_leaves_no_gap() {
     cluster.settle();
     assert_eq!((cluster.running("web").len(), versions(&cluster)), (6, vec![2, 2, 2]));
     // It is given up: the first version comes back, in place of the second.
-    let (deployment, reason) = (cluster.deployment("web").id, "aborted".into());
+    let deployment = cluster.deployment("web").id;
+    let reason = "aborted".into();
     cluster.apply(Command::FailDeployment { deployment, reason, revert: true });
     assert_eq!(versions(&cluster), [2, 2, 2]);
     cluster.live_through(Millis::from_secs(100));

@@ -45,7 +45,8 @@ fn play(changes: Vec<(u8, usize, [usize; 4], u8, u8)>) -> Cluster {
     let mut cluster = with_gpus(5);
     let nodes: Vec<_> = cluster.state.nodes().cloned().collect();
     for (change, nth, choices, priority, steps) in changes {
-        let (name, mut node) = (format!("j{nth}"), nodes[nth].spec.clone());
+        let name = format!("j{nth}");
+        let mut node = nodes[nth].spec.clone();
         let job: JobId = name.parse().unwrap();
         let submit = |spec| Command::SubmitJob {
             spec: Arc::new(JobSpec { priority, ..spec }),
@@ -61,7 +62,9 @@ fn play(changes: Vec<(u8, usize, [usize; 4], u8, u8)>) -> Cluster {
                 vec![Command::RegisterNode { spec: node }]
             }
             10 => {
-                let (agent_id, state, reason) = (node.agent_id, NodeState::Lost, "silent".into());
+                let agent_id = node.agent_id;
+                let state = NodeState::Lost;
+                let reason = "silent".into();
                 let lose =
                     Command::SetNodeState { node: node.name.clone(), agent_id, state, reason };
                 vec![lose, Command::RemoveNode { node: node.name }]

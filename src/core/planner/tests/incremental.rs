@@ -29,7 +29,8 @@ impl Leader {
     }
 
     fn plan(&mut self) -> Option<Plan> {
-        let (state, now) = (&self.cluster.state, self.cluster.now);
+        let state = &self.cluster.state;
+        let now = self.cluster.now;
         let inputs = PlanInputs { now, ..PlanInputs::default() };
         self.planner.observe(state, now);
         self.planner.is_due(now).then(|| self.planner.plan(state, &inputs))
@@ -64,7 +65,8 @@ impl Leader {
                 message: String::new(),
                 kind: None,
             }];
-            let (node, agent_id) = (alloc.node.clone(), state.node(&alloc.node).unwrap().agent_id);
+            let node = alloc.node.clone();
+            let agent_id = state.node(&alloc.node).unwrap().agent_id;
             self.cluster.apply(Command::ReportAllocs { node, agent_id, reports });
         }
     }
@@ -168,7 +170,8 @@ fn a_large_matrix_is_placed_without_a_delay_between_passes() {
     }
     let text = "{ job: w, steps: { a: { image: a, matrix: { i: '${{ 2100 }}' } } } }";
     let spec = read(text, Format::Yaml).unwrap().remove(0);
-    let (job, (inputs, trigger, by)) = (spec.id(), Default::default());
+    let job = spec.id();
+    let (inputs, trigger, by) = Default::default();
     leader.submit(spec);
     let start = RunChange::Start { job, inputs, trigger, by };
     leader.cluster.apply(Command::ChangeRuns(Box::new(start)));
@@ -228,7 +231,8 @@ proptest! {
         leader.cluster.create("team", limits("cpu=2", "cpu=4"));
         for (step, (what, n, replicas, size, priority, plans)) in changes.into_iter().enumerate() {
             let name = if n < 9 { format!("j{n}") } else { format!("team/j{n}") };
-            let (job, node): (JobId, NodeName) = (name.parse().unwrap(), "n0".parse().unwrap());
+            let job: JobId = name.parse().unwrap();
+            let node: NodeName = "n0".parse().unwrap();
             let mut spec = cores(&name, JobKind::Service { replicas }, size, 50 + priority);
             match what {
                 0 => spec.placement.max_per_node = Some(1),
@@ -237,7 +241,8 @@ proptest! {
                     spec.placement.avoid.push(AvoidRule { job: numbered(0), by: NodeProperty::Name });
                 }
                 3 => {
-                    let (completions, parallelism) = (replicas, replicas);
+                    let completions = replicas;
+                    let parallelism = replicas;
                     spec.kind = JobKind::Batch { timeout: None, completions, parallelism, retries: 0 };
                     spec.placement.gang = true;
                 }

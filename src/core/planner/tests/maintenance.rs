@@ -22,7 +22,8 @@ impl Cluster {
             message: String::new(),
             kind: None,
         };
-        let (node, agent_id) = (node.name.clone(), node.agent_id);
+        let agent_id = node.agent_id;
+        let node = node.name.clone();
         self.apply(Command::ReportAllocs { node, agent_id, reports: vec![report] });
     }
 

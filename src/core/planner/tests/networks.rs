@@ -56,7 +56,8 @@ fn a_dependency_is_started_once_its_name_resolves_or_its_check_fails() {
         cluster.settle();
         let api = cluster.running("api")[0].clone();
         cluster.report(&api, |report| (report.health, report.ready) = (health, ready));
-        let (mut front, until) = (member(service("front", 1)), DependencyCondition::Started);
+        let mut front = member(service("front", 1));
+        let until = DependencyCondition::Started;
         front.depends_on.push(Dependency {
             job: api.job.clone(),
             until,

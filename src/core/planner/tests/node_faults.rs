@@ -33,7 +33,8 @@ fn start_failing(cluster: &mut Cluster, fails: impl Fn(&str) -> bool) {
 
 #[test]
 fn a_node_with_a_fault_takes_no_replicas_unless_an_operator_says_so() {
-    let (mut cluster, node) = (with_nodes(2), "n1".parse::<NodeName>().unwrap());
+    let mut cluster = with_nodes(2);
+    let node = "n1".parse::<NodeName>().unwrap();
     cluster.apply(Command::SetNodeFault {
         node: node.clone(),
         fault: Some("its disk is full".into()),
@@ -78,7 +79,8 @@ fn starts_that_fail_everywhere_take_out_a_third_of_the_nodes_at_most() {
 
 #[test]
 fn a_deployment_does_not_revert_while_its_new_replica_is_on_a_lost_node() {
-    let (mut cluster, mut spec) = (with_nodes(3), service("web", 1));
+    let mut cluster = with_nodes(3);
+    let mut spec = service("web", 1);
     spec.disconnect.replace_after = Millis::from_secs(3600);
     cluster.submit(spec.clone());
     cluster.live_through(Millis::from_secs(30));

@@ -81,7 +81,8 @@ impl Master {
     }
 
     fn kill(&mut self, offer: &Offer, task: &str) {
-        let (job, epoch) = (offer.job.clone(), offer.id.epoch);
+        let job = offer.job.clone();
+        let epoch = offer.id.epoch;
         self.leader.cluster.apply(FrameworkChange::Kill { job, epoch, task: task.into() }.into());
         self.leader.confirm_stops();
     }

@@ -19,7 +19,8 @@ fn raised(nodes: u32) -> Cluster {
 
 #[test]
 fn a_limit_for_each_value_holds_and_lets_an_update_through() {
-    let (mut cluster, mut spec) = (raised(6), service("web", 7));
+    let mut cluster = raised(6);
+    let mut spec = service("web", 7);
     spec.placement.max_per = [("attr.zone".parse().unwrap(), 2)].into();
     cluster.submit(spec.clone());
     cluster.settle();
@@ -37,7 +38,8 @@ fn a_limit_for_each_value_holds_and_lets_an_update_through() {
 
 #[test]
 fn all_replicas_follow_the_first_to_its_zone() {
-    let (mut cluster, mut spec) = (raised(6), service("web", 4));
+    let mut cluster = raised(6);
+    let mut spec = service("web", 4);
     spec.placement.same = vec!["attr.zone".parse().unwrap()];
     cluster.submit(spec);
     cluster.settle();
@@ -46,7 +48,8 @@ fn all_replicas_follow_the_first_to_its_zone() {
 
 #[test]
 fn a_delay_grows_by_its_factor() {
-    let (mut cluster, mut spec) = (raised(1), service("web", 1));
+    let mut cluster = raised(1);
+    let mut spec = service("web", 1);
     (spec.reschedule.delay_min, spec.reschedule.factor) = (Millis(10_000), Some(1500));
     cluster.submit(spec);
     cluster.settle();

@@ -235,7 +235,8 @@ fn only_the_named_models_are_used() {
 
 #[test]
 fn avoid_holds_in_both_directions_even_without_another_node() {
-    let (web, db) = ("job: web, replicas: 1, placement: { avoid: db }", "job: db, replicas: 1");
+    let web = "job: web, replicas: 1, placement: { avoid: db }";
+    let db = "job: db, replicas: 1";
     for (first, second, names) in [(web, db, ["web", "db"]), (db, web, ["db", "web"])] {
         let mut cluster = with_gpus(1);
         assert_eq!((start(&mut cluster, [first]), start(&mut cluster, [second])), ([1], [0]));

@@ -92,7 +92,8 @@ fn a_second_set_of_nothing_is_over_at_once() {
 
 #[test]
 fn scaling_down_promotes_no_set_that_is_not_there() {
-    let (promote, keep_old) = (Promotion::After(Millis(0)), Millis::from_secs(60));
+    let promote = Promotion::After(Millis(0));
+    let keep_old = Millis::from_secs(60);
     let strategy = UpdateStrategy::BlueGreen { promote, keep_old };
     let update = UpdatePolicy { strategy, ..UpdatePolicy::default() };
     let (old, new) = web_and_its_next(6, update);
@@ -128,7 +129,8 @@ fn scaling_is_no_reason_to_go_on_with_what_was_given_up() {
     while cluster.running("web").iter().all(|alloc| alloc.version != 3 || !alloc.available()) {
         cluster.step(|_| AllocStatus::Running);
     }
-    let (deployment, reason) = (cluster.deployment("web").id, "enough".into());
+    let deployment = cluster.deployment("web").id;
+    let reason = "enough".into();
     cluster.apply(Command::FailDeployment { deployment, reason, revert: false });
     cluster.settle();
     let old = |cluster: &Cluster| cluster.running("web").iter().filter(|a| a.version == 2).count();

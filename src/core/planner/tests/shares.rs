@@ -50,7 +50,8 @@ impl Cluster {
     }
 
     pub(super) fn create(&mut self, name: &str, edit: SettingsPatch) {
-        let (edit, by) = (Box::new(edit), String::new());
+        let edit = Box::new(edit);
+        let by = String::new();
         self.apply(change(name, ProjectChange::Create { edit, inactive: false, by }));
     }
 
@@ -289,7 +290,8 @@ enum Happening {
 }
 
 fn happening() -> impl Strategy<Value = Happening> {
-    let (team, maybe) = (|| 0..TEAMS.len(), |upper| prop::option::weighted(0.6, 0..upper));
+    let team = || 0..TEAMS.len();
+    let maybe = |upper| prop::option::weighted(0.6, 0..upper);
     let project = prop_oneof![
         2 => Just(ProjectChange::Start),
         1 => any::<bool>().prop_map(|stop| ProjectChange::Pause { stop }),
@@ -325,7 +327,8 @@ impl Cluster {
                 |alloc: &Allocation| before.alloc(alloc.id).is_some_and(|a| a.is_active());
             let reclaimed = Desired::Stop(StopReason::Reclaimed);
             let taken = all().filter(|alloc| alloc.desired == reclaimed && was_wanted(alloc));
-            let (taken, had) = (taken.count() as u64, wanted_of(&before, &team));
+            let taken = taken.count() as u64;
+            let had = wanted_of(&before, &team);
             assert!(taken == 0 || had - taken >= due(&before, &team), "{team} lost its guarantee");
         }
         busy

@@ -19,7 +19,8 @@ fn update(
     cluster.slow = 2;
     spec.tasks[0].command.push("better".into());
     cluster.submit(spec);
-    let (mut fewest, mut peak) = (usize::MAX, 0);
+    let mut fewest = usize::MAX;
+    let mut peak = 0;
     while cluster.step(|_| AllocStatus::Running) {
         fewest = fewest.min(cluster.available(&"web".parse().unwrap(), &BTreeSet::new()) as usize);
         peak = peak.max(cluster.running("web").len());

@@ -37,7 +37,8 @@ pub fn check_still_free(
     members: &MoveMembers,
 ) -> Result<(), String> {
     check_suitable(state, order, members)?;
-    let (to, used) = (&order.to, state.node_use(&order.to));
+    let to = &order.to;
+    let used = state.node_use(&order.to);
     let mut free =
         state.node(to).map(|node| node.resources.minus(used.resources)).unwrap_or_default();
     for (id, _, spec) in state.moved_services(members) {

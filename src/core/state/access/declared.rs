@@ -77,7 +77,8 @@ impl State {
     /// The name was revoked, or is in use.
     pub fn check_secret_admission(&self, member: &MemberId) -> Result<(), Rejected> {
         self.access.require_authority()?;
-        let (role, is_admitted) = (member.role, self.access.has_admitted(member));
+        let role = member.role;
+        let is_admitted = self.access.has_admitted(member);
         // Removing a server revokes it, and its name returns when the cluster grows again.
         if role != MemberRole::Server && !is_admitted && self.access.valid_from(member) > 0 {
             let message = format!(

@@ -130,7 +130,8 @@ impl ApplyContext<'_> {
         if self.state.has_placement_rules(placements) {
             return Ok(self.place_with_rules(placements));
         }
-        let (mut placed, mut refused) = (0, 0);
+        let mut placed = 0;
+        let mut refused = 0;
         for row in placements.rows() {
             // Rows that are too much for this entry are planned again.
             match (!self.must_pause()).then(|| self.place_one(row)).flatten() {

@@ -94,7 +94,8 @@ impl ApplyContext<'_> {
             None
         };
         let Some(change) = change else { return };
-        let (id, job) = (alloc.id, alloc.job.clone());
+        let id = alloc.id;
+        let job = alloc.job.clone();
         let message = match alloc.desired {
             Desired::Stop(why)
                 if change == AllocChange::Health && self.state.has(Rule::ReasonValues) =>

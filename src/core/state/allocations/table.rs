@@ -46,7 +46,8 @@ impl State {
     fn index_alloc(&mut self, before: Option<&Allocation>, now: Option<&Allocation>) {
         let Some(alloc) = now.or(before) else { return };
         let both = |is: fn(&Allocation) -> bool| (before.is_some_and(is), now.is_some_and(is));
-        let (exists, is_live) = (both(|_| true), both(|one| !one.ended()));
+        let exists = both(|_| true);
+        let is_live = both(|one| !one.ended());
         let is_leaving = both(|one| !one.is_active() || one.moving.is_some());
         let is_unsteady = both(|one| !one.ended() && (!one.available() || one.moving.is_some()));
         update(&mut self.job_allocs, &alloc.job, |row| {

@@ -154,7 +154,8 @@ impl ApplyContext<'_> {
         self.state.check_backup(id, spec)?;
         self.state.ensure_project(&id.project, self.stamp.at);
         self.emit_backup(id, BackupEvent::Written, "");
-        let (spec, sealed) = (spec.clone(), sealed.clone());
+        let spec = spec.clone();
+        let sealed = sealed.clone();
         let damaged_at = known.as_ref().and_then(|known| known.damaged_at);
         let is_same =
             |it: &BackupSpec| it.target.is_same(&spec.target) && it.volumes == spec.volumes;
@@ -178,7 +179,9 @@ impl ApplyContext<'_> {
     }
 
     fn start_backup(&mut self, plan: &mut BackupPlan, retry: u32) {
-        let (id, started_at, report) = (self.stamp.index, self.stamp.at, BackupReport::default());
+        let id = self.stamp.index;
+        let started_at = self.stamp.at;
+        let report = BackupReport::default();
         plan.runs.insert(0, BackupRun { id, retry, started_at, ended_at: None, report });
         plan.runs.truncate(BACKUP_RUNS_KEPT);
         plan.is_paused = false;
@@ -279,7 +282,8 @@ impl State {
 
     /// Whether a backup can be put; also asked before its repository is created.
     pub fn check_backup(&self, id: &BackupId, spec: &BackupSpec) -> Result<(), Rejected> {
-        let (project, known) = (&id.project, self.backup_plans.get(id));
+        let project = &id.project;
+        let known = self.backup_plans.get(id);
         self.check_writable(project)?;
         if known.is_none() && self.backup_plans.of(project).count() >= PROJECT_BACKUPS_MAX {
             let message = format!("project {project} has {PROJECT_BACKUPS_MAX} backups, the limit");

@@ -60,7 +60,9 @@ impl State {
 
     /// The copies that a backup has to save, also those that are gone.
     pub fn backup_sources(&self, plan: &BackupPlan) -> Vec<BackupSource> {
-        let (named, previews, mut all) = (&plan.spec.volumes, self.preview_parents(), Vec::new());
+        let named = &plan.spec.volumes;
+        let previews = self.preview_parents();
+        let mut all = Vec::new();
         for (id, volume) in self.volumes.all() {
             let owner = self.volume_owner(id, volume, &plan.id.project);
             let is_in_scope = match plan.spec.scope {

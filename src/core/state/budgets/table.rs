@@ -172,7 +172,8 @@ impl BudgetTable {
 
     /// Adds to today's spending of a step, and expires a few old rows.
     pub(crate) fn add_to_day(&mut self, job: &JobId, step: &str, now: Timestamp, more: &Amounts) {
-        let (today, days) = (now.0 / DAY_MS, self.days.entry(job.project.clone()).or_default());
+        let today = now.0 / DAY_MS;
+        let days = self.days.entry(job.project.clone()).or_default();
         let sum = days.entry((today, job.clone(), step.to_owned())).or_default();
         Arc::make_mut(sum).add_bounded(more, None);
         let oldest: Vec<DayKey> = days.keys().take(2).cloned().collect();

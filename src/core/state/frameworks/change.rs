@@ -123,7 +123,8 @@ impl ApplyContext<'_> {
         project: &ProjectName,
         info: &FrameworkInfo,
     ) -> Result<Reply, Rejected> {
-        let (at, prefix) = (self.stamp.at, format!("{:016x}-", self.state.cluster_id));
+        let at = self.stamp.at;
+        let prefix = format!("{:016x}-", self.state.cluster_id);
         let known = id.and_then(|id| self.state.frameworks.find(id)).cloned();
         let job = match &known {
             Some(known) if self.state.active_framework(&known.job).is_none() => {
@@ -215,7 +216,8 @@ impl ApplyContext<'_> {
     fn disconnect_framework(&mut self, mut framework: Framework, grace: Millis) {
         let at = self.stamp.at;
         if framework.disconnected.is_none() {
-            let (job, change) = (framework.job.clone(), JobChange::Disconnected);
+            let job = framework.job.clone();
+            let change = JobChange::Disconnected;
             self.emit(Event::JobChanged { job, version: 1, change });
         }
         let first = Disconnection { since: at, deadline: at + framework.info.failover_timeout };

@@ -55,7 +55,8 @@ impl ApplyContext<'_> {
         TaskLaunch { id, node, spec }: &TaskLaunch,
     ) -> Result<AllocId, LaunchRefusal> {
         use LaunchRefusal::{Invalid, Unavailable};
-        let (state, job) = (&*self.state, &framework.job);
+        let state = &*self.state;
+        let job = &framework.job;
         self.work.add(2 * cost::ROW);
         if state.frameworks.task(job, id).is_some() {
             return Err(Invalid(format!(
@@ -68,7 +69,8 @@ impl ApplyContext<'_> {
             )));
         }
         let spec = self.admit_spec(spec, SpecOrigin::New).map_err(|why| Invalid(why.message))?;
-        let (project, wanted) = (&job.project, spec.reserved());
+        let project = &job.project;
+        let wanted = spec.reserved();
         if let Some(block) = state.placement_block(project, state.projects.held(project), wanted) {
             return Err(Unavailable(block.to_string()));
         }

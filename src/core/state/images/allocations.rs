@@ -69,7 +69,8 @@ impl ApplyContext<'_> {
         }
         self.work.add_each(spec.tasks.len(), 2 * cost::LOOKUP);
         let mut pins = self.state.pins_of_alloc(alloc).cloned().unwrap_or_default();
-        let (is_wanted, mut has_changed) = (alloc.is_active(), false);
+        let is_wanted = alloc.is_active();
+        let mut has_changed = false;
         for task in &spec.tasks {
             let reported = alloc.tasks.get(&task.name).and_then(|task| task.image.as_deref());
             let choice = alloc.grant.images.get_mut(&task.name);

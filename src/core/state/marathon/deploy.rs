@@ -96,7 +96,9 @@ impl ApplyContext<'_> {
             return self.stop_job(&write.job, true).map(drop);
         };
         if spec.id() != write.job {
-            let (id, was, is) = (&write.id, spec.id(), &write.job);
+            let id = &write.id;
+            let was = spec.id();
+            let is = &write.job;
             let message = format!("{id} was job {was} then, and is job {is} now; delete it first");
             return Err(Rejected::new(RejectedCode::Conflict, message));
         }

@@ -35,7 +35,8 @@ impl ApplyContext<'_> {
     }
 
     pub(super) fn begin_plan(&mut self, record: PlanRecord) {
-        let (number, has_steps) = (record.plan.number, !record.plan.steps.is_empty());
+        let number = record.plan.number;
+        let has_steps = !record.plan.steps.is_empty();
         self.state.marathon.begin(record);
         self.emit_plan(number, PlanEvent::Started, 0, &Reason::NONE);
         if has_steps {
@@ -49,7 +50,8 @@ impl ApplyContext<'_> {
             return;
         }
         // Jobs don't change any more, so that each job and each plan is checked once.
-        let (mut checked, mut advanced) = (BTreeSet::new(), BTreeSet::new());
+        let mut checked = BTreeSet::new();
+        let mut advanced = BTreeSet::new();
         for place in 0..self.events_so_far() {
             let (job, failure) = match self.event_at(place) {
                 Some(Event::DeploymentChanged { job, change, message, .. }) => {

@@ -72,7 +72,8 @@ impl Change for NotificationChange {
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> Result<Reply, Rejected> {
-        let (table, now) = (&mut context.state.notifications, context.stamp.at);
+        let table = &mut context.state.notifications;
+        let now = context.stamp.at;
         match self {
             Self::PutReceiver(receiver) => context.put_receiver(receiver)?,
             Self::RemoveReceiver(id) => {
@@ -169,7 +170,8 @@ impl ApplyContext<'_> {
 
     /// Stores a queue with the alerts that fire now.
     fn store_synced(&mut self, mut queue: ReceiverQueue) {
-        let (alerts, now) = (self.state.alerts(), self.stamp.at);
+        let alerts = self.state.alerts();
+        let now = self.stamp.at;
         self.work.add_each(queue.alerts.len(), cost::ROW);
         for (id, entry) in &queue.alerts.clone() {
             if !queue.receiver.matches(&entry.alert) {
@@ -198,7 +200,8 @@ impl ApplyContext<'_> {
     }
 
     fn put_receiver(&mut self, receiver: &Arc<Receiver>) -> Result<(), Rejected> {
-        let (table, project) = (&self.state.notifications, receiver.id.project.as_ref());
+        let table = &self.state.notifications;
+        let project = receiver.id.project.as_ref();
         let fresh = DeliveryStatus { version: self.stamp.index, ..DeliveryStatus::default() };
         let mut queue = match table.queue(&receiver.id) {
             Some(known) => ReceiverQueue::clone(known),

@@ -233,7 +233,8 @@ impl ReceiverQueue {
         is_suppressed: &dyn Fn(&Alert) -> bool,
         now: Timestamp,
     ) -> Result<Notification, Timestamp> {
-        let (receiver, status) = (&self.receiver, &self.status);
+        let receiver = &self.receiver;
+        let status = &self.status;
         let backoff = Millis(NOTIFICATION_RETRY_MS_MAX.min(500 << status.failures.min(16)));
         let retry_at = status.failed_at.unwrap_or_default() + backoff;
         if status.failures > 0 && now < retry_at {

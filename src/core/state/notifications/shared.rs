@@ -25,8 +25,11 @@ fn alert_of(row: &mut TableRow) -> Option<&mut Arc<Alert>> {
 
 /// An alert with the labels and annotations of another.
 fn with_texts(alert: &Alert, of: &Alert) -> Arc<Alert> {
-    let (id, file, value) = (alert.id.clone(), alert.file.clone(), alert.value.clone());
-    let (labels, annotations) = (of.labels.clone(), of.annotations.clone());
+    let id = alert.id.clone();
+    let file = alert.file.clone();
+    let value = alert.value.clone();
+    let labels = of.labels.clone();
+    let annotations = of.annotations.clone();
     Arc::new(Alert { id, labels, annotations, file, value, ..*alert })
 }
 

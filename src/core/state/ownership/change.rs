@@ -62,7 +62,8 @@ impl ApplyContext<'_> {
         }
         let known = self.state.ownership.get(name).cloned();
         if let Some(known) = known.as_ref().filter(|known| known.owner != *project) {
-            let (owner, flag) = (&known.owner, name.flag());
+            let owner = &known.owner;
+            let flag = name.flag();
             return conflict(format!(
                 "{name} belongs to project {owner}; name that project, or free it first: orch project \
                  release {owner} {flag}"
@@ -192,7 +193,8 @@ impl ApplyContext<'_> {
             SharedWith::Project(other) => claim.shared_with.remove(other),
         };
         if !was_shared {
-            let (owner, code) = (&claim.owner, RejectedCode::NotFound);
+            let owner = &claim.owner;
+            let code = RejectedCode::NotFound;
             let message =
                 format!("{name} is not shared with {with}; see: orch project status {owner}");
             return Err(Rejected::new(code, message));

@@ -131,7 +131,8 @@ impl State {
         if !self.ownership.active {
             return Ok(());
         }
-        let (id, project) = (spec.id(), &spec.project);
+        let id = spec.id();
+        let project = &spec.project;
         let refused = |code, why: String| Err(Rejected::new(code, format!("job {id}: {why}")));
         let kept = self.exceptions(&id);
         let mut new = 0;
@@ -258,7 +259,8 @@ impl ApplyContext<'_> {
         let mut jobs: Vec<_> =
             state.jobs.iter().map(|(id, job)| (id.clone(), job.clone())).collect();
         jobs.sort_by_key(|(_, job)| (!job.active(), job.created_at));
-        let (mut exceptions, mut with_hosts) = (Vec::new(), BTreeSet::new());
+        let mut exceptions = Vec::new();
+        let mut with_hosts = BTreeSet::new();
         for (id, job) in &jobs {
             let mut kept = SeparationExceptions::default();
             for spec in job.specs_in_use() {

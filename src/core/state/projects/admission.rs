@@ -195,7 +195,8 @@ impl State {
         spec: &JobSpec,
         settings: &ProjectSettings,
     ) -> Result<(), Rejected> {
-        let (id, project) = (spec.id(), &spec.project);
+        let id = spec.id();
+        let project = &spec.project;
         for (measure, max) in settings.max.amounts() {
             let others = || self.counted_specs(project).filter(|other| other.name != spec.name);
             let then = match measure {
@@ -249,7 +250,8 @@ impl State {
 }
 
 fn check_settings(spec: &JobSpec, settings: &ProjectSettings) -> Result<(), Rejected> {
-    let (id, project) = (spec.id(), &spec.project);
+    let id = spec.id();
+    let project = &spec.project;
     let priority = spec.parts().map(|part| part.priority).max().unwrap_or(0);
     if let Some(allowed) = settings.max_priority.filter(|allowed| priority > *allowed) {
         let message = format!(

@@ -77,7 +77,8 @@ impl ApplyContext<'_> {
         saved_format: u32,
         replaces_topics: bool,
     ) -> Result<(), Rejected> {
-        let (name, at) = (&saved.name, self.stamp.at);
+        let name = &saved.name;
+        let at = self.stamp.at;
         let known = self.state.projects.get(name).cloned();
         if known.as_ref().is_some_and(|known| known.state == ProjectState::Deleting) {
             self.state.check_writable(name)?;

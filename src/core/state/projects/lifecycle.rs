@@ -84,7 +84,8 @@ impl State {
             *amount > old.guaranteed.get(*measure).unwrap_or(0)
         };
         for (measure, amount) in new.guaranteed.amounts().filter(raised) {
-            let (all, taken) = (measure.of(self.capacity()), measure.of(others));
+            let all = measure.of(self.capacity());
+            let taken = measure.of(others);
             if amount > all.saturating_sub(taken) {
                 let [amount, left, all, taken] = [amount, all.saturating_sub(taken), all, taken]
                     .map(|one| measure.format_amount(one));
@@ -101,8 +102,8 @@ impl State {
     fn check_jobs(&self, project: &Project, new: &ProjectSettings) -> Result<(), Rejected> {
         for (id, job) in self.jobs_of(&project.name).filter(|(_, job)| !job.purged) {
             // The next tasks of a framework get the new ceiling.
-            let (spec, active) =
-                (job.spec(), job.active() && job.spec().kind != JobKind::Framework);
+            let spec = job.spec();
+            let active = job.active() && job.spec().kind != JobKind::Framework;
             // A deployment may revert to where it began.
             let from =
                 self.latest_deployment(job).filter(|one| one.active()).and_then(|one| one.from);
@@ -182,7 +183,8 @@ impl ApplyContext<'_> {
         change: ProjectEvent,
         message: impl Into<Reason>,
     ) {
-        let (project, message) = (project.clone(), message.into());
+        let project = project.clone();
+        let message = message.into();
         self.emit(Event::ProjectChanged { project, change, message });
     }
 

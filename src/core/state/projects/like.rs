@@ -49,7 +49,9 @@ impl ApplyContext<'_> {
         name: &ProjectName,
         like: &ProjectName,
     ) -> Result<(VariableTable, Vec<Arc<Policy>>), Rejected> {
-        let (mut variables, mut policies, mut bytes) = (VariableTable::default(), Vec::new(), 0);
+        let mut variables = VariableTable::default();
+        let mut policies = Vec::new();
+        let mut bytes = 0;
         let mut count = |position: usize, size: usize| {
             bytes += size;
             self.work.add(3 * cost::ROW + size as u64);

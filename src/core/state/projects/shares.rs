@@ -202,7 +202,8 @@ impl State {
     pub fn guarantee(&self, name: &ProjectName, capacity: Resources) -> Quota {
         let Some(project) = self.projects.get(name) else { return Quota::default() };
         let each = project.settings.guaranteed.amounts().map(|(measure, amount)| {
-            let (has, all) = (measure.of(capacity), measure.of(self.projects.guaranteed()));
+            let has = measure.of(capacity);
+            let all = measure.of(self.projects.guaranteed());
             let part = u128::from(amount) * u128::from(has.min(all)) / u128::from(all.max(1));
             (measure, u64::try_from(part).unwrap_or(amount))
         });

@@ -107,7 +107,8 @@ impl ProjectTable {
 
     /// Counts an allocation that begins, or one that ends.
     pub(crate) fn count(&mut self, alloc: &Allocation, begins: bool) {
-        let (name, one) = (&alloc.job.project, QuotaUsage::one(alloc.reserved));
+        let name = &alloc.job.project;
+        let one = QuotaUsage::one(alloc.reserved);
         let held = self.held.entry(name.clone()).or_default();
         *held = if begins { held.plus(one) } else { held.minus(one) };
         if held.replicas == 0 {
@@ -157,14 +158,16 @@ impl State {
         &'s self,
         project: &ProjectName,
     ) -> impl Iterator<Item = (&'s JobId, &'s Arc<Job>)> + use<'s> {
-        let (first, project) = (JobId::first_of(project), project.clone());
+        let first = JobId::first_of(project);
+        let project = project.clone();
         self.jobs.range(first..).take_while(move |(id, _)| id.project == project)
     }
 
     /// Adds or changes a project. An isolated one gets its user.
     pub(crate) fn put_project(&mut self, mut project: Project) {
         self.remove_project(&project.name);
-        let (projects, name) = (&mut self.projects, project.name.clone());
+        let projects = &mut self.projects;
+        let name = project.name.clone();
         if project.settings.isolate && project.user.is_none() {
             project.user = Some(FIRST_USER.saturating_add(projects.users));
             projects.users += 1;

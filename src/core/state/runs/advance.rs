@@ -316,9 +316,11 @@ impl ApplyContext<'_> {
         let state = Arc::make_mut(&mut run.steps[usize::from(index)]);
         state.ended += 1;
         state.failed += u32::from(status == StepStatus::Failed);
-        let (total, failed) = (state.total, state.failed);
+        let total = state.total;
+        let failed = state.failed;
         let is_open = state.has_open_cells();
-        let (is_whole, is_stopped) = (state.ended >= total, run.stops(index));
+        let is_whole = state.ended >= total;
+        let is_stopped = run.stops(index);
         if !is_whole && !is_stopped {
             return self.start_cells(run, index, step);
         }
@@ -386,7 +388,8 @@ impl ApplyContext<'_> {
             }
             _ if run.cancelled => (RunStatus::Cancelled, run.reason.clone()),
             Some((state, step)) => {
-                let (step, cause) = (step.name.as_str().into(), state.reason.clone().into());
+                let step = step.name.as_str().into();
+                let cause = state.reason.clone().into();
                 (RunStatus::Failed, Reason::StepFailed { step, cause })
             }
             None => match self.evaluate_outputs(run) {

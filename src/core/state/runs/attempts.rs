@@ -136,7 +136,8 @@ impl ApplyContext<'_> {
             heartbeat: task.heartbeat,
             span: None,
         };
-        let (number, label) = (attempt.number, attempt.label());
+        let number = attempt.number;
+        let label = attempt.label();
         let at = self.stamp.at;
         self.state.next_alloc += 1;
         let alloc = AllocId(self.state.next_alloc);
@@ -399,7 +400,8 @@ impl ApplyContext<'_> {
         let counted = |_: &&Arc<Allocation>| self.work.add(cost::LOOKUP);
         let failed_max =
             if self.state.has(Rule::OlderFailedRuns) { FAILED_RUNS_KEPT_PER_JOB } else { 0 };
-        let (mut first, mut oldest) = (None, None);
+        let mut first = None;
+        let mut oldest = None;
         let ended = self.state.allocs_of(job).inspect(counted).filter(|alloc| alloc.ended());
         for alloc in ended.take(failed_max + 1) {
             first = first.or(Some(alloc.id));

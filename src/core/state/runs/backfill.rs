@@ -125,7 +125,8 @@ impl ApplyContext<'_> {
         if plan.no_cache {
             details.insert(StepCache::BYPASS.to_owned(), Value::Bool(true));
         }
-        let (inputs, by) = (plan.inputs.clone(), backfill.by.clone());
+        let inputs = plan.inputs.clone();
+        let by = backfill.by.clone();
         self.work.add(work::of(&inputs));
         self.change_backfill(id, |backfill| {
             backfill.running.insert(number, time);

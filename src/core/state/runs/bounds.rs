@@ -100,7 +100,8 @@ impl ApplyContext<'_> {
                 self.state.runs.parents_of(&last.job, Some(last.number)).pop()
             && chain.iter().all(|(known, _)| *known != parent)
         {
-            let (job, cause) = (id.job.clone().into(), why.clone().into());
+            let job = id.job.clone().into();
+            let cause = why.clone().into();
             chain.push((parent, Reason::ChildRunAborted { job, run: id.number, cause }));
         }
         for (id, _) in &chain {

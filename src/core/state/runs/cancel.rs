@@ -96,7 +96,8 @@ impl ApplyContext<'_> {
 
     /// Ends the cells of a cancelled run from a step and cell on, and then its other steps.
     fn cancel_cells(&mut self, run: &mut Run, by: &str, from: (u16, u32)) {
-        let (workflow, why) = (run.workflow.clone(), run.reason.clone());
+        let workflow = run.workflow.clone();
+        let why = run.reason.clone();
         let (status, stopped) = run.status_when_stopped();
         for (index, step) in (0..).zip(&workflow.steps).skip(usize::from(from.0)) {
             let state = run.steps[usize::from(index)].clone();
@@ -110,7 +111,8 @@ impl ApplyContext<'_> {
             let cells = state.cells.range(if index == from.0 { from.1 } else { 0 }..);
             for (at, cell) in cells.take_while(|_| state.has_open_cells()) {
                 if self.must_pause() {
-                    let (run, by) = (run.id.clone(), by.to_owned());
+                    let run = run.id.clone();
+                    let by = by.to_owned();
                     return self.defer(FollowUp::CancelCells { run, by, from: (index, *at) });
                 }
                 self.work.add(cost::SCAN);

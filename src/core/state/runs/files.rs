@@ -29,7 +29,8 @@ impl State {
             workflow.order()
         });
         let name = |index: u16| workflow.steps[usize::from(index)].name.clone();
-        let (mut files, mut optional) = (Vec::new(), Vec::new());
+        let mut files = Vec::new();
+        let mut optional = Vec::new();
         for index in sources {
             let replaced = |order: &StepAncestors| {
                 let before = in_one_dir.iter().rev().filter(|other| order.needs(index, **other));
@@ -67,7 +68,8 @@ impl State {
         let needs =
             |step: u16| workflow.steps[usize::from(step)].needs.iter().map(|need| need.step);
         let mut next: Vec<u16> = needs(step).collect();
-        let (mut seen, mut found) = (vec![false; workflow.steps.len()], Vec::new());
+        let mut seen = vec![false; workflow.steps.len()];
+        let mut found = Vec::new();
         while let Some(index) = next.pop() {
             work.add(cost::SCAN);
             if std::mem::replace(&mut seen[usize::from(index)], true) {

@@ -33,7 +33,8 @@ impl ApplyContext<'_> {
             return self.end_gate(run, index, gate, answer);
         }
         let GateCondition::Check { until, redo, every } = &gate.awaits else {
-            let (label, kind) = (run.label(index, 0), gate.awaits.as_str().into());
+            let label = run.label(index, 0);
+            let kind = gate.awaits.as_str().into();
             self.add_ledger_entry(run, label.clone(), "waiting", "", &kind);
             return self.emit_run(run, &label, RunEvent::Waiting, &kind);
         };
@@ -128,7 +129,8 @@ impl ApplyContext<'_> {
     /// Runs a step again, with all between it and the gate.
     fn redo(&mut self, run: &mut Run, from: u16, gate: u16) {
         let workflow = run.workflow.clone();
-        let (before_gate, after) = (workflow.before(gate), workflow.with_dependents(&[from]));
+        let before_gate = workflow.before(gate);
+        let after = workflow.with_dependents(&[from]);
         self.work
             .add_each(workflow.steps.iter().map(|step| 1 + step.needs.len()).sum(), cost::SCAN);
         for index in (0..).take(workflow.steps.len()) {

@@ -51,7 +51,8 @@ impl ApplyContext<'_> {
     /// Takes the cells of a paused run that don't run out of their groups, and puts them back, at
     /// their old position, once it is resumed.
     pub(super) fn update_groups(&mut self, run: &mut Run) {
-        let (id, paused) = (run.id.clone(), run.paused);
+        let id = run.id.clone();
+        let paused = run.paused;
         let outdated = (id.clone(), !paused, 0, 0)..=(id.clone(), !paused, u16::MAX, u32::MAX);
         while let Some(&(.., step, cell)) = self.state.runs.idle.range(outdated.clone()).next() {
             if self.must_pause() {

@@ -12,7 +12,8 @@ use crate::state::apply::ApplyContext;
 impl ApplyContext<'_> {
     /// The outputs of a run whose steps have ended, or why it fails without them.
     pub(super) fn evaluate_outputs(&self, run: &Run) -> Result<BTreeMap<String, Value>, Reason> {
-        let (mut outputs, mut bytes) = (BTreeMap::new(), 0);
+        let mut outputs = BTreeMap::new();
+        let mut bytes = 0;
         if run.workflow.outputs.is_empty() {
             return Ok(outputs);
         }

@@ -30,7 +30,8 @@ impl State {
 
     /// Why a trigger of a job is paused, if it is.
     pub fn trigger_pause(&self, id: &JobId, trigger: &Trigger) -> Option<Reason> {
-        let (max, failures) = (trigger.pause_after?, self.failures_in_a_row(id, &trigger.on));
+        let max = trigger.pause_after?;
+        let failures = self.failures_in_a_row(id, &trigger.on);
         let kind = match trigger.on {
             TriggerEvent::Job { .. } | TriggerEvent::AllOf(_) => "event",
             _ => trigger.on.kind(),

@@ -59,7 +59,8 @@ impl ApplyContext<'_> {
         }
         let Some(mut run) = self.load_run(id) else { return };
         let deadline = step_deadline(&run, step, &alloc);
-        let (mut question, mut due) = (None, deadline);
+        let mut question = None;
+        let mut due = deadline;
         if let Some((asked, began)) = asked.zip(alloc.began_at)
             && let Some(spec) = run.workflow.steps[usize::from(step)].question(&asked.name)
         {

@@ -99,7 +99,8 @@ pub(super) fn apply_set(
                 task.command = words.iter().map(ToString::to_string).collect();
             }
             ("environment", Value::Map(map), _) => {
-                let (templates, secrets) = (&task.options.templates, &task.options.secrets);
+                let templates = &task.options.templates;
+                let secrets = &task.options.secrets;
                 let is_taken = |name: &&String| {
                     templates.environment.contains_key(*name)
                         || secrets.environment.contains_key(*name)

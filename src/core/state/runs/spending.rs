@@ -98,8 +98,8 @@ impl ApplyContext<'_> {
         if !self.state.is_budgeted(id, step) || self.state.is_cleanup(id, step) {
             return true;
         }
-        let (accounts, estimate) =
-            (self.state.accounts_of(id, step), self.state.estimate_of(id, step));
+        let accounts = self.state.accounts_of(id, step);
+        let estimate = self.state.estimate_of(id, step);
         self.work.add_each(accounts.len(), cost::ROW);
         let refusal = self.budget_refusal(&accounts, &estimate);
         let Some(refusal) = refusal.or_else(|| self.estimate_refusal(id, step)) else {
@@ -166,8 +166,8 @@ impl ApplyContext<'_> {
         if hourly.0 == 0 && !self.state.is_budgeted(&run, step) {
             return;
         }
-        let (accounts, estimate) =
-            (self.state.accounts_of(&run, step), self.state.estimate_of(&run, step));
+        let accounts = self.state.accounts_of(&run, step);
+        let estimate = self.state.estimate_of(&run, step);
         for id in &accounts {
             let mut account = self.load_account(id);
             account.reserved.add_bounded(&estimate, self.state.budget_of(id).as_ref());
@@ -199,7 +199,9 @@ impl ApplyContext<'_> {
             return None;
         }
         let attempt = alloc.grant.attempt.as_ref()?;
-        let (run, now, mut total) = (run_of(alloc), self.stamp.at, Amounts::default());
+        let run = run_of(alloc);
+        let now = self.stamp.at;
+        let mut total = Amounts::default();
         alloc.tasks.values().for_each(|task| total.add_all(&task.usage));
         // An attempt that fails before its first report does not show what the step spends.
         let is_typical = alloc.status == AllocStatus::Complete
@@ -257,7 +259,8 @@ impl ApplyContext<'_> {
 
     /// Adds to an account, and reports each threshold that it passes.
     fn charge(&mut self, id: &AccountId, spender: &RunId, more: &Amounts, freed: &Amounts) {
-        let (mut account, budget) = (self.load_account(id), self.state.budget_of(id));
+        let mut account = self.load_account(id);
+        let budget = self.state.budget_of(id);
         account.spent.add_bounded(more, budget.as_ref());
         account.reserved = account.reserved.minus(freed);
         if let Some(Budget { limits, warn, .. }) = &budget {
@@ -376,10 +379,11 @@ impl ApplyContext<'_> {
 
     /// After a change of limits: warnings that no longer hold can come again, and cells try again.
     fn review_account(&mut self, id: &AccountId) {
-        let (mut account, budget) =
-            (self.load_account(id), self.state.budget_of(id).unwrap_or_default());
+        let mut account = self.load_account(id);
+        let budget = self.state.budget_of(id).unwrap_or_default();
         account.warned.retain(|(name, percent)| {
-            let (spent, limit) = (account.spent.get(name), budget.limits.0.get(name));
+            let spent = account.spent.get(name);
+            let limit = budget.limits.0.get(name);
             (budget.warn.contains(percent) || *percent == EXHAUSTED)
                 && limit.is_some_and(|limit| spent.reaches(*percent, *limit))
         });
@@ -391,8 +395,10 @@ impl ApplyContext<'_> {
     /// If these limits would help no step that waits for the account: a total that would.
     fn missing_total(&self, id: &AccountId, limits: &Amounts) -> Option<(Amount, String)> {
         let queue = self.state.budgets.queues.get(&(true, id.clone()))?;
-        let (account, budget) = (self.load_account(id), self.state.budget_of(id)?);
-        let (mut next, mut totals) = (queue.get_min(), Vec::new());
+        let account = self.load_account(id);
+        let budget = self.state.budget_of(id)?;
+        let mut next = queue.get_min();
+        let mut totals = Vec::new();
         while let Some(cell) = next {
             self.work.add(4 * cost::ROW);
             let estimate = self.state.estimate_of(&cell.0, cell.1);
@@ -446,7 +452,8 @@ impl ApplyContext<'_> {
         account.raised.raise_to(limits);
         self.store_account(&id, account);
         self.review_account(&id);
-        let (of, limits) = (id.to_string().into(), limits.to_string().into());
+        let of = id.to_string().into();
+        let limits = limits.to_string().into();
         self.record_budget_event(run, by, &Reason::BudgetSet { of, limits });
         Ok(())
     }

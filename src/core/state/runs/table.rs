@@ -361,7 +361,8 @@ impl RunTable {
 
     /// Adds a run to the sizes of its project, or removes it from them.
     fn count(&mut self, run: &Run, is_there: bool) {
-        let (project, size) = (&run.id.job.project, run.size());
+        let project = &run.id.job.project;
+        let size = run.size();
         if run.active() {
             let sum = self.sizes.entry(project.clone()).or_default();
             *sum = if is_there { *sum + size } else { sum.saturating_sub(size) };
@@ -369,8 +370,8 @@ impl RunTable {
                 self.sizes.remove(project);
             }
         } else if size > LARGE_RUN_CELLS {
-            let (large, key) =
-                (self.large.entry(project.clone()).or_default(), (run.ended_at, run.id.clone()));
+            let large = self.large.entry(project.clone()).or_default();
+            let key = (run.ended_at, run.id.clone());
             if is_there {
                 large.insert(key, size)
             } else {

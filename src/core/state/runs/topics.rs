@@ -78,7 +78,8 @@ impl State {
         {
             return None;
         }
-        let (active, own) = (self.runs.active_of(id).len(), subscription_of(id));
+        let active = self.runs.active_of(id).len();
+        let own = subscription_of(id);
         let ready = workflow.topic_triggers().filter_map(|(topic, trigger)| {
             let topic = topic.id(&id.project);
             let (known, subscription) = self.topics().subscription(&topic, &own).ok()?;
@@ -204,7 +205,8 @@ impl ApplyContext<'_> {
         topic: &TopicId,
         message: &StoredMessage,
     ) -> Result<(), String> {
-        let (kind, content) = (trigger.on.kind(), &message.content);
+        let kind = trigger.on.kind();
+        let content = &message.content;
         let fields = [
             ("topic", Value::Text(topic.to_string())),
             ("topic_subject", content.subject.as_str().into()),
@@ -238,7 +240,8 @@ impl ApplyContext<'_> {
         }
         let depth = content.headers.iter().find(|(name, _)| name == DEPTH_HEADER);
         let depth = depth.and_then(|(_, depth)| depth.parse::<u8>().ok()).unwrap_or(0);
-        let (by, overlap) = (kind.to_owned(), Some(trigger.overlap));
+        let by = kind.to_owned();
+        let overlap = Some(trigger.overlap);
         let request = RunRequest { inputs, trigger: details, by, depth, overlap };
         self.start_run(id, request).map(drop).map_err(|why| why.message)
     }
@@ -251,7 +254,8 @@ impl ApplyContext<'_> {
         cell: u32,
         step: &PublishStep,
     ) {
-        let (project, depth) = (run.id.job.project.clone(), run.depth.saturating_add(1));
+        let project = run.id.job.project.clone();
+        let depth = run.depth.saturating_add(1);
         let mut headers = vec![(DEPTH_HEADER.to_owned(), depth.to_string())];
         headers.extend(self.state.passed_time(run).map(|time| (TIME_HEADER.to_owned(), time)));
         let message =

@@ -236,7 +236,9 @@ impl ApplyContext<'_> {
     pub(crate) fn change_runs(&mut self, change: &RunChange) -> Result<Reply, Rejected> {
         match change {
             RunChange::Start { job, inputs, trigger, by } => {
-                let (inputs, mut trigger, by) = (inputs.clone(), trigger.clone(), by.clone());
+                let inputs = inputs.clone();
+                let mut trigger = trigger.clone();
+                let by = by.clone();
                 let is_webhook = trigger.get("kind") == Some(&TriggerEvent::Webhook.kind().into());
                 let has_overlap = is_webhook && self.state.has(Rule::WebhookOverlap);
                 let known = if has_overlap { self.state.jobs.get(job) } else { None };
@@ -510,7 +512,8 @@ impl ApplyContext<'_> {
     ) {
         let all = if left.is_none() { self.state.runs.listeners(source) } else { Vec::new() };
         let rest = |left| {
-            let (source, details) = (source.clone(), details.clone());
+            let source = source.clone();
+            let details = details.clone();
             FollowUp::Happened { source, details, depth, triggers: Some(left) }
         };
         self.for_each_bounded(left.unwrap_or(&all), rest, |change, listener @ (id, index)| {

@@ -267,7 +267,8 @@ fn rollback_target(
     to: Option<&str>,
     needs_healthy: bool,
 ) -> Result<String, Rejected> {
-    let (newest_first, status) = (source.applied.iter().rev(), id.command("status"));
+    let newest_first = source.applied.iter().rev();
+    let status = id.command("status");
     if let Some(to) = to {
         let named: Vec<_> = newest_first.filter(|one| one.commit.id.starts_with(to)).collect();
         return match named.as_slice() {

@@ -103,7 +103,8 @@ impl ApplyContext<'_> {
         by: &str,
     ) -> Option<()> {
         let (id, item) = self.state.sources.owner(project, key)?;
-        let (id, mut item) = (id.clone(), item.clone());
+        let id = id.clone();
+        let mut item = item.clone();
         let mut source = (**self.state.sources.get(&id)?).clone();
         let job = if let ItemKey::Job(name) = key {
             self.state.jobs.get(&id.job(name)).cloned()

@@ -113,7 +113,8 @@ impl ApplyContext<'_> {
         mut source: Source,
         step: &PreviewStep,
     ) -> Result<Reply, Rejected> {
-        let (now, spec) = (self.stamp.at, source.spec.clone());
+        let now = self.stamp.at;
+        let spec = source.spec.clone();
         let is_active = spec.previews.is_some() && !self.state.previews_are_suspended(id, now);
         self.work.add(work::of(&spec) + self.state.sources.all.len() as u64 * cost::SCAN);
         match (step, &spec.preview_of) {
@@ -170,7 +171,8 @@ impl ApplyContext<'_> {
         let (Some(previews), Some(own)) = (&spec.previews, spec.for_preview(parent, branch)) else {
             return Err(superseded(parent));
         };
-        let (name, like) = (&id.project, &previews.like);
+        let name = &id.project;
+        let like = &previews.like;
         if self.state.projects.get(name).is_some() {
             return Err(conflict(format!("project {name} exists already; rename the branch")));
         }

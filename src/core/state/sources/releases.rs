@@ -112,7 +112,8 @@ impl ApplyContext<'_> {
         source: &Source,
         commit: &Arc<SourceCommit>,
     ) -> AppliedCommit {
-        let (known, mut pipeline) = (source.applied_commit(&commit.id), BTreeMap::new());
+        let known = source.applied_commit(&commit.id);
+        let mut pipeline = BTreeMap::new();
         let is_last = source.applied.last().is_some_and(|last| last.commit.id == commit.id);
         let is_back = |known: &&AppliedCommit| {
             known.has_values

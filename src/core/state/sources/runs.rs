@@ -40,7 +40,8 @@ impl ApplyContext<'_> {
         } else {
             *result = PipelineResult::Failed(run.id.number);
             let how = if is_unapproved { "was not approved" } else { run.status.as_str() };
-            let (commit, detail) = (applied.commit.clone(), format!("run {} {how}", run.id));
+            let commit = applied.commit.clone();
+            let detail = format!("run {} {how}", run.id);
             if is_current {
                 self.report_result(&id, &mut source, SourceEvent::Failed, commit, &detail);
             }
@@ -67,7 +68,8 @@ impl ApplyContext<'_> {
         if item.has_failed == has_failed || (has_failed && !is_as_written) {
             return None;
         }
-        let (id, mut source) = (id.clone(), (**self.state.sources.get(id)?).clone());
+        let mut source = (**self.state.sources.get(id)?).clone();
+        let id = id.clone();
         source.items.get_mut(&key)?.has_failed = has_failed;
         if let Some(commit) = source.current.clone().filter(|_| has_failed) {
             self.report_result(
@@ -98,7 +100,8 @@ impl ApplyContext<'_> {
         if let Reason::StepFailed { step, .. } = &run.reason {
             detail.push_str(&format!(" in step {step}"));
         }
-        let (author, subject) = (text("author"), text("subject"));
+        let author = text("author");
+        let subject = text("subject");
         let commit = SourceCommit { id: commit, author, subject, signer: None };
         self.report_result(&id, &mut source, event, Arc::new(commit), &detail);
         // A source without a webhook has no reports.

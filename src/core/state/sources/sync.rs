@@ -49,7 +49,8 @@ impl ApplyContext<'_> {
                 source.abandon_rollback();
             }
             SyncStep::Record(record) => {
-                let (commit, is_new) = (&record.commit.id, record.number > source.last_sync());
+                let commit = &record.commit.id;
+                let is_new = record.number > source.last_sync();
                 let is_earlier =
                     source.applied.iter().rev().skip(1).any(|one| one.commit.id == *commit);
                 self.record_sync(id, &mut source, record);
@@ -119,7 +120,8 @@ impl ApplyContext<'_> {
         // Such a sync has only this one record.
         let writes_nothing = source.complete && record.number > source.last_sync();
         let healthy_since = source.applied.last().and_then(|last| last.healthy_since);
-        let (commit, has_failed) = (record.commit.clone(), record.state == SyncState::Failed);
+        let commit = record.commit.clone();
+        let has_failed = record.state == SyncState::Failed;
         source.history.retain(|known| known.number != record.number);
         source.supersede();
         push_bounded(&mut source.history, record.clone());

@@ -80,7 +80,8 @@ pub enum WriteAction {
 
 impl ItemWrite {
     pub fn put(content: ItemContent) -> Self {
-        let (key, digest) = (content.key(), content.digest());
+        let key = content.key();
+        let digest = content.digest();
         Self { key, digest, action: WriteAction::Put(content), checked: None }
     }
 

@@ -63,7 +63,8 @@ impl ApplyContext<'_> {
         by: &ProjectName,
         groups: &[(TopicId, Vec<TopicOp>)],
     ) -> Reply {
-        let (mut results, mut topics) = (Vec::new(), BTreeSet::new());
+        let mut results = Vec::new();
+        let mut topics = BTreeSet::new();
         let all = groups.iter().flat_map(|(id, ops)| ops.iter().map(move |op| (id, op)));
         for (id, op) in all.take(TOPIC_BATCH_MAX) {
             if topics.insert(id) {
@@ -149,7 +150,8 @@ impl ApplyContext<'_> {
         self.state
             .check_writable(&id.project)
             .map_err(|why| TopicErrorKind::Denied.error(why.message))?;
-        let (at, work) = (self.stamp.at, &self.work);
+        let at = self.stamp.at;
+        let work = &self.work;
         let publish = |topic: &mut Topic| topic.publish(by, message.clone(), allowance, at, work);
         let stored = self.state.topics.edit(id, publish).ok_or_else(|| no_topic(id))?;
         stored.map_err(|error| match self.state.topics.get(id) {
@@ -178,7 +180,8 @@ impl ApplyContext<'_> {
             self.state.topics.authorize(&subscription.project, id, TopicRight::Subscribe)?;
         let position =
             topic.position(subscription).map_err(|_| no_subscription(id, subscription))?;
-        let (now, work) = (topic.time(self.stamp.at), &self.work);
+        let now = topic.time(self.stamp.at);
+        let work = &self.work;
         work.add(cost::ROW);
         let result = self.state.topics.edit(id, |topic| {
             topic.subscriptions[position].active_at = now.clock;
@@ -196,7 +199,8 @@ impl ApplyContext<'_> {
     ) -> Result<Vec<Lease>, TopicError> {
         let max_bytes = max_bytes.unwrap_or(u64::MAX).min(TOPIC_PULL_BYTES_MAX);
         self.with_subscription(id, subscription, |topic, position, now, work| {
-            let (mut leases, mut bytes) = (Vec::new(), 0);
+            let mut leases = Vec::new();
+            let mut bytes = 0;
             for _ in 0..count.min(TOPIC_PULL_MAX) {
                 let Some(message) = topic.peek(position, now, work) else { break };
                 bytes += message.content.payload_bytes() + message.content.subject.len() as u64;

@@ -125,7 +125,8 @@ impl Topic {
         spec: &SubscriptionSpec,
         is_exclusive: bool,
     ) -> Result<(), SubscriptionConflict> {
-        let (old, count) = (self.subscription(id), self.subscriptions.len() as u64);
+        let old = self.subscription(id);
+        let count = self.subscriptions.len() as u64;
         if old.is_none() && self.spec.max_subscriptions.is_some_and(|max| count >= max) {
             return Err(SubscriptionConflict::TooMany);
         }
@@ -263,7 +264,8 @@ impl Change for TopicChange {
 impl ApplyContext<'_> {
     /// Follows every change of a topic, which may be gone.
     pub(crate) fn maintain_topic(&mut self, id: &TopicId) {
-        let (at, work) = (self.stamp.at, &self.work);
+        let at = self.stamp.at;
+        let work = &self.work;
         work.add(cost::JOB);
         if self.state.has(Rule::RevisedTopics)
             && self.state.topics.get(id).is_some_and(|one| !one.is_format_4)
@@ -445,7 +447,8 @@ impl ApplyContext<'_> {
             }
             Err(_) if mode == PutMode::Update => return Err(no_subscription(id, name).into()),
             Err(position) => {
-                let (max, is_owner) = (TOPIC_SUBSCRIPTIONS_MAX, name.project == id.project);
+                let max = TOPIC_SUBSCRIPTIONS_MAX;
+                let is_owner = name.project == id.project;
                 let own =
                     topic.subscriptions().filter(|one| one.id.project == name.project).count();
                 if !(topic.is_format_4 && is_owner && own < max / 4) {

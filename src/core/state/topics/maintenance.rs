@@ -77,7 +77,8 @@ impl Topic {
 
     /// Does what is due, until the meter is exceeded.
     pub(super) fn maintain(&mut self, at: Timestamp, full: &[ProjectName], work: &WorkMeter) {
-        let (now, last_seq) = (self.time(at), self.last_seq);
+        let now = self.time(at);
+        let last_seq = self.last_seq;
         work.add_each(1 + self.subscriptions.len(), cost::LOOKUP);
         while !work.is_exceeded() && self.removal_step(now, work) {
             work.add(cost::ROW);

@@ -174,7 +174,8 @@ impl State {
 
     /// The bytes that are left of a quota, and those that the project may take of the cluster's.
     fn free_topic_bytes(&self, project: &ProjectName, quota: u64) -> (u64, u64) {
-        let (used, limit) = (self.topics.used_by(project), self.message_limit());
+        let used = self.topics.used_by(project);
+        let limit = self.message_limit();
         let cluster = if !self.has(Rule::TopicLimits) {
             limit.max.saturating_sub(limit.used)
         } else {
@@ -210,14 +211,16 @@ impl State {
 
     /// The limit of which a project has used most, with the percentage, if that needs attention.
     pub fn nearly_full_of_messages(&self, project: &ProjectName) -> Option<(TopicLimit, u64)> {
-        let (used, (left, limit)) = (self.topics.used_by(project), self.topic_bytes_left(project));
+        let used = self.topics.used_by(project);
+        let (left, limit) = self.topic_bytes_left(project);
         let percent = used * 100 / (used + left).max(1);
         (percent >= NEARLY_FULL_PERCENT).then_some((limit, percent))
     }
 
     /// Below format 4, the owner pays for all entries of a new subscription at once.
     pub(super) fn check_entries(&self, topic: &Topic, count: u64) -> Result<(), TopicError> {
-        let (owner, limit) = (&topic.id.project, self.message_limit());
+        let owner = &topic.id.project;
+        let limit = self.message_limit();
         let free = |max: u64, used: u64| (max * ENTRIES_QUOTA_PERCENT / 100).saturating_sub(used);
         let own = free(self.topic_quota(owner), self.topics.used_by(owner));
         if !self.has(Rule::RevisedTopics)
@@ -231,7 +234,8 @@ impl State {
     /// Names the limit that is nearer.
     pub(super) fn topic_quota_error(&self, by: &ProjectName, topic: &Topic) -> TopicError {
         let (project, quota) = self.payer(by, topic);
-        let ((own, cluster), limit) = (self.free_topic_bytes(project, quota), self.message_limit());
+        let (own, cluster) = self.free_topic_bytes(project, quota);
+        let limit = self.message_limit();
         let max = ByteSize(limit.max);
         TopicErrorKind::Quota.error(if own < cluster {
             format!(

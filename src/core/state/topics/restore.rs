@@ -57,7 +57,8 @@ fn conflict(message: String) -> Result<(), Rejected> {
 }
 
 fn check_not_shared(topic: &Topic) -> Result<(), Rejected> {
-    let (id, owner) = (&topic.id, &topic.id.project);
+    let id = &topic.id;
+    let owner = &topic.id.project;
     let Some(other) = topic.subscriptions().find(|one| one.id.project != *owner) else {
         return Ok(());
     };

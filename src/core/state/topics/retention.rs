@@ -87,7 +87,8 @@ impl Topic {
 
     /// Removes a subscription's entry or dead letter; returns whether it had one.
     fn finish(&mut self, position: usize, seq: u64, now: TopicTime, work: &WorkMeter) -> bool {
-        let (all, subscription) = (&self.messages, &mut self.subscriptions[position]);
+        let all = &self.messages;
+        let subscription = &mut self.subscriptions[position];
         let was_open = all.get(&seq).is_some_and(|message| subscription.remove(message, all, now));
         if was_open {
             self.remove_if_done(seq, now, work);

@@ -55,8 +55,8 @@ impl TopicTable {
         &'t self,
         project: &ProjectName,
     ) -> impl Iterator<Item = &'t Arc<Topic>> + use<'t> {
-        let (first, project) =
-            (TopicId { project: project.clone(), name: "".into() }, project.clone());
+        let first = TopicId { project: project.clone(), name: "".into() };
+        let project = project.clone();
         let rest = self.topics.range(first..).map(|(_, topic)| topic);
         rest.take_while(move |topic| topic.id.project == project)
     }
@@ -144,7 +144,8 @@ impl TopicTable {
 
     /// Adds or replaces a topic.
     pub(super) fn put(&mut self, topic: Topic) {
-        let (id, after) = (topic.id.clone(), topic.charges());
+        let id = topic.id.clone();
+        let after = topic.charges();
         let before = self.topics.insert(id, Arc::new(topic)).map(|old| old.charges());
         self.account(&before.unwrap_or_default(), &after);
         self.revision = self.revision.wrapping_add(1);
@@ -164,7 +165,8 @@ impl TopicTable {
         change: impl FnOnce(&mut Topic) -> T,
     ) -> Option<T> {
         let topic = Arc::make_mut(self.topics.get_mut(id)?);
-        let (before, subscriptions) = (topic.charges(), topic.subscriptions.len());
+        let before = topic.charges();
+        let subscriptions = topic.subscriptions.len();
         let result = change(topic);
         let after = topic.charges();
         if topic.subscriptions.len() != subscriptions {

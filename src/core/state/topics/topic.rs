@@ -155,7 +155,8 @@ impl Topic {
 
     /// The sequence number from which messages were published at this time or later.
     pub fn seq_at(&self, at: Timestamp) -> u64 {
-        let (mut low, mut high) = (self.first_seq(), self.last_seq + 1);
+        let mut low = self.first_seq();
+        let mut high = self.last_seq + 1;
         while low < high {
             let middle = low.midpoint(high);
             if self.messages_from(middle).next().is_some_and(|one| one.clock < self.time(at).clock)
@@ -239,7 +240,8 @@ impl Topic {
             content.subject = literal.cloned().unwrap_or_default();
         }
         if content.subject.is_empty() || !self.spec.covers(&content.subject) {
-            let (id, first) = (&self.id, self.spec.subjects.first().map_or("", String::as_str));
+            let id = &self.id;
+            let first = self.spec.subjects.first().map_or("", String::as_str);
             let example = first.replace(['*', '>'], "new");
             let message =
                 format!("subject: must match a subject of topic {id}, for example {example}");
@@ -282,9 +284,11 @@ impl Topic {
 
     /// The bytes of quota that a message takes from its publisher.
     fn quota_for(&self, message: &StoredMessage, is_kept: bool) -> u64 {
-        let (content, by) = (&message.content, &message.from);
+        let content = &message.content;
+        let by = &message.from;
         let paid = self.subscriptions().filter(|one| !self.is_format_4 || one.id.project == *by);
-        let (bytes, entries) = (content.stored_bytes(), paid.count() as u64 * TOPIC_ENTRY_BYTES);
+        let bytes = content.stored_bytes();
+        let entries = paid.count() as u64 * TOPIC_ENTRY_BYTES;
         let drops =
             self.spec.on_full == OnFull::DropOldest && self.bytes + bytes > self.max_bytes();
         let grows = is_kept && !(self.is_format_4 && drops && *by == self.id.project);
@@ -297,8 +301,12 @@ impl Topic {
         is_kept: bool,
         free: u64,
     ) -> Result<(), TopicError> {
-        let (id, spec, last, content) = (&self.id, &self.spec, self.last_seq, &message.content);
-        let (bytes, rejects) = (content.stored_bytes(), is_kept && spec.on_full == OnFull::Reject);
+        let id = &self.id;
+        let spec = &self.spec;
+        let last = self.last_seq;
+        let content = &message.content;
+        let bytes = content.stored_bytes();
+        let rejects = is_kept && spec.on_full == OnFull::Reject;
         let replaced =
             self.replaced_by(&content.subject).map_or(0, |old| old.content.stored_bytes());
         let is_held_by_dead_letters = self.is_format_4
@@ -414,7 +422,8 @@ impl Topic {
         now: TopicTime,
         work: &WorkMeter,
     ) -> Option<Arc<StoredMessage>> {
-        let (all, subscription) = (&self.messages, &mut self.subscriptions[position]);
+        let all = &self.messages;
+        let subscription = &mut self.subscriptions[position];
         loop {
             let message = all.get(&subscription.next()?)?;
             // `max_deliver` may have been lowered since its last delivery.
@@ -437,7 +446,8 @@ impl Topic {
         message: &StoredMessage,
         now: TopicTime,
     ) -> Lease {
-        let (seq, subscription) = (message.seq, &mut self.subscriptions[position]);
+        let seq = message.seq;
+        let subscription = &mut self.subscriptions[position];
         let deliveries =
             subscription.open.get(&seq).map_or(1, |one| one.deliveries.saturating_add(1));
         subscription.delivered += 1;
@@ -452,7 +462,8 @@ impl Topic {
             subscription.put(message, OpenEntry { phase, deliveries, delivery, retry: 0 });
         }
         let receipt = Receipt { seq, delivery, at: message.at };
-        let (undelivered, scanned) = (subscription.undelivered(), subscription.scanned);
+        let undelivered = subscription.undelivered();
+        let scanned = subscription.scanned;
         let unscanned = if self.is_format_4 { self.count_after(scanned) } else { 0 };
         Lease { receipt, deliveries, pending: undelivered + unscanned }
     }
@@ -468,7 +479,8 @@ impl Topic {
         now: TopicTime,
         work: &WorkMeter,
     ) -> bool {
-        let (all, subscription) = (&self.messages, &mut self.subscriptions[position]);
+        let all = &self.messages;
+        let subscription = &mut self.subscriptions[position];
         let is_ack = *answer == Settlement::Ack;
         if !(1..=subscription.delivered).contains(&receipt.delivery)
             || receipt.seq > subscription.delivered_seq

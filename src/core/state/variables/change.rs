@@ -189,7 +189,8 @@ impl ApplyContext<'_> {
         }
         let previous = (rest.is_some() || !changed.is_empty())
             .then(|| PreviousVariable::of(&state.variables, key));
-        let (index, deleted) = (new.modified_index, new.deleted);
+        let index = new.modified_index;
+        let deleted = new.deleted;
         self.write_variable(key, new);
         for spec in changed {
             if self.must_pause() {
@@ -226,7 +227,8 @@ impl ApplyContext<'_> {
     }
 
     fn write_variable(&mut self, key: &VariableKey, new: Arc<Variable>) {
-        let ((layer, path), deleted) = (key.clone(), new.deleted);
+        let (layer, path) = key.clone();
+        let deleted = new.deleted;
         layer.project().inspect(|project| self.state.ensure_project(project, self.stamp.at));
         if deleted && !self.state.has(Rule::VariableRevisions) {
             self.state.variables.remove(key)

@@ -137,7 +137,8 @@ impl ApplyContext<'_> {
         key: &VariableKey,
         after: impl Fn() -> VariableTable,
     ) -> Result<(Vec<JobSpec>, Option<JobId>), Rejected> {
-        let (mut changed, mut then) = (Vec::new(), None);
+        let mut changed = Vec::new();
+        let mut then = None;
         for (id, reads) in self.state.readers(key, None) {
             if self.must_pause() {
                 return Ok((changed, Some(id.clone())));
@@ -160,7 +161,8 @@ impl ApplyContext<'_> {
 
     /// Gives the jobs from `from` on the values that a variable has now.
     pub(crate) fn reconfigure(&mut self, previous: &PreviousVariable, from: &JobId) {
-        let (known, PreviousVariable(key, variable)) = (self.state.clone(), previous);
+        let known = self.state.clone();
+        let PreviousVariable(key, variable) = previous;
         let mut before = known.variables.clone();
         match variable {
             Some(variable) => before.put(key.clone(), variable.clone()),
@@ -181,7 +183,8 @@ impl ApplyContext<'_> {
                 Ok(new) => self.push_configured(new),
                 // The job was submitted between the check of the variable and its change.
                 Err(why) if earlier().is_ok() => {
-                    let (project, path) = (id.project.clone(), &key.1);
+                    let project = id.project.clone();
+                    let path = &key.1;
                     let message = Reason::VariableNotApplied {
                         job: id.clone().into(),
                         path: path.as_str().into(),

@@ -72,7 +72,8 @@ fn below<'s>(
     };
     let outer = layer.clone();
     std::iter::once(layer.clone()).chain(jobs).flat_map(move |first| {
-        let (outer, is_project) = (outer.clone(), matches!(first, Layer::Project(_)));
+        let outer = outer.clone();
+        let is_project = matches!(first, Layer::Project(_));
         table.range((first, VariablePath::first())..).take_while(move |((inner, _), _)| {
             is_within(inner, &outer) && (!is_project || *inner == outer)
         })
@@ -209,11 +210,13 @@ impl VariableTable {
         spec: &JobSpec,
         meter: &WorkMeter,
     ) -> Result<JobSpec, String> {
-        let (layer, paths) = (Layer::Job(id.clone()), PathSet::of_tasks(&spec.tasks));
+        let layer = Layer::Job(id.clone());
+        let paths = PathSet::of_tasks(&spec.tasks);
         let from = |paths: &PathSet| {
             meter.add(work::of(spec));
             let tree = self.tree(&layer, paths, meter);
-            let (mut spec, mut bytes_left) = (spec.clone(), RENDERED_BYTES_MAX);
+            let mut spec = spec.clone();
+            let mut bytes_left = RENDERED_BYTES_MAX;
             let made = spec
                 .tasks
                 .iter_mut()

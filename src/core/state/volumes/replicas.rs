@@ -20,7 +20,8 @@ impl State {
     /// Whether no copy of a lost allocation was given up, or restored elsewhere, since.
     pub(crate) fn has_its_copies(&self, alloc: &Allocation) -> bool {
         alloc.grant.volumes.iter().filter(|grant| grant.expected.is_some()).all(|grant| {
-            let (volume, copy) = (self.volumes.get(&grant.id), copy_of(alloc, grant));
+            let volume = self.volumes.get(&grant.id);
+            let copy = copy_of(alloc, grant);
             volume.is_some_and(|volume| {
                 let own =
                     volume.users.get(&alloc.job).and_then(|user| user.replicas.get(&alloc.index));

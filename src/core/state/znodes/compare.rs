@@ -40,7 +40,8 @@ impl ZnodeTree {
     }
 
     fn nodes_differ(&self, other: &Self, pzxids: &mut Vec<(String, i64)>) -> Option<String> {
-        let (mut mine, mut theirs) = (self.nodes.iter().peekable(), other.nodes.iter().peekable());
+        let mut mine = self.nodes.iter().peekable();
+        let mut theirs = other.nodes.iter().peekable();
         let mut bytes = 0;
         loop {
             while mine.next_if(|(key, _)| is_server_local(&key.0)).is_some() {}

@@ -161,7 +161,8 @@ impl ZkImport {
     }
 
     fn add_checked_rows(&mut self, bytes: &[u8], check: CheckPath) -> Result<(), String> {
-        let (mut reader, mut siblings) = (Reader::new(bytes), SiblingBatch::default());
+        let mut reader = Reader::new(bytes);
+        let mut siblings = SiblingBatch::default();
         while !reader.rest().is_empty() {
             let kind = reader.take(1).map_err(|error| error.to_string())?;
             let row = reader.rest();
@@ -320,7 +321,8 @@ impl ZkImportStatus {
     fn record_open_ports(&mut self, ports: &[String], from: &str, now: Timestamp) {
         for address in ports {
             self.ports_seen.retain(|seen| seen.address != *address || seen.from != from);
-            let (address, from) = (address.clone(), from.to_owned());
+            let address = address.clone();
+            let from = from.to_owned();
             self.ports_seen.push(ZkOpenPort { address, from, at: now });
         }
         let too_many = self.ports_seen.len().saturating_sub(ZK_PORTS_SEEN_MAX);
@@ -368,7 +370,8 @@ impl ApplyContext<'_> {
         if let ZkImportStep::Start { source, live, again } = step {
             return self.zk_import_start(name, source, *live, *again);
         }
-        let (now, format) = (self.stamp.at, self.state.format());
+        let now = self.stamp.at;
+        let format = self.state.format();
         let mut import = match self.state.zk_imports.get(name) {
             Some(import) => ZkImport::clone(import),
             None => return Err(Rejected::not_found("import", name)),
@@ -684,7 +687,8 @@ impl ApplyContext<'_> {
         if live {
             self.zk_check_unused()?;
         }
-        let (generation, now) = (self.stamp.index, self.stamp.at);
+        let generation = self.stamp.index;
+        let now = self.stamp.at;
         let before = known.map(|known| known.restart(generation, now).status);
         if before.is_none() && self.state.zk_imports.len() >= ZK_IMPORTS_MAX {
             let ended = self.state.zk_imports.iter();

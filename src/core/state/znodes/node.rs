@@ -81,10 +81,13 @@ impl ZnodeFields {
             at = end;
             number
         };
-        let (children, acl, crc) = (next() as u32, next() as AclId, next() as u32);
+        let children = next() as u32;
+        let acl = next() as AclId;
+        let crc = next() as u32;
         let ephemeral_owner = next().cast_signed();
         let czxid = next().cast_signed();
-        let (mzxid, pzxid) = (decode_delta(czxid, next()), decode_delta(czxid, next()));
+        let mzxid = decode_delta(czxid, next());
+        let pzxid = decode_delta(czxid, next());
         let ctime = next().cast_signed();
         let mtime = decode_delta(ctime, next());
         let [version, cversion, aversion] = [(); 3].map(|()| decode_delta(0, next()) as i32);
@@ -109,7 +112,8 @@ fn has_data(bytes: &[u8]) -> bool {
 
 /// The number at `at`, and the offset of its end.
 fn number(bytes: &[u8], mut at: usize) -> (u64, usize) {
-    let (mut number, mut shift) = (0, 0);
+    let mut number = 0;
+    let mut shift = 0;
     while let Some(byte) = bytes.get(at) {
         number |= u64::from(byte & 0x7f) << shift;
         at += 1;
@@ -197,7 +201,8 @@ impl Znode {
 
     /// The `nth` of the packed numbers.
     fn nth(&self, nth: usize) -> u64 {
-        let (mut number_at, mut at) = (0, 1);
+        let mut number_at = 0;
+        let mut at = 1;
         for _ in 0..=nth {
             (number_at, at) = number(&self.0.slice, at);
         }
@@ -278,7 +283,8 @@ impl Znode {
 
 impl fmt::Debug for Znode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (numbers, data) = (self.numbers(), self.data());
+        let numbers = self.numbers();
+        let data = self.data();
         f.debug_struct("Znode").field("numbers", &numbers).field("data", &data).finish()
     }
 }
@@ -323,7 +329,8 @@ mod tests {
             children in prop_oneof![Just(u32::MAX), any::<u32>()],
             length in prop::option::of(prop_oneof![0..3usize, Just(INLINE_DATA_BYTES), 0..2000usize]),
         ) {
-            let (stat, data) = (stat_of(longs, ints), length.map(|length| vec![0xab; length]));
+            let stat = stat_of(longs, ints);
+            let data = length.map(|length| vec![0xab; length]);
             let node = Znode::new("/a", data.as_deref(), acl, stat);
             let grown = node.with_children(children);
             for (node, children) in [(&node, 0), (&grown, children)] {

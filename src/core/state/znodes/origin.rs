@@ -92,7 +92,8 @@ impl ZnodeTree {
     /// Counts a session that is about to expire, if it is still waiting for its client.
     pub(super) fn count_expired(&mut self, id: i64) {
         let Some(session) = self.session(id).filter(|session| session.is_waiting()) else { return };
-        let (timeout, ephemerals) = (session.timeout, self.ephemerals_of(id).count() as u64);
+        let timeout = session.timeout;
+        let ephemerals = self.ephemerals_of(id).count() as u64;
         let example =
             ExpiredSession { id, timeout, ephemerals, paths: self.ephemeral_examples(id) };
         let Some(origin) = self.origin.as_mut().map(Arc::make_mut) else { return };

@@ -113,7 +113,8 @@ impl ZnodeTree {
         let stats = stats_path(&top);
         let Some(node) = self.get(&stats) else { return };
         let had = parse_values(node.data().unwrap_or_default());
-        let (count, bytes) = (had.count.saturating_add(count), had.bytes.saturating_add(bytes));
+        let count = had.count.saturating_add(count);
+        let bytes = had.bytes.saturating_add(bytes);
         self.set_own_data(&stats, format_values(count, bytes).as_bytes());
     }
 
@@ -136,7 +137,8 @@ impl ZnodeTree {
     /// If the new znode is one for usage, counts everything at and below its path.
     pub(super) fn quota_count(&mut self, made: &str, now: i64) {
         let Some((top, STATS)) = Self::quota_node(made) else { return };
-        let (mut count, mut bytes) = (0_i64, 0_i64);
+        let mut count = 0_i64;
+        let mut bytes = 0_i64;
         for (_, node) in self.walk(top) {
             count += 1;
             bytes += node.data_len() as i64;

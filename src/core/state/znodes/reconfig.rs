@@ -144,7 +144,8 @@ impl ZnodeTree {
         let mut lines: Vec<String> = servers.into_values().collect();
         lines.push(format!("version={:x}", self.zxid()));
         let list = lines.join("\n");
-        let (path, data) = (CONFIG, Some(list.as_bytes()));
+        let path = CONFIG;
+        let data = Some(list.as_bytes());
         let (op, body) = match self.get(CONFIG) {
             Some(node) => {
                 let version = node.persisted().version;

@@ -57,7 +57,8 @@ impl ZnodeTree {
             }
             Txn::CreateSession(timeout) => {
                 let id = header.client_id;
-                let (password, timeout) = (imported_password(id), *timeout);
+                let password = imported_password(id);
+                let timeout = *timeout;
                 self.sessions.insert(id, Session { timeout, password, attachment: 0 }.into());
             }
             Txn::CloseSession(paths) => {

@@ -267,7 +267,8 @@ impl ApplyContext<'_> {
         let tree = &mut self.state.zk;
         match tree.sessions.get_mut(&id) {
             Some(session) if session.password == password => {
-                let (password, was_waiting) = (session.password, session.is_waiting());
+                let password = session.password;
+                let was_waiting = session.is_waiting();
                 *session = Session { timeout, password, attachment }.into();
                 if was_waiting {
                     tree.count_reconnected();

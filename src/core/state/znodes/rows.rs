@@ -137,7 +137,8 @@ impl RowReader {
                 self.tree.revoked.insert(id, session.into(), parent.into());
             }
             ZkRow::Nodes(bytes) => {
-                let (mut reader, mut siblings) = (Reader::new(&bytes), SiblingBatch::default());
+                let mut reader = Reader::new(&bytes);
+                let mut siblings = SiblingBatch::default();
                 while !reader.rest().is_empty() {
                     reader.take(1).map_err(|_| "a node that can't be read")?;
                     let row: NodeRow<'_> =

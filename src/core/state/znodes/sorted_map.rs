@@ -59,7 +59,8 @@ fn child_of<K, V, Q: Comparable<K> + ?Sized>(branch: &Branch<K, V>, key: &Q) -> 
 /// The position of `key` in a node, whether it exists or not. The standard library's search makes
 /// all comparisons, to avoid branches; here comparisons are the expensive part.
 fn search<K, T, Q: Comparable<K> + ?Sized>(items: &[(K, T)], key: &Q) -> Result<usize, usize> {
-    let (mut from, mut to) = (0, items.len());
+    let mut from = 0;
+    let mut to = items.len();
     while from < to {
         let middle = from.midpoint(to);
         match key.compare(&items[middle].0) {
@@ -96,7 +97,8 @@ fn split_into_nodes<T>(
     items: Vec<T>,
 ) -> (ArrayVec<T, NODE_CAPACITY>, Vec<ArrayVec<T, NODE_CAPACITY>>) {
     let pieces = if items.len() <= NODE_CAPACITY { 1 } else { items.len().div_ceil(BULK_FILL) };
-    let (each, more) = (items.len() / pieces, items.len() % pieces);
+    let each = items.len() / pieces;
+    let more = items.len() % pieces;
     let mut items = items.into_iter();
     let mut piece = |number| items.by_ref().take(each + usize::from(number < more)).collect();
     let first = piece(0);
@@ -369,7 +371,8 @@ impl<K: Ord + Clone, V: Clone> SortedMap<K, V> {
     /// Inserts sorted entries with different keys. Returns the first key that existed already; it
     /// has the new value.
     pub(super) fn extend_sorted(&mut self, entries: Vec<(K, V)>) -> Option<K> {
-        let (mut added, mut twice) = (0, None);
+        let mut added = 0;
+        let mut twice = None;
         let root = self.root.get_or_insert_with(|| BTreeNode::Leaf(Arc::new(Leaf::new())));
         debug_assert!(entries.is_sorted_by(|a, b| a.0 < b.0), "they are in order");
         let mut run = entries.into_iter();
@@ -492,7 +495,8 @@ mod tests {
                     assert!(!branch.is_empty());
                     assert!(branch[1..].iter().all(|(key, _)| within(key)));
                     assert!(branch[1..].is_sorted_by(|a, b| a.0 < b.0));
-                    let (mut all, mut depth) = (0, None);
+                    let mut all = 0;
+                    let mut depth = None;
                     for (place, (own, child)) in branch.iter().enumerate() {
                         assert!(child.len() > 0);
                         let low = if place == 0 { low } else { Some(own) };
@@ -540,7 +544,8 @@ mod tests {
     proptest! {
         #[test]
         fn it_is_a_sorted_map(steps in steps(), probes in prop::collection::vec(any::<u16>(), 8)) {
-            let (mut map, mut model) = (SortedMap::new(), BTreeMap::new());
+            let mut map = SortedMap::new();
+            let mut model = BTreeMap::new();
             let mut kept: Vec<(SortedMap<u16, u32>, BTreeMap<u16, u32>)> = Vec::new();
             for (value, step) in (0_u32..).zip(steps) {
                 match step {

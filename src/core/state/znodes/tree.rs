@@ -386,7 +386,8 @@ impl ZnodeTree {
         if path.is_ascii() {
             return;
         }
-        let (data, stat) = (node.data(), node.persisted());
+        let data = node.data();
+        let stat = node.persisted();
         for (more, narrow) in [
             (&mut self.digest_ascii_delta, digest::of_ascii(path, data, &stat)),
             (&mut self.digest_latin1_delta, digest::of_latin1(path, data, &stat)),
@@ -397,7 +398,8 @@ impl ZnodeTree {
 
     /// Inserts a new znode and counts it in its parent, if there is one.
     pub(super) fn insert(&mut self, path: &str, node: Znode) {
-        let (zxid, acl) = (node.persisted().czxid, self.acl_for_change(node.acl()));
+        let zxid = node.persisted().czxid;
+        let acl = self.acl_for_change(node.acl());
         let path: Arc<str> = Arc::from(path);
         self.insert_as_is(path.clone(), node);
         self.record_change(&path, zxid, ZnodeChangeKind::Created, acl);
@@ -529,7 +531,9 @@ impl ZnodeTree {
         at: i64,
     ) {
         let Some((key, node)) = self.key(path) else { return };
-        let (key, before, acl) = (key.0.clone(), node.data_len(), self.acl_for_change(node.acl()));
+        let key = key.0.clone();
+        let before = node.data_len();
+        let acl = self.acl_for_change(node.acl());
         self.replace(path, |node| {
             let mut numbers = node.numbers();
             numbers.stat.version = version;

@@ -92,7 +92,8 @@ fn health_check(check: &mut Value) {
     });
     add(Some(check), times);
     let protocol = check["protocol"].as_str().unwrap_or_default();
-    let (is_http, is_command) = (protocol.contains("HTTP"), protocol == "COMMAND");
+    let is_http = protocol.contains("HTTP");
+    let is_command = protocol == "COMMAND";
     if !is_command && check["port"].is_null() && check["portName"].is_null() {
         add(Some(check), json!({ "portIndex": 0 }));
     }

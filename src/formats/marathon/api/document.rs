@@ -68,7 +68,9 @@ impl AppDocument {
     pub fn from_declaration(id: &str, declaration: &Declaration, instances: u32) -> Self {
         let fields: Map<String, Value> =
             serde_json::from_str(&declaration.json).unwrap_or_default();
-        let (id, kind, json) = (id.to_owned(), declaration.kind, Value::Object(fields));
+        let id = id.to_owned();
+        let kind = declaration.kind;
+        let json = Value::Object(fields);
         Self { id, kind, json }.with_instances(instances)
     }
 
@@ -95,7 +97,8 @@ impl AppDocument {
         }
         let Value::Object(fields) = json else { return before.clone() };
         let mut form = Self::new(id, kind, fields);
-        let (had, has) = (before.service_ports(), form.service_ports());
+        let had = before.service_ports();
+        let has = form.service_ports();
         form.set_service_ports(|place| had.get(place).copied().filter(|port| !has.contains(port)));
         form
     }
@@ -240,7 +243,8 @@ impl AppDocument {
         &mut self,
         mut free: impl Iterator<Item = u16>,
     ) -> Result<(), InvalidDefinition> {
-        let (own, mut lacks) = (self.service_ports(), false);
+        let own = self.service_ports();
+        let mut lacks = false;
         self.set_service_ports(|_| {
             let port = free.find(|port| !own.contains(port));
             lacks |= port.is_none();

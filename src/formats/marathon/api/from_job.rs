@@ -224,8 +224,10 @@ fn readiness_check(check: &HealthCheck) -> Option<Value> {
 fn policies(spec: &JobSpec, instances: u32) -> Map<String, Value> {
     let share = |count: u32| (f64::from(count) / f64::from(instances.max(1))).min(1.0);
     let (unavailable, surge) = spec.unavailable_and_surge(instances);
-    let (least, over) = (1.0 - share(unavailable), share(surge));
-    let (delays, after) = (&spec.reschedule, seconds(spec.disconnect.replace_after));
+    let least = 1.0 - share(unavailable);
+    let over = share(surge);
+    let delays = &spec.reschedule;
+    let after = seconds(spec.disconnect.replace_after);
     object(json!({
         "constraints": constraints(spec),
         "backoffSeconds": seconds(delays.delay_min),

@@ -72,7 +72,9 @@ pub fn merge(
     if merged != new {
         jobfile::read(&with_secrets(&merged).to_string(), Format::Json).map_err(|problems| {
             let why = |problem: &crate::model::problem::Problem| {
-                let (job, field, message) = (base.id(), &problem.field, &problem.message);
+                let job = base.id();
+                let field = &problem.field;
+                let message = &problem.message;
                 ("/".to_owned(), format!("contradicts job {job}: {field}: {message}"))
             };
             InvalidDefinition { is_json: false, errors: problems.iter().map(why).collect() }
@@ -85,7 +87,8 @@ pub fn merge(
 /// translation of the same definition. A merge alone would never add them, since no definition has
 /// changed.
 pub fn backfill(job: &JobSpec, translated: &JobSpec, form: &AppDocument) -> JobSpec {
-    let (mut job, translated) = (job.clone(), comparable(translated, job, form.kind(), true));
+    let translated = comparable(translated, job, form.kind(), true);
+    let mut job = job.clone();
     let mut before = translated.clone();
     before.translate_for_format_2();
     for (port, exposed) in &mut job.expose {
@@ -186,7 +189,9 @@ fn resources(
     if base == old {
         return new.clone();
     }
-    let (had, was, now) = (base.reserved(), old.reserved(), new.reserved());
+    let had = base.reserved();
+    let was = old.reserved();
+    let now = new.reserved();
     let follow = |limit: Option<u64>, had: u64, now: u64| {
         limit.map(|limit| if limit == had { now } else { limit.max(now) })
     };

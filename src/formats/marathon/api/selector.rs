@@ -43,7 +43,8 @@ impl SelectorParser<'_> {
 
     /// Letters, digits and `-_.`; a backslash allows any other character.
     fn term(&mut self) -> Result<String, String> {
-        let (mut term, mut chars) = (String::new(), self.0.trim_start().chars());
+        let mut term = String::new();
+        let mut chars = self.0.trim_start().chars();
         loop {
             let rest = chars.as_str();
             match chars.next() {
@@ -94,7 +95,8 @@ impl FromStr for LabelSelector {
                 "a label selector has at most {MARATHON_SELECTOR_BYTES_MAX} bytes"
             ));
         }
-        let (mut rest, mut all) = (SelectorParser(text), Vec::new());
+        let mut rest = SelectorParser(text);
+        let mut all = Vec::new();
         while !rest.0.trim().is_empty() {
             if !all.is_empty() && !rest.take(",") {
                 return Err(rest.expected("==, !=, in, notin or a comma"));

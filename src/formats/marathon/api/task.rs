@@ -231,7 +231,8 @@ impl<'t> MarathonTaskView<'t> {
     /// Appends it as the JSON of a task. Written by hand: a list has tens of thousands, and a
     /// derived serializer checks each character of each key.
     pub fn write(&self, out: &mut Vec<u8>) {
-        let (alloc, instance) = (self.alloc, self.instance());
+        let alloc = self.alloc;
+        let instance = self.instance();
         let id = put_once(out, r#"{"id":"#, &self.id_in(&instance, self.spec.tasks.first()));
         put(out, r#","appId":"#, self.app);
         put(out, r#","host":"#, self.host());
@@ -251,7 +252,8 @@ impl<'t> MarathonTaskView<'t> {
         self.write_local_volumes(out, &instance);
         // Left out before the first result: older releases of marathon-lb take an empty list for
         // healthy.
-        let (alive, checks) = (self.alive(), check_count(self.spec));
+        let alive = self.alive();
+        let checks = check_count(self.spec);
         if alive.is_some() || checks == 0 {
             out.extend_from_slice(br#","healthCheckResults":["#);
             if let Some(alive) = alive {
@@ -300,7 +302,8 @@ impl<'t> MarathonTaskView<'t> {
         instance: &str,
         id: Range<usize>,
     ) -> Range<usize> {
-        let (start, last) = (out.len(), Time(self.last_check()));
+        let start = out.len();
+        let last = Time(self.last_check());
         if alive {
             let before =
                 r#"{"alive":true,"consecutiveFailures":0,"lastFailure":null,"firstSuccess":"#;
@@ -352,7 +355,9 @@ impl<'t> MarathonTaskView<'t> {
 
     /// As an entry of `instances` in the status of a pod.
     pub fn of_pod(&self) -> Value {
-        let (alloc, instance, at) = (self.alloc, self.instance(), Time(self.alloc.changed_at));
+        let alloc = self.alloc;
+        let instance = self.instance();
+        let at = Time(self.alloc.changed_at);
         let amounts = |of: crate::model::resources::Resources| json!({ "cpus": of.cpu_milli as f64 / 1000.0, "mem": of.memory >> 20, "disk": of.disk >> 20, "gpus": of.gpu_devices() });
         let container = |task: &TaskSpec| {
             let known = alloc.tasks.get(&task.name);

@@ -23,7 +23,9 @@ fn sent(json: Value, before: Option<&AppDocument>) -> AppDocument {
 }
 
 fn spec(form: &AppDocument) -> JobSpec {
-    let (job, needs, jobs) = ("web".parse().unwrap(), BTreeSet::new(), BTreeMap::new());
+    let job = "web".parse().unwrap();
+    let needs = BTreeSet::new();
+    let jobs = BTreeMap::new();
     let around = TranslationContext {
         job: &job,
         version: Timestamp(1),
@@ -63,7 +65,8 @@ fn a_job_shown_as_an_app_runs_the_same_things() {
     );
     let back = spec(&AppDocument::of_job("/web", DefinitionKind::App, &own, 4, &|_| None));
     let facts = |spec: &JobSpec| {
-        let (task, rules) = (&spec.tasks[0], &spec.placement);
+        let task = &spec.tasks[0];
+        let rules = &spec.placement;
         let probe = task.healthcheck.as_ref().map(|check| (&check.probe, check.interval));
         let runs =
             (&task.runtime, &task.command, &task.ports, &task.volumes, &task.environment["A"]);
@@ -130,8 +133,10 @@ fn a_task_has_a_result_for_each_check_once_there_is_one() {
     });
     let results = |health| {
         let alloc = &Allocation { health, ..serde_json::from_value(alloc.clone()).unwrap() };
-        let (version, mut out) = (Timestamp(1), b" ".to_vec());
-        let (now, restarts) = (Timestamp(9000), u32::MAX);
+        let version = Timestamp(1);
+        let mut out = b" ".to_vec();
+        let now = Timestamp(9000);
+        let restarts = u32::MAX;
         task::MarathonTaskView {
             app: "/web",
             alloc,
@@ -146,8 +151,9 @@ fn a_task_has_a_result_for_each_check_once_there_is_one() {
         serde_json::from_slice::<Value>(&out).unwrap()["healthCheckResults"].take()
     };
     assert_eq!(results(Health::Unknown), Value::Null);
-    let (good, bad, at) =
-        (results(Health::Healthy), results(Health::Unhealthy), "1970-01-01T00:00:02.000Z");
+    let good = results(Health::Healthy);
+    let bad = results(Health::Unhealthy);
+    let at = "1970-01-01T00:00:02.000Z";
     assert_eq!((&good[1]["lastSuccess"], &good[1]["taskId"]), (&json!(at), &json!("a \"b\"")));
     assert_eq!((&bad[1]["lastFailure"], &bad[1]["consecutiveFailures"]), (&json!(at), &json!(4)));
     assert_eq!((&good[0]["alive"], &bad[0]["alive"]), (&json!(true), &json!(false)));

@@ -31,7 +31,9 @@ fn vip(text: &str) -> Value {
 }
 
 fn accept(form: &AppDocument, cluster_networks: bool) -> Result<TranslatedJob, InvalidDefinition> {
-    let (job, needs, jobs) = ("db".parse().unwrap(), BTreeSet::new(), BTreeMap::new());
+    let job = "db".parse().unwrap();
+    let needs = BTreeSet::new();
+    let jobs = BTreeMap::new();
     form.accept(TranslationContext {
         job: &job,
         version: Timestamp(1),
@@ -93,7 +95,8 @@ fn a_change_joins_and_leaves_networks() {
     let mut job = accept(&app(&named("a_b"), &[]), false).unwrap().spec;
     for network in [named("a_b"), named("a.b"), json!({ "mode": "container/bridge" })] {
         let form = app(&network, &[]);
-        let (old, new) = (job.clone(), accept(&form, true).unwrap().spec);
+        let old = job.clone();
+        let new = accept(&form, true).unwrap().spec;
         assert_ne!(networks(&old), networks(&new));
         // A setting that only the job has, so that the task is merged field by field.
         job.tasks[0].options.init = true;

@@ -179,7 +179,8 @@ fn remove(value: &mut Value, pointer: &str) {
 
 #[test]
 fn every_known_field_changes_the_job_or_is_reported() {
-    let (mut checked, mut silent) = (0, Vec::new());
+    let mut checked = 0;
+    let mut silent = Vec::new();
     for whole in [app(), old_app(), pod(), process(), free()] {
         let with = of(whole.clone());
         assert_eq!(with.jobs.len(), 1, "{:#?}", with.findings);

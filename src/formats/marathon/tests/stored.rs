@@ -162,7 +162,8 @@ fn shown() -> Value {
 #[test]
 fn a_stored_app_is_the_app_that_is_shown() {
     let json = app_json(&stored().encode_to_vec()).unwrap();
-    let (stored, shown) = (of(Value::Object(json)), of(shown()));
+    let stored = of(Value::Object(json));
+    let shown = of(shown());
     assert_eq!(stored.jobs, shown.jobs);
     assert_eq!(stored.findings, shown.findings);
     assert_eq!(stored.jobs.len(), 1);

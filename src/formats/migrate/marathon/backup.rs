@@ -49,7 +49,9 @@ pub(super) fn tree(bytes: &[u8], place: &str) -> Result<MemoryTree, SourceError>
 fn path_of(name: &str) -> Option<String> {
     let name = name.strip_prefix("./").unwrap_or(name);
     let mut parts = name.splitn(3, '/');
-    let (category, kind, rest) = (parts.next()?, parts.next()?, parts.next()?);
+    let category = parts.next()?;
+    let kind = parts.next()?;
+    let rest = parts.next()?;
     let plain = |part: &str| !part.is_empty() && part != "." && part != "..";
     if !plain(category) || !rest.split('/').all(plain) {
         return None;

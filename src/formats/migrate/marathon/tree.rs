@@ -57,7 +57,9 @@ impl StateReader<'_> {
             return Err(SourceError::MigrationInProgress { path });
         }
         let version = self.version(&names).await?;
-        let (major, minor, patch) = (version.major, version.minor, version.patch);
+        let major = version.major;
+        let minor = version.minor;
+        let patch = version.patch;
         let mut storage = match version.format() {
             StorageFormat::Legacy => self.legacy(&names).await?,
             StorageFormat::PersistenceStore => self.persistence_store().await?,
@@ -140,7 +142,8 @@ impl StateReader<'_> {
         let bytes = self.value(path).await?.ok_or_else(missing)?;
         let root = GroupDefinition::decode(&bytes[..])
             .map_err(|error| SourceError::malformed(path.as_str(), error))?;
-        let (mut apps, mut pods) = (Vec::new(), Vec::new());
+        let mut apps = Vec::new();
+        let mut pods = Vec::new();
         references(&root, 0, &mut apps, &mut pods);
         let mut findings = Vec::new();
         let apps = self.load("apps", apps, app_of, &mut findings).await?;

@@ -111,7 +111,8 @@ pub async fn from_directory(
     root: &str,
     trees: &'static dyn TreeBuilder,
 ) -> Result<MarathonState, SourceError> {
-    let (path, logs) = (directory.to_owned(), logs.map(Path::to_owned));
+    let path = directory.to_owned();
+    let logs = logs.map(Path::to_owned);
     let copy =
         tokio::task::spawn_blocking(move || trees.read_directory(&path, logs.as_deref())).await;
     let copy = copy.map_err(|error| SourceError::Unreachable(error.to_string()))?;

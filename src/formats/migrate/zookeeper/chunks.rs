@@ -252,7 +252,8 @@ mod tests {
     #[test]
     fn a_row_of_an_observer_that_no_batch_can_hold_is_named() {
         let rows = |data: &[u8]| {
-            let (acl, stat) = (-1, StatPersisted::default());
+            let acl = -1;
+            let stat = StatPersisted::default();
             let mut rows = RowBuffer::with_capacity(0);
             let row = NodeRow { path: "/big", data: Some(data), acl, stat };
             rows.push(RowKind::Node, &row.to_bytes());

@@ -314,7 +314,8 @@ impl DataDirSource {
     ) -> Result<(), FilesError> {
         let mut transactions = self.directory.transactions(copied.zxid);
         let mut chunks = TransactionChunker::default();
-        let (mut after, mut first) = (copied.zxid, copied.zxid);
+        let mut after = copied.zxid;
+        let mut first = copied.zxid;
         let mut give = |after, first, chunk: Option<Vec<u8>>| {
             let taken = chunk.is_none_or(|bytes| take(TransactionChunk { after, first, bytes }));
             if taken { Ok(()) } else { Err(FilesError::ReceiverStopped) }
@@ -468,10 +469,12 @@ mod tests {
     /// A snapshot that was finished with the third of so many transactions.
     fn directory(transactions: i64) -> tempfile::TempDir {
         let directory = tempfile::tempdir().unwrap();
-        let (sessions, acls): ([SessionRow; 0], [AclRow; 0]) = ([], []);
+        let sessions: [SessionRow; 0] = [];
+        let acls: [AclRow; 0] = [];
         let file = File::create(directory.path().join(snapshot_name(FIRST))).unwrap();
         let mut writer = SnapshotWriter::new(file, sessions.iter(), acls.iter()).unwrap();
-        let (acl, stat) = (OPEN_ACL_KEY, StatPersisted::default());
+        let acl = OPEN_ACL_KEY;
+        let stat = StatPersisted::default();
         writer.node(&NodeRow { path: "", data: None, acl, stat }).unwrap();
         let digest = SnapshotDigest { zxid: FIRST + 3, version: VERSION, digest: 33 };
         writer.finish(SnapshotTrailer { digest: Some(digest), last_zxid: None }).unwrap();
@@ -526,10 +529,12 @@ mod tests {
         let directory = directory(4);
         std::fs::remove_file(directory.path().join(snapshot_name(FIRST))).unwrap();
         let put = |behind| {
-            let (sessions, acls): ([SessionRow; 0], [AclRow; 0]) = ([], []);
+            let sessions: [SessionRow; 0] = [];
+            let acls: [AclRow; 0] = [];
             let file = File::create(directory.path().join(snapshot_name(FIRST + behind))).unwrap();
             let mut writer = SnapshotWriter::new(file, sessions.iter(), acls.iter()).unwrap();
-            let (acl, stat) = (OPEN_ACL_KEY, StatPersisted::default());
+            let acl = OPEN_ACL_KEY;
+            let stat = StatPersisted::default();
             writer.node(&NodeRow { path: "", data: None, acl, stat }).unwrap();
             writer.finish(SnapshotTrailer::default()).unwrap();
         };

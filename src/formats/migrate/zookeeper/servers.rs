@@ -114,7 +114,8 @@ pub async fn query_all(addresses: &[String]) -> Vec<ServerStatus> {
 /// Whether this version writes digests into transactions.
 pub fn has_digests(version: &str) -> bool {
     let mut parts = version.split('.').map(|part| part.parse::<u32>().unwrap_or(0));
-    let (major, minor) = (parts.next().unwrap_or(0), parts.next().unwrap_or(0));
+    let major = parts.next().unwrap_or(0);
+    let minor = parts.next().unwrap_or(0);
     (major, minor) >= (3, 6)
 }
 

@@ -78,7 +78,8 @@ pub async fn walk(
     let mut reading = FuturesUnordered::new();
     let mut acls = AclKeys::default();
     let mut walked = WalkSummary { zxids: (began, began), ..WalkSummary::default() };
-    let (mut forbidden, mut examples) = (0, Vec::new());
+    let mut forbidden = 0;
+    let mut examples = Vec::new();
     loop {
         while reading.len() < ZK_WALK_NODES_AT_ONCE
             && let Some(path) = waiting.pop_front()
@@ -128,7 +129,8 @@ pub async fn walk(
 async fn read(client: &Client, path: String) -> (String, Result<FetchedZnode, ClientError>) {
     let outcome = async {
         let (data, acl) = tokio::join!(client.get_data(&path, false), client.get_acl(&path));
-        let ((data, mut stat), (acl, _)) = (data?, acl?);
+        let (data, mut stat) = data?;
+        let (acl, _) = acl?;
         // Clients without admin permission don't see password hashes.
         if acl.iter().any(|entry| entry.id.scheme == "digest" && entry.id.id.ends_with(":x")) {
             return Err(ClientError::Refused(ErrorCode::NoAuth));

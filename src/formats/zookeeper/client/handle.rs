@@ -141,7 +141,8 @@ impl Client {
         body: Vec<u8>,
         effect: SessionEffect,
     ) -> Result<PendingReply, ClientError> {
-        let (bytes, max) = (body.len(), ZK_REQUEST_BYTES_MAX);
+        let bytes = body.len();
+        let max = ZK_REQUEST_BYTES_MAX;
         if bytes > max {
             return Err(ClientError::TooLong { bytes, max });
         }

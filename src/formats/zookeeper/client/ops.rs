@@ -95,7 +95,8 @@ impl Client {
         } else {
             self.with_chroot(path)?
         };
-        let (path, data) = (path.as_str(), Some(data));
+        let path = path.as_str();
+        let data = Some(data);
         let reply = match ttl {
             Some(ttl) => {
                 let ttl = i64::try_from(ttl.as_millis()).unwrap_or(i64::MAX);
@@ -156,7 +157,8 @@ impl Client {
         data: &[u8],
         version: i32,
     ) -> Result<Stat, ClientError> {
-        let (path, data) = (&self.with_chroot(path)?, Some(data));
+        let path = &self.with_chroot(path)?;
+        let data = Some(data);
         let reply = self.call(Op::SetData, &SetDataRequest { path, data, version }).await?;
         Ok(reply.read::<StatReply>()?.stat)
     }

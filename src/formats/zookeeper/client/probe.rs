@@ -153,7 +153,8 @@ impl<'a> SettingsProbe<'a> {
             }
             let skips_acls = skips_acls(wire).await?;
             // No znode can have this TTL.
-            let (path, acl) = (CONFIG, vec![Acl::open()]);
+            let path = CONFIG;
+            let acl = vec![Acl::open()];
             let create = CreateTtlRequest { path, data: None, acl, flags: TTL_FLAGS, ttl: -1 };
             let (code, _) = call(wire, Op::CreateTtl, &create).await?;
             let has_extended_types = Some(code != Some(ErrorCode::Unimplemented));

@@ -367,8 +367,10 @@ impl SessionState {
             let (op, body) =
                 if watches.persistent.is_empty() && watches.persistent_recursive.is_empty() {
                     // Servers before 3.6 only support this one.
-                    let (relative_zxid, data) = (watches.relative_zxid, watches.data);
-                    let (exist, child) = (watches.exist, watches.child);
+                    let relative_zxid = watches.relative_zxid;
+                    let data = watches.data;
+                    let exist = watches.exist;
+                    let child = watches.child;
                     let old = SetWatchesRequest { relative_zxid, data, exist, child };
                     (Op::SetWatches.number(), old.to_bytes())
                 } else {
@@ -451,7 +453,8 @@ impl SessionState {
         if let Some(answer) = answer {
             self.identities.push(identity);
             let ReplyHeader { zxid, err, .. } = *header;
-            let (position, body) = (self.position, Bytes::new());
+            let position = self.position;
+            let body = Bytes::new();
             let _ = answer.send(Ok(Reply { zxid, err, position, body }));
         }
         Ok(())
@@ -478,7 +481,9 @@ impl SessionState {
             _ => {}
         }
         if let Some(answer) = open.answer {
-            let (position, zxid, err) = (self.position, header.zxid, header.err);
+            let position = self.position;
+            let zxid = header.zxid;
+            let err = header.err;
             let _ = answer.send(Ok(Reply { zxid, err, position, body }));
         }
         over.map_or(Ok(()), Err)

@@ -28,7 +28,8 @@ impl Served {
     async fn accept(listener: &TcpListener, timeout: i32) -> Self {
         let (stream, _) = listener.accept().await.unwrap();
         let (from, to) = TcpStream::into_split(stream);
-        let (mut from, mut to) = (FrameReader::new(from, 1 << 20), FrameWriter::new(to));
+        let mut from = FrameReader::new(from, 1 << 20);
+        let mut to = FrameWriter::new(to);
         let hello = ConnectRequest::from_bytes(&from.next().await.unwrap()).unwrap();
         let session_id = if timeout == 0 { 0 } else { 5 };
         let password = if timeout == 0 { [0; 16] } else { PASSWORD };

@@ -104,7 +104,9 @@ impl SessionWatches {
             persistent: Vec::new(),
             persistent_recursive: Vec::new(),
         };
-        let (mut done, mut next, mut bytes) = (Vec::new(), empty(), 0);
+        let mut done = Vec::new();
+        let mut next = empty();
+        let mut bytes = 0;
         let kinds = [&self.data, &self.exist, &self.child, &self.persistent, &self.recursive];
         for (kind, paths) in kinds.into_iter().enumerate() {
             for path in paths {

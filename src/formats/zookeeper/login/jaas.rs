@@ -117,13 +117,15 @@ impl Tokens<'_> {
     }
 
     fn quoted(&mut self, quote: char) -> Result<Token, JaasError> {
-        let (mut word, line) = (String::new(), self.line);
+        let mut word = String::new();
+        let line = self.line;
         loop {
             match self.char() {
                 Some(end) if end == quote => return Ok(Token::Word(word)),
                 Some('\\') => word.extend(self.escaped()),
                 None | Some('\n') => {
-                    let (expected, found) = ("a closing quote", "the end of the line".to_owned());
+                    let expected = "a closing quote";
+                    let found = "the end of the line".to_owned();
                     return Err(JaasError::Syntax { line, expected, found });
                 }
                 Some(next) => word.push(next),
@@ -235,7 +237,8 @@ fn section(tokens: &mut Tokens<'_>) -> Result<JaasSection, JaasError> {
             if let Some(user) = key.strip_prefix(PREFIX) {
                 if let Some(at) = value.find("${") {
                     let value = value[at..].split_inclusive('}').next().unwrap_or_default();
-                    let (line, value) = (tokens.line, value.to_owned());
+                    let line = tokens.line;
+                    let value = value.to_owned();
                     return Err(JaasError::Property { line, value });
                 }
                 section.users.insert(user.to_owned(), value);

@@ -98,7 +98,8 @@ impl Learner {
         learner.send(packet(quorum::OBSERVERINFO, 0, Some(&info.to_bytes()))).await?;
         learner.check_for_tls().await?;
         let answer = learner.stream.packet().await?;
-        let (kind, epoch) = (answer.kind, answer.zxid >> 32);
+        let kind = answer.kind;
+        let epoch = answer.zxid >> 32;
         if kind != quorum::LEADERINFO {
             return Err(learner.unexpected_message(format!("a message of kind {kind}")));
         }
@@ -127,13 +128,15 @@ impl Learner {
     }
 
     fn unexpected_message(&self, what: String) -> ObserverError {
-        let (address, during) = (self.stream.address.clone(), self.stream.during);
+        let address = self.stream.address.clone();
+        let during = self.stream.during;
         ObserverError::UnexpectedMessage { address, during, what }
     }
 
     async fn send(&mut self, packet: QuorumPacket<'_>) -> Result<(), ObserverError> {
         self.output.write_all(&packet.to_bytes()).await.map_err(|source| {
-            let (address, during) = (self.stream.address.clone(), self.stream.during);
+            let address = self.stream.address.clone();
+            let during = self.stream.during;
             ObserverError::Broken { address, during, source }
         })
     }
@@ -220,7 +223,8 @@ impl Learner {
     fn propose(&mut self, zxid: i64, bytes: Vec<u8>) -> Result<(), ObserverError> {
         self.proposed_bytes += bytes.len();
         if self.proposed_bytes > ZK_PROPOSED_BYTES_MAX {
-            let (address, max) = (self.stream.address.clone(), ZK_PROPOSED_BYTES_MAX);
+            let address = self.stream.address.clone();
+            let max = ZK_PROPOSED_BYTES_MAX;
             return Err(ObserverError::TooMuchProposed { address, max });
         }
         self.proposed.push_back((zxid, bytes));
@@ -234,8 +238,8 @@ impl Learner {
                 self.transaction(zxid, bytes).await
             }
             other => {
-                let (address, proposed) =
-                    (self.stream.address.clone(), other.map(|(zxid, _)| zxid));
+                let address = self.stream.address.clone();
+                let proposed = other.map(|(zxid, _)| zxid);
                 Err(ObserverError::Commit { address, committed, proposed }.into())
             }
         }
@@ -248,7 +252,8 @@ impl Learner {
             return Ok(());
         }
         if !is_snapshots && !follows(self.last, zxid) {
-            let (address, after) = (self.stream.address.clone(), self.last);
+            let address = self.stream.address.clone();
+            let after = self.last;
             return Err(ObserverError::Gap { address, after, found: zxid }.into());
         }
         self.end_snapshot(is_snapshots).await?;
@@ -260,7 +265,8 @@ impl Learner {
     async fn snapshot(&mut self, zxid: i64) -> Result<(), StopCause> {
         self.emit(Event::Snapshot { zxid }, 0).await?;
         let none = || RowBuffer::with_capacity(ZK_CHUNK_BYTES);
-        let (mut decoder, mut rows) = (RowDecoder::default(), none());
+        let mut decoder = RowDecoder::default();
+        let mut rows = none();
         loop {
             let next = decoder.next(self.stream.unused()).map_err(|error| {
                 let address = self.stream.address.clone();
@@ -273,8 +279,8 @@ impl Learner {
                 }
                 DecodeStep::Row(size) => {
                     if !rows.is_empty() && rows.len_bytes() + 1 + size > ZK_CHUNK_BYTES {
-                        let (bytes, full) =
-                            (rows.len_bytes(), std::mem::replace(&mut rows, none()));
+                        let bytes = rows.len_bytes();
+                        let full = std::mem::replace(&mut rows, none());
                         self.emit(Event::Rows(full), bytes).await?;
                     }
                     rows.push(decoder.skip_row(), self.stream.take(size));

@@ -23,7 +23,8 @@ pub(super) struct PacketReader<R> {
 
 impl<R: AsyncRead + Unpin> PacketReader<R> {
     pub(super) fn new(input: R, address: &str, wait: Duration) -> Self {
-        let (address, during) = (address.to_owned(), ObserverStage::Joining);
+        let address = address.to_owned();
+        let during = ObserverStage::Joining;
         Self { input, address, during, wait, bytes: Vec::new(), start: 0, end: 0 }
     }
 
@@ -44,7 +45,8 @@ impl<R: AsyncRead + Unpin> PacketReader<R> {
         while self.unused().len() < need {
             self.reserve(need);
             let read = self.input.read(&mut self.bytes[self.end..]);
-            let (address, during) = (&self.address, self.during);
+            let address = &self.address;
+            let during = self.during;
             match tokio::time::timeout(self.wait, read).await {
                 Ok(Ok(0)) => {
                     return Err(ObserverError::Closed { address: address.clone(), during });
@@ -55,7 +57,8 @@ impl<R: AsyncRead + Unpin> PacketReader<R> {
                     return Err(ObserverError::Broken { address, during, source });
                 }
                 Err(_) => {
-                    let (address, wait) = (address.clone(), self.wait);
+                    let address = address.clone();
+                    let wait = self.wait;
                     return Err(ObserverError::Timeout { address, during, wait });
                 }
             }
@@ -87,7 +90,8 @@ impl<R: AsyncRead + Unpin> PacketReader<R> {
                 Err(error) => return Err(self.unreadable(error)),
             }
         };
-        let (address, during) = (self.address.clone(), self.during);
+        let address = self.address.clone();
+        let during = self.during;
         QuorumPacket::from_bytes(self.take(size)).map_err(|error| ObserverError::Message {
             address,
             during,

@@ -60,7 +60,8 @@ pub(super) fn prepare(top: &Path, sources: &[PathBuf]) -> io::Result<Vec<PathBuf
         let needed = sources.iter().map(|path| Ok(measure(path)?.bytes)).sum::<io::Result<_>>()?;
         let free = usable_bytes(&File::open(top)?)?;
         if needed >= free {
-            let (needed, free) = (ByteSize(needed), ByteSize(free));
+            let needed = ByteSize(needed);
+            let free = ByteSize(free);
             let why =
                 format!("not enough free disk space (it needs {needed}, and can have {free})");
             return Err(io::Error::new(io::ErrorKind::StorageFull, why));
@@ -79,7 +80,9 @@ pub(super) async fn pass(
     cancel: &CancellationToken,
 ) -> Result<Vec<LocalCopy>, RuntimeError> {
     let passes = Vec::from_iter(copies.into_iter().map(move |mut copy| {
-        let (top, last, cancel) = (top.to_owned(), last.clone(), cancel.clone());
+        let top = top.to_owned();
+        let last = last.clone();
+        let cancel = cancel.clone();
         blocking(move || {
             let done = copy.pass(last, &|| cancel.is_cancelled());
             done.map(|()| copy).map_err(|error| explained(&top, error))

@@ -64,12 +64,14 @@ impl AgentSession {
     ) -> Result<(), SessionFailure> {
         let AgentBackupJob { job, volumes } = rpc::unpack(request).map_err(failed)?;
         if let RepositoryLocation::Directory(path) = &job.location {
-            let (path, roots) = (path.clone(), self.volume_access().await?.volume_roots);
+            let path = path.clone();
+            let roots = self.volume_access().await?.volume_roots;
             blocking(move || check_directory(&path, &roots)).await?;
         }
         let (to_worker, input) = mpsc::channel(SESSION_QUEUE_MAX);
         let (output, mut from_worker) = mpsc::channel(SESSION_QUEUE_MAX);
-        let (session, worker) = (self.clone(), PendingWorker { job, input, output });
+        let session = self.clone();
+        let worker = PendingWorker { job, input, output };
         // It resumes tasks and removes its files, also if the session is dropped.
         let work = tokio::spawn(async move {
             match volumes {
@@ -112,7 +114,8 @@ impl AgentSession {
         project: String,
     ) -> Result<VolumeOperation, SessionFailure> {
         let EngineAccess { docker, owner, tasks, .. } = self.engine().await?;
-        let (output, clock) = (self.output.clone(), self.clock.clone());
+        let output = self.output.clone();
+        let clock = self.clock.clone();
         Ok(VolumeOperation { docker, owner, name, project, tasks, output, clock })
     }
 }

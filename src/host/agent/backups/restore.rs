@@ -48,7 +48,8 @@ pub(super) async fn run(
             return Err(created);
         }
         access.check_unused(&name)?;
-        let (all, own) = (volumes.clone(), name.clone());
+        let all = volumes.clone();
+        let own = name.clone();
         let spare = blocking(move || all.begin_restore(&own)).await?;
         let restore = async {
             let new = download(spare.clone()).await?;

@@ -97,7 +97,8 @@ impl VolumeGroup<'_> {
         directories: &mut Vec<PathBuf>,
         max: Millis,
     ) -> Result<Millis, SessionFailure> {
-        let (path, sources) = (top.to_owned(), directories.clone());
+        let path = top.to_owned();
+        let sources = directories.clone();
         let targets = blocking(move || local_copy::prepare(&path, &sources)).await?;
         let pairs = std::mem::replace(directories, targets.clone()).into_iter().zip(targets);
         let mut copies = pairs.map(|(from, to)| LocalCopy::new(from, to)).collect();
@@ -154,8 +155,8 @@ impl VolumeGroup<'_> {
             return done;
         }
         let access = self.session.volume_access().await?;
-        let (runtime, tasks) =
-            (access.process_runtime()?, access.lock_tasks(&self.names, &mut guards).await);
+        let runtime = access.process_runtime()?;
+        let tasks = access.lock_tasks(&self.names, &mut guards).await;
         let _suspensions = Vec::from_iter(tasks.iter().map(|key| Suspension::begin(key.alloc)));
         let since = Instant::now();
         let deadline = Some((since + max.as_duration()).into_std());

@@ -155,7 +155,8 @@ impl AllocReconciler {
             let until = alloc.ended_at + Millis(ENDED_ALLOCATION_KEPT_MS);
             return (alloc.may_be_deleted() && !alloc.lasts).then_some(until);
         }
-        let (wanted, lingers_until) = (alloc.should_run(), alloc.lingers_until());
+        let wanted = alloc.should_run();
+        let lingers_until = alloc.lingers_until();
         let held = self.held_until(alloc);
         let waiting = alloc.waiting_tasks();
         alloc
@@ -403,8 +404,10 @@ impl AllocReconciler {
             }
             alloc.tasks.values_mut().for_each(|task| task.flush_reasons(now));
             alloc.track_readiness(now);
-            let (wanted, lingers) = (alloc.should_run(), now < alloc.lingers_until());
-            let (gone, assignment) = (alloc.gone, alloc.assignment.clone());
+            let wanted = alloc.should_run();
+            let lingers = now < alloc.lingers_until();
+            let gone = alloc.gone;
+            let assignment = alloc.assignment.clone();
             alloc.sync_shared_networks();
             let waiting = alloc.waiting_tasks();
             for (name, task) in &mut alloc.tasks {

@@ -72,7 +72,8 @@ impl AllocReconciler {
                 self.on_check_result(now, &key, run, kind, finding);
             }
             Event::OverDisk { key, used, limit } => {
-                let (used, limit) = (ByteSize(used), ByteSize(limit));
+                let used = ByteSize(used);
+                let limit = ByteSize(limit);
                 self.update_task(&key, |task, _| {
                     if task.seen == ObservedState::Running && task.kill.is_none() {
                         task.kill = Some(format!(
@@ -287,7 +288,8 @@ impl AllocReconciler {
     /// Handles the end of a run: a failure, a success, or the stop that was requested.
     fn on_exit(&mut self, now: Timestamp, key: &TaskKey, mut exit: TaskExit) {
         let Some(alloc) = self.allocs.get(&key.alloc) else { return };
-        let (wanted, batch) = (alloc.should_run(), alloc.is_batch());
+        let wanted = alloc.should_run();
+        let batch = alloc.is_batch();
         let may_end = (batch && !alloc.is_step_service(&key.task))
             || alloc.assignment.spec.restart.until_success;
         // Otherwise nothing would show why it was never ready, or what a run did until its timeout.

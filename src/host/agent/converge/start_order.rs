@@ -81,7 +81,8 @@ fn wait_until(
     others: &[&Alloc],
     now: Timestamp,
 ) -> Option<Timestamp> {
-    let (own, other) = (&alloc.assignment.spec, &others.first()?.assignment.spec);
+    let own = &alloc.assignment.spec;
+    let other = &others.first()?.assignment.spec;
     let is_grouped =
         own.placement.together.is_some() && own.placement.together == other.placement.together;
     let is_met = |other: &&Alloc| match needed.until {

@@ -85,7 +85,8 @@ impl AnonymousVolumes {
                 mount.target.as_ref().is_some_and(|own| own.trim_end_matches('/') == target)
             };
             if !mounts.iter().any(is_there) {
-                let (target, typ) = (Some(target.to_owned()), Some(MountType::VOLUME));
+                let target = Some(target.to_owned());
+                let typ = Some(MountType::VOLUME);
                 mounts.push(Mount { target, typ, ..Mount::default() });
             }
             let Some(mount) =
@@ -114,7 +115,8 @@ impl AnonymousVolumes {
         owner: &TaskOwner,
     ) -> Result<Vec<AnonymousVolume>, RuntimeError> {
         let row = |volume: VolumeRecord| {
-            let (job, alloc) = (volume.labels.get(LABEL_JOB)?.clone(), volume.alloc()?.0);
+            let job = volume.labels.get(LABEL_JOB)?.clone();
+            let alloc = volume.alloc()?.0;
             Some(AnonymousVolume { name: volume.name, job, alloc })
         };
         Ok(self.all(engine, owner).await?.into_iter().filter_map(row).collect())

@@ -94,8 +94,11 @@ impl Client {
         let bollard = bollard.negotiate_version().await?;
         let now = bollard.client_version();
         let _ = version.set(format!("/v{}.{}", now.major_version, now.minor_version));
-        let (socket, unended) = (socket.into(), Arc::default());
-        let (unheld, cpus, cgroups) = (Vec::new(), u64::MAX, Arc::default());
+        let socket = socket.into();
+        let unended = Arc::default();
+        let unheld = Vec::new();
+        let cpus = u64::MAX;
+        let cgroups = Arc::default();
         let mut client = Self {
             bollard,
             socket,

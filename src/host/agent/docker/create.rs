@@ -223,7 +223,9 @@ pub(super) async fn checked_body(
             "too many volumes of this host are on file systems that do not answer".to_owned(),
         ));
     };
-    let (order, allowed, engine) = (order.clone(), allowed.clone(), engine.clone());
+    let order = order.clone();
+    let allowed = allowed.clone();
+    let engine = engine.clone();
     let made = tokio::task::spawn_blocking(move || {
         let _permit = permit;
         body(&order, &allowed, &engine)

@@ -147,14 +147,16 @@ impl DockerConfigFile {
 fn is_same_registry(server: &str, registry: &str) -> bool {
     let of_hub =
         |host: &str| matches!(host, "docker.io" | "index.docker.io" | "registry-1.docker.io");
-    let (one, other) = (host(server), host(registry));
+    let one = host(server);
+    let other = host(registry);
     one == other || (of_hub(one) && of_hub(other))
 }
 
 impl AuthEntry {
     fn credentials(&self, registry: &str) -> Result<Option<DockerCredentials>, String> {
         let text = |text: &Option<String>| text.clone().filter(|text| !text.is_empty());
-        let (mut username, mut password) = (text(&self.username), text(&self.password));
+        let mut username = text(&self.username);
+        let mut password = text(&self.password);
         if let Some(auth) = text(&self.auth) {
             let wrong = || "auth is not user:password in base64".to_owned();
             let bytes = STANDARD_NO_PAD.decode(auth.trim().trim_end_matches('='));
@@ -164,7 +166,8 @@ impl AuthEntry {
             let secret = secret.trim_matches('\0');
             (username, password) = (Some(user.to_owned()), Some(secret.to_owned()));
         }
-        let (identitytoken, registrytoken) = (text(&self.identitytoken), text(&self.registrytoken));
+        let identitytoken = text(&self.identitytoken);
+        let registrytoken = text(&self.registrytoken);
         // `docker login` leaves an empty entry if a helper stores the credentials.
         if username.is_none() && identitytoken.is_none() && registrytoken.is_none() {
             return Ok(None);

@@ -420,7 +420,8 @@ impl Runtime for Docker {
                     Err(_) => {}
                 }
             }
-            let (engine, allowed) = (&self.engine, &self.settings.allowed);
+            let engine = &self.engine;
+            let allowed = &self.settings.allowed;
             let networks = (&*self.networks, member.as_ref());
             let started =
                 create::start(engine, order, allowed, networks, &self.files, &self.anonymous).await;

@@ -30,7 +30,8 @@ impl Drop for ContainerExec<'_> {
         if self.ended {
             return;
         }
-        let (engine, id) = (self.engine.clone(), std::mem::take(&mut self.id));
+        let engine = self.engine.clone();
+        let id = std::mem::take(&mut self.id);
         // The next check may come before the engine has answered.
         if let Some(container) = self.checks.take() {
             engine.record_abandoned_check(container, id.clone());

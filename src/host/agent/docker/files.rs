@@ -203,7 +203,8 @@ pub(super) async fn find(
         return Ok(vec![pattern.base()]);
     }
     let relative = |path: &str| PathBuf::from(path.trim_start_matches('/'));
-    let (mut found, mut mounted) = (Vec::new(), Vec::new());
+    let mut found = Vec::new();
+    let mut mounted = Vec::new();
     for mount in engine.inspect(handle).await?.mounts.unwrap_or_default() {
         let target = mount.destination.unwrap_or_default();
         let is_volume =

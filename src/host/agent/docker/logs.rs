@@ -90,7 +90,8 @@ async fn from_files(
     sink: mpsc::Sender<OutputLine>,
 ) -> Result<(), RuntimeError> {
     let ended = Arc::new(AtomicBool::new(false));
-    let (follow, seen) = (query.follow, ended.clone());
+    let follow = query.follow;
+    let seen = ended.clone();
     let read = move || files.read(&query, &sink, || seen.load(Ordering::Acquire));
     // If it is dropped, it ends when its receiver is gone.
     let mut read = tokio::task::spawn_blocking(read);
@@ -194,7 +195,8 @@ async fn stream(
         .tail(&tail)
         .build();
     let mut stream = std::pin::pin!(engine.logs(handle, Some(options)));
-    let (mut joiner, mut filter) = (LineJoiner::default(), LogFilter::new(query));
+    let mut joiner = LineJoiner::default();
+    let mut filter = LogFilter::new(query);
     loop {
         let output = tokio::select! {
             output = stream.next() => output,

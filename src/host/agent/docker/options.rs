@@ -53,7 +53,8 @@ impl HostAccess {
 /// `weighs`: whether the engine can control CPU time; some refuse a weight if not.
 pub(super) fn host_config(order: &LaunchSpec, weighs: bool) -> HostConfig {
     let spec = &order.spec;
-    let (options, resources) = (&spec.options, &spec.resources);
+    let options = &spec.options;
+    let resources = &spec.resources;
     let amount = |value: u64| i64::try_from(value).unwrap_or(i64::MAX);
     let list = |texts: &[String]| (!texts.is_empty()).then(|| texts.to_vec());
     let tmpfs = options.tmpfs.iter().map(|(target, given)| {

@@ -39,7 +39,8 @@ impl<T: Clone + PartialEq + Serialize + DeserializeOwned> RecordFile<T> {
         if *rows == before {
             return;
         }
-        let (path, bytes) = (self.path.clone(), serde_json::to_vec(&*rows));
+        let path = self.path.clone();
+        let bytes = serde_json::to_vec(&*rows);
         let written = tokio::task::spawn_blocking(move || disk::replace(&path, &bytes?)).await;
         if let Ok(Err(error)) = written {
             tracing::error!(%error, "can't write {}", self.path.display());

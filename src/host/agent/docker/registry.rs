@@ -43,7 +43,8 @@ pub(super) async fn digest(
     task: &TaskSpec,
     reference: &str,
 ) -> Option<String> {
-    let (name, credentials) = (with_tag(reference), credentials(own, task).await);
+    let name = with_tag(reference);
+    let credentials = credentials(own, task).await;
     let found = engine.inspect_registry_image(&name, credentials.unwrap_or_default()).await;
     found.ok()?.descriptor.digest
 }

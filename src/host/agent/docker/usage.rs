@@ -50,7 +50,8 @@ impl ContainerUsage {
         self.groups.lock().unwrap_or_else(PoisonError::into_inner).clone_from(&groups);
         let wanted = tasks.to_vec();
         let read = move || {
-            let (mut found, mut missing) = (Vec::new(), Vec::new());
+            let mut found = Vec::new();
+            let mut missing = Vec::new();
             for (key, handle) in wanted {
                 match groups.get(&handle).and_then(|group| UsageSample::of(group)) {
                     Some(sample) => found.push((key, sample)),

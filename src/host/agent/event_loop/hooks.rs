@@ -67,7 +67,8 @@ impl HookTasks {
 impl EventLoop {
     /// Starts the hooks of running tasks, and aborts those of others.
     pub(super) fn reconcile_hooks(&mut self) {
-        let (mut before, mut after) = (std::mem::take(&mut self.hooks), HookTasks::default());
+        let mut before = std::mem::take(&mut self.hooks);
+        let mut after = HookTasks::default();
         for (id, alloc) in self.converge.allocs() {
             for spec in &alloc.assignment.spec.tasks {
                 for hook in HOOKS.iter().filter(|hook| hook.applies_to(alloc, spec)) {
@@ -102,7 +103,8 @@ impl EventLoop {
             return Some(known);
         }
         let (sender, generation) = watch::channel(current);
-        let (runtime, handle) = (runtime.clone(), handle.to_owned());
+        let runtime = runtime.clone();
+        let handle = handle.to_owned();
         let task = RunningTask { key, alloc, spec, runtime, handle: handle.clone(), generation };
         let work = AbortOnDropHandle::new(tokio::spawn(hook.start(self, task)?));
         Some(HookTask { handle, started_in: current, generation: sender, work })

@@ -223,7 +223,8 @@ impl EventLoop {
             if !self.measuring.insert(word) {
                 continue;
             }
-            let (owner, began) = (owner.clone(), self.time.now());
+            let owner = owner.clone();
+            let began = self.time.now();
             let sandboxes = self.sandboxes.clone();
             let offload = self.offload;
             self.spawn(async move {
@@ -263,7 +264,8 @@ impl EventLoop {
             if let Some(limit) = spec.and_then(|task| task.resources.disk)
                 && *used > limit
             {
-                let (key, used) = (key.clone(), *used);
+                let key = key.clone();
+                let used = *used;
                 self.reconcile(converge::Event::OverDisk { key, used, limit }).await;
             }
         }

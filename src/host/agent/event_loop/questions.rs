@@ -20,7 +20,8 @@ impl TaskHook for QuestionRelay {
     }
 
     fn start(&self, agent: &EventLoop, task: RunningTask<'_>) -> Option<BoxFuture<'static, ()>> {
-        let (step, events) = (agent.step(&task.key)?, agent.events.clone());
+        let step = agent.step(&task.key)?;
+        let events = agent.events.clone();
         let key = task.key;
         Some(Box::pin(async move {
             let question = step.next_question().await;

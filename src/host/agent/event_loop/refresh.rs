@@ -27,7 +27,8 @@ impl TaskHook for FileRefresh {
 
     fn start(&self, agent: &EventLoop, task: RunningTask<'_>) -> Option<BoxFuture<'static, ()>> {
         let RunningTask { alloc, spec, runtime, handle, .. } = task;
-        let (owner, address) = (agent.owner.borrow().clone()?, agent.config.bind_address);
+        let owner = agent.owner.borrow().clone()?;
+        let address = agent.config.bind_address;
         let launch = LaunchSpec::new(&alloc.assignment, &spec.name, &owner, "", address)?;
         Some(Box::pin(async move {
             while let Err(error) = runtime.refresh(&launch, &handle).await {

@@ -36,7 +36,8 @@ impl EventLoop {
             return;
         }
         self.spec.send_if_modified(|spec| {
-            let (old_spec, new) = (spec.clone(), facts::node_spec(&config, spec.agent_id));
+            let old_spec = spec.clone();
+            let new = facts::node_spec(&config, spec.agent_id);
             spec.attributes.retain(|key, _| !before.attributes.contains_key(key));
             spec.attributes.extend(new.attributes);
             (spec.class, spec.resources) = (new.class, new.resources);

@@ -16,7 +16,8 @@ impl EventLoop {
             return;
         }
         self.saving = true;
-        let (events, offload) = (self.events.clone(), self.offload);
+        let events = self.events.clone();
+        let offload = self.offload;
         self.jobs.spawn(async move {
             let _ = events.send(Event::Saved(store::write(offload, changes).await)).await;
         });

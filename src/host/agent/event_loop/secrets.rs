@@ -21,7 +21,8 @@ impl TaskHook for SecretRenewal {
 
     fn start(&self, agent: &EventLoop, task: RunningTask<'_>) -> Option<BoxFuture<'static, ()>> {
         let RunningTask { key, spec, runtime, handle, generation, .. } = task;
-        let (manager, secrets) = (agent.secrets.clone(), spec.options.secrets.clone());
+        let manager = agent.secrets.clone();
+        let secrets = spec.options.secrets.clone();
         Some(Box::pin(manager.run_renewal((key, secrets), (runtime, handle), generation)))
     }
 }

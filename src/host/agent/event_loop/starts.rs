@@ -32,7 +32,8 @@ impl EventLoop {
         mut reuse: Option<String>,
     ) {
         let owner = self.owner.borrow().clone();
-        let (address, bind) = (&self.config.address, self.config.bind_address);
+        let address = &self.config.address;
+        let bind = self.config.bind_address;
         let mut order =
             owner.and_then(|owner| LaunchSpec::new(assignment, &key.task, &owner, address, bind));
         if let Some(order) = &mut order {
@@ -52,7 +53,8 @@ impl EventLoop {
             .as_ref()
             .and_then(|order| self.runtimes.get(order.spec.runtime.as_str()))
             .cloned();
-        let (starts, events) = (self.starts.clone(), self.events.clone());
+        let starts = self.starts.clone();
+        let events = self.events.clone();
         let fetched = self.fetched.get(&(assignment.spec.id(), assignment.version));
         let is_prefetched = fetched.is_some_and(|at| at.elapsed() < PREFETCH_TTL);
         let has_directories = |order: &LaunchSpec| {
@@ -107,8 +109,8 @@ impl EventLoop {
                         // It only changes what users see.
                         let _ = events.try_send(Event::Reconcile(event));
                     };
-                    let (job, credentials) =
-                        (order.job.clone(), std::mem::take(&mut order.secrets.fetch));
+                    let job = order.job.clone();
+                    let credentials = std::mem::take(&mut order.secrets.fetch);
                     let request = FetchContext {
                         job: &job,
                         version,
@@ -175,7 +177,8 @@ impl EventLoop {
         mut query: Box<ImageQuery>,
         mut reply: oneshot::Sender<Result<ImageLookup, RuntimeError>>,
     ) {
-        let (runtime, secrets) = (self.runtimes.get("docker").cloned(), self.secrets.clone());
+        let runtime = self.runtimes.get("docker").cloned();
+        let secrets = self.secrets.clone();
         let lookup = async move {
             if query.options.is_some() {
                 secrets.add_credentials(alloc, &mut query.task).await?;
@@ -202,7 +205,8 @@ impl EventLoop {
         let secrets = running.map(|(id, _)| (self.secrets.clone(), *id));
         let sandboxes = self.sandboxes.clone();
         self.spawn(async move {
-            let (job, version) = (fetch.job.clone(), fetch.version);
+            let job = fetch.job.clone();
+            let version = fetch.version;
             let all = async {
                 for task in &mut fetch.spec.tasks {
                     let Some(sandboxes) = &sandboxes else { break };

@@ -183,7 +183,8 @@ mod tests {
             id: id.into(),
             digest: digest.map(Into::into),
         };
-        let (built, pulled) = (image("1", None), image("2", Some("b")));
+        let built = image("1", None);
+        let pulled = image("2", Some("b"));
         let plain = ResolveOptions::default();
         let pull = ResolveOptions { pull: true, ..plain.clone() };
         let after = |image| ResolveOptions { previous: Some(image), ..plain.clone() };

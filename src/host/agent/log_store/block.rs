@@ -171,7 +171,9 @@ mod tests {
     use super::*;
 
     fn line(at: u64, text: &str) -> OutputLine {
-        let (stderr, more, gap) = (at.is_multiple_of(2), at == 5, at == 6);
+        let stderr = at.is_multiple_of(2);
+        let more = at == 5;
+        let gap = at == 6;
         OutputLine {
             at,
             stderr,

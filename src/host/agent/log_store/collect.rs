@@ -85,7 +85,8 @@ pub(super) struct LogCollector {
 
 impl LogCollector {
     pub(super) fn run(mut self, orders: &Receiver<CollectorCommand>) {
-        let (mut round, mut tidied) = (Instant::now(), None::<Instant>);
+        let mut round = Instant::now();
+        let mut tidied = None::<Instant>;
         loop {
             let wait = COLLECT_INTERVAL.saturating_sub(round.elapsed());
             match orders.recv_timeout(wait) {
@@ -128,7 +129,8 @@ impl LogCollector {
             CollectorCommand::Snapshot { key, reply } => {
                 let shown = self.followed.get_mut(&key).map(|task| {
                     task.collect_all();
-                    let (parts, open) = (list_segments(&task.dir), task.open.clone());
+                    let parts = list_segments(&task.dir);
+                    let open = task.open.clone();
                     LogSnapshot {
                         parts,
                         open,
@@ -165,8 +167,10 @@ impl LogCollector {
         let now = self.clock.now().0.saturating_mul(1_000_000);
         let last = OutputPosition { stdout: last.stdout.min(now), stderr: last.stderr.min(now) };
         let follower = files.map(LogFiles::follower);
-        let (dir, open) = (dir.to_owned(), OpenBlock::default());
-        let (known, before) = (last, [None; 2]);
+        let dir = dir.to_owned();
+        let open = OpenBlock::default();
+        let known = last;
+        let before = [None; 2];
         let task =
             FollowedTask { follower, segments, dir, open, known, last, before, failed: false };
         self.followed.insert(key.clone(), task);

@@ -105,14 +105,16 @@ impl TaskLogStore {
         // While its container is being made, or its engine does not answer.
         let Ok(files) = runtime.output(&view.key, handle).await else { return };
         let has_files = files.is_some();
-        let (key, about) = (view.key.clone(), view.log_meta.clone());
+        let key = view.key.clone();
+        let about = view.log_meta.clone();
         let Some(last) =
             self.request(|reply| CollectorCommand::Follow { key, about, files, reply }).await
         else {
             return;
         };
         let reading = (!has_files).then(|| {
-            let (view, orders) = (view.clone(), self.0.commands.clone());
+            let view = view.clone();
+            let orders = self.0.commands.clone();
             AbortOnDropHandle::new(tokio::spawn(read_from_engine(view, last, orders)))
         });
         self.followed().insert(view.key.clone(), (handle.clone(), reading));
@@ -156,7 +158,8 @@ impl TaskLogStore {
         if parts.is_empty() {
             return None;
         }
-        let (query, sink) = (query.clone(), sink.clone());
+        let query = query.clone();
+        let sink = sink.clone();
         let found = tokio::task::spawn_blocking(move || {
             read_lines(&parts, open, (&query, last), &sink);
             if is_followed { last } else { last_times(&parts) }
@@ -187,7 +190,8 @@ async fn read_from_engine(view: TaskView, after: OutputPosition, orders: Sender<
     let pass = async {
         let mut waiting = Vec::new();
         while lines.recv_many(&mut waiting, BATCH_LINES).await > 0 {
-            let (key, lines) = (view.key.clone(), std::mem::take(&mut waiting));
+            let key = view.key.clone();
+            let lines = std::mem::take(&mut waiting);
             if orders.send(CollectorCommand::Lines { key, lines }).is_err() {
                 return;
             }

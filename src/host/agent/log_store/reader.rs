@@ -46,7 +46,8 @@ fn for_each_match<'q>(
     scan: &mut LogScan<'q>,
     mut take: impl FnMut(&mut LogScan<'q>, OutputLine, bool) -> bool,
 ) -> bool {
-    let (mut filter, mut inside) = (LogFilter::new(query), [false; 2]);
+    let mut filter = LogFilter::new(query);
+    let mut inside = [false; 2];
     let mut pass = |scan: &mut LogScan<'q>, selected: Vec<OutputLine>| {
         selected.into_iter().all(|line| {
             let begins = !std::mem::replace(&mut inside[usize::from(line.stderr)], line.more);
@@ -82,7 +83,8 @@ fn overlaps(head: &BlockHeader, query: &LogQuery) -> bool {
 fn lines(path: &Path, file: &File, at: u64, head: &BlockHeader) -> BlockLines {
     block::read(file, at, head).unwrap_or_else(|error| {
         tracing::warn!(file = %path.display(), %error, "lost kept output");
-        let (mut open, text) = (OpenBlock::default(), DAMAGED.as_bytes().into());
+        let mut open = OpenBlock::default();
+        let text = DAMAGED.as_bytes().into();
         open.push(&OutputLine { at: head.first, text, gap: true, ..OutputLine::default() });
         open.lines()
     })
@@ -129,7 +131,8 @@ fn send_tail(
             }
         }
     }
-    let (surplus, mut begun) = (whole.saturating_sub(count), 0);
+    let surplus = whole.saturating_sub(count);
+    let mut begun = 0;
     let blocks =
         blocks.into_iter().rev().map(|(path, file, at, head)| lines(path, &file, at, &head));
     blocks.chain([open.lines()]).all(|lines| {
@@ -148,7 +151,8 @@ mod tests {
     fn block(texts: &[&'static str]) -> OpenBlock {
         let mut open = OpenBlock::default();
         for text in texts {
-            let (more, text) = (text.ends_with('-'), text.as_bytes().into());
+            let more = text.ends_with('-');
+            let text = text.as_bytes().into();
             open.push(&OutputLine { at: 1, text, more, ..OutputLine::default() });
         }
         open

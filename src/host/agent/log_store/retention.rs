@@ -28,7 +28,8 @@ pub(super) fn enforce_retention(dir: &Path, now: Timestamp, active: impl Fn(&str
 fn prune_to(dir: &Path, now: Timestamp, max_bytes: u64, active: impl Fn(&str) -> bool) {
     let mut left: Vec<RemovableSegment> = Vec::new();
     for task in fs::read_dir(dir).into_iter().flatten().flatten() {
-        let (path, name) = (task.path(), task.file_name());
+        let path = task.path();
+        let name = task.file_name();
         let is_active = name.to_str().is_some_and(&active);
         let mut files: Vec<RemovableSegment> = list_segments(&path)
             .into_iter()
@@ -94,13 +95,15 @@ mod tests {
     fn the_oldest_output_goes_first() {
         let dir = tempfile::tempdir().unwrap();
         let make = |name: &str, size: u64, keep: Millis| {
-            let (project, job) = ("shop".to_owned(), name.to_owned());
+            let project = "shop".to_owned();
+            let job = name.to_owned();
             let about = LogMeta { project, job, index: 0, version: 1, keep, size };
             let (mut segments, _) = SegmentWriter::open(&dir.path().join(name), &about).unwrap();
             (0..10).for_each(|_| segments.append(&vec![0; 128 << 10]).unwrap());
         };
         let count = |name: &str| list_segments(&dir.path().join(name)).len();
-        let (day, second) = (Millis(86_400_000), Millis(1000));
+        let day = Millis(86_400_000);
+        let second = Millis(1000);
         make("large", 1 << 30, day);
         make("small", 512 << 10, day);
         make("short", 1 << 30, second);

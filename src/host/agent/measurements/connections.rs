@@ -69,7 +69,8 @@ impl ConnectionCount {
             }
         }
         if let Some((source, shared)) = self.source {
-            let (source, shared) = (source.to_string(), shared.to_string());
+            let source = source.to_string();
+            let shared = shared.to_string();
             let labels = [("to", to), ("source", source.as_str()), ("shared", shared.as_str())];
             group.add_with(CONNECTION_SOURCE, labels, 1.0);
         }
@@ -96,7 +97,8 @@ pub(super) fn connections(
         let mut listening = BTreeSet::new();
         // Also those that are closed by now.
         for socket in space.sockets.iter().filter(|socket| socket.remote.ip().is_unspecified()) {
-            let (bound, port) = (socket.local.ip(), socket.local.port());
+            let bound = socket.local.ip();
+            let port = socket.local.port();
             listening.insert(port);
             let Some(replica) = space.owner.of(socket) else { continue };
             let addresses = if is_host { host } else { &space.addresses };

@@ -108,7 +108,8 @@ impl HostReader {
     }
 
     fn network(&self, group: &mut SampleGroup) {
-        let (text, arp) = (self.text("proc/net/dev"), self.text("proc/net/arp"));
+        let text = self.text("proc/net/dev");
+        let arp = self.text("proc/net/arp");
         let mut all: Vec<_> = devices(&text).collect();
         all.retain(|(name, _)| {
             *name != "lo" && !VIRTUAL_NETWORKS.iter().any(|kind| name.starts_with(kind))
@@ -150,7 +151,9 @@ impl HostReader {
         let mut seen: BTreeSet<(&str, bool)> = BTreeSet::new();
         let mounts = text.lines().filter_map(|line| {
             let mut words = line.split(' ');
-            let (device, mount, kind) = (words.next()?, words.next()?, words.next()?);
+            let device = words.next()?;
+            let mount = words.next()?;
+            let kind = words.next()?;
             let is_read_only =
                 words.next()?.split(',').any(|option| matches!(option, "ro" | "emergency_ro"));
             let is_wanted = match kind {

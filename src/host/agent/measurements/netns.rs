@@ -207,7 +207,8 @@ mod tests {
             TcpSocketInfo { phase: TcpState::Open, local: address, remote: address, inode: 9 };
         let mut last = Vec::new();
         add_closed(&mut last, &mut vec![open], &mut [(9, 0)].into(), &[(70, 0), (71, 0)].into());
-        let (mut sockets, mut owners) = (Vec::new(), BTreeMap::new());
+        let mut sockets = Vec::new();
+        let mut owners = BTreeMap::new();
         add_closed(&mut last, &mut sockets, &mut owners, &[(70, 3)].into());
         assert_eq!(sockets, [TcpSocketInfo { phase: TcpState::Closed, ..open }]);
         assert_eq!((owners[&9], last.len()), (3, 0));

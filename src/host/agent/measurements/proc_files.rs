@@ -52,7 +52,8 @@ pub fn parse_proc(read: &dyn Fn(&str) -> String) -> SampleGroup {
             add(group, name, &[], number(word).filter(|_| !name.is_empty()));
         }
     }
-    let (stat, vmstat) = (read("stat"), read("vmstat"));
+    let stat = read("stat");
+    let vmstat = read("vmstat");
     for (key, name) in STAT {
         add(group, name, &[], field(&stat, key));
     }
@@ -123,7 +124,8 @@ fn cpu_times(group: &mut SampleGroup, stat: &str) -> usize {
 }
 
 fn cpu_details(group: &mut SampleGroup, stat: &str, read: &dyn Fn(&str) -> String) {
-    let (schedstat, softnet) = (read("schedstat"), read("net/softnet_stat"));
+    let schedstat = read("schedstat");
+    let softnet = read("net/softnet_stat");
     for (cpu, values) in cpu_lines(stat) {
         for (mode, ticks) in ["user", "nice"].into_iter().zip(values.iter().skip(MODES.len())) {
             let labels = [("cpu", cpu), ("mode", mode)];

@@ -70,7 +70,8 @@ impl MeasurementLoop {
             }
             let Ok(mut targets) = targets.await else { return };
             mark_seconds(&mut targets);
-            let (services, own) = (self.services.clone(), self.own);
+            let services = self.services.clone();
+            let own = self.own;
             let mut own_reader = reader.take().unwrap_or_default();
             let kills =
                 targets.iter().map(|one| (one.group().labels, one.key.alloc, one.oom_kills));
@@ -97,7 +98,8 @@ impl MeasurementLoop {
             for (target, page) in targets.iter().zip(pages) {
                 let Some((group, outcome)) = page else { continue };
                 groups.push(group);
-                let (key, error) = (target.key.clone(), outcome.clone().err().unwrap_or_default());
+                let key = target.key.clone();
+                let error = outcome.clone().err().unwrap_or_default();
                 let scraped = Event::Reconcile(converge::Event::Scraped { key, error });
                 if self.events.send(scraped).await.is_err() {
                     return;
@@ -187,7 +189,8 @@ impl KernelReader {
                 let processes = processes.unwrap_or_default();
                 // Without processes, the exit reports the kill.
                 if let Some(kills) = kills.filter(|_| !processes.is_empty()) {
-                    let (key, started_at) = (target.key.clone(), target.started_at);
+                    let key = target.key.clone();
+                    let started_at = target.started_at;
                     events.push(converge::Event::KillsRead { key, started_at, kills });
                 }
                 let network = processes.first().and_then(|first| {

@@ -57,7 +57,8 @@ impl MeasurementQueue {
     ) -> (Self, Vec<AbortOnDropHandle<()>>) {
         let outgoing = Self::default();
         let send = |rank| {
-            let (env, servers) = (env.clone(), servers.clone());
+            let env = env.clone();
+            let servers = servers.clone();
             let sending = outgoing.clone().send(rank, node.clone(), env, servers);
             AbortOnDropHandle::new(tokio::spawn(sending))
         };

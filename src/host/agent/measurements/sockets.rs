@@ -57,7 +57,8 @@ pub(super) struct DiagSocket(OwnedFd);
 impl DiagSocket {
     /// For the namespace of the calling thread.
     pub(super) fn own() -> io::Result<Self> {
-        let (family, kind) = (AddressFamily::NETLINK, SocketType::DGRAM);
+        let family = AddressFamily::NETLINK;
+        let kind = SocketType::DGRAM;
         let protocol = Some(netlink::SOCK_DIAG);
         Ok(Self(rustix::net::socket_with(family, kind, SocketFlags::CLOEXEC, protocol)?))
     }
@@ -73,7 +74,8 @@ impl DiagSocket {
 
     /// Up to `max` sockets that were destroyed since the last call.
     pub(super) fn closed(&self, max: usize) -> Vec<TcpSocketInfo> {
-        let (mut sockets, mut buffer) = (Vec::new(), [0_u8; 2048]);
+        let mut sockets = Vec::new();
+        let mut buffer = [0_u8; 2048];
         for _ in 0..max {
             match rustix::net::recv(&self.0, &mut buffer[..], RecvFlags::DONTWAIT) {
                 Ok((length, _)) => {
@@ -187,7 +189,8 @@ mod tests {
             let listener = TcpListener::bind(address).unwrap();
             let port = listener.local_addr().unwrap().port();
             let client = TcpStream::connect(("127.0.0.1", port)).unwrap();
-            let (from, to) = (client.local_addr().unwrap(), client.peer_addr().unwrap());
+            let from = client.local_addr().unwrap();
+            let to = client.peer_addr().unwrap();
             let sockets = DiagSocket::own().unwrap().sockets().unwrap();
             let find = |phase, local: SocketAddr, remote: SocketAddr| {
                 let is = |socket: &&TcpSocketInfo| {
@@ -218,14 +221,14 @@ mod tests {
     #[test]
     fn closed_connections_are_reported_whichever_end_closes_first() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let (to, notifications) =
-            (listener.local_addr().unwrap(), DiagSocket::subscribed().unwrap());
+        let to = listener.local_addr().unwrap();
+        let notifications = DiagSocket::subscribed().unwrap();
         for client_first in [true, false] {
             let mut callers = Vec::new();
             // Notifications come a moment later, and those of other tests may displace them.
             let is_reported = (0..1000).any(|_| {
-                let (client, server) =
-                    (TcpStream::connect(to).unwrap(), listener.accept().unwrap().0);
+                let client = TcpStream::connect(to).unwrap();
+                let server = listener.accept().unwrap().0;
                 callers.push(client.local_addr().unwrap());
                 drop(if client_first { [client, server] } else { [server, client] });
                 std::thread::sleep(std::time::Duration::from_millis(10));

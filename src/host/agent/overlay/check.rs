@@ -114,7 +114,8 @@ impl AgentSession {
         let own = peers.next().filter(|_| problem.is_some());
         let own =
             own.map(|own| PathResult { to: own.node.clone(), round_trip_micros: None, problem });
-        let (mut tests, serving) = (Vec::new(), topology.serving_blocks());
+        let mut tests = Vec::new();
+        let serving = topology.serving_blocks();
         for (block, peer) in topology.peers() {
             // Before its first member runs, a node has no bridge.
             let has_probe = peer.probe && serving.contains(&block);

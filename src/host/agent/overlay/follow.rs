@@ -167,9 +167,11 @@ impl NetworkFollower {
     }
 
     async fn follow(&self, servers: watch::Receiver<Vec<String>>) {
-        let (mut backoff, mut term) = (reconnect_backoff(&self.env.clock), 0);
+        let mut backoff = reconnect_backoff(&self.env.clock);
+        let mut term = 0;
         loop {
-            let (known, began) = (servers.borrow().clone(), Instant::now());
+            let known = servers.borrow().clone();
+            let began = Instant::now();
             let mut next =
                 known.get(self.env.clock.random() as usize % known.len().max(1)).cloned();
             // Any server, then the leader that it names.
@@ -207,7 +209,8 @@ impl NetworkFollower {
         let (reports, queue) = mpsc::channel(2);
         reports.send(NetworkReport { hello, ..Default::default() }).await.map_err(internal)?;
         let mut updates = client.follow(ReceiverStream::new(queue)).await?.into_inner();
-        let (mut tunnel, mut announced) = (self.tunnel.clone(), None);
+        let mut tunnel = self.tunnel.clone();
+        let mut announced = None;
         loop {
             let mut report = NetworkReport::default();
             tokio::select! {

@@ -42,7 +42,9 @@ pub(super) async fn run(
     spec: &watch::Sender<NodeSpec>,
     clock: &SharedClock,
 ) {
-    let (mut failures, mut failing, mut found_at) = (0, BTreeSet::new(), Instant::now());
+    let mut failures = 0;
+    let mut failing = BTreeSet::new();
+    let mut found_at = Instant::now();
     loop {
         let is_calm = failures == 0 && !spec.borrow().attributes.contains_key(FAULT_ATTRIBUTE);
         tokio::time::sleep(if is_calm { INTERVAL } else { RETRY_INTERVAL }).await;
@@ -95,7 +97,9 @@ async fn test(
     peers.truncate(PEERS_PER_ROUND);
     peers.sort_by_key(|(block, _)| *block);
     let tests = peers.iter().map(|(block, peer)| {
-        let (overlay, block, has_probe) = (overlay.clone(), block.net(), peer.probe);
+        let overlay = overlay.clone();
+        let block = block.net();
+        let has_probe = peer.probe;
         tokio::task::spawn_blocking(move || overlay.check(block, has_probe))
     });
     let checks = futures::future::join_all(tests).await;

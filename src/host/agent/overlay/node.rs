@@ -215,7 +215,9 @@ impl NodeNetwork {
     }
 
     fn converge(&mut self, block: AddressBlock, topology: &Arc<NodeTopology>) -> io::Result<()> {
-        let (own, settings, now) = (topology.own, self.parts.settings, self.parts.clock.now());
+        let own = topology.own;
+        let settings = self.parts.settings;
+        let now = self.parts.clock.now();
         let keys = match &self.keys {
             Some(keys) => keys.advanced(settings.rotate_every, own.confirmed_key, now)?,
             None => NodeKeys::generate(now)?,
@@ -254,7 +256,8 @@ impl NodeNetwork {
         topology: &NodeTopology,
         keys: &NodeKeys,
     ) -> io::Result<Arc<Overlay>> {
-        let (parts, range) = (&self.parts, topology.own.range);
+        let parts = &self.parts;
+        let range = topology.own.range;
         let config = orch_overlay::Config {
             range: range.net(),
             block: block.net(),

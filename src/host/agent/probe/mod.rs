@@ -88,7 +88,8 @@ pub(super) async fn watch(
             else => return,
         };
         if let Some(finding) = verdict.update(place, finding) {
-            let (key, run) = (target.key.clone(), target.run);
+            let key = target.key.clone();
+            let run = target.run;
             let event = converge::Event::Checked { key, run, kind, finding };
             if events.send(Event::Reconcile(event)).await.is_err() {
                 return;

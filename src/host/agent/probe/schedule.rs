@@ -217,7 +217,8 @@ mod tests {
     #[test]
     fn what_never_comes_up_is_reported_soon_and_fails_after_its_start_period_and_retries() {
         let mut schedule = ProbeSchedule::new(check(1000, 2, 3000), Millis(0));
-        let (mut at, mut report_time) = (0, None);
+        let mut at = 0;
+        let mut report_time = None;
         let failed_at = loop {
             let (said, pause) = schedule.result(Millis(0), Err("refused".to_owned()));
             match said {

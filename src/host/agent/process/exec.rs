@@ -98,7 +98,8 @@ async fn on_pipes(
 ) -> Result<i32, RuntimeError> {
     let (mut stdin, its_end) = input_pipe(with_input).map_err(failed)?;
     let mut running = ChildGuard::start(program, launch, its_end).await.map_err(failed)?;
-    let (out, err) = (running.child.stdout.take(), running.child.stderr.take());
+    let out = running.child.stdout.take();
+    let err = running.child.stderr.take();
     let group = running.group;
     let feed = async {
         while let Some(item) = input.recv().await {

@@ -199,7 +199,8 @@ pub(super) fn write<T: Serialize>(path: &Path, value: &T) -> io::Result<()> {
 /// # Errors
 /// If something can't be removed.
 pub(crate) fn remove_tree(top: &Path) -> io::Result<()> {
-    let (mut waiting, mut moved) = (vec![top.to_owned()], 0_u64);
+    let mut waiting = vec![top.to_owned()];
+    let mut moved = 0_u64;
     while let Some(dir) = waiting.pop() {
         for entry in fs::read_dir(&dir)?.collect::<io::Result<Vec<_>>>()? {
             if !entry.file_type()?.is_dir() {
@@ -239,7 +240,9 @@ mod tests {
     #[test]
     fn what_is_nested_deeper_than_any_path_is_removed() {
         let dir = tempfile::tempdir().unwrap();
-        let (top, inner, outer) = ("task", "task/inner", "outer");
+        let top = "task";
+        let inner = "task/inner";
+        let outer = "outer";
         let at = |name: &str| dir.path().join(name);
         fs::create_dir_all(at(inner)).unwrap();
         for _ in 0..5_000 {

@@ -71,7 +71,8 @@ fn reset_signals() {
 
 fn raise(resource: Resource, least: u64) {
     let Rlimit { current, maximum } = getrlimit(resource);
-    let (soft, hard) = (current.unwrap_or(UNLIMITED), maximum.unwrap_or(UNLIMITED));
+    let soft = current.unwrap_or(UNLIMITED);
+    let hard = maximum.unwrap_or(UNLIMITED);
     let set = |soft: u64, hard: u64| {
         let limit = |value: u64| (value != UNLIMITED).then_some(value);
         setrlimit(resource, Rlimit { current: limit(soft), maximum: limit(hard) })

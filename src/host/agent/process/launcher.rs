@@ -44,8 +44,8 @@ impl LaunchRequest {
     /// The command that starts a launcher, and the socket on which to [`send`](Self::send) to it.
     pub(super) fn prepare(program: &Path, input: &OwnedFd) -> io::Result<(Command, UnixStream)> {
         let (near, far) = UnixStream::pair()?;
-        let (input, mut space) =
-            ([input.as_fd()], [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))]);
+        let input = [input.as_fd()];
+        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
         let mut control = SendAncillaryBuffer::new(&mut space);
         control.push(SendAncillaryMessage::ScmRights(&input));
         rustix::net::sendmsg(&near, &[IoSlice::new(&[0])], &mut control, SendFlags::empty())?;
@@ -106,7 +106,8 @@ fn become_command(socket: &mut UnixStream) -> io::Result<std::convert::Infallibl
 
 fn receive_input(socket: &UnixStream) -> io::Result<OwnedFd> {
     let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
-    let (mut control, mut byte) = (RecvAncillaryBuffer::new(&mut space), [0]);
+    let mut control = RecvAncillaryBuffer::new(&mut space);
+    let mut byte = [0];
     let data = &mut [IoSliceMut::new(&mut byte)];
     rustix::net::recvmsg(socket, data, &mut control, RecvFlags::CMSG_CLOEXEC)?;
     let input = control.drain().find_map(|message| match message {

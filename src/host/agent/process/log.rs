@@ -126,7 +126,8 @@ fn parse(line: &[u8]) -> Option<LineFragment> {
     let at = std::str::from_utf8(line.get(..space)?).ok()?.parse().ok()?;
     let stream = *line.get(space + 1)?;
     let text = Bytes::copy_from_slice(line.get(space + 3..)?);
-    let (stderr, more) = (matches!(stream, b'2' | b'4'), matches!(stream, b'3' | b'4'));
+    let stderr = matches!(stream, b'2' | b'4');
+    let more = matches!(stream, b'3' | b'4');
     Some(LineFragment { at, stderr, text, complete: !more })
 }
 

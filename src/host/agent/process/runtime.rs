@@ -70,7 +70,8 @@ pub(crate) struct ProcessRuntime {
 /// Looks up the IDs of a task's `user` and `group_add`, possibly at a directory service; none if it
 /// has neither.
 async fn ids_of(name: Option<&str>, groups: &[String]) -> Result<Option<user::UserIds>, String> {
-    let (user, groups) = (name.map(str::to_owned), groups.to_vec());
+    let user = name.map(str::to_owned);
+    let groups = groups.to_vec();
     let found = tokio::task::spawn_blocking(move || user::ids(user.as_deref(), &groups));
     match tokio::time::timeout(USER_LOOKUP_TIMEOUT, found).await {
         Ok(found) => found.map_err(|error| error.to_string())?,
@@ -139,7 +140,8 @@ impl ProcessRuntime {
             environment.insert(MESOS_SANDBOX_VARIABLE.to_owned(), sandbox);
         }
         let last_run = read_job(dir).map_or(0, |job| job.run);
-        let (groups, limits) = (self.task_groups(&order.key), CgroupLimits::of(spec));
+        let groups = self.task_groups(&order.key);
+        let limits = CgroupLimits::of(spec);
         let (cgroups, scope) = if systemd::is_used() {
             (Vec::new(), Some((groups, limits)))
         } else {
@@ -214,9 +216,11 @@ impl ProcessRuntime {
         make_dirs(&dir, &job).and_then(|()| write_config(&dir, &job, &order.spec)).map_err(
             |error| RuntimeError::Failed(format!("{} can't be created: {error}", dir.0.display())),
         )?;
-        let (command, shim) = (job.command.clone(), self.shim_command(order, &job));
+        let command = job.command.clone();
+        let shim = self.shim_command(order, &job);
         if order.sandbox.dir.is_some() {
-            let (prepared, dir) = (order.sandbox.clone(), dir.clone());
+            let prepared = order.sandbox.clone();
+            let dir = dir.clone();
             let moved =
                 tokio::task::spawn_blocking(move || take_sandbox(&prepared, &dir, command.ids));
             moved.await.map_err(io::Error::from).flatten().map_err(failed)?;
@@ -288,7 +292,8 @@ impl ProcessRuntime {
             .stderr(Stdio::piped())
             .spawn()
             .map_err(failed)?;
-        let (out, errors) = (shim.stdout.take(), shim.stderr.take());
+        let out = shim.stdout.take();
+        let errors = shim.stderr.take();
         let word = async {
             let mut line = Vec::new();
             if let Some(out) = out {
@@ -464,7 +469,8 @@ fn take_sandbox(prepared: &SandboxPaths, dir: &TaskDir, ids: Option<(u32, u32)>)
 fn write_config(dir: &TaskDir, job: &TaskJob, spec: &TaskSpec) -> io::Result<()> {
     for (name, file) in &spec.options.config {
         fs::DirBuilder::new().recursive(true).mode(0o711).create(dir.config())?;
-        let (owner, mode) = (job.command.ids.unwrap_or_default(), file.mode & 0o700);
+        let owner = job.command.ids.unwrap_or_default();
+        let mode = file.mode & 0o700;
         config_files::write(&dir.config().join(name), file, owner, mode)?;
     }
     Ok(())
@@ -684,7 +690,8 @@ impl Runtime for ProcessRuntime {
             let dir = self.task_dir(key);
             let job = read_job(&dir)
                 .ok_or_else(|| RuntimeError::NotFound(format!("task {key} not found")))?;
-            let (words, overrides) = (order.command.clone(), order.environment.clone());
+            let words = order.command.clone();
+            let overrides = order.environment.clone();
             let mut command = ExecEnv { words, overrides, ..job.command };
             if let Some(user) = &order.user
                 && let Some(ids) = ids_of(Some(user), &[]).await.map_err(RuntimeError::Refused)?

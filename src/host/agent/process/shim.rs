@@ -125,7 +125,8 @@ fn supervise(dir: &TaskDir, job: &TaskJob) -> Result<(), String> {
         let _ = rustix::stdio::dup2_stdout(&null);
     }
 
-    let (job_file, stop) = (dir.job(), (job.stop_signal, job.stop_grace));
+    let job_file = dir.job();
+    let stop = (job.stop_signal, job.stop_grace);
     let looking = std::thread::Builder::new().stack_size(STACK_BYTES);
     // Without this thread, the task still runs.
     let _ = looking.spawn(move || stop_on_request(stop_requests, &job_file, child_pid, stop));

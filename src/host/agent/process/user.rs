@@ -37,7 +37,8 @@ pub(super) fn ids(user: Option<&str>, groups: &[String]) -> Result<Option<UserId
 /// The user and groups of this process.
 fn own() -> Result<UserIds, String> {
     let groups = getgroups().map_err(|error| format!("the agent's own groups: {error}"))?;
-    let (uid, gid) = (geteuid().as_raw(), getegid().as_raw());
+    let uid = geteuid().as_raw();
+    let gid = getegid().as_raw();
     Ok(UserIds { uid, gid, groups: groups.into_iter().map(Gid::as_raw).collect() })
 }
 

@@ -105,7 +105,8 @@ impl ProcessVolumes {
 
     /// The volume with this name; all if it is empty.
     pub(super) async fn list(&self, name: &str, sizes: bool) -> io::Result<Vec<EngineVolume>> {
-        let (volumes, name) = (self.clone(), name.to_owned());
+        let volumes = self.clone();
+        let name = name.to_owned();
         tokio::task::spawn_blocking(move || volumes.read(&name, sizes)).await?
     }
 
@@ -183,7 +184,8 @@ impl ProcessVolumes {
 
 impl VolumeStore for ProcessVolumes {
     fn directory<'a>(&'a self, name: Option<&'a str>) -> RuntimeFuture<'a, VolumeDirectory> {
-        let (this, name) = (self.clone(), name.map(str::to_owned));
+        let this = self.clone();
+        let name = name.map(str::to_owned);
         Box::pin(blocking(move || {
             create_dir(&this.0, 0o711)?;
             let _guard = IDENTITIES.lock();
@@ -212,7 +214,8 @@ impl VolumeStore for ProcessVolumes {
     }
 
     fn remove_volume<'a>(&'a self, name: &'a str) -> RuntimeFuture<'a, ()> {
-        let (this, name) = (self.clone(), name.to_owned());
+        let this = self.clone();
+        let name = name.to_owned();
         Box::pin(blocking(move || this.remove(&name)))
     }
 }

@@ -202,7 +202,8 @@ pub(super) enum ArtifactPathError {
 
 impl ArtifactPathError {
     fn missing(work: &str, pattern: &PathPattern) -> Self {
-        let (path, remedy) = (pattern.as_str(), "create it, or correct the path in artifacts");
+        let path = pattern.as_str();
+        let remedy = "create it, or correct the path in artifacts";
         Self::Missing(match pattern.is_literal() {
             true => format!("artifact {path} does not exist in {work}; {remedy}"),
             false if work == "/" && pattern.base().as_os_str().is_empty() => {

@@ -38,7 +38,8 @@ impl MergeInput {
     }
 
     fn may_replace(&self, earlier: &Self) -> bool {
-        let (own, other) = (&self.files, &earlier.files.step);
+        let own = &self.files;
+        let other = &earlier.files.step;
         own.step.is_empty() || other.is_empty() || own.replaces.contains(other)
     }
 }
@@ -92,7 +93,8 @@ fn check_conflicts(inputs: &[MergeInput]) -> Result<Vec<BTreeSet<PathBuf>>, Stri
         }
         let Some(((last, winner), earlier)) = claims.split_last() else { continue };
         for (position, (i, content)) in earlier.iter().enumerate() {
-            let (input, last) = (&inputs[*i], &inputs[*last]);
+            let input = &inputs[*i];
+            let last = &inputs[*last];
             let later = &claims[position + 1..];
             if later.iter().any(|(j, _)| inputs[*j].may_replace(input)) {
                 if (*content == Content::Directory) != (*winner == Content::Directory) {
@@ -159,7 +161,8 @@ mod tests {
 
     /// What a step finds at `path`.
     fn merged<const N: usize>(inputs: [MergeInput; N], path: &str) -> Result<String, String> {
-        let (dir, all) = (tempfile::tempdir().unwrap(), tempfile::NamedTempFile::new().unwrap());
+        let dir = tempfile::tempdir().unwrap();
+        let all = tempfile::NamedTempFile::new().unwrap();
         merge(inputs.into(), all.path())?;
         unpack(all.as_file(), dir.path(), &TopLevel::Keep).unwrap();
         Ok(fs::read_to_string(dir.path().join(path)).unwrap())

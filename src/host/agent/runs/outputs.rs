@@ -18,7 +18,8 @@ pub fn parse_outputs(text: &str) -> Result<BTreeMap<String, String>, String> {
         let block = line.split_once("<<").filter(|(name, _)| !name.contains('='));
         let (name, value) = match (block, line.split_once('=')) {
             (Some((name, delimiter)), _) if !delimiter.trim().is_empty() => {
-                let (name, delimiter) = (name.trim(), delimiter.trim());
+                let name = name.trim();
+                let delimiter = delimiter.trim();
                 let value = read_block(&mut lines, delimiter).ok_or_else(|| {
                     format!(
                         "output {name:?} has no end; write a line {delimiter:?} after its value"

@@ -52,7 +52,8 @@ impl Step {
         loop {
             let path = self.shared().0.join(format!("question.{number}"));
             let read = move || {
-                let (file, mut bytes) = (archive::open_file(&path).ok()?, Vec::new());
+                let file = archive::open_file(&path).ok()?;
+                let mut bytes = Vec::new();
                 file.take(QUESTION_BYTES_MAX as u64).read_to_end(&mut bytes).ok()?;
                 StepQuestion::parse(number, &bytes)
             };
@@ -66,7 +67,8 @@ impl Step {
     /// Moves a complete file into the shared directory, which follows no link of the task's.
     #[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
     async fn publish(&self, name: &str, text: String, mode: u32) -> Result<(), String> {
-        let (from, to) = (self.dir.join(name), self.shared().0.join(name));
+        let from = self.dir.join(name);
+        let to = self.shared().0.join(name);
         let write = move || -> io::Result<()> {
             fs::write(&from, text)?;
             fs::set_permissions(&from, Permissions::from_mode(mode))?;

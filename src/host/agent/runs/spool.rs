@@ -35,7 +35,8 @@ impl SpoolWriter {
     }
 
     pub(super) fn finish(self) -> Result<Spool, String> {
-        let (size, checksum) = (self.to.size(), self.to.checksum());
+        let size = self.to.size();
+        let checksum = self.to.checksum();
         let file = self.to.into_inner().into_inner().map_err(|error| error.to_string())?;
         Ok(Spool { file, size, checksum })
     }

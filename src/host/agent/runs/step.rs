@@ -79,7 +79,8 @@ impl Step {
     }
 
     async fn prepare(&self, checkout: bool) -> Result<(StepInputs, Option<String>), String> {
-        let (shared, dir) = (self.shared(), self.dir.clone());
+        let shared = self.shared();
+        let dir = self.dir.clone();
         blocking(self.offload(), move || shared.create(&dir)).await?;
         let warning = self.restore_checkpoint().await?;
         let required = self.attempt.files.iter().map(|files| (files, true));
@@ -104,7 +105,8 @@ impl Step {
     async fn fetch_checkout(&self) -> Result<MergeInput, String> {
         let archive = temporary_file(&self.dir)?.into_temp_path();
         // All steps ask the same server first, which fetches the commit once.
-        let (from, by) = (AllocId::default(), self.key.alloc);
+        let from = AllocId::default();
+        let by = self.key.alloc;
         let wanted =
             DownloadRequest { from, kind: CHECKOUT, by, is_versioned: false, to: &archive };
         self.transfer.fetch(wanted).await.map_err(|error| {
@@ -125,7 +127,8 @@ impl Step {
         is_required: bool,
     ) -> Result<Option<MergeInput>, String> {
         let archive = temporary_file(&self.dir)?.into_temp_path();
-        let (from, by) = (files.from, self.key.alloc);
+        let from = files.from;
+        let by = self.key.alloc;
         let wanted =
             DownloadRequest { from, kind: ARTIFACTS, by, is_versioned: false, to: &archive };
         let step = if files.step.is_empty() { "STEP" } else { &files.step };
@@ -148,7 +151,8 @@ impl Step {
     /// Unpacks the checkpoint of the last attempt that has left one. Returns a warning if an
     /// unreachable server may have a newer one.
     async fn restore_checkpoint(&self) -> Result<Option<String>, String> {
-        let (mut unreachable, mut warning) = (BTreeMap::new(), None);
+        let mut unreachable = BTreeMap::new();
+        let mut warning = None;
         for &from in &self.attempt.before {
             let archive = temporary_file(&self.dir)?.into_temp_path();
             let by = self.key.alloc;
@@ -190,7 +194,8 @@ impl Step {
         wanted: DownloadRequest<'_>,
         given_up: &BTreeMap<String, String>,
     ) -> Result<(), FetchError> {
-        let (began, mut round) = (Instant::now(), 1);
+        let began = Instant::now();
+        let mut round = 1;
         loop {
             let result = self.transfer.try_fetch(wanted, given_up.clone()).await;
             let Err(FetchError::Unreachable(servers)) = &result else { return result };
@@ -277,7 +282,8 @@ impl Step {
     pub(super) async fn upload_checkpoint(&self) -> Result<(), String> {
         let cancel = CancellationToken::new();
         let _cancel_on_drop = cancel.clone().drop_guard();
-        let (shared, dir) = (self.shared(), self.dir.clone());
+        let shared = self.shared();
+        let dir = self.dir.clone();
         let pack = move || {
             let mut writer = SpoolWriter::create(&dir, cancel)?;
             shared.pack_checkpoint(&mut writer)?.then(|| writer.finish()).transpose()

@@ -202,7 +202,8 @@ impl TransferClient {
             header: Some(v1::FileHeader { size: spool.size, sha256, version: self.next_version() }),
             ..v1::KeepPiece::default()
         };
-        let (began, mut failures) = (Instant::now(), BTreeMap::new());
+        let began = Instant::now();
+        let mut failures = BTreeMap::new();
         for round in 1.. {
             let mut copies = 0;
             for server in self.ranked(alloc) {
@@ -265,7 +266,8 @@ impl TransferClient {
 
     /// Fetches a file, and waits for servers that may have it.
     pub(super) async fn fetch(&self, wanted: DownloadRequest<'_>) -> Result<(), FetchError> {
-        let (began, mut round) = (Instant::now(), 1);
+        let began = Instant::now();
+        let mut round = 1;
         loop {
             match self.try_fetch(wanted, BTreeMap::new()).await {
                 Err(FetchError::Unreachable(_)) if self.may_retry(began, round).await => round += 1,
@@ -285,7 +287,8 @@ impl TransferClient {
             return Err(FetchError::Refused("no server is known".to_owned()));
         }
         servers.retain(|server| !unreachable.contains_key(server));
-        let (mut is_corrupt, mut was_never_stored) = (false, false);
+        let mut is_corrupt = false;
+        let mut was_never_stored = false;
         let at_once = if wanted.is_versioned { servers.len().max(1) } else { 1 };
         for group in servers.chunks(at_once) {
             let opened = join_all(group.iter().map(|server| self.open(server, wanted))).await;

@@ -89,7 +89,8 @@ impl FetchCache {
     pub(super) fn trim(&self, keep: &[String]) {
         let entries = fs::read_dir(&self.dir).into_iter().flatten().flatten();
         let files = entries.filter_map(|entry| {
-            let (name, data) = (entry.file_name().into_string().ok()?, entry.metadata().ok()?);
+            let name = entry.file_name().into_string().ok()?;
+            let data = entry.metadata().ok()?;
             (!name.starts_with(PARTIAL)).then_some((data.modified().ok()?, data.len(), name))
         });
         let mut files: Vec<_> = files.collect();

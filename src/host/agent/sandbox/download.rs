@@ -57,7 +57,9 @@ pub(super) async fn download(
         return Err(format!("the server answered {}{remedy}", response.status()));
     }
     let total = response.content_length();
-    let (mut digest, mut size, mut reported) = (Context::new(&SHA256), 0, Instant::now());
+    let mut digest = Context::new(&SHA256);
+    let mut size = 0;
+    let mut reported = Instant::now();
     while let Some(chunk) = response.chunk().await.map_err(reason)? {
         size += chunk.len() as u64;
         if total.unwrap_or(size) > FETCH_BYTES_MAX {

@@ -108,7 +108,8 @@ fn set_credentials(task: &mut TaskSpec, values: &SecretValues) -> io::Result<()>
     if let (Some(secret), TaskRuntime::Docker { image, registry, .. }) =
         (&task.options.secrets.registry, &mut task.runtime)
     {
-        let (name, text) = (&secret.name, text(values, &secret.name)?);
+        let name = &secret.name;
+        let text = text(values, &secret.name)?;
         *registry = Some(match secret.username.clone() {
             Some(username) => RegistryAuth { username, password: text },
             None => credentials_in(&text, image)
@@ -146,7 +147,8 @@ impl SecretManager {
 
     /// Adds the task's secrets to its launch spec.
     pub(crate) async fn inject(&self, mut order: LaunchSpec) -> Result<LaunchSpec, RuntimeError> {
-        let (secrets, dir) = (order.spec.options.secrets.clone(), self.dir(&order.key));
+        let secrets = order.spec.options.secrets.clone();
+        let dir = self.dir(&order.key);
         let (values, is_new) = match secrets.names().next() {
             Some(_) => fetch_or_cached(|| self.values(&order.key), &dir.join(VALUES)).await?,
             None => (SecretValues::default(), true),
@@ -171,7 +173,8 @@ impl SecretManager {
         values: &SecretValues,
         identity: Option<&JobIdentity>,
     ) -> io::Result<()> {
-        let (dir, process) = (self.dir(&order.key), order.spec.runtime == TaskRuntime::Process);
+        let dir = self.dir(&order.key);
+        let process = order.spec.runtime == TaskRuntime::Process;
         self.memory.create(&dir.join(FILES), process)?;
         let inside = if process { dir.join(FILES) } else { PathBuf::from(DIRECTORY) };
         let mut given = TaskSecretInputs::default();

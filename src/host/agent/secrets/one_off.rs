@@ -45,7 +45,8 @@ impl SecretManager {
         }
         let identity = if secrets.identity { Some(self.identity(&replica).await?) } else { None };
         let _renewal = identity.as_ref().map(|first| {
-            let (this, dir) = (self.clone(), self.dir(&order.key));
+            let this = self.clone();
+            let dir = self.dir(&order.key);
             let interval = Duration::from_millis(first.valid_ms / 4);
             AbortOnDropHandle::new(tokio::spawn(async move {
                 loop {

@@ -84,7 +84,8 @@ impl SecretManager {
         (runtime, handle): (&dyn Runtime, &str),
         generation: u64,
     ) -> Result<(), RuntimeError> {
-        let (dir, generation) = (self.dir(key), generation.to_string());
+        let dir = self.dir(key);
+        let generation = generation.to_string();
         if std::fs::read_to_string(dir.join(GENERATION)).is_ok_and(|known| known == generation) {
             return Ok(());
         }

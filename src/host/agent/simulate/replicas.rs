@@ -170,7 +170,8 @@ impl SimulatedReplicas {
         let mut stats = v1::NodeStats::default();
         for (id, _) in self.all.iter().filter(|(_, replica)| replica.end.is_none()) {
             let busy = id.wrapping_mul(31).wrapping_add(sequence) % 20;
-            let (cpu, memory) = (busy as f64 / 400.0, (8 + busy) << 20);
+            let cpu = busy as f64 / 400.0;
+            let memory = (8 + busy) << 20;
             stats.containers_running += 1;
             stats.cpu_used += cpu;
             stats.memory_used += memory;

@@ -68,7 +68,8 @@ fn broken(why: impl ToString) -> StreamEnd {
 impl SimulatedAgent {
     /// An agent that registers `spec` with the leader of `servers`.
     pub fn new(spec: NodeSpec, servers: Vec<String>, env: Env) -> Self {
-        let (replicas, status) = (SimulatedReplicas::default(), watch::Sender::default());
+        let replicas = SimulatedReplicas::default();
+        let status = watch::Sender::default();
         Self { spec, servers, env, cluster_id: 0, term: 0, replicas, status }
     }
 
@@ -81,7 +82,8 @@ impl SimulatedAgent {
     pub async fn run(mut self, stop: CancellationToken) {
         let mut backoff = link::reconnect_backoff(&self.env.clock);
         let mut turn = (self.env.clock.random() % 1024) as usize;
-        let (mut leader, mut redirects) = (None::<String>, 0);
+        let mut leader = None::<String>;
+        let mut redirects = 0;
         while !stop.is_cancelled() && !self.servers.is_empty() {
             let address = leader.take().unwrap_or_else(|| {
                 turn += 1;
@@ -166,7 +168,9 @@ impl SimulatedAgent {
         beat.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let silence = (stream.heartbeat * HEARTBEATS_MISSED).max(HEARTBEAT_TIMEOUT_MIN);
         let mut received_at = Instant::now();
-        let (mut heartbeats, mut sent, mut acknowledged) = (0, 0, 0);
+        let mut heartbeats = 0;
+        let mut sent = 0;
+        let mut acknowledged = 0;
         let mut list = v1::Sync::default();
         loop {
             let next_end = self.replicas.next_end();

@@ -128,7 +128,8 @@ impl LineQueue {
             queued.is_scheduled = false;
             std::mem::take(&mut queued.batches)
         };
-        let (mut total, mut errors) = (0, BTreeMap::new());
+        let mut total = 0;
+        let mut errors = BTreeMap::new();
         for (project, jobs) in batches {
             for (job, LineBatch { mut text, mut dropped, dropped_at }) in jobs {
                 let length = text.len();

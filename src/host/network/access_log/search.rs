@@ -40,7 +40,8 @@ pub(super) fn page(root: &Path, query: &AccessLogQuery) -> io::Result<AccessLogP
         Some(cursor) if cursor.offset > size => AccessLogCursor::default(),
         Some(cursor) => cursor,
         None => {
-            let (start, tail) = (scan.first_offset(), scan.filter.tail);
+            let start = scan.first_offset();
+            let tail = scan.filter.tail;
             let offset = if tail.is_some() { size } else { start };
             AccessLogCursor { offset, start, end: None, rewind: tail.unwrap_or(0) }
         }
@@ -150,7 +151,8 @@ impl PageScan {
         }
         let to = file.end.min(range.end).min(range.start + WINDOW_BYTES);
         let bytes = self.read(file, range.start..to)?;
-        let (mut offset, mut size) = (range.start, 0);
+        let mut offset = range.start;
+        let mut size = 0;
         for line in bytes.split_inclusive(|byte| *byte == b'\n') {
             if !line.ends_with(b"\n") {
                 // At the end it may still be written; elsewhere, it is torn if it fills the window.

@@ -9,7 +9,8 @@ use crate::rpc::v1::{AccessLogCursor, LogField, LogsRequest};
 const HOUR: u64 = 3_600_000;
 
 fn line(hour: u64, padding: usize) -> Vec<u8> {
-    let (time, path) = (Timestamp(hour * HOUR).to_rfc3339(), "x".repeat(padding));
+    let time = Timestamp(hour * HOUR).to_rfc3339();
+    let path = "x".repeat(padding);
     let status = if hour.is_multiple_of(10) { 502 } else { 200 };
     format!(r#"{{"time":"{time}","status":{status},"path":"/{hour}/{path}"}}"#).into_bytes()
 }
@@ -19,7 +20,8 @@ fn append(files: &mut AccessLogFiles, job: &str, hour: u64, padding: usize) {
 }
 
 fn query(job: &str, filter: LogsRequest) -> AccessLogQuery {
-    let (project, job) = ("shop".to_owned(), job.to_owned());
+    let project = "shop".to_owned();
+    let job = job.to_owned();
     AccessLogQuery { project, job, filter: Some(filter), cursor: None, max_bytes: 100_000 }
 }
 
@@ -64,7 +66,8 @@ fn filters_and_tail_work_across_pages_and_files() {
 fn a_search_continues_after_a_crash_that_tore_a_line() {
     let dir = tempfile::tempdir().unwrap();
     let open = || AccessLogFiles::open(dir.path().into(), 1000, u64::MAX);
-    let (mut files, mut followed) = (open(), query("web", LogsRequest::default()));
+    let mut files = open();
+    let mut followed = query("web", LogsRequest::default());
     assert!(read(dir.path(), &mut followed).is_empty());
     append(&mut files, "web", 1, 0);
     files.append("shop", "web", &line(2, 0)[..40]).unwrap();
@@ -89,7 +92,9 @@ fn the_largest_log_loses_its_oldest_files_also_after_a_restart() {
 #[test]
 fn lines_that_overflow_the_queue_or_fail_to_be_written_are_counted() {
     let dir = tempfile::tempdir().unwrap();
-    let (root, queue, long) = (dir.path().join("log"), LineQueue::default(), line(1, 500_000));
+    let root = dir.path().join("log");
+    let queue = LineQueue::default();
+    let long = line(1, 500_000);
     let mut files = AccessLogFiles::open(root.clone(), 1000, u64::MAX);
     for _ in 0..ACCESS_LOG_QUEUE_BYTES_MAX / (long.len() + 1) + 2 {
         queue.push("shop", "busy", &long);

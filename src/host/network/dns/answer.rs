@@ -102,7 +102,8 @@ pub(super) fn answer_member(
                 reply.metadata.response_code = ResponseCode::ServFail;
                 return encode_reply(&reply, size);
             }
-            let (name, kind) = (query.name().clone(), query.query_type());
+            let name = query.name().clone();
+            let kind = query.query_type();
             RecordWriter { known: &known, reply: &mut reply, name, kind }
                 .write(meaning, asked.random)
         }

@@ -101,8 +101,9 @@ async fn serve_udp(shared: &Arc<Shared>, socket: Arc<UdpListener>) {
             }
             QueryOutcome::Forward => {
                 let Ok(permit) = shared.forwards.clone().try_acquire_owned() else { continue };
-                let (shared, socket, question) =
-                    (shared.clone(), socket.clone(), question.to_vec());
+                let shared = shared.clone();
+                let socket = socket.clone();
+                let question = question.to_vec();
                 tokio::spawn(async move {
                     let answer = shared
                         .upstreams
@@ -191,8 +192,10 @@ mod tests {
     async fn an_address_that_is_taken_is_tried_again() {
         let other = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
         let address = other.local_addr().unwrap();
-        let (choice, stop) = (DnsListen::At(vec![address]), CancellationToken::new());
-        let (services, clock) = (Services::default(), SystemClock::shared());
+        let choice = DnsListen::At(vec![address]);
+        let stop = CancellationToken::new();
+        let services = Services::default();
+        let clock = SystemClock::shared();
         let dns = Dns::start(choice, LegacyDomain::default(), services, clock, stop.clone());
         let is_open = || lock(&dns.0.listeners).get(&address).copied();
         // The first attempt is over when this task has its turn again.

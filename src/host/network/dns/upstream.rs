@@ -211,7 +211,9 @@ mod tests {
     #[tokio::test]
     async fn a_name_that_one_resolver_knows_is_resolved() {
         use ResponseCode::{NXDomain, NoError, NotImp, Refused, ServFail};
-        let (now, late, never) = (Duration::ZERO, Duration::from_millis(2500), Duration::MAX);
+        let now = Duration::ZERO;
+        let late = Duration::from_millis(2500);
+        let never = Duration::MAX;
         let cases: [(&[_], _); 8] = [
             (&[(Refused, now), (ServFail, now), (NoError, now)], NoError),
             (&[(NotImp, now), (NoError, now)], NoError),

@@ -209,7 +209,8 @@ mod tests {
 
     #[test]
     fn attempts_are_counted_only_while_a_check_runs() {
-        let (recorder, counts) = (CheckRecorder::default(), SharedCounts::default());
+        let recorder = CheckRecorder::default();
+        let counts = SharedCounts::default();
         let earlier = recorder.begin();
         recorder.connect(Arc::downgrade(&counts));
         drop((earlier, recorder.begin()));

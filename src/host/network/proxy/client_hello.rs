@@ -14,7 +14,9 @@ const HELLO_BYTES: usize = 128 << 10;
 /// The name, and the connection from its first byte. A ClientHello may come in any number of packets
 /// and records.
 pub(super) async fn server_name(mut stream: TcpStream) -> io::Result<(Option<String>, Connection)> {
-    let (mut acceptor, mut bytes, mut parsed) = (Acceptor::default(), Vec::with_capacity(2048), 0);
+    let mut acceptor = Acceptor::default();
+    let mut bytes = Vec::with_capacity(2048);
+    let mut parsed = 0;
     let name = loop {
         if parsed > HELLO_BYTES
             || (parsed == bytes.len() && stream.read_buf(&mut bytes).await? == 0)

@@ -135,7 +135,8 @@ impl ProxyRpcClient {
             let counts = rpc::pack(&proxy.0.checks.counts().await).unwrap_or_default();
             let report =
                 ProxyChecks { proxy: proxy.0.config.name.to_string(), counts: counts.into() };
-            let (net, report) = (&self.net, &report);
+            let net = &self.net;
+            let report = &report;
             let sending = self.servers().into_iter().map(|server| async move {
                 let sending = async {
                     let mut client = client(net, &server).await?;
@@ -160,7 +161,9 @@ impl ProxyRpcClient {
             streams.retain(|server, task| servers.contains(server) && !task.is_finished());
             for server in servers {
                 streams.entry(server.clone()).or_insert_with(|| {
-                    let (net, name, log) = (self.net.clone(), name.clone(), log.clone());
+                    let net = self.net.clone();
+                    let name = name.clone();
+                    let log = log.clone();
                     AbortOnDropHandle::new(tokio::spawn(async move {
                         let ended = answer_searches(&net, &server, name, &log, all_routes).await;
                         if let Err(why) = ended {

@@ -123,7 +123,9 @@ impl Forwarding<'_> {
         mut request: request::Parts,
         body: Incoming,
     ) -> Result<Response<ResponseBody>, ForwardError> {
-        let (client, backend, mut started) = (self.client, self.backend, Instant::now());
+        let client = self.client;
+        let backend = self.backend;
+        let mut started = Instant::now();
         let exposed = &backend.exposed;
         let permit =
             Arc::new(backend.try_acquire().ok_or(ForwardError::Busy(exposed.max_requests))?);
@@ -135,7 +137,8 @@ impl Forwarding<'_> {
         let sticky_alloc =
             exposed.sticky.then(|| headers::sticky_alloc(&request.headers, backend)).flatten();
         let wanted_alloc = client.private.alloc(self.from, backend).or(sticky_alloc);
-        let (has_body, length) = (!body.is_end_stream(), body.size_hint().exact());
+        let has_body = !body.is_end_stream();
+        let length = body.size_hint().exact();
         // What changes nothing, and has nothing to send again, may be sent twice.
         let repeatable = request.method.is_idempotent() && !has_body;
         // Calls of gRPC may wait for minutes on both sides, and bring time limits of their own.
@@ -162,8 +165,10 @@ impl Forwarding<'_> {
             true => ConnReuse::Any,
             false => ConnReuse::Fresh,
         };
-        let (mut tries_again, mut same_replica) = (true, None);
-        let (mut failed, mut error) = (Vec::new(), ForwardError::NoReplica);
+        let mut tries_again = true;
+        let mut same_replica = None;
+        let mut failed = Vec::new();
+        let mut error = ForwardError::NoReplica;
         let mut was_closed = false;
         while tries_again {
             let began = client.shared.now();
@@ -278,7 +283,8 @@ impl Forwarding<'_> {
         reuse: ConnReuse,
         upgrade: Option<OnUpgrade>,
     ) -> Result<Response<ResponseBody>, AttemptError> {
-        let (client, replica) = (self.client, &replica_guard.replica);
+        let client = self.client;
+        let replica = &replica_guard.replica;
         // Boxed, so that requests on pooled connections don't carry their state.
         if request.version() == Version::HTTP_2 {
             return Box::pin(self.attempt_http2(request, replica_guard)).await;
@@ -334,7 +340,8 @@ impl Forwarding<'_> {
         request: &mut Request<RequestBody>,
         replica_guard: ReplicaGuard,
     ) -> Result<Response<ResponseBody>, AttemptError> {
-        let (replica, thread) = (&replica_guard.replica, self.client.thread);
+        let replica = &replica_guard.replica;
+        let thread = self.client.thread;
         let opened =
             replica.http2_conn(thread, !self.is_personal(request), &self.connector()).await;
         let mut bundle = opened.map_err(AttemptError::connect)?;

@@ -161,7 +161,8 @@ pub(super) fn rewrite_request(
     origin: &ClientOrigin,
     forwarded_client: Option<IpAddr>,
 ) {
-    let (upgrade, grpc) = (wants_upgrade(request), is_grpc(request));
+    let upgrade = wants_upgrade(request);
+    let grpc = is_grpc(request);
     let headers = &mut request.headers;
     let protocol = take(headers, &UPGRADE).filter(|_| upgrade);
     remove_hop_by_hop(headers);
@@ -291,7 +292,9 @@ mod tests {
 
     fn origin(trusted: bool) -> ClientOrigin {
         let value = HeaderValue::from_static;
-        let (address, port, proto) = (value("10.0.0.9"), value("443"), value("https"));
+        let address = value("10.0.0.9");
+        let port = value("443");
+        let proto = value("https");
         ClientOrigin { address, port, proto, trusted }
     }
 

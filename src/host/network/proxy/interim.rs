@@ -26,7 +26,8 @@ pub(super) struct InterimQueue {
 
 /// Handles the informational responses to one attempt of a request.
 pub(super) fn relay(request: &mut Request<RequestBody>, client: Arc<LastRequest>) {
-    let (continued, number) = (request.body().continue_signal(), client.number());
+    let continued = request.body().continue_signal();
+    let number = client.number();
     client.interim.open();
     hyper::ext::on_informational(request, move |response| match response.status() {
         // The client gets its own when the body is first read.

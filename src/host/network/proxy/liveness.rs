@@ -162,14 +162,17 @@ impl SendQueue {
         const BY_FAMILY: [u8; 2] = 20_u16.to_ne_bytes();
         const REQUEST: [u8; 2] = 1_u16.to_ne_bytes();
         const TCP: u8 = 6;
-        let (local, peer) = (stream.local_addr()?, stream.peer_addr()?);
+        let local = stream.local_addr()?;
+        let peer = stream.peer_addr()?;
         let family = if local.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
         let padded = |address| match address {
             IpAddr::V4(address) => (u128::from(address.to_bits()) << 96).to_be_bytes(),
             IpAddr::V6(address) => address.octets(),
         };
         let header = [&72_u32.to_ne_bytes()[..], &BY_FAMILY, &REQUEST, &[0; 8]].concat();
-        let (any_state, any_interface, no_cookie) = ([0xff; 4], [0; 4], [0xff; 8]);
+        let any_state = [0xff; 4];
+        let any_interface = [0; 4];
+        let no_cookie = [0xff; 8];
         let request = [
             &header[..],
             &[family.as_raw() as u8, TCP, 0, 0],
@@ -181,7 +184,8 @@ impl SendQueue {
             &any_interface,
             &no_cookie,
         ];
-        let (family, protocol) = (AddressFamily::NETLINK, Some(netlink::SOCK_DIAG));
+        let family = AddressFamily::NETLINK;
+        let protocol = Some(netlink::SOCK_DIAG);
         let socket =
             rustix::net::socket_with(family, SocketType::DGRAM, SocketFlags::CLOEXEC, protocol)?;
         rustix::net::send(&socket, &request.concat(), SendFlags::empty())?;

@@ -39,7 +39,8 @@ pub(super) async fn run(shared: Arc<Shared>) {
 }
 
 fn reconcile(shared: &Arc<Shared>, backends: &mut Backends, changed: ChangedServices) {
-    let (mut is_new, mut is_shared) = (false, false);
+    let mut is_new = false;
+    let mut is_shared = false;
     {
         let known = shared.services.read();
         let mut jobs = changed.jobs;
@@ -147,7 +148,8 @@ fn set_replicas(known: &ServiceCatalog, backend: &Backend, others: &[&Backend]) 
     };
     let Some((service, port)) = with_port(backend) else { return };
     let all = others.iter().copied().filter_map(with_port).chain([(service, port)]);
-    let (mut usual, mut canaries) = (Vec::new(), Vec::new());
+    let mut usual = Vec::new();
+    let mut canaries = Vec::new();
     for (replica, port) in all.flat_map(|(of, port)| of.replicas.iter().map(move |one| (one, port)))
     {
         let published = replica.ports.iter().find(|(at, ..)| *at == port);
@@ -169,7 +171,8 @@ fn set_replicas(known: &ServiceCatalog, backend: &Backend, others: &[&Backend]) 
 
 /// Opens the ports that the table needs, and closes the others.
 fn sync_listeners(shared: &Arc<Shared>, table: &RoutingTable) {
-    let (http, https) = (shared.config.http_port, shared.config.https_port);
+    let http = shared.config.http_port;
+    let https = shared.config.https_port;
     let named = [(http, ListenerKind::Http), (https, ListenerKind::Https)];
     let named = named.into_iter().filter(|(port, _)| table.has_names() && *port > 0);
     // Those with a name come last: they win if both want the same port.

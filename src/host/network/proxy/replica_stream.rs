@@ -39,7 +39,8 @@ impl AsyncRead for ReplicaStream {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let (this, space) = (self.get_mut(), buffer.remaining());
+        let this = self.get_mut();
+        let space = buffer.remaining();
         if Pin::new(&mut this.stream).poll_read(cx, buffer)?.is_ready() {
             this.is_at_end = buffer.remaining() == space;
             return Poll::Ready(this.liveness.on_read(&this.stream));

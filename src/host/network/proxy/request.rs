@@ -47,7 +47,8 @@ pub(super) async fn handle_request(
     client: Arc<ClientConn>,
     request: Request<Incoming>,
 ) -> Result<Response<ResponseBody>, h2::Error> {
-    let ((mut request, body), shared) = (request.into_parts(), &*client.shared);
+    let (mut request, body) = request.into_parts();
+    let shared = &*client.shared;
     if let Some(text) = own_response(&client, request.uri.path()) {
         return Ok(text_response(StatusCode::OK, text));
     }
@@ -129,7 +130,8 @@ fn route(
         return Err(ForwardError::UnknownCoding);
     }
     let host = host(request, client.local).ok_or(ForwardError::NoHost)?;
-    let (name, path) = (host.to_str().map_err(|_| ForwardError::NoHost)?, request.uri.path());
+    let name = host.to_str().map_err(|_| ForwardError::NoHost)?;
+    let path = request.uri.path();
     let table = client.shared.table.load();
     let found = match client.port {
         Some(port) => table.ports.get(&port),

@@ -16,7 +16,8 @@ pub enum TargetEscaper {
 impl TargetEscaper {
     /// The next bytes of a request with escapes; none if they need none.
     pub fn escape(&mut self, bytes: &[u8]) -> Option<Vec<u8>> {
-        let (mut escaped, mut copied) = (Vec::new(), 0);
+        let mut escaped = Vec::new();
+        let mut copied = 0;
         for (at, byte) in bytes.iter().enumerate() {
             match (*self, byte) {
                 (Self::Done, _) => break,

@@ -58,7 +58,8 @@ impl ResponseDecoder {
         is_for_head: bool,
     ) -> Result<Option<Response<()>>, MalformedResponse> {
         let mut fields = [const { MaybeUninit::uninit() }; PROXY_HEADERS_MAX];
-        let (mut head, bytes) = (httparse::Response::new(&mut []), first(input, HEAD_BYTES_MAX));
+        let mut head = httparse::Response::new(&mut []);
+        let bytes = first(input, HEAD_BYTES_MAX);
         let seen = std::mem::replace(&mut self.searched, bytes.len());
         let is_blank = |pair: &[u8]| matches!(pair, b"\n\n" | b"\n\r");
         // Or a long head would be parsed again for each packet.
@@ -107,7 +108,8 @@ impl ResponseDecoder {
         let says = |word: &[u8]| tokens(CONNECTION).any(|token| token.eq_ignore_ascii_case(word));
         let is_old = response.version() == Version::HTTP_10;
         let mut lengths = tokens(CONTENT_LENGTH).map(decimal);
-        let (coding, length) = (tokens(TRANSFER_ENCODING).next_back(), lengths.next());
+        let coding = tokens(TRANSFER_ENCODING).next_back();
+        let length = lengths.next();
         let status = response.status().as_u16();
         // The replica may mean another end than the one that counts.
         let is_ambiguous = (coding.is_some() && length.is_some())
@@ -221,8 +223,8 @@ fn header_map(
     bytes: &[u8],
     fields: &[httparse::Header<'_>],
 ) -> Result<HeaderMap, MalformedResponse> {
-    let (copy, mut headers) =
-        (Bytes::copy_from_slice(bytes), HeaderMap::with_capacity(fields.len()));
+    let copy = Bytes::copy_from_slice(bytes);
+    let mut headers = HeaderMap::with_capacity(fields.len());
     for field in fields {
         let start =
             field.value.as_ptr().addr().saturating_sub(bytes.as_ptr().addr()).min(bytes.len());
@@ -256,8 +258,8 @@ fn chunk_size(input: &mut BytesMut) -> Result<Option<u64>, MalformedResponse> {
 }
 
 fn trailers(input: &mut BytesMut) -> Result<Option<HeaderMap>, MalformedResponse> {
-    let (mut fields, bytes) =
-        ([httparse::EMPTY_HEADER; PROXY_HEADERS_MAX], first(input, FRAMING_BYTES_MAX));
+    let mut fields = [httparse::EMPTY_HEADER; PROXY_HEADERS_MAX];
+    let bytes = first(input, FRAMING_BYTES_MAX);
     let Status::Complete((length, fields)) = httparse::parse_headers(bytes, &mut fields)? else {
         return incomplete(input, FRAMING_BYTES_MAX, "size of the trailers");
     };

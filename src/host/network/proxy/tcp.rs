@@ -58,7 +58,8 @@ async fn connect(
         Box::pin(backend.hold(shared)).await?;
     }
     let connector = Connector { backend, timeout: shared.config.timeouts.connect, client };
-    let (mut failed, mut error) = (Vec::new(), ForwardError::NoReplica);
+    let mut failed = Vec::new();
+    let mut error = ForwardError::NoReplica;
     loop {
         let now = shared.now();
         let replica = backend

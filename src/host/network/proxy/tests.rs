@@ -67,8 +67,8 @@ impl Fixture {
     /// All replicas have the same address.
     async fn with_replicas(count: u64, expose: &str, configure: impl FnOnce(&mut Config)) -> Self {
         let ip = reserve_address();
-        let (replica, directory) =
-            (TcpListener::bind((ip, 0)).await.unwrap(), tempfile::tempdir().unwrap());
+        let replica = TcpListener::bind((ip, 0)).await.unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let mut config = Config::new(
             "p1".parse().unwrap(),
             directory.path().into(),
@@ -170,7 +170,8 @@ fn start_orch(replica: SocketAddr, count: u64, expose: &str, config: Config) {
         ..Default::default()
     };
     let _ = rustls::crypto::ring::default_provider().install_default();
-    let (services, env) = (Services::default(), Env::machine());
+    let services = Services::default();
+    let env = Env::machine();
     services.apply(v1::Services { all: true, services: vec![service], ..Default::default() });
     let issuer = Arc::new(UntrustedIssuer(env.clock.clone()));
     Proxy::start(config, services, Certificates::new(issuer, None).unwrap(), &env);
@@ -362,7 +363,9 @@ async fn a_grpc_replica_may_pause_during_a_large_message_and_gets_no_pings() {
         let (mut from_server, mut to_server) = tokio::io::split(outer);
         let (mut from_proxy, mut to_proxy) = fixture.accept().await.0.into_split();
         tokio::spawn(async move { tokio::io::copy(&mut from_server, &mut to_proxy).await });
-        let (mut bytes, mut total, mut has_paused) = (vec![0; 1 << 16], 0, false);
+        let mut bytes = vec![0; 1 << 16];
+        let mut total = 0;
+        let mut has_paused = false;
         loop {
             let length = from_proxy.read(&mut bytes).await.unwrap();
             assert!(length > 0 && !bytes[..length].windows(PING.len()).any(|frame| frame == PING));
@@ -416,7 +419,8 @@ async fn the_health_check_passes_with_service_ports_alone() {
 
 #[tokio::test]
 async fn a_query_may_have_what_scripts_do_not_escape() {
-    let (target, body) = ("/<a>?q={\"a\":<1>}", "GET /<\" ");
+    let target = "/<a>?q={\"a\":<1>}";
+    let body = "GET /<\" ";
     for program in [HAPROXY, ORCH] {
         let fixture = Fixture::start(program, &[]).await;
         let mut client = fixture.client("").await;

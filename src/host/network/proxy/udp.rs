@@ -53,8 +53,8 @@ pub(super) async fn serve(shared: &Arc<Shared>, listener: UdpListener, number: u
         flows: BTreeMap::new(),
         idle_longest: VecDeque::new(),
     };
-    let (mut buffer, mut expiry) =
-        (vec![0; DATAGRAM_BYTES], tokio::time::interval(EXPIRY_INTERVAL));
+    let mut buffer = vec![0; DATAGRAM_BYTES];
+    let mut expiry = tokio::time::interval(EXPIRY_INTERVAL);
     expiry.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         let received = tokio::select! {
@@ -127,8 +127,9 @@ impl UdpPort<'_> {
     }
 
     fn open(&mut self, backend: &Arc<Backend>, peer: UdpPeer) -> Result<UdpFlow, ForwardError> {
-        let (shared, from, max) =
-            (self.shared, peer.address.ip().to_canonical(), backend.exposed.max_requests);
+        let shared = self.shared;
+        let from = peer.address.ip().to_canonical();
+        let max = backend.exposed.max_requests;
         rules::admit(shared, backend, from)?;
         // Senders can be forged, so flows leave half of all connections to TCP.
         if self.flows.len() >= max as usize

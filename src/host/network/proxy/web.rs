@@ -97,7 +97,8 @@ async fn addresses(
 ) -> io::Result<AddressPair> {
     let canonical =
         |address: SocketAddr| SocketAddr::new(address.ip().to_canonical(), address.port());
-    let (mut pair, sender) = ((from, stream.local_addr()?), from.ip().to_canonical());
+    let mut pair = (from, stream.local_addr()?);
+    let sender = from.ip().to_canonical();
     if shared.config.proxy_protocol && shared.config.trusts(sender) {
         let stated = proxy_protocol::read(stream).await.inspect_err(|error| {
             if error.kind() == io::ErrorKind::Other {
@@ -154,7 +155,8 @@ async fn open(
 }
 
 async fn http(client: Arc<ClientConn>, stream: Connection) {
-    let (shared, timeouts) = (&client.shared, client.shared.config.timeouts);
+    let shared = &client.shared;
+    let timeouts = client.shared.config.timeouts;
     let mut builder = Builder::new(TokioExecutor::new());
     builder
         .http1()

@@ -67,7 +67,8 @@ impl ProxyWorker {
             runtime.block_on(async {
                 while let Some(accepted) = accepted.recv().await {
                     let Some(shared) = shared.upgrade() else { return };
-                    let (tasks, count) = (shared.tasks.clone(), count.clone());
+                    let tasks = shared.tasks.clone();
+                    let count = count.clone();
                     tasks.spawn(async move {
                         web::serve(shared, number, accepted).await;
                         count.fetch_sub(1, Relaxed);

@@ -53,8 +53,8 @@ fn a_service_address_leads_members_and_callers_to_ready_members() {
         let listener = at.0.enter(|| TcpListener::bind((at.1, 80))).unwrap();
         c.serve_by(&[member]);
         for number in [2, 4] {
-            let (client, (server, seen)) =
-                (c.call(number, SERVICE).unwrap(), listener.accept().unwrap());
+            let client = c.call(number, SERVICE).unwrap();
+            let (server, seen) = listener.accept().unwrap();
             assert_eq!(seen.ip(), c.at(0, number).1);
             open.push([client, server]);
         }
@@ -93,7 +93,8 @@ fn connections_are_spread_and_a_udp_socket_follows_its_service() {
 #[test]
 fn a_process_outside_the_container_gets_no_rules() {
     let c = Cluster::start();
-    let (resident, other) = (c.open(2), c.at(0, 3).1);
+    let resident = c.open(2);
+    let other = c.at(0, 3).1;
     let process = Some(ContainerProcess { pid: resident.0.id(), redirects_dns: false });
     c.on(0, |overlay| overlay.attach(other, "02:00:00:00:01:03", process));
     assert_eq!(*c.overlays[0].service_users().lock().unwrap(), [c.at(0, 2).1].into());

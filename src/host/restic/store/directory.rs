@@ -93,7 +93,8 @@ impl DirectoryStore {
             StoreRequest::List(_) => list(path, &mut reply.files)?,
             StoreRequest::Read(_, range) => {
                 let Some(mut file) = unless_missing(File::open(path))? else { return Ok(reply) };
-                let ((offset, length), mut bytes) = (range.unwrap_or((0, u32::MAX)), Vec::new());
+                let (offset, length) = range.unwrap_or((0, u32::MAX));
+                let mut bytes = Vec::new();
                 file.seek(SeekFrom::Start(offset.into()))?;
                 file.take(FILE_BYTES_MAX.min(length.into())).read_to_end(&mut bytes)?;
                 reply.contents = Some(bytes.into());

@@ -15,14 +15,16 @@ use super::{FILE_BYTES_MAX, FileStore, StoreReply, StoreRequest};
 use crate::outcome;
 
 pub(crate) fn receive<T: DeserializeOwned>(max: u64) -> io::Result<T> {
-    let (mut length, mut bytes) = ([0; 8], Vec::new());
+    let mut length = [0; 8];
+    let mut bytes = Vec::new();
     io::stdin().read_exact(&mut length)?;
     io::stdin().take(u64::from_be_bytes(length).min(max)).read_to_end(&mut bytes)?;
     orch_rpc::unpack(&bytes).map_err(io::Error::other)
 }
 
 fn send(message: &impl Serialize) -> io::Result<()> {
-    let (bytes, mut output) = (orch_rpc::pack(message).map_err(io::Error::other)?, io::stdout());
+    let bytes = orch_rpc::pack(message).map_err(io::Error::other)?;
+    let mut output = io::stdout();
     output.write_all(&(bytes.len() as u64).to_be_bytes())?;
     output.write_all(&bytes)?;
     output.flush()
@@ -51,7 +53,8 @@ impl FileStore for RelayedStore {
 
 /// Answers until the other worker is gone, and then removes the locks that it has left.
 pub(crate) fn serve(path: &Path) -> WorkerReply {
-    let (store, mut locks) = (DirectoryStore(path.to_owned()), BTreeSet::new());
+    let store = DirectoryStore(path.to_owned());
+    let mut locks = BTreeSet::new();
     while let Ok(request) = receive(FILE_BYTES_MAX) {
         if let StoreRequest::Write(path, _) = &request
             && path.starts_with("locks/")

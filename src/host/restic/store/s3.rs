@@ -60,9 +60,12 @@ impl S3Store {
     }
 
     fn sign(&self, request: &StoreRequest, page: Option<&str>) -> io::Result<EgressRequest> {
-        let (bucket, key) = (&self.bucket, self.credentials.as_ref());
+        let bucket = &self.bucket;
+        let key = self.credentials.as_ref();
         let object = format!("{}{}", self.prefix, request.verb_and_path().1);
-        let (mut header, mut body, mut bytes) = (None, None, 0);
+        let mut header = None;
+        let mut body = None;
+        let mut bytes = 0;
         let (method, url) = match request {
             StoreRequest::List(_) => {
                 let mut action = bucket.list_objects_v2(key);
@@ -136,7 +139,8 @@ impl S3Store {
     }
 
     fn answer(&self, request: &StoreRequest) -> io::Result<StoreReply> {
-        let (mut reply, mut next) = (StoreReply::default(), None);
+        let mut reply = StoreReply::default();
+        let mut next = None;
         loop {
             let body = self.send(request, next.as_deref())?;
             if !matches!(request, StoreRequest::List(_)) {
@@ -160,7 +164,8 @@ impl S3Store {
 
 impl FileStore for S3Store {
     fn call(&self, request: &StoreRequest) -> io::Result<StoreReply> {
-        let ((verb, name), bucket) = (request.verb_and_path(), self.bucket.name());
+        let (verb, name) = request.verb_and_path();
+        let bucket = self.bucket.name();
         self.answer(request).map_err(|error| {
             io::Error::other(format!("can't {verb} {name:.18} in bucket {bucket}: {error}"))
         })

@@ -51,7 +51,8 @@ impl Tally {
 
     /// 0 without any detection, 100 at best; none without windows.
     pub(super) fn score(self) -> Option<f64> {
-        let (windows, missed) = (self.windows as f64, (self.windows - self.detected) as f64);
+        let windows = self.windows as f64;
+        let missed = (self.windows - self.detected) as f64;
         (self.windows > 0).then(|| 100.0 * (self.points - missed + windows) / (2.0 * windows))
     }
 }

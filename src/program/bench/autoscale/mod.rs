@@ -64,7 +64,8 @@ pub(crate) fn run(dir: Option<&Path>, context: &BenchContext<'_>) -> Outcome {
     let mut rows = dir.map(compare_files).transpose().map_err(failed)?.unwrap_or_default();
     rows.extend(generated(9).iter().flat_map(|(name, demand)| compare(name, demand)));
     list(&rows, &["LOAD", "SCALER", "MINUTES OVERLOADED", "REPLICA HOURS"], context, |row| {
-        let (minutes, hours) = (row.overloaded_minutes, row.replica_hours);
+        let minutes = row.overloaded_minutes;
+        let hours = row.replica_hours;
         vec![
             row.load.clone(),
             row.scaler.to_owned(),

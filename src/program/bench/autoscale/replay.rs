@@ -47,14 +47,20 @@ impl Hpa {
 /// days are not counted. `demand` is in reservations, for each second.
 pub(super) fn replay(demand: &[f64], contender: Contender, pace: [PaceLimit; 2]) -> (f64, f64) {
     let mean = |values: &[f64]| values.iter().sum::<f64>() / values.len() as f64;
-    let (mut hpa, mut filter) = (Hpa::default(), LoadFilter::default());
-    let (mut stabilizer, mut predicted) = (Stabilizer::default(), 0);
+    let mut hpa = Hpa::default();
+    let mut filter = LoadFilter::default();
+    let mut stabilizer = Stabilizer::default();
+    let mut predicted = 0;
     let mut ready_at = vec![0; BOUNDS.0 as usize];
-    let (mut each, mut totals, mut history) = (Vec::new(), Vec::new(), Vec::new());
-    let (mut overloaded, mut seconds) = (0_u32, 0.0);
+    let mut each = Vec::new();
+    let mut totals = Vec::new();
+    let mut history = Vec::new();
+    let mut overloaded = 0_u32;
+    let mut seconds = 0.0;
     for (now, demand) in demand.iter().enumerate() {
         let ready_for = |time: usize| ready_at.partition_point(|at| at + time <= now) as u32;
-        let (current, ready) = (ready_at.len() as u32, ready_for(0));
+        let current = ready_at.len() as u32;
+        let ready = ready_for(0);
         let load = (demand / f64::from(ready)).min(BURST) / TARGET;
         each.push(load);
         totals.push(load * f64::from(ready));
@@ -74,7 +80,8 @@ pub(super) fn replay(demand: &[f64], contender: Contender, pace: [PaceLimit; 2])
         }
         let next = if contender != Contender::Hpa {
             // A sample of 2 s, which waits 2 s for its heartbeat.
-            let (end, measured) = (now - now % 2 - 2, ready_for(WARM_UP_MS as usize / 1000));
+            let end = now - now % 2 - 2;
+            let measured = ready_for(WARM_UP_MS as usize / 1000);
             let total = mean(&each[end - 2..end]) * f64::from(measured);
             let load = filter.apply(ServiceLoad { total, measured, missing: ready - measured });
             stabilizer.step(now as u64 * 1000, current, load.replicas(current), pace).max(predicted)

@@ -95,8 +95,10 @@ pub(super) fn place(name: &str, rows: impl Iterator<Item = PlacementRow>) -> Vec
     let command = |rows: &[PlacementRow]| {
         let mut placements = Placements::default();
         for (index, node, step) in rows.iter().copied() {
-            let (job, node) = (job(name), parsed(&format!("n{node}")));
-            let (ports, gpus) = (Vec::new(), Vec::new());
+            let job = job(name);
+            let node = parsed(&format!("n{node}"));
+            let ports = Vec::new();
+            let gpus = Vec::new();
             placements.push(Placement {
                 job,
                 version: 1,
@@ -198,7 +200,8 @@ impl StateBuilder {
     pub(super) fn fleet(&mut self) {
         self.begin_with("fleet", |cluster| {
             cluster.add_nodes();
-            let (replicas, nodes) = (cluster.size(100_000), cluster.size(5000));
+            let replicas = cluster.size(100_000);
+            let nodes = cluster.size(5000);
             let keys = "command: x, volumes: ['data:/data'], disconnect: { replace_after: 1m }";
             cluster.apply([submit(spec(&format!(
                 "{{ job: web, image: a, replicas: {replicas}, {keys} }}"

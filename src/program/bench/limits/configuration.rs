@@ -29,7 +29,8 @@ use crate::state::variables::VariableEdit;
 pub(super) const CASES: &[Case] = &[
     case("a variable that none of 10,000 jobs reads, beside 100,000", |cluster| {
         readers(cluster);
-        let (project, path) = (parsed(PROJECT), parsed("app/other"));
+        let project = parsed(PROJECT);
+        let path = parsed("app/other");
         vec![Command::PutVariable { project, path, value: Vec::new(), if_index: None }]
     }),
     case("a variable that 10,000 jobs read", |cluster| {
@@ -50,7 +51,8 @@ pub(super) const CASES: &[Case] = &[
     })
     .refused(),
     case("a full entry", |cluster| {
-        let (project, path) = (|| parsed(PROJECT), |number| parsed(&format!("k{number}")));
+        let project = || parsed(PROJECT);
+        let path = |number| parsed(&format!("k{number}"));
         let put = |number| Command::PutVariable { project: project(), path: path(number), value: vec![0; 512], if_index: None };
         cluster.apply(cluster.full_entry(put));
         cluster.full_entry(|number| Command::DeleteVariable { project: project(), path: path(number), if_index: None })
@@ -182,7 +184,8 @@ fn reserve(id: usize) -> Command {
 
 fn put_secret(version: u64) -> Command {
     let id = SecretId { project: parsed(PROJECT), name: parsed("password") };
-    let (key, data) = (vec![1; 9], vec![0; 64]);
+    let key = vec![1; 9];
+    let data = vec![0; 64];
     let version = SecretVersion { version, at: Timestamp(0), by: String::new(), key, data };
     SecretChange::Put { id, version }.into()
 }
@@ -210,7 +213,8 @@ fn readers(cluster: &mut StateBuilder) {
             put_secret(1),
         ]);
         cluster.apply((0..cluster.size(100_000)).map(|number| {
-            let (project, path) = (parsed(PROJECT), parsed(&format!("app/k{number}")));
+            let project = parsed(PROJECT);
+            let path = parsed(&format!("app/k{number}"));
             Command::PutVariable { project, path, value: b"1".to_vec(), if_index: None }
         }));
         cluster

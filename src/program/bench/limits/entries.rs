@@ -14,7 +14,9 @@ pub(super) fn apply(
     commands: &[Command],
     mut each: impl FnMut(&mut dyn FnMut()),
 ) -> Result<State, String> {
-    let (mut state, mut refusal, mut max) = (state.clone(), None, usize::MAX);
+    let mut state = state.clone();
+    let mut refusal = None;
+    let mut max = usize::MAX;
     let mut waiting: VecDeque<Vec<u8>> = commands.iter().flat_map(encoded).collect();
     while !waiting.is_empty() || state.backlog() > 0 {
         if waiting.is_empty() {
@@ -27,7 +29,8 @@ pub(super) fn apply(
             }
             writer.push(request);
         }
-        let (count, entry) = (writer.len(), writer.finish());
+        let count = writer.len();
+        let entry = writer.finish();
         let mut replies: Vec<Result<Reply, Rejected>> = Vec::new();
         each(&mut || {
             // Readers keep the state before the entry, so that it copies what it changes.

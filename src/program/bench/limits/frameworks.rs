@@ -21,7 +21,8 @@ const VARIABLE_BYTES: usize = 32;
 
 pub(super) const CASES: &[Case] = &[
     case("100 subscriptions beside 9,900 frameworks and jobs of their name", |cluster| {
-        let (all, new) = (cluster.size(FRAMEWORKS_MAX), cluster.size(PROJECT_FRAMEWORKS_MAX));
+        let all = cluster.size(FRAMEWORKS_MAX);
+        let new = cluster.size(PROJECT_FRAMEWORKS_MAX);
         let service = spec("{ job: web, command: x }");
         for number in new..all {
             let project = format!("p{}", number / PROJECT_FRAMEWORKS_MAX);

@@ -136,7 +136,8 @@ pub(super) const CASES: &[Case] = &[
     }),
     case("a job of 1 MiB with 20 versions", |cluster| {
         cluster.begin_with("large", large_versions);
-        let (spec, if_version) = (Arc::new(large(cluster, "resized")), JOB_VERSIONS_KEPT as u64);
+        let spec = Arc::new(large(cluster, "resized"));
+        let if_version = JOB_VERSIONS_KEPT as u64;
         vec![Command::ResizeJob { spec, if_version, marathon: None }]
     }),
     case("100 times a job with 100,000 replicas", |cluster| {
@@ -171,7 +172,8 @@ pub(super) const CASES: &[Case] = &[
         cluster.apply([Command::CompleteDeployment { deployment: first }, submit(next)]);
         let deployment = cluster.deployment("web");
         let steps = cluster.state.deployment(deployment).and_then(|one| one.running_steps());
-        let (round, decision) = (steps.expect("steps").round, StepDecision::Fail("errors".into()));
+        let round = steps.expect("steps").round;
+        let decision = StepDecision::Fail("errors".into());
         vec![StepChange { deployment, round, decision, report: None }.into()]
     }),
     case("the revert of 100,000 replicas", |cluster| {
@@ -179,18 +181,21 @@ pub(super) const CASES: &[Case] = &[
         let mut next = web(cluster);
         next.tasks[0].command = vec!["other".to_owned()];
         cluster.apply([submit(next)]);
-        let (deployment, reason) = (cluster.deployment("web"), "".into());
+        let deployment = cluster.deployment("web");
+        let reason = "".into();
         vec![Command::FailDeployment { deployment, reason, revert: true }]
     }),
     case("100,000 replicas on 5,000 nodes", |cluster| {
         cluster.add_nodes();
-        let (replicas, nodes) = (cluster.size(100_000), cluster.size(5000));
+        let replicas = cluster.size(100_000);
+        let nodes = cluster.size(5000);
         cluster.apply([submit(spec(&format!("{{ job: web, image: a, replicas: {replicas} }}")))]);
         place("web", (0..replicas).map(|index| (index as u32, index % nodes, None)))
     }),
     case("a gang of 1,000 runs that avoids 100,000 replicas", |cluster| {
         cluster.fleet();
-        let (runs, free) = (cluster.size(1000), 5000);
+        let runs = cluster.size(1000);
+        let free = 5000;
         let keys = format!("completions: {runs}, gang: true, placement: {{ avoid: web }}");
         let gang = submit(spec(&format!("{{ job: gang, image: a, {keys} }}")));
         cluster.apply([Command::RegisterNode { spec: node(free) }, gang]);
@@ -214,7 +219,8 @@ pub(super) const CASES: &[Case] = &[
         cluster.fleet();
         cluster.apply([Command::StopJob { job: job("web"), purge: true }]);
         cluster.report_all(AllocStatus::Stopped);
-        let (allocs, replies_before) = (Vec::new(), Timestamp(0));
+        let allocs = Vec::new();
+        let replies_before = Timestamp(0);
         vec![Command::CollectGarbage { allocs, jobs: vec![job("web")], replies_before }]
     }),
     case("a full command", |cluster| {
@@ -361,10 +367,8 @@ fn exposed(domain: &str, ports: usize) -> JobSpec {
         let hosts = joined(64, ", ", |number| format!("h{number}.p{port}.{domain}.example"));
         format!("p{port}: {{ host: [{hosts}], path: [{paths}] }}")
     };
-    let (expose, ports) = (
-        joined(ports, ", ", of_port),
-        joined(ports, ", ", |port| format!("p{port}: {}", 1000 + port)),
-    );
+    let expose = joined(ports, ", ", of_port);
+    let ports = joined(ports, ", ", |port| format!("p{port}: {}", 1000 + port));
     spec(&format!(
         "{{ job: web, image: a, replicas: 1, ports: {{ {ports} }}, expose: {{ {expose} }} }}"
     ))

@@ -91,7 +91,8 @@ pub fn run(options: &Options) -> Result<Vec<LimitsRow>, String> {
         let error = again.args(std::env::args_os().skip(1)).env(PURGE_DELAY, "0").exec();
         return Err(format!("can't start this program again: {error}"));
     }
-    let (mut cluster, mut rows) = (StateBuilder::new(options.divisor), Vec::new());
+    let mut cluster = StateBuilder::new(options.divisor);
+    let mut rows = Vec::new();
     for case in cases().filter(|case| case.input.contains(&options.only)) {
         let (state, commands) = cluster.prepare(case);
         let command = commands.first().map_or("", Command::as_str);

@@ -66,8 +66,8 @@ pub(super) const CASES: &[Case] = &[
         let if_index = cluster.state.pools().all().next().map_or(0, |pool| pool.index);
         let mut decision = PoolDecision { if_index, ..PoolDecision::default() };
         for number in 0..cluster.size(POOL_NODES_MAX) {
-            let (name, request) =
-                (format!("w-{number}"), ProviderRequest { revision: 1, accepted_at: None });
+            let name = format!("w-{number}");
+            let request = ProviderRequest { revision: 1, accepted_at: None };
             decision.status.stopping.insert(parsed(&name), request);
             decision.events.push((PoolEvent::Overdue, name));
         }
@@ -125,7 +125,8 @@ pub(super) const CASES: &[Case] = &[
             let project = Some(parsed(&format!("p{}", number % 10)));
             RoleChange::Bind(RoleBinding { role: parsed("viewer"), subject, project }).into()
         };
-        let (all, last) = (cluster.size(BINDINGS_MAX), cluster.size(100));
+        let all = cluster.size(BINDINGS_MAX);
+        let last = cluster.size(100);
         cluster.apply((0..all - last).map(bind));
         (all - last..all).map(bind).collect()
     }),
@@ -244,7 +245,8 @@ fn upload(cluster: &mut StateBuilder) -> (Vec<Command>, Command) {
 /// Creates znodes, which are ephemeral if the caller has a session.
 fn create_znodes(caller: ZkCaller, prefix: &str, count: usize) -> Command {
     let create = |number| {
-        let (path, flags) = (&format!("/{prefix}-{number}"), i32::from(caller.session != 0));
+        let path = &format!("/{prefix}-{number}");
+        let flags = i32::from(caller.session != 0);
         let body =
             CreateRequest { path, data: Some(&[0; 256]), acl: vec![Acl::open()], flags }.to_bytes();
         ZkRequest::Op { caller: 0, op: Op::Create.number(), body }
@@ -256,8 +258,11 @@ fn create_znodes(caller: ZkCaller, prefix: &str, count: usize) -> Command {
 /// The next plan, which writes as many apps as one can; `version` is the one that they have.
 fn apps(cluster: &StateBuilder, version: u64) -> Command {
     let app = spec(&format!("{{ job: a, image: 'a:{version}', replicas: 1 }}"));
-    let (number, at) = (version + 1, Timestamp(version));
-    let (kind, json, unmet) = (DefinitionKind::App, "{}".into(), Vec::new());
+    let number = version + 1;
+    let at = Timestamp(version);
+    let kind = DefinitionKind::App;
+    let json = "{}".into();
+    let unmet = Vec::new();
     let declaration =
         Declaration { kind, json, version: at, configured_at: at, unmet, plan: Some(number) };
     let write = |app_number: usize| {
@@ -269,8 +274,9 @@ fn apps(cluster: &StateBuilder, version: u64) -> Command {
         };
         let depends_on = (app_number.saturating_sub(10)..app_number).map(need).collect();
         let spec = JobSpec { depends_on, ..named(&app, &format!("a{app_number}")) };
-        let (id, job, declaration) =
-            (format!("/{}", spec.name), spec.id(), Arc::new(declaration.clone()));
+        let id = format!("/{}", spec.name);
+        let job = spec.id();
+        let declaration = Arc::new(declaration.clone());
         let after = TargetVersion {
             spec: Arc::new(spec),
             declaration,

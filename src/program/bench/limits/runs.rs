@@ -58,7 +58,8 @@ pub(super) const CASES: &[Case] = &[
             .apply([submit(spec(&format!("{{ job: web, steps: {{ {steps} }} }}"))), start("web")]);
         place_all(cluster, "web");
         cluster.report_all(AllocStatus::Complete);
-        let (step, by) = ("go".to_owned(), String::new());
+        let step = "go".to_owned();
+        let by = String::new();
         vec![change(RunChange::Answer {
             run: first("web"),
             step,
@@ -103,7 +104,8 @@ pub(super) const CASES: &[Case] = &[
         let mut command = report(parsed("n0"), &live, AllocStatus::Running);
         if let Command::ReportAllocs { reports, .. } = &mut command {
             for task in reports.iter_mut().flat_map(|one| one.tasks.values_mut()) {
-                let (name, text) = ("a".to_owned(), "?".repeat(4095));
+                let name = "a".to_owned();
+                let text = "?".repeat(4095);
                 task.question = Some(Box::new(StepQuestion { number: 1, name, text }));
             }
         }
@@ -134,7 +136,8 @@ pub(super) const CASES: &[Case] = &[
     case("raise a budget that 10,000 cells wait for", |cluster| {
         budgeted_run(cluster, 0);
         let limits = parse_usage("cost=10000").0;
-        let (run, step) = (first("web"), Some("s0".to_owned()));
+        let run = first("web");
+        let step = Some("s0".to_owned());
         vec![BudgetChange::Raise { run, step, limits, by: String::new() }.into()]
     }),
     case("count the spending of 10,000 attempts", |cluster| {
@@ -193,7 +196,8 @@ pub(super) const CASES: &[Case] = &[
         cluster.apply(
             (0..cluster.size(10_000)).map(|number| submit(named(&one, &format!("j{number}")))),
         );
-        let (project, path) = (parsed(PROJECT), parsed("go"));
+        let project = parsed(PROJECT);
+        let path = parsed("go");
         vec![Command::PutVariable { project, path, value: Vec::new(), if_index: None }]
     }),
     case("2,048 cells of a step of 500 KiB with expressions", |cluster| {

@@ -14,7 +14,8 @@ const BYTES_MAX: u64 = 100_000_000;
 
 /// The allocations of each entry of a case.
 fn entries(cluster: &mut StateBuilder, case: &Case) -> (&'static str, Vec<AllocationInfo>) {
-    let ((state, commands), mut entries) = (cluster.prepare(case), Vec::new());
+    let (state, commands) = cluster.prepare(case);
+    let mut entries = Vec::new();
     apply(case, &state, &commands, |entry| entries.push(allocation_counter::measure(entry)))
         .unwrap();
     (commands[0].as_str(), entries)
@@ -26,7 +27,8 @@ fn case_of(input: &str) -> &'static Case {
 
 #[test]
 fn every_command_has_a_case_and_no_entry_is_too_much() {
-    let (mut cluster, mut covered) = (StateBuilder::new(20), BTreeSet::new());
+    let mut cluster = StateBuilder::new(20);
+    let mut covered = BTreeSet::new();
     for case in cases() {
         let (command, entries) = entries(&mut cluster, case);
         let variant = if command.contains("_volume") { "change_volumes" } else { command };
@@ -64,7 +66,8 @@ fn ten_times_the_input_takes_at_most_twelve_times_the_work() {
 }
 
 fn assert_linear(inputs: &[&str], divisor: usize) {
-    let (mut small, mut large) = (StateBuilder::new(10 * divisor), StateBuilder::new(divisor));
+    let mut small = StateBuilder::new(10 * divisor);
+    let mut large = StateBuilder::new(divisor);
     for input in inputs {
         let [small, large] = [&mut small, &mut large].map(|cluster| {
             let (_, entries) = entries(cluster, case_of(input));

@@ -32,7 +32,8 @@ pub(super) const CASES: &[Case] = &[
     }),
     case("a limit for the subjects of 1,000,000 messages", |cluster| {
         fill(cluster);
-        let (size, max_per_subject) = (FORMAT_3_TOPIC_BYTES_MAX, Some(1));
+        let size = FORMAT_3_TOPIC_BYTES_MAX;
+        let max_per_subject = Some(1);
         let spec = Arc::new(TopicSpec { size, max_per_subject, ..TopicSpec::named("orders") });
         vec![TopicChange::Put { topic: topic(), spec, mode: PutMode::Update }.into()]
     }),

@@ -41,9 +41,11 @@ pub(super) const CASES: &[Case] = &[
     case("record the backup of 64 volumes that 128 jobs share", |cluster| {
         add_members(cluster, MOVE_VOLUMES_MAX);
         let id = BackupId { project: parsed(PROJECT), name: parsed("nightly") };
-        let (spec, sealed) = (BackupSpec::example().into(), RawBytes(Vec::new()));
+        let spec = BackupSpec::example().into();
+        let sealed = RawBytes(Vec::new());
         cluster.apply([BackupAction::Put { spec, sealed, start: true }.on(&id)]);
-        let (run, at) = (cluster.state.stamp().index, cluster.state.stamp().at);
+        let run = cluster.state.stamp().index;
+        let at = cluster.state.stamp().at;
         let saved = |(volume, identity)| SavedCopy {
             volume,
             identity,
@@ -111,7 +113,9 @@ fn full_node(cluster: &mut StateBuilder) {
 }
 
 fn start() -> Command {
-    let (project, from, to) = (parsed(PROJECT), parsed("n0"), parsed("n1"));
+    let project = parsed(PROJECT);
+    let from = parsed("n0");
+    let to = parsed("n1");
     let order =
         MoveOrder { project, volume: volume(0).0, from, to, bandwidth: None, is_for_drain: false };
     MoveChange::Start(order).into()

@@ -121,7 +121,8 @@ impl FrameworkClient {
             .map_err(|_| timed_out("the answer to SUBSCRIBE"))?
             .map_err(BenchError::api)?;
         let Some(stream_id) = stream.headers().get(STREAM_ID).cloned() else {
-            let (status, text) = (stream.status(), stream.text().await.unwrap_or_default());
+            let status = stream.status();
+            let text = stream.text().await.unwrap_or_default();
             return Err(BenchError::Api(format!("SUBSCRIBE: {status}: {text}")));
         };
         Ok(Self {
@@ -165,7 +166,8 @@ impl FrameworkClient {
         let offers: Vec<_> = held.iter().map(|id| format!(r#"{{"value":"{id}"}}"#)).collect();
         let agent = id_field("agent_id", node);
         let task = |task| format!("{{{},{agent},{TASK_FIELDS}}}", id_field("task_id", task));
-        let (offers, tasks) = (offers.join(","), tasks.map(task).collect::<Vec<_>>().join(","));
+        let offers = offers.join(",");
+        let tasks = tasks.map(task).collect::<Vec<_>>().join(",");
         let launch = format!(r#"{{"type":"LAUNCH","launch":{{"task_infos":[{tasks}]}}}}"#);
         let fields = format!(
             r#""offer_ids":[{offers}],"operations":[{launch}],"filters":{{"refuse_seconds":0}}"#
@@ -179,7 +181,8 @@ impl FrameworkClient {
     }
 
     fn request(&self, call: &str, fields: &str) -> RequestBuilder {
-        let (id, kind) = (id_field("framework_id", &self.id), call.to_ascii_uppercase());
+        let id = id_field("framework_id", &self.id);
+        let kind = call.to_ascii_uppercase();
         self.http
             .post(self.url.clone())
             .header(CONTENT_TYPE, JSON)
@@ -266,7 +269,8 @@ impl FrameworkClient {
             }
         }
         if let (Some(uuid), Some(agent)) = (status.uuid, status.agent_id) {
-            let (task, agent) = (id_field("task_id", task), id_field("agent_id", agent.value));
+            let task = id_field("task_id", task);
+            let agent = id_field("agent_id", agent.value);
             self.unsent_acknowledgements.push_back(format!(r#"{task},{agent},"uuid":"{uuid}""#));
         }
         Ok(())

@@ -77,7 +77,8 @@ async fn kill(
 ) -> Result<FigureRow, BenchError> {
     let mut times = Vec::new();
     for task in (0..args.tasks).step_by(args.tasks.div_ceil(KILLS).max(2) as usize) {
-        let (begin, wanted) = (Instant::now(), framework.offered_total + TASK_CPU_MILLI);
+        let begin = Instant::now();
+        let wanted = framework.offered_total + TASK_CPU_MILLI;
         framework.kill(task);
         framework.until("an offer of freed capacity", |now| now.offered_total >= wanted).await?;
         times.push(millis(begin));
@@ -90,7 +91,8 @@ async fn kill(
 async fn place_jobs(api: &ClusterClient) -> Result<FigureRow, BenchError> {
     let mut times = Vec::new();
     for number in 0..ORDINARY_JOBS {
-        let (begin, job) = (Instant::now(), format!("ordinary-{number}"));
+        let begin = Instant::now();
+        let job = format!("ordinary-{number}");
         let resources = json!({ "cpu": 0.1, "memory": "32Mi" });
         api.submit(&json!({ "job": job, "command": ["serve"], "resources": resources })).await?;
         while api.replicas(&job).await?.is_empty() {

@@ -41,7 +41,8 @@ pub(crate) async fn run(args: &MesosBenchArgs) -> Result<Vec<FigureRow>, BenchEr
 
 /// Checks that no task has two allocations, and that `expected` tasks are left.
 fn check(state: &State, expected: usize) -> Result<(), BenchError> {
-    let (mut seen, mut active) = (BTreeSet::new(), 0);
+    let mut seen = BTreeSet::new();
+    let mut active = 0;
     for alloc in state.allocs() {
         let Some(task) = alloc.framework_task() else { continue };
         if !seen.insert(task) {

@@ -68,7 +68,8 @@ impl SimulatedLeader {
             let script = script.clone();
             tokio::spawn(async move {
                 while let Ok((stream, _)) = listener.accept().await {
-                    let (script, begun) = (script.clone(), begun.clone());
+                    let script = script.clone();
+                    let begun = begun.clone();
                     tokio::spawn(async move {
                         // Ends when the observer disconnects.
                         let _ = script.serve(stream, begun).await;
@@ -110,19 +111,23 @@ impl LeaderScript {
             Self { nodes, messages: Vec::new(), ends: Vec::with_capacity(count), rate };
         let mut versions = vec![0; script.nodes.count];
         for place in 0..count {
-            let (zxid, nodes) = (script.zxid(place), &script.nodes);
+            let zxid = script.zxid(place);
+            let nodes = &script.nodes;
             let (path, txn);
             if place % CREATE_EVERY == 0 {
                 path =
                     format!("{}/c{place:08}", nodes.parent(place / CREATE_EVERY % nodes.parents()));
-                let (data, acl) = (Some(nodes.value.as_slice()), vec![Acl::open()]);
-                let (kind, parent_cversion) = (CreateKind::Persistent, -1);
+                let data = Some(nodes.value.as_slice());
+                let acl = vec![Acl::open()];
+                let kind = CreateKind::Persistent;
+                let parent_cversion = -1;
                 txn = Txn::Create(CreateTxn { path: &path, data, acl, kind, parent_cversion });
             } else {
                 let number = place * STEP % nodes.count;
                 versions[number] += 1;
                 path = nodes.path(number);
-                let (data, version) = (Some(nodes.value.as_slice()), versions[number]);
+                let data = Some(nodes.value.as_slice());
+                let version = versions[number];
                 txn = Txn::SetData(SetDataTxn { path: &path, data, version });
             }
             let op = if place % CREATE_EVERY == 0 { Op::Create } else { Op::SetData }.number();
@@ -131,7 +136,8 @@ impl LeaderScript {
             let mut transaction = Transaction { header, txn, digest: None };
             let chunk = Some(transaction.to_bytes().as_slice()).to_bytes();
             import.add_transactions(&chunk).map_err(MigrateError::Setup)?;
-            let (version, digest) = (digest::VERSION, import.tree.digest().cast_signed());
+            let version = digest::VERSION;
+            let digest = import.tree.digest().cast_signed();
             transaction.digest = Some(TxnDigest { version, digest });
             let bytes = transaction.to_bytes();
             script.messages.extend(message(quorum::INFORM, zxid, Some(&bytes)));
@@ -186,7 +192,8 @@ impl LeaderScript {
                     }
                 }
             };
-            let (mut sent, mut from) = (0, 0);
+            let mut sent = 0;
+            let mut from = 0;
             while sent < self.ends.len() {
                 let since = begin.elapsed();
                 let due = ((since.as_secs_f64() * self.rate) as usize).min(self.ends.len());

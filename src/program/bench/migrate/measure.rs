@@ -18,7 +18,8 @@ pub(super) async fn measure(
     drive: impl AsyncFn() -> Result<Vec<CommittedTransaction>, MigrateError>,
     say: &dyn Fn(&str),
 ) -> Result<Vec<FigureRow>, MigrateError> {
-    let (mut alone, mut copied) = (Vec::new(), Vec::new());
+    let mut alone = Vec::new();
+    let mut copied = Vec::new();
     let mut sent = StreamStats::default();
     let mut latest: Option<ImportServer> = None;
     let runs = options.runs.max(1);
@@ -54,8 +55,8 @@ pub(super) async fn measure(
     let status = side.status().ok_or_else(|| setup("the import no longer exists"))?;
     side.stop().await;
 
-    let (reading, copying) =
-        (distribution("time to read the stream", "s", alone), distribution(COPY, "s", copied));
+    let reading = distribution("time to read the stream", "s", alone);
+    let copying = distribution(COPY, "s", copied);
     let ratio = copying.value / reading.value;
     let mut rows = vec![
         figure("znodes in the stream", "", sent.rows as f64),

@@ -85,7 +85,8 @@ impl TreeLayout {
         zxid: i64,
         mut put: impl FnMut(Vec<u8>) -> Result<(), E>,
     ) -> Result<usize, E> {
-        let (mut chunks, mut bytes) = (RowChunker::default(), 0);
+        let mut chunks = RowChunker::default();
+        let mut bytes = 0;
         self.rows(0..self.total(), zxid, |row| {
             bytes += row.path.len() + row.data.map_or(0, <[u8]>::len);
             match chunks.add(&SnapshotRow::Node(row))? {

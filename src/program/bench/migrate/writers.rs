@@ -66,7 +66,8 @@ impl EnsembleTree {
                 .await
                 .map(drop)
         };
-        let (create, nodes) = (&create, &self.nodes);
+        let create = &create;
+        let nodes = &self.nodes;
         create(nodes.top.clone(), b"").await?;
         let parents = stream::iter((0..nodes.parents()).map(|number| nodes.parent(number)));
         parents
@@ -89,7 +90,8 @@ impl EnsembleTree {
             Err(ClientError::Refused(ErrorCode::NoNode)) => Ok(()),
             deleted => deleted,
         };
-        let (delete, nodes) = (&delete, &self.nodes);
+        let delete = &delete;
+        let nodes = &self.nodes;
         let paths = stream::iter((0..nodes.count).map(|number| nodes.path(number)));
         paths.map(delete).buffer_unordered(PARALLEL_REQUESTS).try_collect::<()>().await?;
         let parents = stream::iter((0..nodes.parents()).map(|number| nodes.parent(number)));
@@ -173,7 +175,8 @@ impl PacedWriter {
             let Ok(frame) = tokio::time::timeout(SEND_INTERVAL, self.wire.from.next()).await else {
                 continue;
             };
-            let (mut frame, at) = (Some(frame?), Instant::now());
+            let mut frame = Some(frame?);
+            let at = Instant::now();
             while let Some(bytes) = frame {
                 let header: ReplyHeader = Reader::new(&bytes).field().map_err(WireError::Record)?;
                 if header.err != 0 {

@@ -63,7 +63,8 @@ fn verify(
     let mut used: Vec<NodeTally> = nodes.iter().map(|_| NodeTally::default()).collect();
     let mut tallies: BTreeMap<JobId, JobTally<'_>> = BTreeMap::new();
     for &spec in jobs {
-        let (replicas, nodes) = (BTreeSet::new(), BTreeMap::new());
+        let replicas = BTreeSet::new();
+        let nodes = BTreeMap::new();
         tallies.insert(spec.id(), JobTally { spec, replicas, nodes });
     }
     let live = [AllocStatus::Pending, AllocStatus::Starting, AllocStatus::Running];
@@ -81,7 +82,8 @@ fn verify(
         let fault = |what: &str| format!("{}.{} on {}: {what}", alloc.job, alloc.index, alloc.node);
         let position = *positions.get(&alloc.node).ok_or_else(|| fault("unknown node"))?;
         let job = tallies.get_mut(&alloc.job).ok_or_else(|| fault("unknown job"))?;
-        let (node, tally) = (nodes[position], &mut used[position]);
+        let node = nodes[position];
+        let tally = &mut used[position];
         job.add(alloc, position, replaced.contains(&alloc.id))
             .and_then(|()| suits(node, job.spec))
             .and_then(|()| tally.add_amounts(node, job.spec))
@@ -94,7 +96,8 @@ fn verify(
         job.check_neighbours(nodes, &tallies).map_err(|what| format!("job {id}: {what}"))?;
     }
     for spec in complete {
-        let (id, all) = (spec.id(), wanted(spec));
+        let id = spec.id();
+        let all = wanted(spec);
         let placed = tallies.get(&id).map_or(0, |job| job.replicas.len() as u64);
         if placed != all {
             return Err(format!("job {id}: {placed} of {all} replicas are placed"));
@@ -129,7 +132,8 @@ fn suits(node: &Node, spec: &JobSpec) -> CheckOutcome {
         ensure(holds, "a constraint is violated")?;
     }
     for task in spec.tasks.iter().filter(|task| !task.resources.gpu_model.is_empty()) {
-        let (model, allowed) = (node.attributes.get(MODEL_ATTRIBUTE), &task.resources.gpu_model);
+        let model = node.attributes.get(MODEL_ATTRIBUTE);
+        let allowed = &task.resources.gpu_model;
         ensure(model.is_some_and(|model| allowed.contains(model)), "wrong GPU model")?;
     }
     Ok(())

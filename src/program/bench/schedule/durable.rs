@@ -72,7 +72,8 @@ async fn fill(
     jobs: &[JobSpec],
     placements: u64,
 ) -> Result<ScheduleSample, BenchError> {
-    let (begin, mut curve) = (Instant::now(), PlacementCurve::default());
+    let begin = Instant::now();
+    let mut curve = PlacementCurve::default();
     let placed = follow(leader, "all replicas to be placed", |state| {
         let count = state.alloc_count() as u64;
         curve.record(count, begin.elapsed());
@@ -94,7 +95,8 @@ async fn latency(leader: &Consensus, jobs: &[JobSpec]) -> Result<ScheduleSample,
     let requests: Vec<Request> = jobs.iter().map(submission).map(Request::from).collect();
     let mut unplaced: BTreeMap<JobId, u32> = jobs.iter().map(JobSpec::id).zip(0..).collect();
     let mut cursor = leader.views().borrow().state.last_event();
-    let (consensus, begin) = (leader.clone(), Instant::now());
+    let consensus = leader.clone();
+    let begin = Instant::now();
     let due = move |number: u32| begin + SUBMIT_INTERVAL * number;
     // A thread, since tokio's timers are up to a millisecond late.
     let pacer = tokio::task::spawn_blocking(move || {
@@ -123,7 +125,8 @@ async fn latency(leader: &Consensus, jobs: &[JobSpec]) -> Result<ScheduleSample,
         Ok(unplaced.is_empty())
     });
     futures::future::try_join(submitted, placed).await?;
-    let (total, placements) = (begin.elapsed(), times.len() as u64);
+    let total = begin.elapsed();
+    let placements = times.len() as u64;
     let row = distribution("from submission to durable placement", "ms", times);
     let figures = BTreeMap::from([
         ("p50_ms", row.value),
@@ -154,7 +157,8 @@ async fn follow(
     what: &str,
     mut is_done: impl FnMut(&State) -> Result<bool, BenchError>,
 ) -> Result<(), BenchError> {
-    let (mut views, deadline) = (consensus.views(), tokio::time::Instant::now() + WAIT_TIMEOUT);
+    let mut views = consensus.views();
+    let deadline = tokio::time::Instant::now() + WAIT_TIMEOUT;
     loop {
         let state = views.borrow_and_update().state.clone();
         if is_done(&state)? {

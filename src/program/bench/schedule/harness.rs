@@ -66,8 +66,11 @@ impl MemoryCluster {
     /// Plans and applies until `expected` replicas are placed and the planner is idle. Preempted
     /// replicas stop at once.
     pub(super) fn schedule_until(&mut self, expected: u64) -> Result<ScheduleSample, BenchError> {
-        let (mut sample, mut curve) = (ScheduleSample::default(), PlacementCurve::default());
-        let (mut decide, mut idle_ms, mut timer_ms) = (Duration::ZERO, 0, 0_u32);
+        let mut sample = ScheduleSample::default();
+        let mut curve = PlacementCurve::default();
+        let mut decide = Duration::ZERO;
+        let mut idle_ms = 0;
+        let mut timer_ms = 0_u32;
         let begin = Instant::now();
         let mut progress_at = begin;
         loop {
@@ -157,7 +160,8 @@ impl MemoryCluster {
         for (node, all) in by_node {
             let agent_id = self.state.node(&node).map_or(0, |node| node.agent_id);
             for chunk in all.chunks(256) {
-                let (node, reports) = (node.clone(), chunk.to_vec());
+                let node = node.clone();
+                let reports = chunk.to_vec();
                 self.apply(Command::ReportAllocs { node, agent_id, reports })?;
             }
         }

@@ -98,7 +98,8 @@ fn basic(size: WorkloadSize) -> Result<Vec<ScheduleSample>, BenchError> {
 fn ports(size: WorkloadSize) -> SampleResult {
     let mut jobs = size.services("job", size.per_job())?;
     for job in &mut jobs {
-        let (name, protocol) = ("http".parse()?, Protocol::Tcp);
+        let name = "http".parse()?;
+        let protocol = Protocol::Tcp;
         job.tasks[0].ports.push(PortSpec { name, container: None, host: None, protocol });
     }
     fill("a port for each replica", &mut empty(size, 0)?, &jobs)
@@ -227,7 +228,8 @@ fn waiting(size: WorkloadSize) -> Result<Vec<ScheduleSample>, BenchError> {
         let begin = Instant::now();
         cluster.report(&[ending], AllocStatus::Complete)?;
         let sample = cluster.schedule_until(1)?;
-        let (what, total) = ("one replica ends while jobs wait", begin.elapsed());
+        let what = "one replica ends while jobs wait";
+        let total = begin.elapsed();
         samples.push(ScheduleSample { what, total, ..sample });
     }
     if let Some(last) = samples.last_mut() {

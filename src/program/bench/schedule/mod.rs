@@ -34,7 +34,8 @@ pub(crate) fn run(args: &ScheduleBenchArgs, context: &BenchContext<'_>) -> Outco
     if let Some(message) = flag_error(args, &cases) {
         return Err(BenchFailure::Usage(message.to_owned()));
     }
-    let (nodes, replicas) = (args.nodes, args.allocations);
+    let nodes = args.nodes;
+    let replicas = args.allocations;
     let single_jobs = args.single_jobs.unwrap_or(10_000);
     let size =
         |run: u32| WorkloadSize { nodes, replicas, single_jobs, seed: seed + u64::from(run) };

@@ -103,7 +103,8 @@ impl ProcessCluster {
         dir: &Path,
     ) -> Result<Self, BenchError> {
         let first = ServerProcess::start(dir, "s1", &flags[0]).await?;
-        let (join, client) = (first.rpc.clone(), first.cluster.clone());
+        let join = first.rpc.clone();
+        let client = first.cluster.clone();
         let mut servers = vec![first];
         for (more, number) in flags[1..].iter().zip(2..) {
             let more = [more.as_slice(), &["--join", join.as_str()]].concat();
@@ -151,7 +152,8 @@ impl ProcessCluster {
             futures::future::try_join_all(chunk.iter().map(|file| client.submit(file))).await?;
         }
         self.replicas += jobs.iter().map(wanted).sum::<u64>();
-        let (begin, series) = (Instant::now(), format!("{ALLOCATIONS}{{status=\"running\"}}"));
+        let begin = Instant::now();
+        let series = format!("{ALLOCATIONS}{{status=\"running\"}}");
         loop {
             let running = gauge(&self.servers[leader], &series).await.unwrap_or(0);
             if running >= self.replicas {
@@ -233,8 +235,8 @@ fn orch() -> Result<Command, BenchError> {
 
 fn job_file(job: &JobSpec) -> Value {
     let reserved = job.reserved();
-    let (cpu, memory) =
-        (reserved.cpu_milli as f64 / 1000.0, format!("{}Mi", reserved.memory >> 20));
+    let cpu = reserved.cpu_milli as f64 / 1000.0;
+    let memory = format!("{}Mi", reserved.memory >> 20);
     json!({
         "job": job.name.as_str(),
         "replicas": wanted(job),
@@ -271,7 +273,8 @@ async fn time_view(server: &ServerProcess, view: &str) -> Result<f64, BenchError
     let (mut stream, _) =
         connect_async_with_config(url, Some(config), true).await.map_err(failure)?;
     while let Some(message) = stream.next().await {
-        let (message, time) = (message.map_err(failure)?, millis(begin));
+        let message = message.map_err(failure)?;
+        let time = millis(begin);
         if message.is_text() {
             let first: Value = serde_json::from_slice(&message.into_data()).map_err(failure)?;
             return match first["whole"].get("problem") {

@@ -82,7 +82,9 @@ pub fn run(file: &Path, seed: u64, runs: Option<u32>) -> Result<TraceReport, Ben
         let pods = arrivals(&pods, capacity, &mut random)?;
         let specs = (0..).zip(random.shuffled(&nodes)).map(|(index, row)| node(index, row));
         let mut cluster = MemoryCluster::new(specs.collect::<Result<Vec<_>, _>>()?)?;
-        let (mut asked, mut allocated, mut at_capacity) = (0_u64, 0_u64, 0_u64);
+        let mut asked = 0_u64;
+        let mut allocated = 0_u64;
+        let mut at_capacity = 0_u64;
         let mut decide = Duration::ZERO;
         for (index, pod) in pods.iter().enumerate() {
             let name = format!("pod-{index}");
@@ -148,7 +150,8 @@ fn arrivals<'a>(
     random: &mut SeededDraws,
 ) -> Result<Vec<&'a TraceRow>, BenchError> {
     let mut listed = random.shuffled(pods).into_iter();
-    let (mut arrivals, mut asked) = (Vec::new(), 0);
+    let mut arrivals = Vec::new();
+    let mut asked = 0;
     while asked < capacity * 13 / 10 {
         if arrivals.len() == ARRIVALS_MAX {
             return Err(BenchError::Schedule(format!(

@@ -68,7 +68,8 @@ impl ScenarioRuns {
 }
 
 pub(super) fn row(what: String, swarm: &ScenarioRuns, orch: &ScenarioRuns) -> ServicesRow {
-    let (swarm_ms, orch_ms) = (swarm.spread(), orch.spread());
+    let swarm_ms = swarm.spread();
+    let orch_ms = orch.spread();
     let ratio = swarm_ms.zip(orch_ms).map(|(swarm, orch)| orch.median / swarm.median);
     let reason =
         |runs: &ScenarioRuns, name| runs.stopped.as_ref().map(|why| format!("{name}: {why}"));

@@ -102,7 +102,8 @@ fn measured(millis: f64, least: Option<u32>) -> Result<ScenarioResult, BenchErro
 
 #[test]
 fn a_row_has_both_sides() {
-    let (mut swarm, mut orch) = (ScenarioRuns::default(), ScenarioRuns::default());
+    let mut swarm = ScenarioRuns::default();
+    let mut orch = ScenarioRuns::default();
     for (millis, least) in [(400.0, 4), (200.0, 3), (300.0, 4)] {
         swarm.record(measured(millis, Some(least))).unwrap();
         orch.record(measured(millis / 2.0, Some(4))).unwrap();
@@ -117,7 +118,8 @@ fn a_row_has_both_sides() {
 
 #[test]
 fn what_can_not_be_measured_has_a_reason_and_no_figure() {
-    let (mut swarm, mut orch) = (ScenarioRuns::default(), ScenarioRuns::default());
+    let mut swarm = ScenarioRuns::default();
+    let mut orch = ScenarioRuns::default();
     swarm.record(measured(1.0, None)).unwrap();
     swarm.record(Err(BenchError::Timeout("the end".to_owned(), 5))).unwrap();
     orch.record(measured(1.0, None)).unwrap();

@@ -50,7 +50,8 @@ pub(crate) async fn run(
 }
 
 async fn start_orch(dir: &Path) -> Result<(Vec<String>, Vec<ServerProcess>), BenchError> {
-    let (mut addresses, mut servers) = (Vec::new(), Vec::<ServerProcess>::new());
+    let mut addresses = Vec::new();
+    let mut servers = Vec::<ServerProcess>::new();
     for name in ["s1", "s2", "s3"] {
         let address = free_address()?;
         let mut more = vec!["--nats-addr", address.as_str()];
@@ -66,7 +67,8 @@ async fn start_orch(dir: &Path) -> Result<(Vec<String>, Vec<ServerProcess>), Ben
 fn start_nats(dir: &Path) -> Result<(Vec<String>, Vec<Child>), BenchError> {
     let route = || free_address().map(|address| format!("nats://{address}"));
     let routes = [route()?, route()?, route()?];
-    let (mut addresses, mut servers) = (Vec::new(), Vec::new());
+    let mut addresses = Vec::new();
+    let mut servers = Vec::new();
     for (name, route) in ["n1", "n2", "n3"].into_iter().zip(&routes) {
         let address = free_address()?;
         let (host, port) = address.split_once(':').unwrap_or_default();

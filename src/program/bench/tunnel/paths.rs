@@ -42,7 +42,8 @@ pub(super) fn measure_all(
             Network { members: [a.replica(2), b.replica(2)].into(), ..Network::default() };
         let topology = Topology { peers: vec![a.peer(), b.peer()], networks: vec![network] };
         let overlays = [a.start(&topology)?, b.start(&topology)?];
-        let (from, to) = (a.container(&overlays[0], 2)?, b.container(&overlays[1], 2)?);
+        let from = a.container(&overlays[0], 2)?;
+        let to = b.container(&overlays[1], 2)?;
         paths.push((name, repeat(&from, &to, b.replica(2), &[])?));
     }
     Ok(paths)
@@ -71,7 +72,8 @@ fn measure(
         round_trips.push(begin.elapsed());
     }
     round_trips.sort();
-    let (begin, ticks) = (Instant::now(), cpu_ticks(helpers)?);
+    let begin = Instant::now();
+    let ticks = cpu_ticks(helpers)?;
     let sender = std::thread::spawn(move || -> io::Result<()> {
         let chunk = vec![0; 1 << 17];
         while begin.elapsed() < length {
@@ -79,7 +81,8 @@ fn measure(
         }
         Ok(())
     });
-    let (mut buffer, mut bits) = (vec![0; 1 << 17], 0.0);
+    let mut buffer = vec![0; 1 << 17];
+    let mut bits = 0.0;
     while let len @ 1.. = server.read(&mut buffer)? {
         bits += 8.0 * len as f64;
     }

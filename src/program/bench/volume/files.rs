@@ -28,7 +28,8 @@ const RSYNC_PORT: u16 = 873;
 /// Runs an idle job, and fills its volume with files of pseudorandom bytes: zeros are not sent.
 async fn fill(cluster: &mut MoveCluster<'_>, files: u32, size: u64) -> Result<PathBuf, BenchError> {
     let volume = cluster.run_job(json!({ "command": ["sleep", "86400"] })).await?;
-    let (mut chunk, mut counter) = (Vec::new(), 0_u64);
+    let mut chunk = Vec::new();
+    let mut counter = 0_u64;
     for number in 0..files {
         let dir = volume.join((number / FILES_PER_DIRECTORY).to_string());
         if number.is_multiple_of(FILES_PER_DIRECTORY) {
@@ -59,7 +60,8 @@ pub(super) async fn first_copy(
     args: &VolumeBenchArgs,
 ) -> Result<Vec<FigureRow>, BenchError> {
     let volume = fill(cluster, COPY_FILES, args.copy_size.0.div_ceil(COPY_FILES.into())).await?;
-    let (api, begin) = (&cluster.server.cluster, Instant::now());
+    let api = &cluster.server.cluster;
+    let begin = Instant::now();
     let idle = write_until(api, || begin.elapsed() >= args.warm_up.as_duration()).await?;
     let [copied, synced] = rsync(cluster, &volume).await?.map(|time| time.as_secs_f64());
     let is_done = Cell::new(false);
@@ -95,8 +97,10 @@ async fn write_until(
 
 /// The time to copy to a daemon on the second host, without and with a sync.
 async fn rsync(cluster: &MoveCluster<'_>, volume: &Path) -> Result<[Duration; 2], BenchError> {
-    let (dir, address) = (cluster.dir.path(), cluster.hosts[1].address);
-    let (target, config) = (dir.join("rsync"), dir.join("rsyncd.conf"));
+    let dir = cluster.dir.path();
+    let address = cluster.hosts[1].address;
+    let target = dir.join("rsync");
+    let config = dir.join("rsyncd.conf");
     fs::create_dir(&target)?;
     let settings = "log file = /dev/null\nreverse lookup = no\nuid = 0\ngid = 0\nread only = no";
     fs::write(&config, format!("{settings}\n[data]\npath = {}\n", target.display()))?;
@@ -105,7 +109,8 @@ async fn rsync(cluster: &MoveCluster<'_>, volume: &Path) -> Result<[Duration; 2]
         cluster.spawn(1, command.args(["--daemon", "--no-detach", "--config"]).arg(config))?;
     wait_until("rsync to listen", async || TcpStream::connect((address, RSYNC_PORT)).await.is_ok())
         .await?;
-    let (url, begin) = (format!("rsync://{address}/data"), Instant::now());
+    let url = format!("rsync://{address}/data");
+    let begin = Instant::now();
     output_of(Command::new("rsync").arg("-a").arg(volume).arg(url)).await?;
     let copied = begin.elapsed();
     sync(dir)?;
@@ -143,7 +148,8 @@ pub(super) async fn large_file(
 
 /// The seconds of a move, and the megabytes by which it raises each agent's resident memory.
 async fn memory_growth(cluster: &MoveCluster<'_>) -> Result<[f64; 3], BenchError> {
-    let (source, target) = (&cluster.agents[0], &cluster.agents[1]);
+    let source = &cluster.agents[0];
+    let target = &cluster.agents[1];
     let before = [reset_peak(source)?, reset_peak(target)?];
     let seconds = cluster.move_volume().await?.switch;
     Ok([seconds, peak_mb(source)? - before[0], peak_mb(target)? - before[1]])

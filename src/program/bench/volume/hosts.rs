@@ -90,7 +90,9 @@ impl<'a> MoveCluster<'a> {
 
     /// Moves the volume to `n2`, and waits for the switch. An interruption is an error.
     pub(super) async fn move_volume(&self) -> Result<MoveSample, BenchError> {
-        let (api, begin, mut first_pass) = (&self.server.cluster, Instant::now(), None);
+        let api = &self.server.cluster;
+        let begin = Instant::now();
+        let mut first_pass = None;
         api.move_volume("data", NODES).await?;
         loop {
             tokio::time::sleep(POLL_INTERVAL * 5).await;

@@ -55,7 +55,9 @@ impl PostgresClient {
     /// Inserts numbers until the new host commits one. Returns the time since the commit before
     /// that, and all committed numbers.
     async fn probe(&self) -> Result<(Duration, Vec<u64>), BenchError> {
-        let (mut last, mut committed, mut number) = (Instant::now(), Vec::new(), 0);
+        let mut last = Instant::now();
+        let mut committed = Vec::new();
+        let mut number = 0;
         while last.elapsed() < WAIT_TIMEOUT {
             let mut command = self.command("psql", &["-qAtX", "-v", "ON_ERROR_STOP=1"]);
             let mut psql = command.stdin(Stdio::piped()).spawn()?;

@@ -96,7 +96,8 @@ async fn write(
         let created = client.create(&path, b"", vec![Acl::open()], ZnodeMode::Persistent).await;
         created.map_err(failed)?;
         let (client, events) = connect(target, number).await.map_err(failed)?;
-        let (target, value) = (target.clone(), vec![0x5a; options.value_bytes]);
+        let target = target.clone();
+        let value = vec![0x5a; options.value_bytes];
         writers.push(GapWriter { target, number, client, events, path, value });
     }
     let acks = Arc::new(AckStats::new());

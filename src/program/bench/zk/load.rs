@@ -265,7 +265,9 @@ impl LoadConnection {
             Workload::Create | Workload::CreateAlone => {
                 let path = &self.paths.new_node(self.paths.created + self.created);
                 self.created += 1;
-                let (data, acl, flags) = (Some(value), vec![Acl::open()], 0);
+                let data = Some(value);
+                let acl = vec![Acl::open()];
+                let flags = 0;
                 let create = CreateRequest { path, data, acl, flags };
                 return self.wire.to.add_request(xid, Op::Create.number(), &create);
             }

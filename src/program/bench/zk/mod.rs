@@ -93,7 +93,8 @@ async fn rows(
         let mut runs = vec![WorkloadRuns::default(); trees.len()];
         for number in 0..options.runs {
             for (tree, runs) in trees.iter_mut().zip(&mut runs) {
-                let (at, of) = (number + 1, options.runs);
+                let at = number + 1;
+                let of = options.runs;
                 say(&format!("{workload}, {}, run {at} of {of}", tree.target.label));
                 runs.add(load::run(tree, options, *workload).await?);
                 tree.remove_created().await?;

@@ -67,7 +67,8 @@ impl BenchTree {
         let nodes = (0..NODES).map(|number| format!("{name}/n{number}"));
         let parents = (0..connections).map(|number| format!("{name}/c{number}"));
         let made = stream::iter(nodes.chain(parents)).map(|path| {
-            let (client, value) = (&tree.client, &value);
+            let client = &tree.client;
+            let value = &value;
             async move { client.create(&path, value, open(), ZnodeMode::Persistent).await }
         });
         match made.buffer_unordered(PARALLEL_REQUESTS).try_for_each(|_| async { Ok(()) }).await {

@@ -42,7 +42,8 @@ pub(crate) struct CaFetchArgs {
 pub(super) async fn run(args: CaFetchArgs, context: &Context) -> Outcome {
     let secret = SecretFile::new(args.agent_secret_file);
     secret.read().map_err(|error| Failure::usage(format!("--agent-secret-file: {error}")))?;
-    let (net, clock) = (OsNet::shared(), SystemClock::shared());
+    let net = OsNet::shared();
+    let clock = SystemClock::shared();
     let client = SecretClient { net: &net, clock: &clock, servers: &args.join, secret: &secret };
     let started = tokio::time::Instant::now();
     let authorities = loop {

@@ -163,7 +163,8 @@ fn purposes(settings: &IssuerSettings) -> String {
 
 async fn list(context: &Context) -> Result<(), Failure> {
     let rows: Page<IssuerRow> = context.client.json(ApiCall::get(["issuers"])).await?;
-    let (output, headers) = (&context.output, ["ISSUER", "URL", "FOR", "WRITTEN", "BY"]);
+    let output = &context.output;
+    let headers = ["ISSUER", "URL", "FOR", "WRITTEN", "BY"];
     output.rows(&rows.items, &headers, "no issuers; add one with: orch issuer put", |row| {
         let cells: Vec<Cell> = vec![
             row.name.clone().into(),

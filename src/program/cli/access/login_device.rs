@@ -48,7 +48,8 @@ pub(crate) async fn token(
     let call = ApiCall::new(Method::POST, ["login", "device"]).json(&request)?.without_key();
     let begun: Result<DeviceBegun, _> = context.client.json(call.hint(hint)).await;
     let begun = begun.map_err(|failure| without_token_hint(failure, ""))?;
-    let (url, code) = (printable(&begun.url), printable(&begun.user_code));
+    let url = printable(&begun.url);
+    let code = printable(&begun.user_code);
     note(&format!("With a browser on any machine, open\n\n  {url}\n\nand enter the code {code}"));
     if let Some(url) = &begun.url_with_code {
         note(&format!("or open {}", printable(url)));
@@ -57,7 +58,8 @@ pub(crate) async fn token(
     note(&format!("waiting for the confirmation, for {}", Millis::from_secs(expires_in)));
     let poll = DevicePoll { issuer: request.issuer, ticket: begun.ticket };
     let call = ApiCall::new(Method::POST, ["login", "device", "finish"]).json(&poll)?.without_key();
-    let (end, mut interval) = (Instant::now() + seconds(expires_in), begun.interval);
+    let end = Instant::now() + seconds(expires_in);
+    let mut interval = begun.interval;
     let mut last_failure = None;
     while Instant::now() < end {
         tokio::time::sleep_until(end.min(Instant::now() + seconds(interval))).await;

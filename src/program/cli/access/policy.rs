@@ -112,7 +112,8 @@ impl PolicyFile {
 }
 
 pub(crate) async fn run(args: PolicyArgs, context: &Context) -> Outcome {
-    let (client, output) = (&context.client, &context.output);
+    let client = &context.client;
+    let output = &context.output;
     match args.verb {
         PolicyVerb::Put(file) => {
             let Page::<PolicyRow> { items, .. } =

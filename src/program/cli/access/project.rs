@@ -151,7 +151,8 @@ enum ProjectVerb {
 }
 
 pub(crate) async fn run(args: ProjectArgs, context: &Context) -> Outcome {
-    let (client, output) = (&context.client, &context.output);
+    let client = &context.client;
+    let output = &context.output;
     let verb =
         |name: &ProjectName, verb| ApiCall::new(Method::POST, ["projects", name.as_str(), verb]);
     match args.verb {
@@ -173,7 +174,8 @@ pub(crate) async fn run(args: ProjectArgs, context: &Context) -> Outcome {
             }
         }
         ProjectVerb::Put { named: ProjectNameArg { name }, settings } => {
-            let (path, ask) = (["projects", name.as_str()], settings.request());
+            let path = ["projects", name.as_str()];
+            let ask = settings.request();
             let call = if is_found(ApiCall::get(path), context).await? {
                 ApiCall::new(Method::PATCH, path).json(&ask)?
             } else {

@@ -112,7 +112,8 @@ pub(crate) async fn run(args: SecretArgs, context: &Context) -> Outcome {
         }
         SecretVerb::Get { secret, version } => get(&secret.id(), version, context).await?,
         SecretVerb::Ls { project } => {
-            let (project, consistency) = (project.name(), context.consistency);
+            let project = project.name();
+            let consistency = context.consistency;
             let query = ListSecrets { project, consistency, ..ListSecrets::default() };
             show(&context.client.list(ApiCall::get(["secrets"]).query(&query)).await?, context)?;
         }
@@ -175,7 +176,8 @@ pub(crate) fn describe_write(id: &SecretId, written: &SecretWritten) -> String {
 
 /// Reads a value. No error names the file: it may be the value, given by mistake.
 fn value(file: Option<&Path>, id: &SecretId) -> Result<Vec<u8>, Failure> {
-    let (max, stdin) = (SECRET_BYTES_MAX as u64 + 1, std::io::stdin());
+    let max = SECRET_BYTES_MAX as u64 + 1;
+    let stdin = std::io::stdin();
     let mut bytes = Vec::new();
     let read = match file.filter(|path| path.as_os_str() != "-") {
         Some(path) => File::open(path).and_then(|file| file.take(max).read_to_end(&mut bytes)),

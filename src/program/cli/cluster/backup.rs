@@ -145,7 +145,8 @@ pub(crate) async fn run(args: BackupArgs, context: &Context) -> Outcome {
             done(format!("removed snapshot {id}"))?;
         }
         BackupVerb::Rm { backup, snapshot: None, yes } => {
-            let (name, target) = (&backup.name, backup.fetch(context).await?.settings.to);
+            let name = &backup.name;
+            let target = backup.fetch(context).await?.settings.to;
             confirm(
                 yes,
                 &format!("This ends backup {name}; then only its password opens {target}."),
@@ -184,7 +185,8 @@ async fn finish(
 }
 
 async fn follow(backup: &BackupRef, id: u64, context: &Context) -> Result<BackupRow, Failure> {
-    let (mut shown, mut answered_at) = (0, Instant::now());
+    let mut shown = 0;
+    let mut answered_at = Instant::now();
     loop {
         match backup.fetch(context).await {
             Ok(row) => {

@@ -84,7 +84,8 @@ fn split_module(path: &str) -> (&str, &str) {
 
 /// The present names of the modules that were below `module`, and no longer are.
 fn moved_out_of(module: &str) -> impl Iterator<Item = &'static str> {
-    let (before, today) = (format!("{module}::"), translate(&format!("orch_{module}::")));
+    let before = format!("{module}::");
+    let today = translate(&format!("orch_{module}::"));
     FORMER_NAMES
         .iter()
         .filter(move |(former, now)| {

@@ -189,7 +189,8 @@ async fn list(context: &Context) -> Result<(), Failure> {
     let adds_gpus = !output.is_wide() && rows.iter().any(|row| row.resources.gpu > 0);
     headers.extend(adds_gpus.then_some("GPU"));
     output.rows(&rows, &headers, "no nodes; add this host with: orch agent", |row| {
-        let (used, has) = (&row.allocated, &row.resources);
+        let used = &row.allocated;
+        let has = &row.resources;
         let mut cells: Vec<Cell> = vec![
             row.name.clone().into(),
             Cell::state(&row.state),
@@ -258,7 +259,8 @@ fn describe(status: &NodeStatus, output: &Output) -> String {
     line("allocated", resources(&row.allocated));
     if let Some(usage) = &status.usage {
         let cpu = cores((usage.cpu_used * 1000.0).max(0.0) as u64);
-        let (memory, disk) = (bytes(usage.memory_used), bytes(usage.disk_used));
+        let memory = bytes(usage.memory_used);
+        let disk = bytes(usage.disk_used);
         line("in use", format!("cpu {cpu}, memory {memory}, disk {disk}"));
     }
     line("ports", format!("{} to {}", status.port_range.0, status.port_range.1));

@@ -118,7 +118,8 @@ pub(crate) async fn warnings(context: &Context) -> String {
 }
 
 pub(crate) async fn run(args: PoolArgs, context: &Context) -> Outcome {
-    let (client, output) = (&context.client, &context.output);
+    let client = &context.client;
+    let output = &context.output;
     match args.verb {
         PoolVerb::Put(args) => {
             let read = ApiCall::get(["pools", args.pool.as_str()]);

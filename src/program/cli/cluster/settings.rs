@@ -150,8 +150,9 @@ pub(crate) fn config(args: ConfigArgs, globals: &Globals, parts: &dyn ProcessRun
 
 /// Refuses a file that has only the settings of another command: none of them would be checked.
 fn check_command_table(command: DaemonCommand, file: &Path) -> Result<(), Failure> {
-    let (tables, name, file) =
-        (config::tables(file).unwrap_or_default(), command.name(), file.display());
+    let tables = config::tables(file).unwrap_or_default();
+    let name = command.name();
+    let file = file.display();
     match tables.keys().find(|key| DaemonCommand::from_str(key, false).is_ok()) {
         Some(other) if !tables.contains_key(name) => {
             Err(Failure::usage(format!("settings file {file} has no table [{name}]"))

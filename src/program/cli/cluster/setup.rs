@@ -96,7 +96,8 @@ fn is_untouched(text: &str) -> bool {
 
 pub(crate) async fn run(args: SetupArgs, globals: &Globals, parts: &dyn ProcessRunner) -> Outcome {
     let plan = SetupPlan::of(args, parts)?;
-    let (unit, settings) = (format!("orch-{}", plan.starter.name()), file(plan.starter, "toml"));
+    let unit = format!("orch-{}", plan.starter.name());
+    let settings = file(plan.starter, "toml");
     if !rustix::process::geteuid().is_root() {
         return Err(Failure::usage("orch setup needs root").hint("the same command with sudo"));
     }
@@ -248,7 +249,9 @@ impl SetupPlan {
     /// it.
     async fn wait(&self, unit: &str, was_member: bool) -> Result<(), Failure> {
         let state = || run_program("systemctl", &["show", "-p", "SubState,NRestarts", unit]);
-        let (until, mut notified, first) = (Instant::now() + JOIN_TIMEOUT, false, state()?);
+        let until = Instant::now() + JOIN_TIMEOUT;
+        let mut notified = false;
+        let first = state()?;
         loop {
             let works = self.is_ready().await;
             if works {

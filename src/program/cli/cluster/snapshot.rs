@@ -134,7 +134,8 @@ pub(crate) async fn run(args: SnapshotArgs, context: &Context, backends: &Backen
             })?;
         }
         SnapshotVerb::Restore { file, yes, keyring, project, keep_zk, replace_topics, dry_run } => {
-            let (project, without_keyring) = (project.map(String::from), keyring.without_keyring);
+            let project = project.map(String::from);
+            let without_keyring = keyring.without_keyring;
             let query = RestoreSnapshot { project, without_keyring, keep_zk, replace_topics };
             restore(file, yes, dry_run, keyring, query, context, backends).await?;
         }

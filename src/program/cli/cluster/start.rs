@@ -51,7 +51,8 @@ fn exec_program(program: &Path, programs: &StagedBinaries) -> Failure {
 pub(crate) fn server(flags: &ServerFlags, parts: &'static dyn ProcessRunner) -> Outcome {
     let process = flags.process()?;
     let up = process.server.as_ref().map(|server| {
-        let (consensus, data) = (&server.consensus, server.consensus.data_dir.display());
+        let consensus = &server.consensus;
+        let data = server.consensus.data_dir.display();
         format!(
             "{} is running: API at {}, servers and agents connect to {}, data in {data}",
             consensus.name, consensus.api_addr, consensus.rpc_addr

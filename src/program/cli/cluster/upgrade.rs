@@ -187,7 +187,8 @@ impl UpgradeTarget {
     }
 
     async fn restart(&self, program: &LocalProgram, limit: Millis) -> Result<(), Failure> {
-        let (name, until) = (&self.runs.server, Instant::now() + Duration::from_millis(limit.0));
+        let name = &self.runs.server;
+        let until = Instant::now() + Duration::from_millis(limit.0);
         let call = ApiCall::new(Method::POST, PROGRAM.into_iter().chain(["start"])).without_key();
         let start = StartProgram { sha256: program.sha256.clone() };
         self.client.send(call.with_timeout(HASH_TIMEOUT).json(&start)?).await?;

@@ -104,7 +104,8 @@ pub(crate) fn read_all(
 fn check_project(files: &[JobFile], project: &ProjectName) -> Result<(), Failure> {
     for file in files {
         if let Some(job) = file.jobs.iter().find(|job| job.project != *project) {
-            let (name, own) = (&file.name, &job.project);
+            let name = &file.name;
+            let own = &job.project;
             let what = format!("{name}: project: {own} conflicts with --project {project}");
             return Err(Failure::usage(format!("{what}; nothing was changed"))
                 .hint("remove one of the two"));

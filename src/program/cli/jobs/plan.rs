@@ -153,8 +153,8 @@ fn excerpt(text: &str, from: usize) -> String {
     }
     let start = text.floor_char_boundary(from.saturating_sub(VALUE_BEFORE));
     let end = text.floor_char_boundary(start + VALUE_WIDTH);
-    let (before, after) =
-        (if start > 0 { "…" } else { "" }, if end < text.len() { "…" } else { "" });
+    let before = if start > 0 { "…" } else { "" };
+    let after = if end < text.len() { "…" } else { "" };
     format!("{before}{}{after}", &text[start..end])
 }
 
@@ -168,7 +168,8 @@ pub(crate) fn change_line(change: &FieldChange) -> String {
         (None, Some(after)) => format!("+ {}: {}", change.field, excerpt(&show(after), 0)),
         (Some(before), None) => format!("- {}: {}", change.field, excerpt(&show(before), 0)),
         (Some(before), Some(after)) => {
-            let (before, after) = (show(before), show(after));
+            let before = show(before);
+            let after = show(after);
             let same = before.bytes().zip(after.bytes()).take_while(|(a, b)| a == b).count();
             format!("~ {}: {} -> {}", change.field, excerpt(&before, same), excerpt(&after, same))
         }

@@ -73,9 +73,11 @@ pub(crate) async fn add_dependents(
     goals: &mut Vec<WaitTarget>,
     context: &Context,
 ) -> Result<(), Failure> {
-    let (given, mut next) = (goals.len(), 0);
+    let given = goals.len();
+    let mut next = 0;
     while let Some(goal) = goals.get_mut(next) {
-        let (status, project) = (fetch(&goal.id, context).await?, goal.id.project.clone());
+        let status = fetch(&goal.id, context).await?;
+        let project = goal.id.project.clone();
         if next >= given {
             goal.version = status.row.version;
         }

@@ -118,7 +118,8 @@ async fn follow(
     WaitFlags { detach, timeout }: WaitFlags,
     context: &Context,
 ) -> Outcome {
-    let (name, version) = (job_name(&changed.project, &changed.job), changed.version);
+    let name = job_name(&changed.project, &changed.job);
+    let version = changed.version;
     if detach || !changed.changed {
         context.output.value(&changed, || {
             if changed.changed {

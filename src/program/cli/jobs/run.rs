@@ -128,8 +128,9 @@ pub(crate) async fn run(args: RunArgs, context: &Context) -> Outcome {
     let ids = files.iter().flat_map(|file| &file.jobs).map(|job| job.id());
     ManualChange::Update.warn_of_sources(ids.collect(), context).await;
     if let Some(application) = &application {
-        let (project, timeout, is_conditional) =
-            (&args.project, args.timeout, args.if_version.is_some());
+        let project = &args.project;
+        let timeout = args.timeout;
+        let is_conditional = args.if_version.is_some();
         prepare(
             application,
             Submission { files: &files, project, timeout, is_conditional },

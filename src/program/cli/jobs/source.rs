@@ -136,7 +136,8 @@ pub(crate) async fn run(args: SourceArgs, context: &Context) -> Outcome {
         SourceVerb::Status(source) => show::status(&source.id()?, context).await?,
         SourceVerb::Diff(source) => show::diff(&source.id()?, context).await?,
         SourceVerb::Sync { source, commit, prune, wait } => {
-            let (id, body) = (source.id()?, SyncSource { commit, prune });
+            let id = source.id()?;
+            let body = SyncSource { commit, prune };
             let call = request(Method::POST, &id, Some("sync")).json(&body)?;
             wait.follow(&id, context.client.json(call).await?, SyncWait::Request, context).await?;
         }

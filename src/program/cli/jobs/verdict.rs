@@ -242,7 +242,8 @@ fn evaluate_failed(failed: &DeploymentRow, status: &JobStatus, context: &Context
     let why = |failure| why_failed(&row.project, &row.job, failure, &context.output);
     let failures: String = failed.failures.iter().map(why).collect();
     let version = back.from.unwrap_or(back.version);
-    let (ready, desired) = (row.up_to_date, row.desired);
+    let ready = row.up_to_date;
+    let desired = row.desired;
     // A revert has no deadline.
     let fails_too =
         status.failures.iter().any(|one| one.version == back.version && one.state == "failed");

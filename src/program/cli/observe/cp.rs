@@ -218,7 +218,8 @@ impl RemoteFiles {
         let data = std::fs::symlink_metadata(from)
             .map_err(|error| Failure::failed(format!("{}: {error}", from.display())))?;
         let contents = is_contents(&from.to_string_lossy());
-        let (is_dir, own) = (data.is_dir(), base_name(from)?);
+        let is_dir = data.is_dir();
+        let own = base_name(from)?;
         let found = self.stat(path, context).await?;
         match found {
             Some(there) if there.directory => {

@@ -147,7 +147,8 @@ fn changes(before: &Endpoints, after: &Endpoints) -> Vec<String> {
             })
             .collect()
     };
-    let (old, new) = (keyed(before), keyed(after));
+    let old = keyed(before);
+    let new = keyed(after);
     let gone = old.iter().filter(|(key, _)| !new.contains_key(*key));
     let come = new.iter().filter(|(key, _)| !old.contains_key(*key));
     let mut lines: Vec<String> = gone.map(|(_, text)| format!("- {text}")).collect();
@@ -185,7 +186,8 @@ mod tests {
                 })
                 .collect(),
         };
-        let (before, after) = (list(&[(0, 1), (1, 1)]), list(&[(0, 1), (1, 2)]));
+        let before = list(&[(0, 1), (1, 1)]);
+        let after = list(&[(0, 1), (1, 2)]);
         assert_eq!(
             changes(&before, &after),
             [

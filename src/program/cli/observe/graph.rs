@@ -55,8 +55,8 @@ async fn fetch(project: Option<String>, context: &Context) -> Result<Vec<GraphRo
 fn dot(rows: &[GraphRow]) -> String {
     // Names have no characters that would have to be escaped.
     let line = |row: &GraphRow| {
-        let (job, needs) =
-            (job_name(&row.project, &row.job), job_name(&row.needs_project, &row.needs));
+        let job = job_name(&row.project, &row.job);
+        let needs = job_name(&row.needs_project, &row.needs);
         let style = if row.until == "with" { ", style=dashed" } else { "" };
         format!("  \"{job}\" -> \"{needs}\" [label=\"{}\"{style}];\n", row.until)
     };

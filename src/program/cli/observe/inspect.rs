@@ -38,7 +38,8 @@ pub(crate) fn limits(spec: &Value) -> String {
         texts.collect::<Vec<_>>().join(", ")
     };
     let line = |name: &str, task: &Value| {
-        let (reserved, limits) = (amounts(task, "resources"), amounts(task, "limits"));
+        let reserved = amounts(task, "resources");
+        let limits = amounts(task, "limits");
         if limits.is_empty() {
             String::new()
         } else {

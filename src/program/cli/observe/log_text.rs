@@ -149,7 +149,8 @@ mod tests {
     }
 
     fn said(index: u32, text: &str) -> LogLine {
-        let (id, task) = (format!("a{index}"), "app".to_owned());
+        let id = format!("a{index}");
+        let task = "app".to_owned();
         LogLine { index, id, task, line: text.to_owned(), ..LogLine::default() }
     }
 

@@ -177,7 +177,8 @@ pub(crate) async fn run(args: LogsArgs, context: &Context) -> Outcome {
         let time = time.map(|time| time.at(context.output.now)).transpose();
         time.map_err(|error| Failure::usage(format!("--{flag}: {error}")))
     };
-    let (since, until) = (time("since", args.since)?, time("until", args.until)?);
+    let since = time("since", args.since)?;
+    let until = time("until", args.until)?;
     let (before, after) = lines_around(&args)?;
     let single = args.targets.first().filter(|_| args.targets.len() == 1);
     if args.proxy {
@@ -251,7 +252,8 @@ pub(crate) async fn run(args: LogsArgs, context: &Context) -> Outcome {
 
 /// The numbers of lines before and after each match.
 fn lines_around(args: &LogsArgs) -> Result<(Option<u32>, Option<u32>), Failure> {
-    let (before, after) = (args.before_context.or(args.around), args.after_context.or(args.around));
+    let before = args.before_context.or(args.around);
+    let after = args.after_context.or(args.around);
     match before.max(after) {
         Some(_) if args.grep.is_none() && args.fields.is_empty() => {
             Err(Failure::usage("-A, -B and -C print lines around matches; add --grep or --where"))
@@ -324,7 +326,9 @@ async fn find(
         (Err(failure), None) if failure.exit == Exit::NOT_FOUND && !args.follow => {
             // Nodes may still have the output of a job that was deleted.
             let copy = target.index.is_none();
-            let (allocation, task, time) = (args.all, false, args.timestamps);
+            let allocation = args.all;
+            let task = false;
+            let time = args.timestamps;
             let prefix = LinePrefix {
                 job: Some(id.clone()),
                 replica: copy,

@@ -103,7 +103,8 @@ fn is_quoted(value: &str) -> bool {
 
 /// Those with `=`, which older servers know, and the others.
 fn matchers(flags: &[String]) -> Result<(LabelSet, Vec<String>), Failure> {
-    let (mut all, mut filters) = (LabelSet::new(), Vec::new());
+    let mut all = LabelSet::new();
+    let mut filters = Vec::new();
     for flag in flags {
         let matcher: LabelMatcher =
             flag.parse().map_err(|why| Failure::usage(format!("--match: {why}")))?;
@@ -157,7 +158,8 @@ async fn warn_of_unknown_alert(silence: &SilenceRow, context: &Context) {
 }
 
 pub(crate) async fn run(command: NotificationCommand, context: &Context) -> Outcome {
-    let (client, output) = (&context.client, &context.output);
+    let client = &context.client;
+    let output = &context.output;
     match command {
         NotificationCommand::Receiver(args) => receiver::run(args.verb, context).await?,
         NotificationCommand::Silence { verb: None, args }

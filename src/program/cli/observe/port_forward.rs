@@ -99,7 +99,8 @@ pub(crate) async fn run(args: PortForwardArgs, context: &Context) -> Outcome {
     let job = args.target.job.id(&args.project)?;
     let index = args.target.index;
     // Checked now, so that errors show before the first connection.
-    let (project, name) = (Some(job.project.to_string()), Some(job.name.to_string()));
+    let project = Some(job.project.to_string());
+    let name = Some(job.name.to_string());
     let query = CanQuery { verb: "exec".to_owned(), kind: "job".to_owned(), project, name };
     // Servers of older releases don't have the route.
     if let Ok(CanReply { allowed: false, reason, .. }) =
@@ -186,7 +187,8 @@ async fn accept(
             }
         };
         while connections.try_join_next().is_some() {}
-        let (there, remote) = (there.clone(), remote.clone());
+        let there = there.clone();
+        let remote = remote.clone();
         connections.spawn(async move {
             if let Err(failure) = there.connect(stream, &remote).await {
                 note(&format!("error: {}", printable(&failure.message)));

@@ -142,8 +142,10 @@ async fn controller_errors(context: &Context) -> String {
     let page = context.client.json(ApiCall::get(["controllers", "errors"])).await;
     let rows = page.map(|page: Page<ControllerErrorRow>| page.items).unwrap_or_default();
     let line = |row: &ControllerErrorRow| {
-        let (ago, message) = (age(context.output.now, row.at), printable(&row.message));
-        let (controller, server) = (printable(&row.controller), printable(&row.server));
+        let ago = age(context.output.now, row.at);
+        let message = printable(&row.message);
+        let controller = printable(&row.controller);
+        let server = printable(&row.server);
         format!("\nwarning: {controller} on {server} failed {ago} ago: {message}")
     };
     let text: String = rows.iter().map(line).collect();
@@ -166,8 +168,9 @@ fn marathon_warnings(status: &MarathonStatus, output: &Output) -> String {
         for one in status.anonymous.iter().take(NAMED_MAX) {
             let outcome =
                 one.role.as_ref().map_or("refused".to_owned(), |role| format!("as {role}"));
-            let (from, request, ago) =
-                (&one.from, printable(&one.request), age(output.now, one.at));
+            let from = &one.from;
+            let request = printable(&one.request);
+            let ago = age(output.now, one.at);
             text.push_str(&format!("  {from}, {ago} ago: {request}, {outcome}\n"));
         }
         text.push_str(
@@ -212,7 +215,9 @@ pub(crate) fn describe(status: &JobStatus, output: &Output) -> String {
         age(output.now, row.changed_at)
     ));
     if let Some(framework) = &status.framework {
-        let (name, id, state) = (&framework.name, &framework.id, &framework.state);
+        let name = &framework.name;
+        let id = &framework.id;
+        let state = &framework.state;
         let since = age(output.now, framework.since);
         text.push_str(&printable(&format!("framework: {name}, ID {id}, {state} {since} ago")));
         text.extend(
@@ -235,7 +240,9 @@ pub(crate) fn describe(status: &JobStatus, output: &Output) -> String {
         }
     }
     if let Some(scaling) = &status.autoscale {
-        let (min, max, since) = (scaling.min, scaling.max, age(output.now, scaling.decided_at));
+        let min = scaling.min;
+        let max = scaling.max;
+        let since = age(output.now, scaling.decided_at);
         let sentence = printable(&scaling.sentence);
         text.push_str(&format!("autoscale {min} to {max}, {since} ago: {sentence}\n"));
     }

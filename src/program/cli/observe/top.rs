@@ -98,7 +98,8 @@ pub(crate) async fn run(args: TopArgs, context: &Context) -> Outcome {
         Ok::<_, Failure>(time.map(|time| time.to_string()))
     };
     if args.services {
-        let (at, project) = (time("at", args.at)?, args.project.name());
+        let at = time("at", args.at)?;
+        let project = args.project.name();
         let once = args.once || at.is_some();
         let call = ApiCall::get(["services"]).query(&ReadServices { project, at });
         return show(call, once, context, services).await;
@@ -415,7 +416,8 @@ mod tests {
         hour[1] = Some(1.0);
         assert_eq!(sparkline(&hour), format!("█{}", "▁".repeat(39)));
         let mut past = reply();
-        let (cpu, memory) = (vec![Some(0.5), Some(1.0)], vec![Some(1024.0), None]);
+        let cpu = vec![Some(0.5), Some(1.0)];
+        let memory = vec![Some(1024.0), None];
         past.allocations[0].history = Some(UsageHistory { every: 60, cpu, memory });
         let all = describe(&past, job.as_ref(), &output);
         assert!(all.contains("▅█") && all.contains("1.00") && all.contains("1.0Ki"), "{all}");

@@ -188,7 +188,8 @@ mod tests {
                 assert!(!filtered(&text, true).contains(is_harmful), "{text:?}");
                 let value = serde_json::json!({ "key": text, text.clone(): [1] });
                 let document = serde_saphyr::to_string(&value).unwrap();
-                let (json, yaml) = (json(&value.to_string()), yaml(&document));
+                let json = json(&value.to_string());
+                let yaml = yaml(&document);
                 assert!(!json.contains(is_harmful) && !yaml.contains(is_harmful), "{text:?}");
                 assert_eq!(serde_json::from_str::<serde_json::Value>(&json).unwrap(), value);
                 assert_eq!(serde_saphyr::from_str::<serde_json::Value>(&yaml).unwrap(), value);

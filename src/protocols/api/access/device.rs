@@ -36,7 +36,8 @@ pub(crate) async fn begin_device_login(
 ) -> Result<Response, ProblemResponse> {
     context.rates.device_login(caller.from.ip(), context.clock.uptime())?;
     let attempt = LoginAttempt::for_issuer(&context, &caller, &ask.issuer).await?;
-    let (own, secret) = (random().map_err(internal)?, attempt.secret().await?);
+    let own = random().map_err(internal)?;
+    let secret = attempt.secret().await?;
     let codes = attempt.client(&secret)?.begin_device(LoginTicket(&own)).await;
     let codes = codes.map_err(|error| attempt.problem(error))?;
     let begun = DeviceBegun {

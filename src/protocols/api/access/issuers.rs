@@ -75,7 +75,8 @@ pub(crate) async fn put_issuer(
             provider.client_secret = sealed.map_err(VaultError::from)?;
         }
     }
-    let (changed_at, changed_by) = (context.consensus.state_time(), caller.name().to_owned());
+    let changed_at = context.consensus.state_time();
+    let changed_by = caller.name().to_owned();
     let issuer = Issuer { name, proof, changed_at, changed_by };
     let row = IssuerRow::from(&issuer);
     context.propose(&caller, None, RoleChange::PutIssuer(issuer).into()).await?;

@@ -280,7 +280,8 @@ impl<'c> LoginAttempt<'c> {
         caller.audit.set_login_user(who.clone());
         let forbidden = |detail| Problem::new(StatusCode::FORBIDDEN, "forbidden", detail);
         let state = context.newest().await?.state;
-        let (roles, all) = (state.roles(), user.clone());
+        let roles = state.roles();
+        let all = user.clone();
         if user.groups.len() > USER_GROUPS_MAX {
             let subject = |group: &String| Subject::Group(issuer.name.clone(), group.clone());
             user.groups.retain(|group| !roles.of_subject(&subject(group)).is_empty());
@@ -291,7 +292,8 @@ impl<'c> LoginAttempt<'c> {
                  can unbind some: orch role ls"
             )));
         }
-        let (secret, now) = (api_secret().map_err(internal)?, context.consensus.state_time());
+        let secret = api_secret().map_err(internal)?;
+        let now = context.consensus.state_time();
         let name = format!("login-{:012x}", context.clock.random() >> 16);
         let token = ApiToken {
             digest: digest(secret.as_bytes()),
@@ -305,7 +307,8 @@ impl<'c> LoginAttempt<'c> {
         let is_left_out = claims.is_left_out(&provider.groups_claim);
         // An issuer may have a million users; only those who can do something get a token.
         if roles.of(&token).is_empty() {
-            let (names, remedy) = (claims.names(), remedy(&all, roles, is_left_out));
+            let names = claims.names();
+            let remedy = remedy(&all, roles, is_left_out);
             return Err(forbidden(format!(
                 "{who} has no role: {groups}; {remark}{names}; {remedy}"
             )));
@@ -323,7 +326,8 @@ impl<'c> LoginAttempt<'c> {
 
 /// The remedy for a user without a role.
 fn remedy(user: &User, roles: &Roles, is_left_out: bool) -> String {
-    let (issuer, who) = (&user.issuer, TokenHolder::User(user.clone()).subject());
+    let issuer = &user.issuer;
+    let who = TokenHolder::User(user.clone()).subject();
     let lower: BTreeSet<_> = user.groups.iter().map(|group| group.to_lowercase()).collect();
     let similar = roles.bindings().find_map(|binding| match &binding.subject {
         Subject::Group(of, name) if of == issuer && lower.contains(&name.to_lowercase()) => {

@@ -84,7 +84,8 @@ pub(crate) async fn put_role(
     let rules = ask.rules.iter().map(|rule| rule.parse()).collect::<Result<Vec<RoleRule>, _>>();
     let rules = rules.map_err(|error| Problem::invalid(format!("rules: {error}")))?;
     caller.needs_rules(&rules, None, &format!("role {name} would have more than its author"))?;
-    let (rules, changed_by) = (rules.into_iter().collect(), caller.name().to_owned());
+    let rules = rules.into_iter().collect();
+    let changed_by = caller.name().to_owned();
     let role = CustomRole { name, rules, changed_at: Default::default(), changed_by };
     context.propose(&caller, key, RoleChange::Put(role).into()).await?;
     Ok(StatusCode::NO_CONTENT)

@@ -73,8 +73,8 @@ pub(crate) async fn create_token(
     let now = context.consensus.state_time();
     let mut token = token(&ask, now, caller.name())?;
     let state = context.newest().await?.state;
-    let (roles, bound) =
-        (state.projects().memberships(&token.name).cloned(), state.roles().of(&token));
+    let roles = state.projects().memberships(&token.name).cloned();
+    let bound = state.roles().of(&token);
     if token.role.is_none() && token.allow.is_empty() && roles.is_none() && bound.is_empty() {
         return Err(Problem::invalid(
             "token without permissions; set role (viewer, operator, developer or admin) or allow, \

@@ -66,7 +66,8 @@ fn row(
     days: u32,
     prices: Option<&Prices>,
 ) -> ComparedProject {
-    let (mut total, mut daily) = (Hours::default(), vec![Hours::default(); days as usize]);
+    let mut total = Hours::default();
+    let mut daily = vec![Hours::default(); days as usize];
     for (values, (.., field)) in hourly.iter().zip(COMPONENTS) {
         for (day, hours) in daily.iter_mut().zip(values.chunks(24)) {
             let sum: f64 = present(hours).sum();
@@ -86,7 +87,8 @@ fn row(
         let percent = steady_slope(used, 24)? * 7.0 * 24.0 * 100.0 / mean(used);
         percent.is_finite().then_some(percent)
     };
-    let (cores, gib) = (unused(cpu, cpu_used), unused(memory, memory_used));
+    let cores = unused(cpu, cpu_used);
+    let gib = unused(memory, memory_used);
     ComparedProject {
         project,
         days: present(cpu).count().max(present(cpu_used).count()) as f64 / 24.0,

@@ -71,7 +71,8 @@ pub(super) async fn read_advice(
             .into());
         }
     }
-    let (now, is_kept) = (context.clock.now(), history(&context)?.is_enabled());
+    let now = context.clock.now();
+    let is_kept = history(&context)?.is_enabled();
     let done = report(&context, "the advice", |mut reader| async move {
         let advisor = JobAdvisor {
             windows: Windows::until(now, length, WINDOW_MS),

@@ -103,7 +103,8 @@ fn prepare(
 }
 
 fn resize(task: &mut TaskSpec, new: &TaskResize) -> Result<(), Problem> {
-    let (mut request, had) = (task.resources.clone(), task.resources.reserved());
+    let mut request = task.resources.clone();
+    let had = task.resources.reserved();
     let cpu = (new.cpu_milli.unwrap_or(had.cpu_milli), new.cpu_limit_milli.or(request.cpu_milli));
     let memory = (new.memory.unwrap_or(had.memory), new.memory_limit.or(request.memory));
     for (field, given, (reserved, limit), (min, max)) in [
@@ -162,7 +163,8 @@ fn declaration(base: &JobVersion, spec: &JobSpec) -> Option<Arc<str>> {
             DefinitionKind::App => (String::new(), ""),
             DefinitionKind::Pod => (format!("/containers/{i}"), "/resources"),
         };
-        let (new, reserved) = (&task.resources, task.resources.reserved());
+        let new = &task.resources;
+        let reserved = task.resources.reserved();
         for (parent, key, amount, unit) in [
             (inner, "cpus", Some(reserved.cpu_milli), 1000),
             (inner, "mem", Some(reserved.memory), MIB),
@@ -195,7 +197,8 @@ mod tests {
         let file = "job: web\nreplicas: 1\nimage: nginx:1\nlegacy_environment: compose\n\
                     registry: { username: ann, password: hush }\n";
         let spec = Arc::new(read(file, Format::Yaml).unwrap().remove(0));
-        let (mut state, id) = (ClusterState::default(), spec.id());
+        let mut state = ClusterState::default();
+        let id = spec.id();
         assert!(apply(&mut state, Command::RaiseFormat { format: 3 }));
         assert!(apply(&mut state, Command::SubmitJob { spec, if_version: None }));
         let mut expected = (**state.job(&id).unwrap().spec()).clone();

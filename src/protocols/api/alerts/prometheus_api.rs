@@ -65,7 +65,8 @@ fn groups(state: &ClusterState, scope: &ProjectScope, filters: &[(String, String
         }
         Some(value)
     };
-    let (rows, mut groups) = (RuleRows::new(state, scope), Vec::new());
+    let rows = RuleRows::new(state, scope);
+    let mut groups = Vec::new();
     let mut add = |file: &str, name: &str, interval: f64, limit: u32, rules: Vec<Value>| {
         if !rules.is_empty() && wants("file[]", file) && wants("rule_group[]", name) {
             groups.push(json!({

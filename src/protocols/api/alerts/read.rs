@@ -50,7 +50,8 @@ pub(super) fn visible<'s>(
         state.alerts().active().filter(|alert| scope.includes_owner(alert.id.project.as_ref()))
     {
         let project = alert.id.project.as_ref().map_or("", ProjectName::as_str);
-        let (rank, since) = (severity_rank(alert.label(SEVERITY)), alert.active_since.0);
+        let rank = severity_rank(alert.label(SEVERITY));
+        let since = alert.active_since.0;
         all.insert(
             format!("{}.{rank}.{since}.{project}.{:x}", alert.state(), alert.id.fingerprint),
             &**alert,
@@ -92,7 +93,8 @@ impl<'s> RuleRows<'s> {
     }
 
     pub(super) fn builtin(&self, rule: &BuiltinRule) -> (AlertRuleRow, Vec<&'s Alert>) {
-        let (table, id) = (self.state.alerts(), builtin_id(rule.name));
+        let table = self.state.alerts();
+        let id = builtin_id(rule.name);
         let alerts = self.alerts.get(&id).cloned().unwrap_or_default();
         let is_on = table.switch(self.only, id).unwrap_or(rule.on_by_default);
         let error =
@@ -159,7 +161,8 @@ pub(super) async fn list_alerts(
     ListScope(scope): ListScope,
 ) -> Result<Indexed<Page<AlertRow>>, ProblemResponse> {
     let request = page::parse_request::<String>(query.limit, query.cursor.as_deref())?;
-    let (view, now) = (context.view(query.consistency).await?, context.consensus.state_time());
+    let view = context.view(query.consistency).await?;
+    let now = context.consensus.state_time();
     scope.check_exists(&view.state)?;
     Ok(blocking(&context, move || {
         let mut all = visible(&view.state, &scope);
@@ -186,8 +189,8 @@ pub(super) async fn list_alert_rules(
     let view = context.view(query.consistency).await?;
     scope.check_exists(&view.state)?;
     Ok(blocking(&context, move || {
-        let (rules, mut rows) =
-            (RuleRows::new(&view.state, &scope), Vec::<(String, AlertRuleRow)>::new());
+        let rules = RuleRows::new(&view.state, &scope);
+        let mut rows = Vec::<(String, AlertRuleRow)>::new();
         // A space sorts before the characters of names.
         let key = |project: &str, file: &str, index: usize, name: &str| {
             let key = format!("{project} {file} {index:05}");

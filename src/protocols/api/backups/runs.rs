@@ -36,7 +36,8 @@ pub(crate) async fn list_backups(
     ListScope(listed): ListScope,
     Params(_query): Params<BackupProject>,
 ) -> Result<Indexed<Page<BackupRow>>, ProblemResponse> {
-    let (view, now) = (context.newest().await?, context.consensus.state_time());
+    let view = context.newest().await?;
+    let now = context.consensus.state_time();
     let plans = view.state.backup_plans().all();
     let plans = plans.filter(|plan| listed.includes(&plan.id.project) && may_see(&caller, plan));
     let plans = Vec::from_iter(plans.cloned());
@@ -60,7 +61,8 @@ pub(crate) async fn get_backup(
     Params(query): Params<BackupProject>,
 ) -> Result<Json<BackupRow>, ProblemResponse> {
     let plan = find(&context, &caller, &id_of(name, &query)?).await?;
-    let (state, now) = (context.newest().await?.state, context.consensus.state_time());
+    let state = context.newest().await?.state;
+    let now = context.consensus.state_time();
     Ok(Json(blocking(&context, move || row(&state, &plan, now)).await?))
 }
 

@@ -52,7 +52,8 @@ fn duration(
     default: &str,
     min: u64,
 ) -> Result<Millis, Problem> {
-    let (value, min) = (parse(field, text.as_deref().unwrap_or(default))?, Millis(min));
+    let value = parse(field, text.as_deref().unwrap_or(default))?;
+    let min = Millis(min);
     require((min..=LONGEST).contains(&value), format!("{field}: must be {min} to {LONGEST}"))?;
     Ok(value)
 }
@@ -81,7 +82,8 @@ fn target_of(
     id: &BackupId,
     settings: &BackupSettings,
 ) -> Result<BackupTarget, Problem> {
-    let (mut target, project) = (parse("to", &settings.to)?, Some(&id.project));
+    let mut target = parse("to", &settings.to)?;
+    let project = Some(&id.project);
     match &mut target {
         BackupTarget::S3(location) => {
             location.region =
@@ -162,8 +164,10 @@ pub(crate) async fn put_backup(
     NoIdempotencyKey: NoIdempotencyKey,
     JsonBody(request): JsonBody<PutBackup>,
 ) -> Result<Json<BackupWritten>, ProblemResponse> {
-    let (id, catalog) = (id_of(name, &query)?, VolumeCatalog::read(&context).await?);
-    let (spec, state) = (spec_of(&catalog, &caller, &id, &request.settings)?, &catalog.state);
+    let id = id_of(name, &query)?;
+    let catalog = VolumeCatalog::read(&context).await?;
+    let spec = spec_of(&catalog, &caller, &id, &request.settings)?;
+    let state = &catalog.state;
     if !state.has(Rule::VolumeBackups) {
         let format = Rule::VolumeBackups.format();
         let detail =

@@ -90,7 +90,8 @@ pub(crate) async fn remove_backup_snapshot(
     let past = Vec::from_iter(snapshots.iter().filter(|one| !one.is_ahead_of(now)).cloned());
     for item in snapshot.items.iter().filter(|item| current.contains(&item.series)) {
         if BackupSnapshot::newest(&past, &|one| one.series == item.series) == Ok((snapshot, item)) {
-            let (name, run) = (&item.name, plan.id.command("run"));
+            let name = &item.name;
+            let run = plan.id.command("run");
             return Err(Problem::conflict(format!(
                 "snapshot {id} is the last one of {name}; first: {run}"
             ))
@@ -219,12 +220,13 @@ pub(crate) async fn restore_backup(
     }
     drop(state);
     let RestoreChoice { snapshot, item, warning, .. } = choice;
-    let (project, is_process) =
-        (item.project.to_string(), item.kind == BackupItemKind::ProcessVolume);
+    let project = item.project.to_string();
+    let is_process = item.kind == BackupItemKind::ProcessVolume;
     let named = (name, Some(project.clone()), node, is_process);
     let target = VolumeTarget::find(&context, &caller, named, request.name.is_some()).await?;
     let restore = target.into_restore(&caller)?;
-    let (name, node) = (restore.reply.name.clone(), &restore.node.name);
+    let name = restore.reply.name.clone();
+    let node = &restore.node.name;
     if restore.is_process != is_process || !restore.has_record {
         let why = format!(
             "volume {name} would be of another kind on {node}; use another --node, or --as NAME"

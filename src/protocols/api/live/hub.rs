@@ -107,8 +107,10 @@ async fn run_view(hub: LiveHub, context: Context, key: ViewKey, revisions: Arc<S
         }
         event_views.mark_unchanged();
         let view = context.consensus.views().borrow().clone();
-        let (now, last) = (context.clock.now(), revisions.borrow().clone());
-        let (wanted, known) = (key.clone(), sources.clone());
+        let now = context.clock.now();
+        let last = revisions.borrow().clone();
+        let wanted = key.clone();
+        let known = sources.clone();
         let shared = context.clone();
         let next = blocking(&context, move || {
             let mut value = contents(&shared, &view, now, &wanted, &known);

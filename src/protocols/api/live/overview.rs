@@ -213,7 +213,8 @@ fn nodes(
     attention: &mut AttentionList,
 ) -> (BTreeMap<String, u32>, Option<Capacity>) {
     let mut counts: BTreeMap<String, u32> = BTreeMap::new();
-    let (mut total, mut reserved) = (Resources::default(), Resources::default());
+    let mut total = Resources::default();
+    let mut reserved = Resources::default();
     let mut used = Used::default();
     for known in state.nodes() {
         let row = node::row_with_heartbeat(state, known, &sources.usage, now);
@@ -255,7 +256,8 @@ fn note(
     (command, why): (&str, &str),
 ) {
     let next_step = Some(NextStep { command: command.to_owned(), why: why.to_owned() });
-    let (kind, urgency) = (kind.to_owned(), urgency.to_owned());
+    let kind = kind.to_owned();
+    let urgency = urgency.to_owned();
     let key = format!("{}.{kind}.{name}", rank(&urgency));
     let name = name.to_owned();
     attention.insert(key, Attention { kind, project: None, name, urgency, sentence, next_step });

@@ -79,7 +79,8 @@ fn awaits_approval(run: &Run) -> bool {
 /// A run with its steps.
 pub(super) fn one_run(state: &State, now: Timestamp, id: &RunId) -> Option<RunView> {
     let mut status = run::status(state, now, state.runs().get(id)?);
-    let (mut steps, mut cells) = (BTreeMap::new(), BTreeMap::new());
+    let mut steps = BTreeMap::new();
+    let mut cells = BTreeMap::new();
     for (mut step, position) in take(&mut status.tree).into_iter().zip(0..) {
         let key = format!("{position:04}");
         let shown = take(&mut step.shown).into_iter();

@@ -124,7 +124,8 @@ impl LogOptions {
         let pattern = Pattern::new(&grep, ignore_case)
             .map_err(|error| Problem::bad_request(format!("?grep=: {error}")))?;
         let pattern = Some(pattern).filter(|_| !grep.is_empty());
-        let (since, until) = (since.map_or(0, |at| at.0), until.map_or(0, |at| at.0));
+        let since = since.map_or(0, |at| at.0);
+        let until = until.map_or(0, |at| at.0);
         let around = (before.unwrap_or(0), after.unwrap_or(0));
         if around.0.max(around.1) > LOG_CONTEXT_LINES_MAX {
             let why = format!("?before= and ?after= must be at most {LOG_CONTEXT_LINES_MAX}");
@@ -165,9 +166,10 @@ impl LogOptions {
 
     /// What the servers know of an allocation's output without its agent.
     fn fallback(&self, alloc: &Allocation) -> LogFallback {
-        let (task, grep) = (self.task.as_ref(), self.pattern.as_ref());
-        let (since, until) =
-            (Timestamp(self.since), (self.until > 0).then_some(Timestamp(self.until)));
+        let task = self.task.as_ref();
+        let grep = self.pattern.as_ref();
+        let since = Timestamp(self.since);
+        let until = (self.until > 0).then_some(Timestamp(self.until));
         LogFallback::of(
             alloc,
             &Kept { task, since, until, fields: &self.fields, tail: self.tail, grep },
@@ -223,7 +225,8 @@ impl LogOptions {
     }
 
     pub(super) fn logs(&self, after: Vec<LogCursor>) -> LogsRequest {
-        let (mut fields, mut comparisons) = (Vec::new(), Vec::new());
+        let mut fields = Vec::new();
+        let mut comparisons = Vec::new();
         for condition in &self.fields {
             match condition.as_equality() {
                 Some((name, value)) => {
@@ -560,7 +563,8 @@ impl LogFeed {
     ) -> Self {
         merge.checks = options.checks();
         let began = context.clock.now().0;
-        let (opening, waiting) = (FuturesUnordered::new(), VecDeque::new());
+        let opening = FuturesUnordered::new();
+        let waiting = VecDeque::new();
         Self { context, options, merge, followed, opening, waiting, connected_at: began }
     }
 

@@ -217,7 +217,8 @@ impl JobsSearch {
         limit: Option<LineLimit>,
         chunks: &mpsc::Sender<Bytes>,
     ) -> Option<LogFeed> {
-        let (began, follow) = (self.context.clock.now(), self.options.follow);
+        let began = self.context.clock.now();
+        let follow = self.options.follow;
         let sources = if limit.is_none() && allocs.len() <= API_LOG_SOURCES_MAX {
             let mut opening = Vec::new();
             for alloc in &allocs {
@@ -266,7 +267,8 @@ impl JobsSearch {
                     Ok(source) => source,
                     Err(error) if options.follow => ReplicaLogSource::lost(alloc, &error),
                     Err(error) => {
-                        let (job, index) = (&alloc.job, alloc.index);
+                        let job = &alloc.job;
+                        let index = alloc.index;
                         let why = format!("the output of {job}.{index} can't be read: {error}");
                         ReplicaLogSource::broken(alloc, why)
                     }
@@ -282,7 +284,8 @@ impl JobsSearch {
         limit: LineLimit,
     ) -> (LogWindow, Vec<ReplicaLogSource>) {
         let window = Mutex::new(LogWindow::new(limit));
-        let (mut reads, mut followed) = (FuturesUnordered::new(), Vec::new());
+        let mut reads = FuturesUnordered::new();
+        let mut followed = Vec::new();
         for (number, alloc) in allocs.iter().take(LOG_SEARCH_ALLOCATIONS_MAX).enumerate() {
             let follow =
                 self.options.follow && number < API_LOG_SOURCES_MAX && alloc.live().is_some();
@@ -321,7 +324,9 @@ impl JobsSearch {
         }
         let checks = options.checks();
         let mut source = self.open(alloc, options).await;
-        let (mut unfinished, mut number, mut beyond) = (BTreeMap::new(), 0, 0);
+        let mut unfinished = BTreeMap::new();
+        let mut number = 0;
+        let mut beyond = 0;
         while let Some(lines) = source.next_lines(checks).await {
             let mut window = window.lock().await;
             for (at, line) in lines {

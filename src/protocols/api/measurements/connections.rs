@@ -136,7 +136,8 @@ mod tests {
     /// Callers are job, source address and whether it is shared; services are `PROJECT/JOB`, source
     /// address and recent connections.
     fn edges(callers: &[(&str, &str, &str)], services: &[(&str, &str, u64)]) -> Vec<String> {
-        let (mut calls, mut sources) = (CountsByLabels::new(), Vec::new());
+        let mut calls = CountsByLabels::new();
+        let mut sources = Vec::new();
         for &(job, source, shared) in callers {
             let labels = [(PROJECT, "a"), (JOB, job), ("to", "p:80")];
             calls.insert(Labels::new("", labels), [0, 10, 0]);
@@ -156,7 +157,8 @@ mod tests {
 
     #[test]
     fn calls_through_a_proxy_lead_to_the_service_where_it_is_known() {
-        let (alone, shared) = ([("x", "1", "false")], [("x", "1", "true"), ("y", "1", "true")]);
+        let alone = [("x", "1", "false")];
+        let shared = [("x", "1", "true"), ("y", "1", "true")];
         let two = [("a/web", "1", 4), ("b/db", "1", 6)];
         assert_eq!(edges(&alone, &[]), ["x p:80 10"]);
         assert_eq!(edges(&alone, &two), ["x a/web 4", "x b/db 6"]);

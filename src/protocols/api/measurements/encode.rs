@@ -141,7 +141,8 @@ impl IntoResponse for EncodedResponse {
         if blocks.len() == 1 {
             return (headers, Body::from(blocks.remove(0))).into_response();
         }
-        let ((sender, body), (whole, ended)) = (mpsc::channel(1), oneshot::channel());
+        let (sender, body) = mpsc::channel(1);
+        let (whole, ended) = oneshot::channel();
         // A task of its own, so that a client that stops reading does not keep the memory.
         tokio::spawn(async move {
             for block in blocks {

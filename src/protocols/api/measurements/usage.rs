@@ -181,7 +181,8 @@ async fn allocations(
     let mut lifetimes: BTreeMap<String, Vec<Option<f64>>> = BTreeMap::new();
     if let Some((from, every)) = since {
         // A rate begins with the last value before its interval.
-        let (stretch, longer) = (every / 1000, (every + GRID_MS) / 1000);
+        let stretch = every / 1000;
+        let longer = (every + GRID_MS) / 1000;
         let cpu = total(format!("rate(container_cpu_usage_seconds_total{m}[{longer}s])"));
         let memory =
             total(format!("max_over_time(container_memory_working_set_bytes{m}[{stretch}s])"));
@@ -276,8 +277,8 @@ async fn nodes(
     let cores = reader.values_by_key("machine_cpu_cores", node).await?;
     let memory_used = reader.values_by_key(memory, node).await?;
     let memory_all = reader.values_by_key("node_memory_MemTotal_bytes", node).await?;
-    let (disk_used, disk_all) =
-        (reader.values_by_key(&disk, node).await?, reader.values_by_key(&size, node).await?);
+    let disk_used = reader.values_by_key(&disk, node).await?;
+    let disk_all = reader.values_by_key(&size, node).await?;
     let running = reader.values_by_key(&running, node).await?;
     let mut histories = BTreeMap::new();
     if let Some((from, every)) = since {

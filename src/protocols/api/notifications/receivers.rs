@@ -40,7 +40,8 @@ pub(crate) const ROUTES: &[Route] = &[
 ];
 
 fn row(state: &ClusterState, queue: &ReceiverQueue) -> ReceiverRow {
-    let (receiver, status) = (&queue.receiver, &queue.status);
+    let receiver = &queue.receiver;
+    let status = &queue.status;
     let error = if state.secrets().keys().contains(&receiver.sealed_by()) {
         (status.failures > 0).then(|| status.error.clone())
     } else {

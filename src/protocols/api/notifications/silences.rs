@@ -53,7 +53,8 @@ pub(super) async fn list_silences(
     ListScope(listed): ListScope,
 ) -> Result<Indexed<Page<SilenceRow>>, ProblemResponse> {
     let view = context.view(query.consistency).await?;
-    let (state, now) = (view.state, context.consensus.state_time());
+    let state = view.state;
+    let now = context.consensus.state_time();
     let rows = move || {
         let active = state.notifications().silences().iter().filter(|one| now < one.until);
         let shown = active.filter(|one| listed.includes_owner(one.project.as_ref()));
@@ -90,7 +91,8 @@ pub(super) async fn put_silence(
     check_text("comment", &put.comment)?;
     check_matchers(&put.matchers)?;
     let lasts = duration("duration", &put.duration, Millis::from_secs(1))?;
-    let (starts_at, now) = (put.starts_at.map(|at| at.0), context.consensus.state_time());
+    let starts_at = put.starts_at.map(|at| at.0);
+    let now = context.consensus.state_time();
     if starts_at
         .is_some_and(|at| at + lasts <= now || at.since(now).0 > NOTIFICATION_DURATION_MS_MAX)
     {
@@ -102,7 +104,8 @@ pub(super) async fn put_silence(
     if let Some(project) = &project {
         check_exists(&context, &caller, project).await?;
     }
-    let (PutSilence { alert, matchers, comment, .. }, by) = (put, caller.name().to_owned());
+    let PutSilence { alert, matchers, comment, .. } = put;
+    let by = caller.name().to_owned();
     let silence = Arc::new(Silence {
         project,
         alert,

@@ -111,7 +111,8 @@ pub(crate) async fn create_project(
     SizedJsonBody(ask, bytes): SizedJsonBody<ProjectRequest>,
 ) -> Result<(StatusCode, Json<ProjectRow>), ProblemResponse> {
     let name = parse_field("name", ask.name.as_deref().unwrap_or_default())?;
-    let (inactive, by) = (ask.inactive, caller.name().to_owned());
+    let inactive = ask.inactive;
+    let by = caller.name().to_owned();
     let project = ProjectName::clone(&name);
     let like =
         ask.like.as_deref().map(|like| parse_field::<ProjectName>("like", like)).transpose()?;

@@ -57,7 +57,8 @@ pub(crate) async fn change_name(
     IdempotencyKey(key): IdempotencyKey,
     JsonBody(ask): JsonBody<NameRequest>,
 ) -> Result<Json<NameRow>, ProblemResponse> {
-    let (action, kind) = (action(&ask)?, parse_field("kind", &ask.kind)?);
+    let action = action(&ask)?;
+    let kind = parse_field("kind", &ask.kind)?;
     let is_relative = kind == NameKind::Job && !ask.name.contains('/');
     let text = if is_relative { format!("{project}/{}", ask.name) } else { ask.name };
     let given = ClusterName::parse(kind, &text);
@@ -92,7 +93,8 @@ pub(crate) async fn list_exceptions(
         page::parse_request(query.limit, query.cursor.as_deref())?;
     let view = context.view(query.consistency).await?;
     Ok(blocking(&context, move || {
-        let (state, read) = (&*view.state, Permission::new(Verb::Read, Kind::Project));
+        let state = &*view.state;
+        let read = Permission::new(Verb::Read, Kind::Project);
         let jobs = state.jobs().filter(|(_, job)| job.exceptions.is_some()).map(|(id, _)| id);
         let rows = jobs.filter(|id| caller.may(read, Some(&id.project))).flat_map(|id| {
             let rows = ownership::exceptions(state, id).into_iter().enumerate();

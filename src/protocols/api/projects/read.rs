@@ -32,7 +32,8 @@ pub(crate) async fn list_projects(
         page::parse_request(query.limit, query.cursor.as_deref())?;
     let view = context.view(query.consistency).await?;
     Ok(blocking(&context, move || {
-        let (state, capacity) = (&*view.state, view.state.capacity());
+        let state = &*view.state;
+        let capacity = view.state.capacity();
         let rows = state
             .projects()
             .all()

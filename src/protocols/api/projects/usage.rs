@@ -60,12 +60,14 @@ pub(crate) async fn read_project_usage(
     let until = parse_past_time(query.until.as_deref(), now, "until")?.unwrap_or(now);
     let since = parse_past_time(query.since.as_deref(), until, "since")?.unwrap_or(until - MONTH);
     let state = context.newest().await?.state;
-    let (history, only) = (history(&context)?, format!("{{{PROJECT}=\"{name}\"}}"));
+    let history = history(&context)?;
+    let only = format!("{{{PROJECT}=\"{name}\"}}");
     let length = until.since(since).0.max(1);
     let projects = Some([name.clone()].into());
     let measured = report(&context, "the usage report", |mut reader| async move {
         reader.projects = projects;
-        let (mut jobs, mut total) = (BTreeMap::new(), Hours::default());
+        let mut jobs = BTreeMap::new();
+        let mut total = Hours::default();
         for (function, metric, factor, field) in COMPONENTS {
             let text = format!("sum by ({JOB}) ({function}({metric}{only}[{length}ms]))");
             for (labels, value) in reader.at(&text, millis(until)).await? {
@@ -87,7 +89,9 @@ pub(crate) async fn read_project_usage(
     for one in jobs.values_mut().chain([&mut total]) {
         one.cost = prices.as_ref().map(|of| cost(one, of));
     }
-    let (project, since, until) = (name.to_string(), since.into(), until.into());
+    let project = name.to_string();
+    let since = since.into();
+    let until = until.into();
     let usage = ProjectUsage { project, since, until, jobs, total, prices, gaps };
     Ok(if query.csv {
         ([(header::CONTENT_TYPE, "text/csv; charset=utf-8")], usage.csv()).into_response()

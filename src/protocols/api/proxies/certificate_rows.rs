@@ -63,7 +63,8 @@ pub(super) fn rows(
     acme: Option<&AcmeConfig>,
     now: Timestamp,
 ) -> Vec<CertificateRow> {
-    let (table, exposed) = (state.certificates(), state.acme_candidates());
+    let table = state.certificates();
+    let exposed = state.acme_candidates();
     let wanted = acme.map(|config| state.acme_names(config, now)).unwrap_or_default();
     let lasting: CoveredHosts<'_> = table.all().filter(|one| !is_expiring(one, now)).collect();
     let mut rows = Vec::new();
@@ -77,7 +78,8 @@ pub(super) fn rows(
         rows.push(CertificateRow { warnings, ..row(one, now) });
     }
     for failure in table.failures() {
-        let (host, reason) = (&failure.host, failure.reason.as_str());
+        let host = &failure.host;
+        let reason = failure.reason.as_str();
         let mut row = name_row(host, "failed", Some(reason));
         row.again_at = Some(failure.again_at.into());
         if wanted.contains(host) {

@@ -68,7 +68,8 @@ impl ArtifactSource {
 
     /// None if the attempt simply stored no artifacts.
     fn problem(&self, run: &RunId, error: ArtifactError) -> Option<Problem> {
-        let (step, label) = (&self.step, label(&self.step, self.cell));
+        let step = &self.step;
+        let label = label(&self.step, self.cell);
         let subject = format!("the artifacts of step {label} of {run}");
         let lost = |what: &str| {
             let remedy = format!("run the step again with: orch runs retry {run} --from {step}");
@@ -98,7 +99,8 @@ impl ArtifactSource {
         };
         let file =
             |v1::ListedFile { path, size, link_target }| ArtifactFile { path, size, link_target };
-        let (files, truncated) = (list.files.into_iter().map(file).collect(), list.truncated);
+        let files = list.files.into_iter().map(file).collect();
+        let truncated = list.truncated;
         Some(ArtifactSet { step: self.step.clone(), cell: self.cell, files, truncated, error })
     }
 }
@@ -159,7 +161,8 @@ pub(crate) async fn list_artifacts(
     let sources = sources(&run, only, ask.after, limit + 1);
     let reader = reader(&context, &id)?;
     let mut page = Page { items: Vec::new(), next_cursor: None };
-    let (mut done, mut files) = (0, 0);
+    let mut done = 0;
+    let mut files = 0;
     for batch in sources[..limit.min(sources.len())].chunks(CONCURRENT_LISTS) {
         let lists = join_all(batch.iter().map(|source| reader.list(source.alloc))).await;
         for set in batch.iter().zip(lists).filter_map(|(source, list)| source.set(&id, list)) {

@@ -38,7 +38,8 @@ pub(crate) async fn start_backfill(
     caller.needs_on(CONTROL, Some(&job.project), Some(job.name.as_str()))?;
     let view = context.newest().await?;
     let known = view.state.job(&job).ok_or_else(|| Problem::not_found("job", &job))?;
-    let (workflow, now) = (known.spec().workflow.clone().unwrap_or_default(), context.clock.now());
+    let workflow = known.spec().workflow.clone().unwrap_or_default();
+    let now = context.clock.now();
     let plan = move || {
         workflow
             .plan_backfill(

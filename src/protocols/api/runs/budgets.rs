@@ -41,7 +41,8 @@ pub(crate) async fn read_costs(
 ) -> Result<Indexed<CostReport>, ProblemResponse> {
     let job = query.job.as_deref().map(str::parse::<JobName>).transpose();
     let job = job.map_err(|error| Problem::invalid(format!("?job=: {error}")))?;
-    let (projects, now) = (listed.of_job(job.as_ref())?, context.clock.now());
+    let projects = listed.of_job(job.as_ref())?;
+    let now = context.clock.now();
     let since = parse_past_time(query.since.as_deref(), now, "since")?;
     let since = since.unwrap_or(now - Millis(30 * DAY_MS));
     let view = context.view(query.consistency).await?;

@@ -182,7 +182,8 @@ mod tests {
     #[test]
     fn a_field_without_effect_is_refused() {
         let delayed = |action: &str| {
-            let (receipt, delay) = ("1-2-3".to_owned(), Some("1s".to_owned()));
+            let receipt = "1-2-3".to_owned();
+            let delay = Some("1s".to_owned());
             settlement(DeliveryAnswer { receipt, action: action.to_owned(), delay, reason: None })
         };
         assert_eq!(delayed("extend").unwrap().1, Settlement::Extend(Some(Millis(1000))));

@@ -20,7 +20,8 @@ pub(crate) const ROUTES: &[Route] = &[
 
 async fn row(context: &Context) -> Result<Json<MessageLimitRow>, Problem> {
     let limit = context.newest().await?.state.message_limit();
-    let (nearly_full, share) = (limit.nearly_full(), limit.share());
+    let nearly_full = limit.nearly_full();
+    let share = limit.share();
     Ok(Json(MessageLimitRow { size: limit.max, used: limit.used, nearly_full, share }))
 }
 

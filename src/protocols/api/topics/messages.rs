@@ -43,7 +43,8 @@ fn convert_all<A, B>(
 
 /// Waits for all operations of a request. It fails if any did, and names those.
 async fn wait_for_all<T>(pending: Vec<Pending<T>>) -> Result<Vec<T>, Problem> {
-    let (mut done, mut failed) = (Vec::new(), Vec::new());
+    let mut done = Vec::new();
+    let mut failed = Vec::new();
     let mut worst: Option<TopicError> = None;
     for (index, one) in pending.into_iter().enumerate() {
         match one.await {
@@ -72,7 +73,8 @@ pub(super) async fn queue_messages(
     access: &TopicAccess,
     request: PublishRequest,
 ) -> Result<Vec<Pending<PublishAck>>, Problem> {
-    let (count, mut pending) = (request.messages.len() as u64, Vec::new());
+    let count = request.messages.len() as u64;
+    let mut pending = Vec::new();
     let messages =
         convert_all("messages", request.messages, convert::message).inspect_err(|why| {
             context.topics.count_refused(&access.by, &access.topic, count, &why.detail);
@@ -246,8 +248,8 @@ pub(super) async fn read_dead_letters(
     let id = access.any_subscription(query.subscription.as_deref())?;
     let view = context.newest().await?;
     let (topic, subscription) = view.state.topics().subscription(&access.topic, &id)?;
-    let (mut list, mut bytes) =
-        (MessageList { items: Vec::new(), next: query.from.unwrap_or(1) }, 0);
+    let mut list = MessageList { items: Vec::new(), next: query.from.unwrap_or(1) };
+    let mut bytes = 0;
     for (seq, dead) in subscription.dead_letters(list.next) {
         let Some(message) = topic.message(seq) else { continue };
         bytes += message.content.stored_bytes();

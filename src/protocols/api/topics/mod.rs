@@ -31,7 +31,8 @@ impl TopicAccess {
         text: &str,
         project: Option<&str>,
     ) -> Result<Self, Problem> {
-        let (permission, project) = (Permission::new(verb, Kind::Topic), only_project(project)?);
+        let permission = Permission::new(verb, Kind::Topic);
+        let project = only_project(project)?;
         let (name, owner): (&str, ProjectName) = match text.split_once('@') {
             Some((name, owner)) => (name, convert::parse("project", owner)?),
             None => (text, project.clone().unwrap_or_default()),

@@ -36,7 +36,9 @@ fn topic_row(
 ) -> TopicRow {
     let owner = &topic.id.project;
     let is_shown = |project: &ProjectName| scope.includes(owner) || scope.includes(project);
-    let (spec, mut warnings, mut subscriptions) = (&topic.spec, Vec::new(), Vec::new());
+    let spec = &topic.spec;
+    let mut warnings = Vec::new();
+    let mut subscriptions = Vec::new();
     if let Some(percent) = topic.nearly_full() {
         warnings.push(format!("{percent}% full; messages that don't fit are refused"));
     }

@@ -60,7 +60,8 @@ pub(super) async fn topic_socket(
     let verb = if query.subscription.is_some() { Verb::Subscribe } else { Verb::Publish };
     let access = TopicAccess::new(&caller, verb, &name, query.project.as_deref())?;
     let upgrade = bounded(require_upgrade(upgrade)?);
-    let (_slot, subscription) = (context.stream_slot(&caller)?, query.subscription);
+    let _slot = context.stream_slot(&caller)?;
+    let subscription = query.subscription;
     let view = context.newest().await?;
     let connection = TopicSocket { context, caller, access, subscription, _slot };
     connection.check(&view.state)?;
@@ -121,7 +122,9 @@ impl TopicSocket {
 
     /// Returns when the request is queued, so that publishes keep their order.
     async fn start(&self, request: TopicSocketRequest) -> Result<PendingReply, Problem> {
-        let (id, context, topic) = (request.id, self.context.clone(), self.access.topic.clone());
+        let id = request.id;
+        let context = self.context.clone();
+        let topic = self.access.topic.clone();
         match (request.publish, request.pull, request.settle) {
             (Some(publish), None, None) => {
                 self.access.check(&self.caller, Verb::Publish)?;

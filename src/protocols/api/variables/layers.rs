@@ -90,7 +90,8 @@ pub(crate) async fn explain(
 ) -> Result<Indexed<Explanation>, ProblemResponse> {
     let layer = layer(query.project.as_deref(), query.job.as_deref(), query.cluster)?;
     let view = context.view(query.consistency).await?;
-    let (state, key) = (view.state, path.clone());
+    let state = view.state;
+    let key = path.clone();
     let found = blocking(&context, move || explanation(state.layers(), &layer, &key)).await?;
     Ok(Indexed(view.applied_index, found.ok_or_else(|| Problem::not_found("variable", &path))?))
 }
@@ -142,7 +143,8 @@ fn explanation(
         );
     }
     // How much of that no later one changes.
-    let (mut later, mut stays) = (BTreeSet::new(), vec![0; parts.len()]);
+    let mut later = BTreeSet::new();
+    let mut stays = vec![0; parts.len()];
     for (i, own) in parts.iter().enumerate().rev() {
         stays[i] = own.iter().filter(|leaf| !overlaps(&later, leaf)).count();
         later.extend(own.iter().cloned());

@@ -59,7 +59,8 @@ async fn change(
         let state = context.consensus.views().borrow().state.clone();
         (state.needs_check(&change), state.layers().is_reserved(layer, None, state.stamp().at))
     };
-    let (mut checks, mut reservation) = (SchemaChecks::default(), None);
+    let mut checks = SchemaChecks::default();
+    let mut reservation = None;
     let deadline = Instant::now() + Duration::from_millis(VARIABLE_RETRY_MS);
     while Instant::now() < deadline {
         if contended {

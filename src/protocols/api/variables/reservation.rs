@@ -58,7 +58,8 @@ impl ReservationGuard {
 
 impl Drop for ReservationGuard {
     fn drop(&mut self) {
-        let (consensus, id) = (self.consensus.clone(), self.id);
+        let consensus = self.consensus.clone();
+        let id = self.id;
         let release = async move {
             let view = consensus.read(Default::default()).await;
             if view.is_ok_and(|view| view.state.layers().has_reservation(id)) {

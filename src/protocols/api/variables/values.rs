@@ -166,7 +166,8 @@ pub(crate) async fn delete_variable(
 ) -> Result<StatusCode, ProblemResponse> {
     let layer = layer(query.project.as_deref(), query.job.as_deref(), query.cluster)?;
     let expected = parse_precondition(query.if_index, &headers)?;
-    let (edit, if_index) = (VariableEdit::Delete, expected.index);
+    let edit = VariableEdit::Delete;
+    let if_index = expected.index;
     let delete = VariableChange::new((layer, path), edit, if_index);
     expected.check(change(&context, &caller, key, delete).await)?;
     Ok(StatusCode::NO_CONTENT)

@@ -120,7 +120,9 @@ impl VolumeTarget {
 
     /// The agent knows the containers that exist, and the state those that will.
     fn check_changeable(&self) -> Result<(), Problem> {
-        let (name, project, node) = (&self.volume.name, &self.project, &self.node.name);
+        let name = &self.volume.name;
+        let project = &self.project;
+        let node = &self.node.name;
         let known = self.catalog.state.projects().get(project);
         if known.is_some_and(|one| one.state == ProjectState::Completed) {
             return Err(Problem::conflict(format!(
@@ -181,7 +183,8 @@ impl VolumeTarget {
 
     /// A restore must not take a name from another project, or get around the quota of volumes.
     fn check_new(&self, caller: &Caller) -> Result<(), Problem> {
-        let (name, project) = (&self.volume.name, &self.project);
+        let name = &self.volume.name;
+        let project = &self.project;
         let why = match self.catalog.owner(name) {
             Some(owner) if owner != *project => {
                 format!("belongs to project {owner}; use another name")
@@ -200,7 +203,8 @@ impl VolumeTarget {
 
     /// Checks that it can be restored. The result has no copy of the state, since that can take hours.
     pub(crate) fn into_restore(self, caller: &Caller) -> Result<VolumeRestore, Problem> {
-        let (name, replaced) = (self.volume.name.clone(), self.exists);
+        let name = self.volume.name.clone();
+        let replaced = self.exists;
         if !replaced {
             self.check_new(caller)?;
         }
@@ -216,7 +220,8 @@ impl VolumeTarget {
                  unpack the file with tar where its data is"
             )));
         }
-        let (project, node) = (self.project.to_string(), self.node.name.to_string());
+        let project = self.project.to_string();
+        let node = self.node.name.to_string();
         Ok(VolumeRestore {
             reply: VolumeRestored {
                 name,
@@ -252,7 +257,8 @@ impl VolumeRestore {
         if !self.has_record {
             return Ok(self.reply);
         }
-        let (name, node) = (&self.reply.name, self.node.name.clone());
+        let name = &self.reply.name;
+        let node = self.node.name.clone();
         let record = async {
             let listed = on_node(context, &self.node, name, false).await?;
             let listed = listed.into_iter().find(|one| one.process == self.is_process);
@@ -423,7 +429,8 @@ pub(crate) async fn save_volume(
     let target = VolumeTarget::find(&context, &caller, named, false).await?.existing()?;
     target.check_whole()?;
     if target.catalog.is_replaced(&target.volume, &target.node.name) {
-        let (name, node) = (&target.volume.name, &target.node.name);
+        let name = &target.volume.name;
+        let node = &target.node.name;
         let detail = format!("volume {name} on {node} is not the one with its data");
         return Err(Problem::conflict(format!("{detail}; see: orch volume status {name}")).into());
     }

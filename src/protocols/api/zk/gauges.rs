@@ -13,7 +13,8 @@ fn number(count: impl TryInto<i64>) -> i64 {
 /// Sets the gauges from the state; `now` is cluster time.
 pub(crate) fn export_gauges(metrics: &Metrics, state: &State, now: Timestamp) {
     let tree = state.zk();
-    let (waiting, ephemeral) = (tree.waiting_sessions().count(), tree.ephemeral_count());
+    let waiting = tree.waiting_sessions().count();
+    let ephemeral = tree.ephemeral_count();
     for (gauges, label, count) in [
         (&metrics.zk_sessions, "active", tree.session_count() - waiting),
         (&metrics.zk_sessions, "waiting", waiting),

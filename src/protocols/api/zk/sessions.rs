@@ -34,7 +34,8 @@ pub(crate) async fn list_zk_sessions(
     let ask: page::PageRequest<(bool, i64)> =
         page::parse_request(query.limit, query.cursor.as_deref())?;
     let view = context.view(query.consistency).await?;
-    let (tree, now) = (view.state.zk(), context.consensus.state_time());
+    let tree = view.state.zk();
+    let now = context.consensus.state_time();
     let revoked = tree.revoked().sessions().map(|(id, session)| ((false, id), session));
     let rows = revoked
         .chain(tree.sessions().map(|(id, session)| ((true, id), session)))

@@ -98,8 +98,8 @@ pub(crate) async fn read_zk_import_source(
         let is_complete = import.status.phase == ZkImportPhase::Following;
         let contents = is_complete.then(|| contents(&import.tree));
         let status = &import.status;
-        let (settings, observed) =
-            (status.source_settings.clone(), status.observed_settings.clone());
+        let settings = status.source_settings.clone();
+        let observed = status.observed_settings.clone();
         ZkSource { settings, observed, contents }
     });
     Ok(Indexed(view.applied_index, source.await?))

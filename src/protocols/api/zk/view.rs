@@ -262,7 +262,8 @@ pub(super) fn import(
 }
 
 fn port_seen(seen: &crate::state::znodes::ZkOpenPort) -> ZkPortSeen {
-    let (address, from) = (seen.address.clone(), seen.from.clone());
+    let address = seen.address.clone();
+    let from = seen.from.clone();
     ZkPortSeen { address, from, at: seen.at.into() }
 }
 

@@ -58,7 +58,8 @@ impl Scheduler {
             }
         };
         let mut guard = LaunchGuard(Some(own));
-        let (mut launched, mut refused) = (Vec::new(), Vec::new());
+        let mut launched = Vec::new();
+        let mut refused = Vec::new();
         for tasks in tasks.chunks(LAUNCH_TASKS_MAX) {
             let state = self.state();
             let mut valid = Vec::new();
@@ -84,7 +85,8 @@ impl Scheduler {
             caller.audit.describe(json!({ "node": node, "tasks": launched, "refused": refused }));
         }
         guard.0 = None;
-        let (mut all, now) = (self.lock(), self.context.consensus.log_time());
+        let mut all = self.lock();
+        let now = self.context.consensus.log_time();
         all.pool.release(&ids, (!launched.is_empty()).then_some(left), refuse, now);
         Ok(())
     }
@@ -120,9 +122,11 @@ impl Scheduler {
         for same in rest.chunk_by(|one, other| image(one) == image(other)) {
             admission::scan(&self.context, &same[0].spec).await?;
         }
-        let (mut batch, mut was_free) = (rest.len(), true);
+        let mut batch = rest.len();
+        let mut was_free = true;
         while !rest.is_empty() {
-            let (job, epoch) = (own.framework.job.clone(), own.framework.epoch);
+            let job = own.framework.job.clone();
+            let epoch = own.framework.epoch;
             let tasks = rest.iter().take(batch).cloned().collect();
             let results = match self
                 .commit_jobs(caller, FrameworkChange::Launch { job, epoch, tasks }, admitted)

@@ -192,7 +192,8 @@ impl Scheduler {
         let count = |wanted: &dyn Fn(&Subscription) -> bool| {
             self.lock().connected.values().filter(|own| !is_replaced(own) && wanted(own)).count()
         };
-        let (all, projects) = (count(&|_| true), self.state().projects().all().len());
+        let all = count(&|_| true);
+        let projects = self.state().projects().all().len();
         if SharedLimit::above(MESOS_STREAMS_MAX, all, projects).free(count(&is_own) as u64) == 0 {
             let detail = format!("{all} frameworks are connected, the limit; stop one");
             return Err(Problem::unavailable("too_many_streams", detail));
@@ -200,7 +201,8 @@ impl Scheduler {
         let events = EventSender::default();
         match self.commit(caller, change).await {
             Ok(Reply::Subscribed { job, epoch }) => {
-                let (mut all, state) = (self.lock(), self.state());
+                let mut all = self.lock();
+                let state = self.state();
                 let framework = state.active_framework(&job).filter(|one| one.epoch == epoch);
                 let framework =
                     framework.filter(|_| all.term == Some(term)).ok_or_else(no_leader)?;
@@ -247,7 +249,8 @@ impl Scheduler {
         caller: &Caller,
         call: CallKind,
     ) -> Result<(), Problem> {
-        let (job, epoch) = (own.framework.job.clone(), own.framework.epoch);
+        let job = own.framework.job.clone();
+        let epoch = own.framework.epoch;
         match call {
             CallKind::Accept { offers, tasks, refuse } if !tasks.is_empty() => {
                 self.accept(own, caller, &offers, tasks, refuse).await?;
@@ -291,7 +294,8 @@ impl Scheduler {
         caller: &Caller,
         task: TaskRef,
     ) -> Result<(), Problem> {
-        let (job, epoch) = (own.framework.job.clone(), own.framework.epoch);
+        let job = own.framework.job.clone();
+        let epoch = own.framework.epoch;
         let is_open = |state: Arc<State>| state.frameworks().task(&job, &task.id).is_some();
         if is_open(self.state()) || is_open(self.state_after_launches(own).await?) {
             match self.commit(caller, FrameworkChange::Kill { job, epoch, task: task.id }).await {
@@ -340,7 +344,8 @@ impl Scheduler {
     }
 
     async fn reconcile(&self, own: &Subscription, tasks: &[TaskRef]) -> Result<(), Problem> {
-        let (mut state, job) = (self.state_after_launches(own).await?, &own.framework.job);
+        let mut state = self.state_after_launches(own).await?;
+        let job = &own.framework.job;
         let all = tasks.is_empty().then(|| state.frameworks().open_allocs(job));
         let mut known: Vec<_> = all.into_iter().flatten().collect();
         // Not for a framework that has not even read earlier events.

@@ -86,7 +86,8 @@ impl Scheduler {
         let mut all = self.lock();
         let exchange = &self.context.offers;
         all.pool.set_reserved(exchange.reserved_nodes.borrow().clone());
-        let (state, now) = (self.state(), self.context.consensus.log_time());
+        let state = self.state();
+        let now = self.context.consensus.log_time();
         let has_more = all.round(&state, self.offer_timeout, now);
         exchange.waiting_projects.send_replace(all.pool.waiting_projects(&state, now));
         has_more
@@ -124,7 +125,8 @@ impl Scheduler {
     /// an earlier leader's deadline, which may have passed while frameworks could not subscribe.
     async fn failover_changes(&self, recorded: &mut BTreeMap<JobId, u64>) -> Vec<FrameworkChange> {
         let _subscribing = self.subscribing.lock().await;
-        let (mut all, state) = (self.lock(), self.state());
+        let mut all = self.lock();
+        let state = self.state();
         let is_active = |job: &JobId| state.active_framework(job).is_some();
         recorded.retain(|job, _| is_active(job));
         all.updates.retain(|job, _| is_active(job));
@@ -134,7 +136,8 @@ impl Scheduler {
             frameworks.filter(|one| !all.connected.contains_key(&one.job) && is_active(&one.job));
         let now = self.context.consensus.state_time();
         let changes = absent.filter_map(|framework| {
-            let (job, epoch) = (framework.job.clone(), framework.epoch);
+            let job = framework.job.clone();
+            let epoch = framework.epoch;
             match framework.disconnected.filter(|_| recorded.get(&job) == Some(&epoch)) {
                 Some(times) => {
                     (times.deadline <= now).then_some(FrameworkChange::Teardown { job, epoch })

@@ -189,7 +189,8 @@ mod tests {
                 TaskLaunch { id: id.to_string(), node: node.name.clone(), spec: spec.clone() };
             apply(FrameworkChange::Launch { job: job.clone(), epoch, tasks: vec![task] }.into());
         }
-        let (agent_id, reason) = (node.agent_id, Default::default());
+        let agent_id = node.agent_id;
+        let reason = Default::default();
         apply(Command::SetNodeState { node: node.name, agent_id, state: NodeState::Lost, reason });
 
         let mut queue = UpdateQueue::new(&state, &job);

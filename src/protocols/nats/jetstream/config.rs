@@ -203,7 +203,8 @@ pub(super) fn read_consumer(
     prefix: &str,
     mut fields: Fields,
 ) -> ApiResult<(Option<String>, SubscriptionSpec)> {
-    let (name, durable) = (fields.take::<String>("name")?, fields.take::<String>("durable_name")?);
+    let name = fields.take::<String>("name")?;
+    let durable = fields.take::<String>("durable_name")?;
     if name.is_some() && durable.is_some() && name != durable {
         return Err(ApiError::new(400, 10132, "durable_name: must be the same as name"));
     }

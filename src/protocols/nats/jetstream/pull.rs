@@ -86,7 +86,8 @@ impl PullRequest {
 
     /// A final status, with the remainder that clients subtract from what they expect.
     fn status(&self, status: &str) -> String {
-        let (batch, bytes) = (self.batch, self.max_bytes.unwrap_or(0));
+        let batch = self.batch;
+        let bytes = self.max_bytes.unwrap_or(0);
         format!("{status}\r\nNats-Pending-Messages: {batch}\r\nNats-Pending-Bytes: {bytes}")
     }
 }

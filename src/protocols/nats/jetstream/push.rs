@@ -43,7 +43,8 @@ impl Pushes {
         let consumers = client.endpoint.push_consumers(&client.project);
         for consumer in consumers.get(written).into_iter().flatten() {
             let stream = wire::stream_name(&client.project, &consumer.topic);
-            let (name, mut tasks) = (format!("{stream}.{}", consumer.id.name), self.0.lock());
+            let name = format!("{stream}.{}", consumer.id.name);
+            let mut tasks = self.0.lock();
             if tasks.get(&name).is_some_and(|(task, _)| task.consumer.delivers_like(&consumer.spec))
             {
                 continue;
@@ -54,8 +55,8 @@ impl Pushes {
                 consumer: consumer.clone(),
                 is_stalled: watch::Sender::new(false),
             });
-            let (permission, topic) =
-                (Permission::new(Verb::Subscribe, Kind::Topic), &consumer.topic);
+            let permission = Permission::new(Verb::Subscribe, Kind::Topic);
+            let topic = &consumer.topic;
             if task.is_bound()
                 && client.login.may(permission, &client.project, rule_name(client, topic))
             {
@@ -96,7 +97,8 @@ struct PushTask {
 
 impl PushTask {
     fn is_bound(&self) -> bool {
-        let (consumer, own) = (&self.consumer, Some(self.client.output.id));
+        let consumer = &self.consumer;
+        let own = Some(self.client.output.id);
         self.client.endpoint.router().is_bound(&consumer.subject, consumer.queue(), own)
     }
 
@@ -118,8 +120,10 @@ impl PushTask {
     }
 
     async fn run(self: Arc<Self>) {
-        let (PushConsumer { topic, id, spec, .. }, client) = (&self.consumer, &self.client);
-        let (broker, inbox) = (&client.context.topics, subject::split(&self.consumer.subject).1);
+        let PushConsumer { topic, id, spec, .. } = &self.consumer;
+        let client = &self.client;
+        let broker = &client.context.topics;
+        let inbox = subject::split(&self.consumer.subject).1;
         let every = config::number(spec, HEARTBEAT).map(|nanos| from_nanos(nanos).as_duration());
         let wait = every.unwrap_or(Duration::MAX);
         let pull =
@@ -159,9 +163,11 @@ impl PushTask {
 
     /// Returns the bytes that were sent.
     async fn send(&self, deliveries: &[Delivery]) -> usize {
-        let (PushConsumer { topic, id, subject, .. }, client) = (&self.consumer, &self.client);
-        let (prefix, mut bytes, mut must_pause) =
-            (wire::subject_prefix(&id.project, topic), 0, false);
+        let PushConsumer { topic, id, subject, .. } = &self.consumer;
+        let client = &self.client;
+        let prefix = wire::subject_prefix(&id.project, topic);
+        let mut bytes = 0;
+        let mut must_pause = false;
         for delivery in deliveries {
             let (message, size) = wire::write_delivery(&self.name, &prefix, delivery);
             let routed = NatsMessage {

@@ -214,8 +214,8 @@ impl ApiCall<'_> {
         let mut info = self.stream_info(self.topic(&id)?);
         let Some(filter) = filter else { return Ok(info) };
         // Subjects are part of the messages.
-        let (topic, prefix) =
-            (self.readable(stream)?, wire::subject_prefix(&self.client.project, &id));
+        let topic = self.readable(stream)?;
+        let prefix = wire::subject_prefix(&self.client.project, &id);
         self.scan(move || {
             messages::add_subjects(&mut info, &topic, &prefix, &filter, offset);
             info

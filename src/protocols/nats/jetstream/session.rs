@@ -69,7 +69,8 @@ impl JetStream {
 
     /// Handles a published message, and returns whether it was for JetStream.
     pub(crate) async fn publish(&mut self, message: &Message) -> bool {
-        let (client, inbox) = (self.client.clone(), message.reply.clone());
+        let client = self.client.clone();
+        let inbox = message.reply.clone();
         if let Some(rest) = message.subject.strip_prefix("$JS.ACK.") {
             // Clients take every answer but "no responders" as a confirmation.
             let Some(pending) = settle(&client, rest, &message.body).await else { return false };
@@ -91,7 +92,8 @@ impl JetStream {
         } else if message.subject.starts_with("$JS.") {
             let pushes = self.pushes.clone();
             let permit = self.requests.clone().acquire_owned().await;
-            let (subject, body) = (message.subject.clone(), message.body.clone());
+            let subject = message.subject.clone();
+            let body = message.body.clone();
             self.enqueue(Box::pin(async move {
                 if subject.starts_with(requests::DIRECT_GET) {
                     return requests::direct_get(&client, &subject, &body, inbox).await;

@@ -106,7 +106,8 @@ pub(super) fn write_delivery(
     prefix: &str,
     delivery: &Delivery,
 ) -> (protocol::Message, usize) {
-    let (content, receipt) = (&delivery.message.content, delivery.receipt);
+    let content = &delivery.message.content;
+    let receipt = delivery.receipt;
     let reply = format!(
         "$JS.ACK.{consumer}.{}.{}.{}.{}.{}",
         delivery.deliveries,
@@ -116,7 +117,8 @@ pub(super) fn write_delivery(
         delivery.pending
     );
     let subject = format!("{prefix}{}", content.subject);
-    let (headers, body) = (write_headers(content), content.body.clone());
+    let headers = write_headers(content);
+    let body = content.body.clone();
     let bytes = subject.len() + reply.len() + headers.len() + body.len();
     (protocol::Message { subject, reply: Some(reply), headers, body }, bytes)
 }
@@ -131,9 +133,13 @@ pub(super) fn heartbeat(consumer: &Subscription) -> String {
 /// The stream, consumer and receipt in what follows `$JS.ACK.`.
 pub(super) fn read_ack_subject(rest: &str) -> Option<(&str, &str, Receipt)> {
     let mut tokens = rest.split('.');
-    let (stream, consumer, _deliveries) = (tokens.next()?, tokens.next()?, tokens.next()?);
+    let stream = tokens.next()?;
+    let consumer = tokens.next()?;
+    let _deliveries = tokens.next()?;
     let mut number = || tokens.next()?.parse::<u64>().ok();
-    let (seq, delivery, nanos) = (number()?, number()?, number()?);
+    let seq = number()?;
+    let delivery = number()?;
+    let nanos = number()?;
     Some((stream, consumer, Receipt { seq, delivery, at: Timestamp(nanos / NANOS_PER_MILLI) }))
 }
 

@@ -40,7 +40,8 @@ impl Pair {
 }
 
 fn message(project: &str) -> NatsMessage {
-    let (subject, reply) = ("shop.a".into(), "r".into());
+    let subject = "shop.a".into();
+    let reply = "r".into();
     NatsMessage { subject, reply, project: project.into(), ..NatsMessage::default() }
 }
 

@@ -119,7 +119,8 @@ impl FileLoader for CheckoutLoader {
     fn committed_files(&self, path: &str) -> Result<Vec<(String, bool)>, String> {
         let path = self.path_of(&format!("{path}/"));
         let real = self.checkout.real_path(&path).filter(|_| !path.starts_with('/'));
-        let (real, path) = (real.ok_or("it is not in the commit")?, path.trim_end_matches('/'));
+        let real = real.ok_or("it is not in the commit")?;
+        let path = path.trim_end_matches('/');
         let listed = match self.checkout.read(path) {
             Ok(None) => self.checkout.files_below(path).map_err(|error| error.to_string())?,
             _ => vec![real.clone()],

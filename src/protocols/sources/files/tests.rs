@@ -51,7 +51,8 @@ fn all_kinds_are_read_and_other_files_left_out() {
     assert_eq!(found.policies[0].value.project, "shop".parse().ok());
     assert_eq!(found.rules[0].value.name, "git.alerts.up");
     let variables = found.variables.iter().map(|item| {
-        let (one, text) = (&item.value, String::from_utf8_lossy(&item.value.value));
+        let one = &item.value;
+        let text = String::from_utf8_lossy(&item.value.value);
         format!("{} {} {text} {} {}", item.line, one.layer.as_str(), one.json, one.locked)
     });
     assert_eq!(
@@ -201,7 +202,8 @@ fn separate_applications_share_no_name() {
     let found = read_with(&files, &SourceSpec { separate: true, ..SourceSpec::default() }).unwrap();
     let names = Vec::from_iter(found.jobs.iter().map(|job| job.value.id().to_string()));
     assert_eq!(names, ["shop/blog-web", "shop/blog-db", "shop/wiki-web", "shop/wiki-db"]);
-    let (web, db) = (&found.jobs[2].value, &found.jobs[3].value);
+    let web = &found.jobs[2].value;
+    let db = &found.jobs[3].value;
     assert_eq!(web.depends_on[0].job, db.id());
     assert_ne!(web.placement.together, found.jobs[0].value.placement.together);
     assert_eq!(db.tasks[0].volumes[0].source, VolumeSource::Named("shop.wiki_data".into()));

@@ -203,7 +203,8 @@ impl Hub {
 
     /// A line for one connection.
     fn format_conn(&self, conn: &Conn, long: bool) -> String {
-        let (figures, clock) = (&conn.stats, &self.context.clock);
+        let figures = &conn.stats;
+        let clock = &self.context.clock;
         let mut text = format!(
             " /{}[1](queued={},recved={},sent={}",
             conn.peer,

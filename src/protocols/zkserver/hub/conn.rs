@@ -188,7 +188,8 @@ impl Conn {
         if self.buffer.is_empty() {
             return true;
         }
-        let (bytes, long) = (std::mem::take(&mut self.buffer), std::mem::take(&mut self.long));
+        let bytes = std::mem::take(&mut self.buffer);
+        let long = std::mem::take(&mut self.long);
         self.out.send(bytes.into(), long).is_ok()
     }
 }

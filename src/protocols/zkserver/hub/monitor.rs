@@ -71,7 +71,8 @@ impl Hub {
     }
 
     pub(super) fn settings(&self) -> String {
-        let (config, tree) = (&self.context.config, self.tree());
+        let config = &self.context.config;
+        let tree = self.tree();
         let me = self.context.consensus.me().rpc_addr;
         let own_port = me.rsplit_once(':').map_or("0", |(_, port)| port);
         let dir = config.data_dir.display();

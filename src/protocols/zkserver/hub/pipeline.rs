@@ -316,7 +316,8 @@ mod tests {
     }
 
     fn held(body: &'static str) -> PipelineItem {
-        let (body, caller) = (Bytes::from_static(body.as_bytes()), Arc::default());
+        let body = Bytes::from_static(body.as_bytes());
+        let caller = Arc::default();
         PipelineItem::Held { xid: 1, op: Op::SetData, body, caller }
     }
 

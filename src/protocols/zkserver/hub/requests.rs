@@ -82,7 +82,8 @@ impl Hub {
     /// Handles the first frame of a connection.
     pub(super) fn connect(&mut self, id: ConnId, request: &Bytes) {
         let newest = self.tree().zxid();
-        let (has_leader, may_only_read) = (self.has_leader(), self.context.config.read_only);
+        let has_leader = self.has_leader();
+        let may_only_read = self.context.config.read_only;
         let attachment = self.context.clock.random();
         let Some(conn) = self.conns.get_mut(&id) else { return };
         let Ok(request) = ConnectRequest::from_bytes(request) else {
@@ -133,7 +134,8 @@ impl Hub {
             };
             ZkRequest::Open { timeout, password: (!back).then(random), attachment }
         } else {
-            let (session, password) = (request.session_id, request.password);
+            let session = request.session_id;
+            let password = request.password;
             ZkRequest::Attach { session, password, timeout, attachment }
         };
         self.enqueue_session(id, request);
@@ -151,7 +153,9 @@ impl Hub {
         conn.session = session;
         conn.is_local = true;
         conn.refresh_caller();
-        let (protocol_version, timeout, read_only) = (0, conn.timeout, Some(true));
+        let protocol_version = 0;
+        let timeout = conn.timeout;
+        let read_only = Some(true);
         let hello =
             ConnectReply { protocol_version, timeout, session_id: session, password, read_only };
         conn.reply_to_connect(&hello.to_bytes());
@@ -230,7 +234,8 @@ impl Hub {
             Op::Auth => self.auth(id, xid, &body),
             Op::Sasl => self.sasl(id, xid, &body),
             Op::Reconfig if !self.context.config.reconfig => {
-                let (err, body) = (ErrorCode::ReconfigDisabled, Vec::new());
+                let err = ErrorCode::ReconfigDisabled;
+                let body = Vec::new();
                 conn.push(PipelineItem::Ready { xid, err, body });
             }
             Op::Sync => {
@@ -256,7 +261,8 @@ impl Hub {
             op => match classify(op) {
                 OpClass::Read => conn.push(PipelineItem::Read { xid, op, body }),
                 OpClass::Write if conn.is_local => {
-                    let (err, body) = (ErrorCode::NotReadOnly, Vec::new());
+                    let err = ErrorCode::NotReadOnly;
+                    let body = Vec::new();
                     conn.push(PipelineItem::Ready { xid, err, body });
                 }
                 OpClass::Write if self.context.config.extended_types => {
@@ -343,7 +349,8 @@ impl Hub {
             _ => {
                 let SetWatchesRequest { relative_zxid, data, exist, child } =
                     SetWatchesRequest::from_bytes(body)?;
-                let (persistent, persistent_recursive) = (Vec::new(), Vec::new());
+                let persistent = Vec::new();
+                let persistent_recursive = Vec::new();
                 SetWatches2Request {
                     relative_zxid,
                     data,

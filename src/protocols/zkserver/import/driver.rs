@@ -253,7 +253,8 @@ impl MigrationDriver<'_> {
         let import = import.ok_or_else(|| transient("the import was removed"))?;
         let copying = import.status.phase == ZkImportPhase::Copying;
         let last = (!copying).then(|| import.tree.zxid());
-        let (generation, proven) = (import.status.generation, import.status.proven);
+        let generation = import.status.generation;
+        let proven = import.status.proven;
         // Chunks of an earlier attempt may still arrive, even if none has yet.
         let why = match import.status.next_chunk {
             0 => legacy::text(&import.status.reason),
@@ -437,7 +438,8 @@ impl MigrationDriver<'_> {
 
     /// Writes a chunk with all transactions up to `flow.last`.
     async fn apply(&self, flow: &mut FollowState, bytes: Vec<u8>) -> Result<(), FollowError> {
-        let (generation, after) = (flow.generation, flow.after);
+        let generation = flow.generation;
+        let after = flow.after;
         self.step(ZkImportStep::Transactions { generation, after, bytes }).await?;
         flow.after = flow.last;
         Ok(())
@@ -478,7 +480,8 @@ impl MigrationDriver<'_> {
             return;
         }
         tracing::info!(name = self.name, unverified, "comparing the copy with a second one");
-        let (env, views) = (self.consensus.env().clone(), self.consensus.views());
+        let env = self.consensus.env().clone();
+        let views = self.consensus.views();
         let task: JoinHandle<_> =
             tokio::spawn(compare(env, self.source.clone(), self.name.to_owned(), views));
         flow.verifying = Some(AbortOnDropHandle::new(task));

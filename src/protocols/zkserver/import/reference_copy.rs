@@ -191,7 +191,8 @@ pub(super) fn difference(
     second: &ZkImport,
 ) -> Result<Option<String>, ReferenceCopyError> {
     let mut reader = SnapshotReader::open(snapshot)?;
-    let (mut other, mut chunks) = (ZkImport::standalone(), RowChunker::default());
+    let mut other = ZkImport::standalone();
+    let mut chunks = RowChunker::default();
     while let Some(row) = reader.next_row()? {
         if let Some(chunk) = chunks.add(&row)? {
             other.add_rows(&chunk).map_err(ReferenceCopyError::Build)?;

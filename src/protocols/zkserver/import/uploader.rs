@@ -41,7 +41,8 @@ impl std::fmt::Debug for ChunkUploader {
 impl ChunkUploader {
     /// Sends chunks of the copy `generation`, starting with the number `next`.
     pub fn new(consensus: Consensus, name: &str, generation: u64, next: u64) -> Self {
-        let (sent, in_flight) = (VecDeque::new(), FuturesOrdered::new());
+        let sent = VecDeque::new();
+        let in_flight = FuturesOrdered::new();
         Self { consensus, name: name.to_owned(), generation, next, sent, in_flight }
     }
 
@@ -53,7 +54,8 @@ impl ChunkUploader {
         while self.sent.len() >= ZK_CHUNKS_IN_FLIGHT {
             self.wait_for_first().await?;
         }
-        let (generation, chunk) = (self.generation, self.next);
+        let generation = self.generation;
+        let chunk = self.next;
         let step = Box::new(ZkImportStep::Rows { generation, chunk, bytes: Vec::new() });
         let request = Request::from(Command::ImportZk { name: self.name.clone(), step });
         let now = self.consensus.log_time();

@@ -113,7 +113,8 @@ mod tests {
     #[test]
     fn what_is_held_back_is_bounded_and_none_of_it_is_lost() {
         let mut held = TransactionBuffer::default();
-        let (mut applied, mut max) = (Vec::new(), 0);
+        let mut applied = Vec::new();
+        let mut max = 0;
         for zxid in 1..=100 {
             applied.extend(held.add(zxid, vec![0; 1 << 20]).into_iter().map(|(zxid, _)| zxid));
             max = max.max(held.bytes);

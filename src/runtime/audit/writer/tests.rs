@@ -7,7 +7,8 @@ use crate::verify::{FileReport, verify};
 use crate::view::audit::ReadAudit;
 
 fn writer(dir: &Path) -> AuditWriter {
-    let (server, clock) = ("s1".to_owned(), SystemClock::shared());
+    let server = "s1".to_owned();
+    let clock = SystemClock::shared();
     AuditWriter::new(dir.to_owned(), server, clock, Arc::default(), Metrics::new().unwrap())
 }
 
@@ -184,8 +185,8 @@ fn a_file_that_is_taken_away_is_restored_and_receivers_miss_nothing() {
     for take in away {
         let top = tempfile::tempdir().unwrap();
         let dir = top.path().join("audit");
-        let (mut log, mut tail) =
-            (writer(&dir), AuditTail::open(dir.clone(), top.path().join("mark")));
+        let mut log = writer(&dir);
+        let mut tail = AuditTail::open(dir.clone(), top.path().join("mark"));
         log.write(rows(2));
         assert_eq!(tail.read().unwrap().len(), 3);
         log.write(rows(1));

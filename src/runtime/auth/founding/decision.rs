@@ -79,7 +79,8 @@ pub fn decide(
     all.dedup_by(|a, b| a.server == b.server);
     for (index, ServerReport { server: a, .. }) in all.iter().enumerate() {
         for ServerReport { server: b, .. } in all.iter().skip(index + 1) {
-            let (name, at) = (&a.name, format!("at {} and {}", a.rpc_addr, b.rpc_addr));
+            let name = &a.name;
+            let at = format!("at {} and {}", a.rpc_addr, b.rpc_addr);
             if a.name == b.name {
                 return FoundingStep::Wait(format!(
                     "two servers have the name {name}, {at}; give each its own --name"
@@ -104,7 +105,9 @@ fn with_members(own: &EmptyServer, all: &[&ServerReport]) -> Option<FoundingStep
     let is_emptied = |voter: &&Server| {
         all.iter().any(|one| one.server.name == voter.name && one.server.id != voter.id)
     };
-    let (mut members, mut led, mut lost) = (Vec::new(), Vec::new(), Vec::new());
+    let mut members = Vec::new();
+    let mut led = Vec::new();
+    let mut lost = Vec::new();
     for ServerReport { server, stage } in all {
         let FoundingStage::Member { voters, has_leader, founders } = stage else { continue };
         // Not from a server whose replacement has this one's promise.
@@ -160,7 +163,8 @@ fn among_empty(
     all: &[&ServerReport],
     problems: &[String],
 ) -> FoundingStep {
-    let (expect, count) = (own.expect, all.len());
+    let expect = own.expect;
+    let count = all.len();
     let servers = all.iter().map(|one| one.server.clone()).collect();
     let mut founders = Founders { servers, format: own.format };
     let mut undecided = Vec::new();

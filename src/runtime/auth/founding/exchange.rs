@@ -202,7 +202,8 @@ impl ResolvesServerCert for TemporaryCertificate {
 /// # Errors
 /// The certificate can't be made.
 pub fn temporary_acceptor(clock: &SharedClock) -> Result<TlsAcceptor, JoinError> {
-    let (key, authority) = (MemberKey::generate()?, CertificateAuthority::generate(clock.now())?);
+    let key = MemberKey::generate()?;
+    let authority = CertificateAuthority::generate(clock.now())?;
     let own = authority.sign_for_host(&key.public(), SERVER_NAME, clock.now())?;
     let signing = provider().key_provider.load_private_key(key.private());
     let pair = Arc::new(CertifiedKey::new(vec![own], signing.map_err(CredentialsError::new)?));
@@ -223,7 +224,8 @@ mod tests {
     use crate::model::server::Server;
 
     fn reply(id: u64, from: SocketAddr) -> FoundingReply {
-        let (name, rpc_addr) = ("s1".parse().unwrap(), from.to_string());
+        let name = "s1".parse().unwrap();
+        let rpc_addr = from.to_string();
         let server = Server { id, name, rpc_addr, api_addr: String::new() };
         let stage = FoundingStage::Member { voters: Vec::new(), has_leader: true, founders: None };
         FoundingReply { report: ServerReport { server, stage }, keys: None }

@@ -46,7 +46,8 @@ impl BlockFile {
         let direct = options().custom_flags(OFlags::DIRECT.bits().cast_signed()).open(path);
         let is_direct = direct.is_ok();
         let file = direct.or_else(|_| options().open(path))?;
-        let (memory, end) = (vec![0; BLOCK + BLOCK], 0);
+        let memory = vec![0; BLOCK + BLOCK];
+        let end = 0;
         let mut blocks = Self { path: path.to_owned(), file, is_direct, memory, begin: 0, end };
         blocks.align();
         Ok(blocks)

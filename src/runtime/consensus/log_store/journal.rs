@@ -53,7 +53,8 @@ impl Journal {
     /// Of the file system.
     pub(super) fn open(dir: &Path, synced: u64) -> io::Result<(Self, Vec<Changes>)> {
         let [first, second] = FILES.map(|name| JournalFile::open(dir, name));
-        let ((first, first_bytes), (second, second_bytes)) = (first?, second?);
+        let (first, first_bytes) = first?;
+        let (second, second_bytes) = second?;
         let mut found = Vec::new();
         // Either file may have the older records.
         for bytes in [&first_bytes, &second_bytes, &first_bytes] {
@@ -113,7 +114,8 @@ impl JournalFile {
             fault::point(Point::JournalNamed);
         }
         let bytes = std::fs::read(&path)?;
-        let (blocks, length) = (BlockFile::open(&path)?, bytes.len() as u64);
+        let blocks = BlockFile::open(&path)?;
+        let length = bytes.len() as u64;
         Ok((Self { file, blocks, at: 0, length }, bytes))
     }
 

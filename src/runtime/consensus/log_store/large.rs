@@ -116,7 +116,8 @@ impl LargeFiles {
         for place in places {
             *spoken_of.entry(place.file).or_default() += 1;
         }
-        let (mut next, mut gone) = (0, Vec::new());
+        let mut next = 0;
+        let mut gone = Vec::new();
         for file in std::fs::read_dir(dir)? {
             let name = file?.file_name();
             let number = name.to_str().and_then(|name| name.strip_prefix(PREFIX));
@@ -127,7 +128,9 @@ impl LargeFiles {
                 gone.push(number);
             }
         }
-        let (dir, open, unsynced) = (dir.to_owned(), None, false);
+        let dir = dir.to_owned();
+        let open = None;
+        let unsynced = false;
         Ok(Self { dir, open, unsynced, next, ref_counts: spoken_of, unreferenced: gone })
     }
 

@@ -104,7 +104,8 @@ fn open(dir: &Path, new_id: u64, metrics: Metrics) -> Result<OpenedLog, OpenFail
     read_from_disk(dir)?;
     let db = open_db(dir)?;
     fault::point(Point::LogOpened);
-    let (log, meta) = (db.open_tree(LOG)?, db.open_tree(META)?);
+    let log = db.open_tree(LOG)?;
+    let meta = db.open_tree(META)?;
     check_blobs(dir).map_err(str::to_owned)?;
     let sync = SyncHandle::open(dir)?;
     let (mark, noted) = EndMark::open(dir)?;

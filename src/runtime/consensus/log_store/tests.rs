@@ -323,7 +323,8 @@ fn large_files(dir: &Path) -> Vec<PathBuf> {
 #[tokio::test]
 async fn large_entries_are_in_files_of_their_own() {
     const LARGE: usize = LOG_LARGE_ENTRY_BYTES;
-    let (dir, early) = (TempDir::new().unwrap(), TempDir::new().unwrap());
+    let dir = TempDir::new().unwrap();
+    let early = TempDir::new().unwrap();
     let (mut log, _) = open(dir.path()).unwrap();
     log.blocking_append(entries(0..3, 50)).await.unwrap();
     log.close().await.unwrap();
@@ -454,7 +455,8 @@ async fn found_in(dir: &Path) -> (RaftLog, Vec<Entry>) {
 
 #[tokio::test]
 async fn what_sled_does_not_have_yet_is_in_the_journal() {
-    let (dir, early) = (TempDir::new().unwrap(), TempDir::new().unwrap());
+    let dir = TempDir::new().unwrap();
+    let early = TempDir::new().unwrap();
     let (mut log, identity) = open(dir.path()).unwrap();
     for first in (0..100).step_by(10) {
         log.blocking_append(entries(first..first + 10, 50)).await.unwrap();
@@ -498,7 +500,8 @@ async fn what_sled_does_not_have_yet_is_in_the_journal() {
 
 #[tokio::test]
 async fn what_was_purged_in_sled_alone_is_no_hole() {
-    let (dir, crashed) = (TempDir::new().unwrap(), TempDir::new().unwrap());
+    let dir = TempDir::new().unwrap();
+    let crashed = TempDir::new().unwrap();
     let (mut log, _) = open(dir.path()).unwrap();
     for first in (0..100).step_by(10) {
         log.blocking_append(entries(first..first + 10, 50)).await.unwrap();
@@ -569,7 +572,8 @@ fn end_of_journal(dir: &Path) -> usize {
 
 #[tokio::test]
 async fn a_full_journal_begins_anew() {
-    let (dir, crashed) = (TempDir::new().unwrap(), TempDir::new().unwrap());
+    let dir = TempDir::new().unwrap();
+    let crashed = TempDir::new().unwrap();
     let (mut log, _) = open(dir.path()).unwrap();
     // The largest that go through the journal.
     let large = LOG_LARGE_ENTRY_BYTES - 1;
@@ -594,7 +598,8 @@ async fn a_full_journal_begins_anew() {
 
 #[tokio::test]
 async fn both_files_of_the_journal_come_back_in_order() {
-    let (dir, early) = (TempDir::new().unwrap(), TempDir::new().unwrap());
+    let dir = TempDir::new().unwrap();
+    let early = TempDir::new().unwrap();
     open(dir.path()).unwrap().0.close().await.unwrap();
     copied(dir.path(), false, early.path());
     let (mut log, _) = open(dir.path()).unwrap();
@@ -613,7 +618,8 @@ async fn both_files_of_the_journal_come_back_in_order() {
 fn a_journal_takes_one_group_of_any_size() {
     let dir = TempDir::new().unwrap();
     let (mut journal, _) = Journal::open(dir.path(), 0).unwrap();
-    let (mut large, mut small) = (Changes::default(), Changes::default());
+    let mut large = Changes::default();
+    let mut small = Changes::default();
     large.put(key(1, 0), vec![7; LOG_JOURNAL_BYTES as usize].into());
     small.put(key(2, 0), b"x".into());
     journal.append(1, &large).unwrap();

@@ -89,7 +89,8 @@ impl LogStoreWriter {
         metrics: Metrics,
     ) -> Self {
         let Records { frames, spacers } = records;
-        let (purge_upto, failed) = (None, None);
+        let purge_upto = None;
+        let failed = None;
         Self {
             log,
             checkpointer,
@@ -112,7 +113,8 @@ impl LogStoreWriter {
     pub(super) fn serve(mut self, mut queue: mpsc::Receiver<LogJob>) {
         while let Some(first) = self.next(&mut queue) {
             let mut group = vec![first];
-            let (mut entries, mut bytes) = (0, 0);
+            let mut entries = 0;
+            let mut bytes = 0;
             while entries < LOG_GROUP_ENTRIES_MAX && bytes < LOG_GROUP_BYTES_MAX {
                 match queue.try_recv() {
                     Ok(job) => {
@@ -186,7 +188,8 @@ impl LogStoreWriter {
             Ok(Err(error)) => error,
             Err(_) => panicked(),
         };
-        let (dir, remedy) = (self.dir.display(), remedy(&what));
+        let dir = self.dir.display();
+        let remedy = remedy(&what);
         let message = format!("the log in {dir} can't be written: {what}{remedy}");
         tracing::error!("{message}");
         self.failed = Some(message);
@@ -198,7 +201,8 @@ impl LogStoreWriter {
         let mut batch = FrameBatch::default();
         let mut committed = None;
         let mut left = Vec::new();
-        let (mut must_sync, mut must_empty) = (false, false);
+        let mut must_sync = false;
+        let mut must_empty = false;
         let mut later = DeferredPoints::default();
         for op in ops {
             match op {
@@ -333,7 +337,8 @@ impl LogStoreWriter {
         changes: &mut Changes,
         left: &mut Vec<FramePosition>,
     ) -> io::Result<()> {
-        let (mut records, mut frames) = (Vec::new(), Vec::new());
+        let mut records = Vec::new();
+        let mut frames = Vec::new();
         let gone = self.frames.split_off(&index);
         let cut = self.frames.last_key_value().filter(|(_, info)| info.last >= index);
         let cut = cut.map(|(first, info)| (*first, *info));
@@ -462,7 +467,8 @@ impl FrameBatch {
 }
 
 fn put_frame(frame: FrameWriter, records: &mut Vec<Record>, frames: &mut Vec<(u64, FrameInfo)>) {
-    let (first, next) = (frame.first(), frame.next());
+    let first = frame.first();
+    let next = frame.next();
     let bytes = frame.finish();
     let mut parts = 0;
     for part in bytes.chunks(PART_BYTES) {

@@ -32,7 +32,8 @@ pub fn digest(from: impl Read) -> io::Result<Digest> {
         let content = if header.entry_type() == EntryType::Link {
             *entries.get(&target).ok_or_else(|| io::Error::other("hard link to a missing file"))?
         } else {
-            let (kind, mode) = (header.entry_type().as_byte(), header.mode()?);
+            let kind = header.entry_type().as_byte();
+            let mode = header.mode()?;
             let metadata = format!("{kind} {mode} {} {} {target} ", header.uid()?, header.gid()?);
             digest_of(metadata.as_bytes(), entry)?
         };

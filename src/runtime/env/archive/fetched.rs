@@ -164,7 +164,8 @@ impl<'d> Destination<'d> {
     }
 
     fn count(&mut self, name: &Path, bytes: u64) -> Result<(), ArchiveError> {
-        let ((max_bytes, max_files), (used, files)) = (self.limit, self.used);
+        let (max_bytes, max_files) = self.limit;
+        let (used, files) = self.used;
         if bytes > max_bytes - used {
             return Err(refused(
                 name,
@@ -238,8 +239,8 @@ mod tests {
 
     /// An entry with a target is a link; others have so many bytes.
     fn zip(entries: &[(&str, &str, usize)]) -> Vec<u8> {
-        let (mut writer, how) =
-            (zip::ZipWriter::new(Cursor::new(Vec::new())), SimpleFileOptions::default());
+        let mut writer = zip::ZipWriter::new(Cursor::new(Vec::new()));
+        let how = SimpleFileOptions::default();
         for (name, target, size) in entries {
             if target.is_empty() {
                 writer.start_file(*name, how).unwrap();

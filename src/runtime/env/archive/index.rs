@@ -39,11 +39,14 @@ pub type Index = BTreeMap<PathBuf, Content>;
 pub fn read(mut file: &File, max: usize) -> Result<Index, ArchiveError> {
     let length = file.metadata().map_err(ArchiveError::Stream)?.len();
     file.rewind().map_err(ArchiveError::Stream)?;
-    let (mut index, mut files, mut end) = (BTreeMap::new(), 0, 0);
+    let mut index = BTreeMap::new();
+    let mut files = 0;
+    let mut end = 0;
     for entry in Archive::new(file).entries_with_seek().map_err(ArchiveError::Stream)? {
         let entry = entry.map_err(ArchiveError::Stream)?;
         let name = TopLevel::Keep.relative_path(&entry.path().map_err(ArchiveError::Stream)?)?;
-        let (offset, size) = (entry.raw_file_position(), entry.size());
+        let offset = entry.raw_file_position();
+        let size = entry.size();
         end = offset.saturating_add(size).min(length).next_multiple_of(BLOCK_BYTES);
         let content = match entry.header().entry_type() {
             EntryType::Directory => Content::Directory,

@@ -48,7 +48,8 @@ pub fn directory(name: &Path, ids: (u32, u32)) -> io::Result<Vec<u8>> {
 
 /// The text of the first file in a tar stream, such as `/etc/passwd`.
 pub fn first_text(stream: &[u8]) -> Option<String> {
-    let (mut archive, mut bytes) = (Archive::new(stream), Vec::new());
+    let mut archive = Archive::new(stream);
+    let mut bytes = Vec::new();
     archive.entries().ok()?.next()?.ok()?.read_to_end(&mut bytes).ok()?;
     Some(String::from_utf8_lossy(&bytes).into_owned())
 }

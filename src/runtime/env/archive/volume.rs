@@ -89,7 +89,8 @@ fn check_tar(from: impl Read, copy: impl Write) -> io::Result<()> {
     let mut has_root = false;
     for entry in archive.entries()? {
         let mut entry = entry?;
-        let (path, kind) = (entry.path()?, entry.header().entry_type());
+        let path = entry.path()?;
+        let kind = entry.header().entry_type();
         let is_valid = match std::mem::replace(&mut has_root, true) {
             false => kind.is_dir() && path == Path::new(DIRECTORY),
             true if kind.is_hard_link() => {

@@ -86,8 +86,8 @@ pub(super) async fn send(mail: Mail, loopback: Loopback) -> Result<Vec<String>, 
         MailEncryption::StartTls => (None, Some(TlsParameters::new(mail.host)?)),
         MailEncryption::Tls => (Some(TlsParameters::new(mail.host)?), None),
     };
-    let (hello, mut connected) =
-        (ClientId::Domain(crate::net::host_name()), Err(EgressError::Forbidden));
+    let hello = ClientId::Domain(crate::net::host_name());
+    let mut connected = Err(EgressError::Forbidden);
     for address in allowed {
         let attempt = AsyncSmtpConnection::connect_tokio1(
             address,
@@ -109,7 +109,8 @@ pub(super) async fn send(mail: Mail, loopback: Loopback) -> Result<Vec<String>, 
         let credentials = Credentials::new(user, password);
         connection.auth(&[Mechanism::Plain, Mechanism::Login], &credentials).await?;
     }
-    let (envelope, text) = (message.envelope(), message.formatted());
+    let envelope = message.envelope();
+    let text = message.formatted();
     let mut addresses = envelope.to().iter().chain(envelope.from());
     let utf8 =
         addresses.any(|one| !one.to_string().is_ascii()).then_some(MailParameter::SmtpUtfEight);

@@ -57,7 +57,8 @@ impl fmt::Debug for EgressRequest {
 
 impl EgressRequest {
     pub fn new(method: Method, url: impl AsRef<str>) -> Self {
-        let (url, headers) = (url.as_ref().to_owned(), HeaderMap::new());
+        let url = url.as_ref().to_owned();
+        let headers = HeaderMap::new();
         Self { method, url, headers, body: None, timeout: None, authorization: None }
     }
 
@@ -83,7 +84,8 @@ impl EgressRequest {
     }
 
     pub fn basic_auth(self, user: &str, password: &str) -> Self {
-        let (user, password) = (user.to_owned(), password.to_owned());
+        let user = user.to_owned();
+        let password = password.to_owned();
         Self { authorization: Some(Authorization::Basic { user, password }), ..self }
     }
 

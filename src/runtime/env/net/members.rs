@@ -135,7 +135,8 @@ impl MemberClient {
     > + Send
     + Clone
     + use<> {
-        let (net, timeout) = (self.net.clone(), self.connect_timeout);
+        let net = self.net.clone();
+        let timeout = self.connect_timeout;
         tower::service_fn(move |uri: Uri| -> Connecting {
             let address = uri.authority().map(ToString::to_string).unwrap_or_default();
             let connecting = net.connect(address, timeout);

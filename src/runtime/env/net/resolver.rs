@@ -105,7 +105,9 @@ impl CachingResolver {
         }
         let (answer, asked) = watch::channel(None);
         host.in_flight = Some(asked.clone());
-        let (names, addr, lookup) = (self.clone(), addr.to_owned(), (self.lookup)(addr.to_owned()));
+        let names = self.clone();
+        let lookup = (self.lookup)(addr.to_owned());
+        let addr = addr.to_owned();
         tokio::spawn(async move {
             let outcome = lookup.await.map_err(|error| (error.kind(), error.to_string()));
             names.finish_lookup(&addr, outcome.as_ref().ok());

@@ -421,7 +421,8 @@ impl Metrics {
     /// busier.
     pub fn count_caller(&self, caller: &str, route: &str) {
         let known = self.api_callers.read().unwrap_or_else(PoisonError::into_inner);
-        let (is_known, is_full) = (known.contains(caller), known.len() >= API_CALLERS_COUNTED_MAX);
+        let is_known = known.contains(caller);
+        let is_full = known.len() >= API_CALLERS_COUNTED_MAX;
         drop(known);
         if !is_known && !is_full {
             let mut known = self.api_callers.write().unwrap_or_else(PoisonError::into_inner);

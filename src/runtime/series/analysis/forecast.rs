@@ -23,7 +23,8 @@ pub fn quantile(values: &[f64], share: f64) -> Option<f64> {
     let mut sorted: Vec<f64> = present(values).collect();
     sorted.sort_by(f64::total_cmp);
     let place = sorted.len().checked_sub(1)? as f64 * share;
-    let (low, high) = (sorted.get(place as usize)?, sorted.get(place.ceil() as usize)?);
+    let low = sorted.get(place as usize)?;
+    let high = sorted.get(place.ceil() as usize)?;
     Some(low + (high - low) * place.fract())
 }
 
@@ -85,7 +86,8 @@ impl Forecast {
         let base = mean(&residuals);
         residuals.iter_mut().for_each(|value| *value -= base);
         let patterns = [day, 7 * day].map(|period| remove_pattern(&mut residuals, period));
-        let (mut level, weight) = (0.0, 1.0 / steps(6 * HOUR_MS) as f64);
+        let mut level = 0.0;
+        let weight = 1.0 / steps(6 * HOUR_MS) as f64;
         let smooth = |value: &f64| {
             if value.is_finite() {
                 level += weight * (value - level);
@@ -98,7 +100,8 @@ impl Forecast {
 
     /// The expected value `ahead` steps after the end of the series.
     pub fn at(&self, ahead: usize) -> f64 {
-        let (last, ahead) = (self.residuals.len() - 1, ahead + self.missing);
+        let last = self.residuals.len() - 1;
+        let ahead = ahead + self.missing;
         let place = last + ahead;
         let pattern: f64 = self.patterns.iter().map(|one| one[place % one.len()]).sum();
         let (of_value, of_level) = self.persistence(ahead);
@@ -117,7 +120,9 @@ impl Forecast {
         }
         // A deviation that is larger than all earlier ones together is expected to stay.
         let prior = self.residuals[self.residuals.len() - 1].powi(2) * ahead.min(12) as f64;
-        let (xx, xy, ll) = (xx + prior, xy + prior, ll * (1.0 + RIDGE));
+        let xx = xx + prior;
+        let xy = xy + prior;
+        let ll = ll * (1.0 + RIDGE);
         let of_value = (xy * ll - ly * xl) / (xx * ll - xl.powi(2));
         if !of_value.is_finite() {
             return (1.0, 0.0);
@@ -139,7 +144,8 @@ fn remove_pattern(values: &mut [f64], period: usize) -> Vec<f64> {
         let (sum, count) = slots[i % period];
         if count > 1.0 && value.is_finite() { (sum - value) / (count - 1.0) } else { 0.0 }
     };
-    let (mut product, mut square) = (0.0, 0.0);
+    let mut product = 0.0;
+    let mut square = 0.0;
     for (i, value) in values.iter().enumerate().filter(|(_, value)| value.is_finite()) {
         product += value * others(i, *value);
         square += others(i, *value).powi(2);

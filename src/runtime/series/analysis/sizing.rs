@@ -116,7 +116,8 @@ pub fn memory(now: Allowance, past: MemoryHistory<'_>) -> Option<(SizingCause, A
 /// The latest value and its growth per day, if it has grown steadily for at least 6 hours: since
 /// the last restart, or in the last day.
 fn growth(peaks: &[f64]) -> Option<(f64, f64)> {
-    let (mut start, mut latest) = (0, 0.0);
+    let mut start = 0;
+    let mut latest = 0.0;
     for (i, value) in peaks.iter().enumerate().filter(|(_, value)| value.is_finite()) {
         if latest == 0.0 || *value < 0.8 * latest {
             start = i;
@@ -140,7 +141,8 @@ pub fn is_idle(cpu: &[f64], received: &[f64]) -> bool {
 
 /// Days until hourly values reach `capacity`. With less than a week of them, on a straight line.
 pub fn days_until_full(hourly: &[f64], capacity: f64) -> Option<f64> {
-    let (count, mut hours) = (present(hourly).count(), 1..=24 * CAPACITY_HORIZON_DAYS);
+    let count = present(hourly).count();
+    let mut hours = 1..=24 * CAPACITY_HORIZON_DAYS;
     let hour = if count > 7 * 24 {
         let model = Forecast::fit(hourly, 3_600_000)?;
         hours.find(|hour| model.at(*hour) >= capacity)
@@ -190,7 +192,8 @@ mod tests {
 
     #[test]
     fn a_heap_at_its_limit_keeps_that_limit() {
-        let (now, peaks) = (fixed(1024 * MIB), mib(|window| 1000 + window % 7));
+        let now = fixed(1024 * MIB);
+        let peaks = mib(|window| 1000 + window % 7);
         assert_eq!(memory(now, past(&peaks)), Some((SizingCause::AtLimit, now)));
     }
 

@@ -61,7 +61,8 @@ fn aggregate_groups(
     groups: Groups,
     function: impl Fn(&[f64], usize) -> f64,
 ) -> Result<Vec<StepSeries>, QueryError> {
-    let (mut values, mut combined) = (Vec::new(), Vec::new());
+    let mut values = Vec::new();
+    let mut combined = Vec::new();
     for (labels, lines) in groups {
         combined.push(eval.new_series(labels, |step| {
             values.clear();

@@ -46,7 +46,8 @@ impl BinaryOperator {
 }
 
 pub(super) fn value(eval: &Evaluator<'_>, expr: &BinaryExpr) -> Result<ExprValue, QueryError> {
-    let (left, right) = (eval.value(&expr.lhs)?, eval.value(&expr.rhs)?);
+    let left = eval.value(&expr.lhs)?;
+    let right = eval.value(&expr.rhs)?;
     combine(eval, expr, left, right)
 }
 
@@ -190,7 +191,8 @@ fn match_vectors(
         for other in ones.get(&signature).into_iter().flatten() {
             let labels = result_labels(eval, operator, &line.labels, &other.labels, modifier)?;
             let pair = eval.new_series(labels, |step| {
-                let (value, other) = (line.at(step)?, other.at(step)?);
+                let value = line.at(step)?;
+                let other = other.at(step)?;
                 let (left, right) = if swapped { (other, value) } else { (value, other) };
                 operator.result(left, right, left, modifier.return_bool)
             })?;

@@ -90,8 +90,10 @@ pub(super) fn eval_instant(
     let steps = QuerySteps::once(at);
     let eval = Evaluator { data, query_steps: steps, steps };
     if let Some(series) = eval.matrix(expr)? {
-        let (range, shift) = (series.range, series.shift);
-        let (from, to) = (shift.apply(at) - range, shift.apply(at));
+        let range = series.range;
+        let shift = series.shift;
+        let from = shift.apply(at) - range;
+        let to = shift.apply(at);
         let mut lines = Vec::new();
         for Series { labels, points } in series.series.iter() {
             let window = |time| points.at.partition_point(|at| *at <= time);
@@ -302,7 +304,8 @@ impl Evaluator<'_> {
         let shift = TimeShift::of(inner.offset.as_ref(), inner.at.as_ref(), self.query_steps);
         let range = millis(inner.range);
         let every = inner.step.map_or(SUBQUERY_STEP_MS, millis).max(1);
-        let (from, to) = (shift.apply(self.steps.start) - range, shift.apply(self.steps.last()));
+        let from = shift.apply(self.steps.start) - range;
+        let to = shift.apply(self.steps.last());
         // At multiples of the step, whatever the time of the question.
         let start = (from.div_euclid(every) + 1) * every;
         let mut series = Vec::new();

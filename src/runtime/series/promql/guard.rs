@@ -32,14 +32,16 @@ pub(super) fn check(text: &str, budget: &QueryBudget) -> Result<String, QueryErr
     }
     budget.reserve(TREE_BYTES * text.len())?;
     let query = quote_raw_strings(text);
-    let (mut translated, mut copied) = (String::new(), 0);
+    let mut translated = String::new();
+    let mut copied = 0;
     let lexer = lexer(&query).map_err(|error| invalid(&error))?;
     let tokens: Vec<_> = lexer.iter().flatten().collect();
     if tokens.iter().filter(|token| nests(token.tok_id())).count() > QUERY_DEPTH_MAX {
         let what = format!("the query has more than {QUERY_DEPTH_MAX} operators and parentheses");
         return Err(QueryError::Invalid(what));
     }
-    let (mut before, mut folded_classes) = (None, 0);
+    let mut before = None;
+    let mut folded_classes = 0;
     for token in tokens {
         let text = lexer.span_str(token.span());
         match (before, token.tok_id()) {
@@ -82,7 +84,8 @@ pub(super) fn check(text: &str, budget: &QueryBudget) -> Result<String, QueryErr
 fn quote_raw_strings(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     // `end` ends the current string or comment.
-    let (mut chars, mut end) = (text.chars(), None);
+    let mut chars = text.chars();
+    let mut end = None;
     while let Some(c) = chars.next() {
         if c == '`'
             && end.is_none()

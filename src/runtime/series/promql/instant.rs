@@ -53,14 +53,16 @@ fn call_range_function(
             ExprValue::Vector(absent(eval, arg, &eval.windows(&matrix, 1, |_, _| Some(1.0))?)?)
         }
         ("quantile_over_time", [of, arg]) => {
-            let (of, matrix) = (eval.scalar(of)?, range_of(eval, name, Some(arg))?);
+            let of = eval.scalar(of)?;
+            let matrix = range_of(eval, name, Some(arg))?;
             let quantile = |window: &range::SampleWindow<'_>, step: usize| {
                 quantile_over_time(window, of.get(step).copied()?)
             };
             return named(eval, eval.windows(&matrix, 1, quantile)?, false);
         }
         ("predict_linear", [arg, by]) => {
-            let (by, matrix) = (eval.scalar(by)?, range_of(eval, name, Some(arg))?);
+            let by = eval.scalar(by)?;
+            let matrix = range_of(eval, name, Some(arg))?;
             let predict = |window: &range::SampleWindow<'_>, step: usize| {
                 predict_linear(window, by.get(step).copied()?, eval.steps.time(step))
             };
@@ -140,8 +142,10 @@ fn call_label_function(
 ) -> Result<ExprValue, QueryError> {
     Ok(match (name, args) {
         ("label_replace", [arg, to, replacement, from, pattern]) => {
-            let (to, replacement) = (eval.text(to)?, eval.text(replacement)?);
-            let (from, pattern) = (eval.text(from)?, eval.text(pattern)?);
+            let to = eval.text(to)?;
+            let replacement = eval.text(replacement)?;
+            let from = eval.text(from)?;
+            let pattern = eval.text(pattern)?;
             check_label(name, &to)?;
             ExprValue::Vector(label_replace(
                 eval,
@@ -150,7 +154,8 @@ fn call_label_function(
             )?)
         }
         ("label_join", [arg, to, separator, from @ ..]) => {
-            let (to, separator) = (eval.text(to)?, eval.text(separator)?);
+            let to = eval.text(to)?;
+            let separator = eval.text(separator)?;
             check_label(name, &to)?;
             let from = from.iter().map(|from| eval.text(from)).collect::<Result<Vec<_>, _>>()?;
             let join = |labels: &Labels| {
@@ -289,7 +294,8 @@ fn clamp(
         Some(bound) => eval.scalar(bound),
         None => eval.numbers(|_| none),
     };
-    let (min, max) = (bound(min, f64::NEG_INFINITY)?, bound(max, f64::INFINITY)?);
+    let min = bound(min, f64::NEG_INFINITY)?;
+    let max = bound(max, f64::INFINITY)?;
     let mut lines = map_series(eval, eval.vector(arg)?, |value, step| {
         // NaN as a bound makes NaN.
         let (Some(min), Some(max)) = (min.get(step), max.get(step)) else { return value };

@@ -123,9 +123,12 @@ pub(super) fn predict_linear(window: &SampleWindow<'_>, seconds: f64, now: i64) 
 /// The difference between the first and last value, extrapolated to the bounds of the range if
 /// samples are near them. A counter that decreases was reset.
 fn extrapolated_delta(window: &SampleWindow<'_>, counter: bool) -> Option<f64> {
-    let (at, values) = (window.at(), window.values());
-    let (first, last) = (*values.first()?, *values.last()?);
-    let (first_at, last_at) = (*at.first()?, *at.last()?);
+    let at = window.at();
+    let values = window.values();
+    let first = *values.first()?;
+    let last = *values.last()?;
+    let first_at = *at.first()?;
+    let last_at = *at.last()?;
     if values.len() < 2 {
         return None;
     }
@@ -135,7 +138,8 @@ fn extrapolated_delta(window: &SampleWindow<'_>, counter: bool) -> Option<f64> {
         growth += falls.map(|pair| pair[0]).sum::<f64>();
     }
     let seconds = |from: i64, to: i64| (to - from) as f64 / 1000.0;
-    let (mut before, after) = (seconds(window.from, first_at), seconds(last_at, window.to));
+    let mut before = seconds(window.from, first_at);
+    let after = seconds(last_at, window.to);
     let sampled = seconds(first_at, last_at);
     let between = sampled / (values.len() - 1) as f64;
     if counter && growth > 0.0 && first >= 0.0 {
@@ -148,7 +152,8 @@ fn extrapolated_delta(window: &SampleWindow<'_>, counter: bool) -> Option<f64> {
 }
 
 fn last_two(window: &SampleWindow<'_>, rate: bool) -> Option<f64> {
-    let (at, values) = (window.at(), window.values());
+    let at = window.at();
+    let values = window.values();
     let [.., before_at, last_at] = at else { return None };
     let [.., before, last] = values else { return None };
     if !rate {
@@ -166,7 +171,10 @@ fn regression(window: &SampleWindow<'_>, zero: i64) -> (f64, f64) {
         return if first.is_infinite() { (f64::NAN, f64::NAN) } else { (0.0, first) };
     }
     let count = values.len() as f64;
-    let (mut x_sum, mut y_sum, mut xy_sum, mut xx_sum) = (0.0, 0.0, 0.0, 0.0);
+    let mut x_sum = 0.0;
+    let mut y_sum = 0.0;
+    let mut xy_sum = 0.0;
+    let mut xx_sum = 0.0;
     for (at, y) in window.at().iter().zip(values) {
         let x = (at - zero) as f64 / 1000.0;
         x_sum += x;

@@ -99,7 +99,8 @@ impl SelectionCollector {
         before: i64,
     ) -> Result<(), QueryError> {
         let shift = TimeShift::of_selector(selector, self.whole);
-        let (from, to) = (shift.apply(start) - before, shift.apply(end));
+        let from = shift.apply(start) - before;
+        let to = shift.apply(end);
         let text = key(selector)?;
         let matchers = conditions(selector).into_iter();
         let matchers =

@@ -138,7 +138,8 @@ impl v1::admission_server::Admission for AdmissionService {
             Status::invalid_argument(format!("name {:?}: {error}", request.name))
         })?;
         let member = MemberId { role, name: name.to_string() };
-        let (token, key) = (digest(request.secret.as_bytes()), digest(&request.public_key));
+        let token = digest(request.secret.as_bytes());
+        let key = digest(&request.public_key);
         // Only tokens that exist are worth an entry of the log.
         let view = self.consensus.read(Consistency::Linearizable).await;
         let view = view.map_err(|error| Status::unavailable(error.to_string()))?;

@@ -41,7 +41,8 @@ impl Controller for SecretFilesController {
             let raised =
                 async { views.wait_for(|view| view.state.has(Rule::DeclaredAccess)).await.is_ok() };
             let _ = tokio::time::timeout(FORMAT_TIMEOUT, raised).await;
-            let (mut logged, mut pruned) = (None, Instant::now());
+            let mut logged = None;
+            let mut pruned = Instant::now();
             loop {
                 let declared = self.declare_token().await;
                 let warning = match self.config.check_secret_files().and(declared) {

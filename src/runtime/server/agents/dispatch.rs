@@ -120,7 +120,8 @@ impl SentAssignments {
     /// The allocations that have changed, for when events were missed. None if one has ended or is
     /// gone: a restore may be the cause, and then only a sync makes the agent stop it.
     pub(crate) fn find_changed(&self, state: &State, node: &NodeName) -> Option<Vec<AllocId>> {
-        let (mut changed, mut found) = (Vec::new(), 0);
+        let mut changed = Vec::new();
+        let mut found = 0;
         for alloc in prefetch(state.allocs_on(node)) {
             let sent = self.last_sent.get(&alloc.id);
             found += usize::from(sent.is_some());

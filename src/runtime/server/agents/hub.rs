@@ -236,7 +236,8 @@ impl AgentHub {
 
     /// Runs until Raft stops.
     async fn run(&mut self, events: &mut mpsc::Receiver<HubEvent>) {
-        let (views, mut event_views) = (self.consensus.views(), self.consensus.event_views());
+        let views = self.consensus.views();
+        let mut event_views = self.consensus.event_views();
         let mut leadership = self.leadership.clone();
         leadership.mark_changed();
         let mut handled = 0;
@@ -309,7 +310,8 @@ impl AgentHub {
             self.cursor = state.last_event();
             return;
         }
-        let (mut is_restored, mut has_missed_events) = (false, false);
+        let mut is_restored = false;
+        let mut has_missed_events = false;
         match state.events_after(self.cursor) {
             Ok(events) => {
                 for record in &events {
@@ -489,7 +491,8 @@ impl AgentHub {
         self.end_stream(&node, Status::aborted("replaced by a newer connection of the same agent"));
         self.next_stream_id += 1;
         let id = self.next_stream_id;
-        let (networks, range) = (view.state.networks(), self.config.network_range);
+        let networks = view.state.networks();
+        let range = self.config.network_range;
         let is_in_effect = networks.hosts().is_empty() || networks.range() == range;
         let welcome = v1::Welcome {
             cluster_id: view.state.cluster_id(),

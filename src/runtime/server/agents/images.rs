@@ -21,7 +21,8 @@ const FETCH_RETRY_DELAY: Duration = Duration::from_secs(1);
 impl ServerHandle {
     /// On the leader: waits until a node has the images and files of a version, or that is gone.
     pub(crate) async fn fetch_images(&self, images: &NodeImages) -> Result<(), String> {
-        let (mut results, mut failures) = (self.inner.fetch_results.subscribe(), 0);
+        let mut results = self.inner.fetch_results.subscribe();
+        let mut failures = 0;
         let exists = || {
             let state = self.inner.consensus.views().borrow().state.clone();
             state.job(&images.job).is_some_and(|job| job.version(images.version).is_some())

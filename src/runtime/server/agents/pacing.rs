@@ -51,12 +51,14 @@ mod tests {
 
     #[test]
     fn a_burst_is_sent_at_once_and_the_rest_at_the_rate() {
-        let (mut queue, start) = (DispatchQueue::default(), Instant::now());
+        let mut queue = DispatchQueue::default();
+        let start = Instant::now();
         for _ in 0..5000 {
             queue.push("n1".parse().unwrap());
         }
         let sent = [0, 100, 60_000].map(|millis| {
-            let (now, mut sent) = (start + Duration::from_millis(millis), 0);
+            let now = start + Duration::from_millis(millis);
+            let mut sent = 0;
             while queue.pop(now).is_some() {
                 queue.charge(now);
                 sent += 1;

@@ -33,8 +33,10 @@ pub(super) async fn run(consensus: &Consensus, queue: &mut mpsc::Receiver<NodeRe
             next = queue.recv().await;
         }
         let Some(term) = next.as_ref().map(|first| first.term) else { return };
-        let (mut requests, mut replies) = (Vec::new(), Vec::new());
-        let (mut nodes, mut count) = (BTreeSet::new(), 0);
+        let mut requests = Vec::new();
+        let mut replies = Vec::new();
+        let mut nodes = BTreeSet::new();
+        let mut count = 0;
         while let Some(one) = next.take().or_else(|| queue.try_recv().ok()) {
             let is_full = count > 0 && count + one.reports.len() > REPORTS_PER_PROPOSAL_MAX;
             // A node's second stream has to see the effect of its first.

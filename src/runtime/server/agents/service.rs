@@ -249,7 +249,8 @@ impl v1::agents_server::Agents for AgentService {
         &self,
         request: Request<v1::RemovableRequest>,
     ) -> Result<Response<v1::RemovableReply>, Status> {
-        let (consensus, request) = (&self.inner.consensus, request.into_inner());
+        let consensus = &self.inner.consensus;
+        let request = request.into_inner();
         let view = consensus.read(Consistency::Linearizable).await;
         let state = view.map_err(|error| Status::unavailable(error.to_string()))?.state;
         if request.cluster_id != state.cluster_id() {

@@ -218,7 +218,8 @@ impl Inner {
         let here = self.session_permit()?;
         let stopping = || SessionError::Unavailable("this server is stopping".into());
         let deadline = Instant::now() + self.config.session_open.as_duration();
-        let (for_hub, request) = (node.clone(), Box::new(request));
+        let for_hub = node.clone();
+        let request = Box::new(request);
         let ticket = self
             .call_hub(|reply| HubEvent::Open { node: for_hub, request, reply })
             .await
@@ -327,7 +328,8 @@ pub(crate) fn relay(
 ) -> impl Stream<Item = Result<v1::SessionFrame, Status>> + Send + use<> {
     let SessionChannels { to, from } = session;
     let over = CancellationToken::new();
-    let (gone, stop) = (over.clone(), inner.stop.clone());
+    let gone = over.clone();
+    let stop = inner.stop.clone();
     tokio::spawn(async move {
         let move_frames = async {
             // The other server only closes its half when the client is gone.

@@ -122,7 +122,8 @@ impl ReportQueue {
     /// complete.
     fn next(&mut self) -> Option<ReportBatch> {
         let mut latest: BTreeMap<AllocId, AllocReport> = BTreeMap::new();
-        let (mut bytes, mut ack) = (0, None);
+        let mut bytes = 0;
+        let mut ack = None;
         // A task with exits is as much work to apply as a whole report.
         let mut exited = 0;
         while let Some(first) = self.waiting.front() {
@@ -201,7 +202,8 @@ impl AgentReader {
         attached: oneshot::Sender<Result<(), Status>>,
         inbound: Streaming<v1::FromAgent>,
     ) {
-        let (over, out) = (self.closed.clone(), self.out.clone());
+        let over = self.closed.clone();
+        let out = self.out.clone();
         let answer = self.inner.call_hub(|reply| HubEvent::Connect(Box::new(attach), reply)).await;
         let line = match answer {
             Some(Ok(line)) => line,
@@ -416,7 +418,8 @@ impl AgentReader {
         }
         let ReportBatch { reports, ack } = proposal;
         let (reply, answer) = oneshot::channel();
-        let (node, queue) = (self.node.clone(), self.inner.reports.clone());
+        let node = self.node.clone();
+        let queue = self.inner.reports.clone();
         let reports =
             NodeReports { node, agent_id: self.agent_id, term: self.term, reports, reply };
         Box::pin(async move {

@@ -50,7 +50,8 @@ fn check(part: RulePart<'_>, text: &str, project: Option<&ProjectName>) -> Resul
 impl Template {
     /// Whether it follows the value, and does not just choose among a few texts by it.
     fn prints_value(&self) -> bool {
-        let (labels, queries) = (Labels::default(), TemplateQueries::new());
+        let labels = Labels::default();
+        let queries = TemplateQueries::new();
         let mut texts = BTreeSet::new();
         (1..=8).all(|step| {
             self.expand(&labels, 1111.0 * f64::from(step), &queries)
@@ -124,12 +125,15 @@ pub async fn missing_metrics(
         file.rules().filter(|rule| rule.is_recording).map(|rule| rule.name.clone()).collect();
     let place =
         file.project.as_ref().map(|project| format!(" in project {project}")).unwrap_or_default();
-    let (mut seen, mut advised, mut warnings) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
+    let mut seen = BTreeSet::new();
+    let mut advised = BTreeSet::new();
+    let mut warnings = Vec::new();
     for rule in file.rules() {
         let is_grouped = groups_by_job(&rule.expr);
         for selection in selections_of(&rule.expr, now) {
             let Some(name) = selection.name() else { continue };
-            let (job, conditions) = (selection.value_of("job"), selection.matchers_of("job"));
+            let job = selection.value_of("job");
+            let conditions = selection.matchers_of("job");
             let key = (name.to_owned(), job.map(str::to_owned), conditions.len(), is_grouped);
             if name == ALERTS || recorded.contains(name) || !seen.insert(key) {
                 continue;

@@ -80,7 +80,8 @@ impl AlertController {
         let id = builtin_id(rule.name);
         loop {
             sleep(BUILTIN_INTERVAL).await;
-            let (state, now) = (self.state(), self.consensus.state_time());
+            let state = self.state();
+            let now = self.consensus.state_time();
             if !state.has(Rule::Alerts) {
                 continue;
             }
@@ -114,8 +115,10 @@ fn builtin_changes(
     state: &State,
     now: Timestamp,
 ) -> (Transitions, String) {
-    let (table, rule_id) = (state.alerts(), builtin_id(rule.name));
-    let (mut changed, mut error) = (Transitions::default(), String::new());
+    let table = state.alerts();
+    let rule_id = builtin_id(rule.name);
+    let mut changed = Transitions::default();
+    let mut error = String::new();
     let mut current = BTreeMap::new();
     for Condition { project, mut labels, annotations } in conditions {
         if table.switch(project.as_ref(), rule_id).unwrap_or(rule.on_by_default)

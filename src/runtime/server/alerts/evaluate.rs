@@ -113,7 +113,8 @@ impl<'a> RuleEvaluator<'a> {
         now: Timestamp,
         previous: &RecordedSeries,
     ) -> GroupOutcome {
-        let (file, table) = (self.file, state.alerts());
+        let file = self.file;
+        let table = state.alerts();
         let project = file.project.as_ref();
         self.has_receivers = state.notifications().queues().next().is_some();
         for rule in table.files_of(project).into_iter().flat_map(|file| file.rules()) {
@@ -122,12 +123,14 @@ impl<'a> RuleEvaluator<'a> {
                 self.failed.insert(rule.name.clone());
             }
         }
-        let (mut active, mut free) = (BTreeMap::<u64, RuleAlerts>::new(), ALERTS_MAX);
+        let mut active = BTreeMap::<u64, RuleAlerts>::new();
+        let mut free = ALERTS_MAX;
         for alert in table.active_in(project).into_iter().filter(|alert| !alert.file.is_empty()) {
             active.entry(alert.rule).or_default().insert(alert.id.fingerprint, alert.clone());
             free = free.saturating_sub(1);
         }
-        let (mut all, mut errors) = (Transitions::default(), Vec::new());
+        let mut all = Transitions::default();
+        let mut errors = Vec::new();
         for rule in &group.rules {
             self.selections.clear();
             self.gap = None;
@@ -240,7 +243,8 @@ impl<'a> RuleEvaluator<'a> {
         rule: &Rule,
         series: Vec<(Labels, Values)>,
     ) -> Result<(), String> {
-        let (budget, mut named) = (self.source.query_budget(), BTreeMap::new());
+        let budget = self.source.query_budget();
+        let mut named = BTreeMap::new();
         let project = self.file.project.as_ref().map(|project| (PROJECT, project.as_str()));
         for (labels, values) in series {
             let own = rule.labels.iter().map(|(name, value)| (name.as_str(), value.as_str()));
@@ -278,7 +282,8 @@ impl<'a> RuleEvaluator<'a> {
             lost_reporters(self.source, (state, self.file.project.as_ref()), &selections).await;
         let late = self.late_instances(state, selections).await;
         budget.settle(before).map_err(text)?;
-        let (lost, late) = (lost?, late?);
+        let lost = lost?;
+        let late = late?;
         for alert in ended.values() {
             let instance = job_label::host_of(alert.label(INSTANCE));
             let gap = if instance.is_empty() { lost.values().next() } else { lost.get(instance) };
@@ -307,7 +312,8 @@ impl<'a> RuleEvaluator<'a> {
         state: &State,
         selections: Vec<SeriesSelection>,
     ) -> Result<BTreeSet<String>, String> {
-        let (from, to) = (self.at - LATE_MS, self.at);
+        let from = self.at - LATE_MS;
+        let to = self.at;
         if self.late_nodes.is_none() && !selections.is_empty() {
             let matchers = vec![Matcher::named(NODE_CPU_USED)];
             let found = self
@@ -322,7 +328,8 @@ impl<'a> RuleEvaluator<'a> {
             self.late_nodes =
                 Some(series.iter().map(|one| one.labels.get(INSTANCE).to_owned()).collect());
         }
-        let (nodes, mut late) = (self.late_nodes.clone().unwrap_or_default(), BTreeSet::new());
+        let nodes = self.late_nodes.clone().unwrap_or_default();
+        let mut late = BTreeSet::new();
         if nodes.is_empty() {
             return Ok(late);
         }
@@ -349,13 +356,16 @@ impl<'a> RuleEvaluator<'a> {
         now: Timestamp,
     ) -> Result<(Transitions, RuleAlerts), String> {
         check_limit(samples.len(), group, ALERTS_MAX)?;
-        let (mut changed, mut ended) = (Transitions::default(), known.clone());
+        let mut changed = Transitions::default();
+        let mut ended = known.clone();
         if samples.is_empty() {
             return Ok((changed, ended));
         }
         self.queries.clear();
-        let (own, annotations) = (templates(&rule.labels)?, templates(&rule.annotations)?);
-        let (file, mut seen) = (self.file, BTreeSet::new());
+        let own = templates(&rule.labels)?;
+        let annotations = templates(&rule.annotations)?;
+        let file = self.file;
+        let mut seen = BTreeSet::new();
         for (series, value) in samples {
             let mut labels = self.expand(&own, &series, value).await?;
             for (name, value) in series.iter() {

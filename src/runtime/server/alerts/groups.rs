@@ -90,8 +90,9 @@ pub(super) async fn run_files(controller: &AlertController, term: u64) -> Contro
                 }),
             };
             let start = |index| {
-                let (scheduler, allowance, file) =
-                    (scheduler.clone(), allowance.clone(), file.clone());
+                let scheduler = scheduler.clone();
+                let allowance = allowance.clone();
+                let file = file.clone();
                 let task = GroupTask {
                     scheduler,
                     allowance,
@@ -156,7 +157,8 @@ impl GroupTask {
     async fn run(mut self) {
         let interval = self.group().interval.0.cast_signed().max(1);
         let offset = self.group().query_offset.0.cast_signed();
-        let (mut at, mut refreshed) = (0_i64, Instant::now());
+        let mut at = 0_i64;
+        let mut refreshed = Instant::now();
         loop {
             // At the start, after missed evaluations, and after the clock was set.
             let latest = self.latest();
@@ -185,13 +187,15 @@ impl GroupTask {
 
     /// Evaluates the group, stores the results, and returns the error of each rule.
     async fn round(&mut self, at: i64, offset: i64) -> Result<Vec<(u64, String)>, String> {
-        let (scheduler, allowance, task) =
-            (self.scheduler.clone(), self.allowance.clone(), self.clone());
+        let scheduler = self.scheduler.clone();
+        let allowance = self.allowance.clone();
+        let task = self.clone();
         self.recorded = Arc::default();
         let turn = allowance.turns.acquire().await;
         let permit = scheduler.queues[usize::from(self.is_slow)].enter().await;
         let now = scheduler.controller.consensus.state_time().shifted(at - self.latest());
-        let (began, limit) = (Instant::now(), Millis(RULE_GROUP_TIMEOUT_MS));
+        let began = Instant::now();
+        let limit = Millis(RULE_GROUP_TIMEOUT_MS);
         let work =
             permit.run_async(move |cancellation| task.evaluate(cancellation, at - offset, now));
         let done = timeout(limit.as_duration(), work).await;
@@ -230,7 +234,8 @@ impl GroupTask {
 
     async fn evaluate(self, cancellation: Cancellation, at: i64, now: Timestamp) -> GroupOutcome {
         let controller = &self.scheduler.controller;
-        let (mut reader, state) = (controller.metrics.reader(cancellation), controller.state());
+        let mut reader = controller.metrics.reader(cancellation);
+        let state = controller.state();
         let skipped = self.skipped().await;
         for name in &skipped {
             reader
@@ -253,7 +258,8 @@ impl GroupTask {
         if self.recorded.0.is_empty() {
             return Ok(());
         }
-        let (controller, recorded) = (&self.scheduler.controller, self.recorded.clone());
+        let controller = &self.scheduler.controller;
+        let recorded = self.recorded.clone();
         let prepared = controller.consensus.env().offload.run(move || {
             let hashes = recorded
                 .0

@@ -41,8 +41,8 @@ pub async fn replay(
     from: i64,
     to: i64,
 ) -> ReplayOutcome {
-    let (mut evaluator, mut outcome) =
-        (RuleEvaluator::new(source, file, to), ReplayOutcome::default());
+    let mut evaluator = RuleEvaluator::new(source, file, to);
+    let mut outcome = ReplayOutcome::default();
     let from = from.div_euclid(GRID_MS) * GRID_MS;
     // Recording rules first: alerts may read those of a later group.
     for is_recording in [true, false] {
@@ -50,7 +50,8 @@ pub async fn replay(
             let interval = group.interval.0.cast_signed().max(1);
             let step = interval * ((to - from) / interval / QUERY_STEPS_MAX + 1);
             if is_recording && step > interval {
-                let (name, step) = (&group.name, Millis(step.unsigned_abs()));
+                let name = &group.name;
+                let step = Millis(step.unsigned_abs());
                 outcome.warnings.push(format!(
                     "group {name} was evaluated only every {step}; test a shorter time"
                 ));

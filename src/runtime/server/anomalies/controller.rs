@@ -44,7 +44,8 @@ impl Controller for AnomalyController {
         Box::pin(async move {
             let Self { consensus, history } = &*self;
             let queue = WorkQueue::new(consensus.env().offload, 1);
-            let (mut kept, mut pause) = (AnomalyMonitor::default(), INTERVAL);
+            let mut kept = AnomalyMonitor::default();
+            let mut pause = INTERVAL;
             loop {
                 sleep(std::mem::replace(&mut pause, INTERVAL)).await;
                 let state = consensus.views().borrow().state.clone();
@@ -55,8 +56,9 @@ impl Controller for AnomalyController {
                 if !state.has(Rule::Anomalies) || !is_needed {
                     continue;
                 }
-                let (now, begin, history) =
-                    (consensus.env().clock.now(), Instant::now(), history.clone());
+                let now = consensus.env().clock.now();
+                let begin = Instant::now();
+                let history = history.clone();
                 let round = queue.enter().await.run_async(move |cancellation| async move {
                     let read =
                         monitor.advance(&mut history.reader(cancellation), &state, now).await;

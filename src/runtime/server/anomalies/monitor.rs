@@ -219,7 +219,8 @@ impl AnomalyMonitor {
     /// Compares the ready replicas of each service's current version, as last at the time `before`.
     fn compare(&mut self, state: &State, signal: Signal, result: QueryResult, before: i64) {
         let QueryResult::Matrix(series) = result else { return };
-        let (now, tolerance) = (self.now, tolerance(signal));
+        let now = self.now;
+        let tolerance = tolerance(signal);
         let sibling = |labels: &Labels| {
             let (id, job) = service(state, labels)?;
             let alloc = state

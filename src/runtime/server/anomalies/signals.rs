@@ -28,7 +28,8 @@ pub(super) fn tolerance(signal: Signal) -> Tolerance {
 
 /// The query for a signal of all jobs, or of all their replicas, over `window` milliseconds.
 pub(super) fn query(signal: Signal, window: i64, per_replica: bool) -> String {
-    let (job, replica) = (format!("({PROJECT}, {JOB})"), format!("({PROJECT}, {JOB}, {REPLICA})"));
+    let job = format!("({PROJECT}, {JOB})");
+    let replica = format!("({PROJECT}, {JOB}, {REPLICA})");
     let range = format!("[{}s]", window / 1000);
     let complete = |name: &str, by: &str| {
         let samples = window / GRID_MS - 1;
@@ -55,7 +56,8 @@ pub(super) fn query(signal: Signal, window: i64, per_replica: bool) -> String {
             format!("{errors} or (0 * {})", rate(PROXY_REQUESTS))
         }
         Signal::Latency => {
-            let (sum, count) = (rate(PROXY_SECONDS_SUM), rate(PROXY_SECONDS_COUNT));
+            let sum = rate(PROXY_SECONDS_SUM);
+            let count = rate(PROXY_SECONDS_COUNT);
             format!("{sum} / ({count} >= {LATENCY_RATE_MIN})")
         }
     };

@@ -28,7 +28,8 @@ impl SeriesSource for SeriesStore {
         text: &str,
         steps: QuerySteps,
     ) -> Result<QueryResult, MetricsQueryError> {
-        let (query, mut data) = (Query::parse(text)?, QueryData::default());
+        let query = Query::parse(text)?;
+        let mut data = QueryData::default();
         for (key, selection) in query.selections(steps)? {
             data.put(key, self.select(&selection)?.with_job_labels());
         }
@@ -72,7 +73,8 @@ impl Cluster {
             _dir: dir,
         };
         let example = Node::example("n1");
-        let (node, agent_id) = (example.name.clone(), example.agent_id);
+        let node = example.name.clone();
+        let agent_id = example.agent_id;
         cluster.apply(Command::RaiseFormat { format: 3 });
         cluster.apply(Command::RegisterNode { spec: example.spec });
         cluster.submit(3);
@@ -165,7 +167,8 @@ impl Cluster {
 
     /// The controller's rounds until it has caught up.
     fn rounds(&mut self) -> Vec<String> {
-        let (now, mut events) = (Timestamp((self.now + DELAY).unsigned_abs()), Vec::new());
+        let now = Timestamp((self.now + DELAY).unsigned_abs());
+        let mut events = Vec::new();
         loop {
             self.monitor
                 .advance(&mut self.store, &self.state, now)
@@ -173,7 +176,8 @@ impl Cluster {
                 .unwrap()
                 .unwrap();
             let change = self.monitor.changes(&self.state);
-            let (proposed, emitted) = (change.0.len(), self.apply(change.into()));
+            let proposed = change.0.len();
+            let emitted = self.apply(change.into());
             assert_eq!(emitted.len(), proposed, "nothing is proposed without effect");
             events.extend(emitted);
             if !self.monitor.is_behind() {

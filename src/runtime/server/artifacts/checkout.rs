@@ -88,7 +88,8 @@ impl ArtifactStore {
                 let code = if may_pass { Code::Unavailable } else { Code::InvalidArgument };
                 Status::new(code, format!("commit {} of {source}: {error}", short_commit(commit)))
             })?;
-            let (store, id) = (self.store.clone(), id.clone());
+            let store = self.store.clone();
+            let id = id.clone();
             blocking(self.store.offload, move || {
                 let mut partial = store.create(&id)?;
                 let mut out =

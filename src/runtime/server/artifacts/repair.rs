@@ -46,7 +46,8 @@ impl Controller for ArtifactRepair {
                 Repairer { files: files.clone(), unreachable_since: BTreeMap::new() };
             let mut known_members = None;
             loop {
-                let (offload, sweeping) = (consensus.env().offload, store.clone());
+                let offload = consensus.env().offload;
+                let sweeping = store.clone();
                 if offload.run(move || sweeping.is_empty()).await.unwrap_or(true) {
                     store.receiving.notified().await;
                     sleep(RETRY_INTERVAL).await;
@@ -60,8 +61,9 @@ impl Controller for ArtifactRepair {
                         state.runs().get(run).is_some() || state.runs().cache().needs_files_of(run)
                     })
                 };
-                let (sweeping, now, began) =
-                    (store.clone(), consensus.env().clock.now(), Instant::now());
+                let sweeping = store.clone();
+                let now = consensus.env().clock.now();
+                let began = Instant::now();
                 let copies =
                     offload.run(move || sweeping.sweep(is_known, now)).await.unwrap_or_default();
                 let min_pause = began.elapsed() * SWEEP_INTERVAL_FACTOR;
@@ -177,7 +179,8 @@ async fn replicate(id: &FileId, mut targets: Vec<(&PeerClient, CopyStatus)>) -> 
         match peer.replicate(id).await {
             Ok(()) => return true,
             Err(error) => {
-                let (server, why) = (&peer.server.name, error.message());
+                let server = &peer.server.name;
+                let why = error.message();
                 tracing::debug!(%server, run = %id.run, why, "can't copy the file of a step");
             }
         }
@@ -196,7 +199,9 @@ impl ArtifactStore {
         for (_, peer) in holders {
             match async { peer.read(id, None).await?.save(&self.store, id).await }.await {
                 Ok(()) => {
-                    let (run, allocation, from) = (&id.run, id.alloc, &peer.server.name);
+                    let run = &id.run;
+                    let allocation = id.alloc;
+                    let from = &peer.server.name;
                     tracing::info!(%run, %allocation, %from, "copied the {} of a step", id.kind);
                     return Ok(());
                 }
@@ -214,8 +219,8 @@ mod tests {
     #[test]
     fn the_newest_version_gets_two_copies() {
         let copy = |version| CopyStatus { version: Some(version), damaged: false };
-        let (absent, damaged) =
-            (CopyStatus::default(), CopyStatus { version: None, damaged: true });
+        let absent = CopyStatus::default();
+        let damaged = CopyStatus { version: None, damaged: true };
         for (own, others, expected) in [
             (copy(0), [copy(0), absent], RepairAction::Nothing),
             (copy(0), [absent, absent], RepairAction::Replicate),

@@ -101,7 +101,8 @@ impl v1::file_copies_server::FileCopies for ArtifactStore {
         &self,
         request: Request<v1::LocateRequest>,
     ) -> Result<Response<v1::LocateReply>, Status> {
-        let (files, store) = (request.into_inner().files, self.store.clone());
+        let files = request.into_inner().files;
+        let store = self.store.clone();
         let status = move |file| Ok(store.status(&FileId::from_message(&file)?));
         let copies =
             blocking(self.store.offload, move || files.into_iter().map(status).collect()).await?;

@@ -218,13 +218,15 @@ impl LocalFileStore {
         partial: PartialFile,
         header: &v1::FileHeader,
     ) -> Result<(), Status> {
-        let (checksum, size) = (partial.writer.checksum(), partial.writer.size());
+        let checksum = partial.writer.checksum();
+        let size = partial.writer.size();
         if !header.sha256.is_empty() && header.sha256 != checksum.0[..] {
             return Err(Status::data_loss("checksum mismatch in the received file"));
         }
         let dir = self.dir.join(dir_of(&id.run));
         let commit = || {
-            let (data, mut record) = (partial.writer.into_inner(), self.temporary(&dir)?);
+            let data = partial.writer.into_inner();
+            let mut record = self.temporary(&dir)?;
             record.write_all(format!("{checksum} {size} {}\n", header.version).as_bytes())?;
             data.as_file().sync_all()?;
             record.as_file().sync_all()?;
@@ -319,7 +321,8 @@ impl PartialFile {
 fn parse_header(text: &[u8]) -> Option<v1::FileHeader> {
     let mut words = str::from_utf8(text).ok()?.split_whitespace();
     let sha256 = words.next()?.parse::<Digest>().ok()?.0.to_vec().into();
-    let (size, version) = (words.next()?.parse().ok()?, words.next()?.parse().ok()?);
+    let size = words.next()?.parse().ok()?;
+    let version = words.next()?.parse().ok()?;
     Some(v1::FileHeader { size, sha256, version })
 }
 
@@ -400,8 +403,8 @@ pub(super) mod tests {
     #[test]
     fn a_file_with_another_checksum_never_gets_its_name() {
         let dir = tempfile::tempdir().unwrap();
-        let (store, id) =
-            (LocalFileStore::new(dir.path().to_owned(), &Env::machine()), file_id(ARTIFACTS));
+        let store = LocalFileStore::new(dir.path().to_owned(), &Env::machine());
+        let id = file_id(ARTIFACTS);
         let header = v1::FileHeader { sha256: vec![0; 32].into(), ..Default::default() };
         let error = store.commit(&id, store.create(&id).unwrap(), &header).unwrap_err();
         assert_eq!(error.code(), Code::DataLoss);
@@ -411,8 +414,8 @@ pub(super) mod tests {
     #[test]
     fn a_sweep_removes_stale_partial_files_and_expired_runs() {
         let dir = tempfile::tempdir().unwrap();
-        let (store, id) =
-            (LocalFileStore::new(dir.path().to_owned(), &Env::machine()), file_id(ARTIFACTS));
+        let store = LocalFileStore::new(dir.path().to_owned(), &Env::machine());
+        let id = file_id(ARTIFACTS);
         assert!(store.is_empty());
         put(&store, &id, b"abc", 1);
         let _in_flight = store.create(&id).unwrap();

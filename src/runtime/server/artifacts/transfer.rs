@@ -93,7 +93,9 @@ impl Download {
             partial =
                 blocking(store.offload, move || partial.write(&bytes).map(|()| partial)).await?;
         }
-        let (store, id, header) = (store.clone(), id.clone(), self.header);
+        let store = store.clone();
+        let id = id.clone();
+        let header = self.header;
         blocking(store.offload, move || store.commit(&id, partial, &header)).await
     }
 }
@@ -119,7 +121,8 @@ type Sender = mpsc::Sender<Result<v1::FilePiece, Status>>;
 
 impl CopySource {
     pub(super) async fn open(store: &Arc<LocalFileStore>, id: &FileId) -> Result<Self, Status> {
-        let (store, id) = (store.clone(), id.clone());
+        let store = store.clone();
+        let id = id.clone();
         blocking(store.offload, move || Ok(Self { copy: Arc::new(store.open(&id)?), store, id }))
             .await
     }
@@ -127,7 +130,8 @@ impl CopySource {
     /// The files and symbolic links in the archive.
     pub(super) async fn list(self) -> Result<v1::FileList, Status> {
         let entries = self.index(ARTIFACTS_LISTED_MAX).await?;
-        let (mut list, mut bytes) = (v1::FileList::default(), 0);
+        let mut list = v1::FileList::default();
+        let mut bytes = 0;
         for (path, content) in entries {
             let (size, link_target) = match content {
                 Content::Directory => continue,
@@ -169,7 +173,8 @@ impl CopySource {
     }
 
     async fn send(&self, selection: ReadSelection, to: &Sender) -> Result<(), Status> {
-        let (mut header, mut offset) = (self.copy.header.clone(), 0);
+        let mut header = self.copy.header.clone();
+        let mut offset = 0;
         let mut is_archive = true;
         if let ReadSelection::Verified { path } = selection {
             header.sha256 = self.read(0, header.size, to, |_| Bytes::new()).await?;
@@ -256,7 +261,8 @@ mod tests {
     async fn a_corrupt_copy_is_never_served_and_one_without_a_checksum_is() {
         let dir = tempfile::tempdir().unwrap();
         let store = Arc::new(LocalFileStore::new(dir.path().to_owned(), &Env::machine()));
-        let (id, path) = (file_id(ARTIFACTS), dir.path().join("shop.release.12/a2.artifacts"));
+        let id = file_id(ARTIFACTS);
+        let path = dir.path().join("shop.release.12/a2.artifacts");
         assert_eq!(read(&store, ReadSelection::Archive).await, Err(Code::NotFound));
         for corrupt in ["abd", "ab", "abcd"] {
             for selection in [ReadSelection::Archive, ReadSelection::Verified { path: None }] {

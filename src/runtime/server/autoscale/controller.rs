@@ -60,7 +60,8 @@ impl Autoscaler {
             series.add_to(&mut inputs, &state);
             let mut before = std::mem::take(&mut kept);
             let round = queue.enter().await.run(move |_| {
-                let (mut scalers, mut requests) = (BTreeMap::new(), Vec::<Request>::new());
+                let mut scalers = BTreeMap::new();
+                let mut requests = Vec::<Request>::new();
                 for (id, _) in state.autoscaled() {
                     let mut scaler = before.remove(id).unwrap_or_default();
                     requests.extend(

@@ -166,8 +166,10 @@ impl SeriesInputs {
         (steps, once): (QuerySteps, Option<i64>),
     ) -> io::Result<Result<(BTreeMap<i64, f64>, Option<String>), String>> {
         let state = self.consensus.views().borrow().state.clone();
-        let (history, before) = (self.history.clone(), kept.take());
-        let (job, expr) = (job.clone(), expr.to_owned());
+        let history = self.history.clone();
+        let before = kept.take();
+        let job = job.clone();
+        let expr = expr.to_owned();
         let work = queue.enter().await.run_async(move |cancellation| async move {
             let mut reader = before.unwrap_or_else(|| history.reader(cancellation.clone()));
             reader.series.renew_budget(cancellation);
@@ -193,10 +195,12 @@ impl SeriesInputs {
         let queue = WorkQueue::new(self.consensus.env().offload, 1);
         let mut kept: BTreeMap<(JobId, String), SignalHistory> = BTreeMap::new();
         loop {
-            let (mut before, mut reader) = (std::mem::take(&mut kept), None);
+            let mut before = std::mem::take(&mut kept);
+            let mut reader = None;
             let end = self.now() / FORECAST_STEP_MS * FORECAST_STEP_MS;
             for spec in self.specs() {
-                let (id, mut replicas) = (spec.id(), 0_u32);
+                let id = spec.id();
+                let mut replicas = 0_u32;
                 for (expr, per_replica) in predictable(&spec) {
                     let key = (id.clone(), expr);
                     let mut past =

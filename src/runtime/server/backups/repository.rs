@@ -109,8 +109,8 @@ impl<'r> BackupRepository<'r> {
                 }
             }
         };
-        let (requests, replies) =
-            (mpsc::channel(SESSION_QUEUE_MAX), mpsc::channel(SESSION_QUEUE_MAX));
+        let requests = mpsc::channel(SESSION_QUEUE_MAX);
+        let replies = mpsc::channel(SESSION_QUEUE_MAX);
         // So neither worker sees an end before the other's result is known.
         let _open = (requests.0.clone(), replies.0.clone());
         let serve = async {

@@ -55,7 +55,8 @@ pub(super) async fn run(
     plan: &BackupPlan,
     run: u64,
 ) -> BackupReport {
-    let (mut report, limit) = (BackupReport::default(), plan.spec.timeout);
+    let mut report = BackupReport::default();
+    let limit = plan.spec.timeout;
     let work = async {
         let repository = BackupRepository::of(plan, &controller.agents, &controller.vault).await?;
         BackupAttempt { controller, repository, plan, run }.run(&mut report).await
@@ -70,7 +71,8 @@ pub(super) async fn run(
 
 impl BackupAttempt<'_> {
     async fn run(&self, report: &mut BackupReport) -> Result<(), String> {
-        let (spec, now) = (&self.plan.spec, self.controller.vault.consensus().state_time());
+        let spec = &self.plan.spec;
+        let now = self.controller.vault.consensus().state_time();
         // No job is paused for a target that does not work.
         self.repository
             .run(WorkerTask::Check { read_data: self.plan.damaged_at.is_some() }, None)
@@ -88,7 +90,8 @@ impl BackupAttempt<'_> {
         // It may have been raised during the run.
         let retention =
             self.controller.state().backup_plans().get(&self.plan.id).map(|it| it.spec.retention);
-        let (backup, retention) = (self.plan.id.to_string(), retention.ok_or("cancelled")?);
+        let backup = self.plan.id.to_string();
+        let retention = retention.ok_or("cancelled")?;
         let task = WorkerTask::Expire { backup, retention, current, now };
         let reply = self.repository.run(task, node.as_ref().map(|it| (it, VolumeStep::None))).await;
         let reply = reply.map_err(|why| format!("saved, but can't remove old snapshots: {why}"))?;
@@ -97,8 +100,8 @@ impl BackupAttempt<'_> {
     }
 
     fn new_snapshot(&self, host: &str) -> BackupSnapshot {
-        let (backup, at) =
-            (self.plan.id.to_string(), self.controller.vault.consensus().state_time());
+        let backup = self.plan.id.to_string();
+        let at = self.controller.vault.consensus().state_time();
         BackupSnapshot { backup, at, host: host.to_owned(), ..BackupSnapshot::default() }
     }
 
@@ -152,7 +155,8 @@ impl BackupAttempt<'_> {
 
     async fn save_volumes(&self, report: &mut BackupReport) -> Result<SavedSeries, String> {
         let failed = self.run_commands(report).await;
-        let (mut tried, mut series) = (BTreeSet::new(), SavedSeries::default());
+        let mut tried = BTreeSet::new();
+        let mut series = SavedSeries::default();
         // A further round saves the copies that have moved meanwhile.
         loop {
             let mut groups = consistency_groups(self.controller.state().backup_sources(self.plan));
@@ -219,7 +223,8 @@ impl BackupAttempt<'_> {
         source: &BackupSource,
         snapshot: &BackupSnapshot,
     ) -> Result<Option<SavedCopy>, String> {
-        let (BackupSource { volume, copy, project, .. }, name) = (source, source.name());
+        let BackupSource { volume, copy, project, .. } = source;
+        let name = source.name();
         let state = self.controller.state();
         let record = state.volumes().get(volume).and_then(|one| one.copies.get(copy));
         let Some(record) = record else { return Ok(None) };
@@ -270,7 +275,8 @@ impl BackupAttempt<'_> {
         group: &[BackupSource],
     ) -> Result<Option<(WorkerReply, Vec<SavedCopy>)>, String> {
         let node = &group[0].copy.node;
-        let (mut snapshot, mut saved) = (self.new_snapshot(node.as_str()), Vec::new());
+        let mut snapshot = self.new_snapshot(node.as_str());
+        let mut saved = Vec::new();
         for source in group {
             let Some(one) = self.inspect(source, &snapshot).await? else { continue };
             let kind = if source.volume.is_process {
@@ -278,7 +284,8 @@ impl BackupAttempt<'_> {
             } else {
                 BackupItemKind::Volume
             };
-            let (project, series) = (source.project.clone(), one.backup.series.clone());
+            let project = source.project.clone();
+            let series = one.backup.series.clone();
             snapshot.items.push(BackupItem { kind, project, name: source.name(), series });
             saved.push(one);
         }

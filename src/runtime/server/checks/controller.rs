@@ -43,7 +43,8 @@ fn in_steps(state: &State, id: &JobId) -> Option<Arc<Deployment>> {
 
 /// The jobs that have changed after an event; none if all may have.
 fn changed_jobs(state: &State, position: Option<u64>) -> Option<Vec<JobId>> {
-    let (events, mut jobs) = (state.events_after(position?).ok()?, Vec::new());
+    let events = state.events_after(position?).ok()?;
+    let mut jobs = Vec::new();
     for record in &events {
         match &record.event {
             Event::Restored => return None,
@@ -62,10 +63,13 @@ impl Controller for CheckController {
 
     fn run<'a>(&'a mut self, context: &'a RunContext) -> BoxFuture<'a, ControllerResult> {
         Box::pin(async move {
-            let (consensus, started) = (&self.consensus, Instant::now());
+            let consensus = &self.consensus;
+            let started = Instant::now();
             let queue = Arc::new(WorkQueue::new(consensus.env().offload, 1));
-            let (mut events, mut position) = (consensus.event_views(), None);
-            let (mut jobs, mut queries) = (BTreeSet::<JobId>::new(), BTreeMap::new());
+            let mut events = consensus.event_views();
+            let mut position = None;
+            let mut jobs = BTreeSet::<JobId>::new();
+            let mut queries = BTreeMap::new();
             loop {
                 if jobs.is_empty() && position.is_some() && events.changed().await.is_err() {
                     return Ok(());
@@ -77,8 +81,10 @@ impl Controller for CheckController {
                     None => jobs.extend(state.jobs().map(|(id, _)| id.clone())),
                 }
                 jobs.retain(|id| in_steps(&state, id).is_some());
-                let (now, mut earlier) = (consensus.state_time(), std::mem::take(&mut queries));
-                let (mut proposals, mut usage) = (Vec::new(), None);
+                let now = consensus.state_time();
+                let mut earlier = std::mem::take(&mut queries);
+                let mut proposals = Vec::new();
+                let mut usage = None;
                 for id in &jobs {
                     let Some(deployment) = in_steps(&state, id) else { continue };
                     let Some(steps) = deployment.judged_steps() else { continue };
@@ -136,7 +142,8 @@ impl CheckController {
         (state, id): (Arc<State>, JobId),
         text: &str,
     ) -> QueryTask {
-        let (history, text) = (self.history.clone(), bool_comparison(text).unwrap_or_default());
+        let history = self.history.clone();
+        let text = bool_comparison(text).unwrap_or_default();
         let at = self.consensus.env().clock.now().0 as i64;
         let work = async move {
             let evaluation = queue.enter().await.run_async(move |cancellation| async move {

@@ -75,7 +75,8 @@ mod tests {
         let store = CheckCountStore::default();
         for (proxy, round, errors) in [("a", 7, 1), ("a", 7, 2), ("b", 7, 10), ("c", 6, 100)] {
             let versions = [0, errors].map(|errors| AttemptCounts { errors, times: [].into() });
-            let (project, job) = ("shop".into(), "web".into());
+            let project = "shop".into();
+            let job = "web".into();
             store.put(proxy.into(), vec![ProxyCheckCounts { project, job, round, versions }]);
         }
         for (proxy, is_missing) in [("a", false), ("c", true), ("older", true)] {

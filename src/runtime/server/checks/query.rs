@@ -59,7 +59,8 @@ async fn missing_canary(
             SeriesSelection { matchers, from: at - WINDOW_MS, to: at, labels_only: false };
         reader.read(selection, Some(id.project.clone())).await.map(|found| found.into_series())
     };
-    let (mut own, mut has_empty) = (Vec::new(), false);
+    let mut own = Vec::new();
+    let mut has_empty = false;
     for selection in selections {
         let found = read(selection.matchers).await?;
         has_empty |= found.is_empty();

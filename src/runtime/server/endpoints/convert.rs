@@ -82,7 +82,8 @@ pub(crate) fn all_services(state: &State, leader: &str) -> Vec<v1::Services> {
 
 /// A job as a service.
 pub(crate) fn service(state: &State, id: &JobId) -> v1::Service {
-    let (project, name) = (id.project.to_string(), id.name.to_string());
+    let project = id.project.to_string();
+    let name = id.name.to_string();
     let gone = v1::Service { project, job: name, gone: true, ..v1::Service::default() };
     let Some(job) = state.job(id) else { return gone };
     // A framework's tasks are unrelated programs, not replicas behind one name.
@@ -231,7 +232,8 @@ mod tests {
             };
             let kind = JobKind::Service { replicas: 1 };
             let spec = JobSpec::new("db".parse().unwrap(), kind, vec![task]);
-            let (id, spec) = (spec.id(), JobSpec { publish_not_ready, ..spec });
+            let id = spec.id();
+            let spec = JobSpec { publish_not_ready, ..spec };
             let mut rows = Placements::default();
             rows.push(Placement {
                 job: id.clone(),

@@ -54,7 +54,8 @@ pub struct EndpointService {
 impl EndpointService {
     /// The gRPC service, until `stop`.
     pub fn service(consensus: Consensus, stop: CancellationToken) -> EndpointsServer<Self> {
-        let (updates, all) = (Arc::default(), Arc::default());
+        let updates = Arc::default();
+        let all = Arc::default();
         EndpointsServer::new(Self { consensus, updates, all, stop })
     }
 
@@ -66,7 +67,8 @@ impl EndpointService {
         }
         let (sender, receiver) = broadcast::channel(SERVICES_QUEUE_MAX);
         *running = Some(sender.clone());
-        let (this, views) = (self.clone(), self.consensus.event_views());
+        let this = self.clone();
+        let views = self.consensus.event_views();
         let position = views.borrow().state.last_event();
         tokio::spawn(async move { this.broadcast_changes(views, position, sender).await });
         receiver
@@ -82,7 +84,8 @@ impl EndpointService {
         let leaderless_timeout = Duration::from_millis(ENDPOINTS_LEADERLESS_MS);
         let mut leadership = self.consensus.leadership();
         let mut cut_off = std::pin::pin!(self.consensus.wait_leader_lost(leaderless_timeout));
-        let (mut checkpoint, mut not_before) = (None::<JobCheckpoint>, Instant::now());
+        let mut checkpoint = None::<JobCheckpoint>;
+        let mut not_before = Instant::now();
         loop {
             tokio::select! {
                 () = self.stop.cancelled() => break,
@@ -226,7 +229,8 @@ impl v1::endpoints_server::Endpoints for EndpointService {
             return Err(Status::unavailable("this server has not joined its cluster yet"));
         }
         let updates = self.subscribe();
-        let (this, request) = (self.clone(), request.into_inner());
+        let this = self.clone();
+        let request = request.into_inner();
         let first = self.consensus.env().offload.run(move || this.initial_updates(&request)).await;
         let first = first.map_err(|_| Status::unavailable("this server is stopping"))?;
         let (first, position) =
@@ -298,7 +302,8 @@ mod tests {
     #[test]
     fn after_expired_events_a_checkpoint_limits_what_is_sent() {
         let mut state = with_services(&[("a", 1), ("b", 1)]);
-        let (since, checkpoint) = (state.last_event(), state.job_checkpoint());
+        let since = state.last_event();
+        let checkpoint = state.job_checkpoint();
         let sent = |state: &State, checkpoint: Option<&JobCheckpoint>| {
             let message = changes(state, since, checkpoint, "").remove(0);
             (message.all, message.services.into_iter().map(|one| one.job).collect::<String>())

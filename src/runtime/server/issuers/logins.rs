@@ -219,7 +219,8 @@ impl OidcClient<'_> {
         auth: ClientAuth,
     ) -> Result<ProviderResponse, String> {
         let mut request = EgressRequest::post(url).header(ACCEPT, "application/json");
-        let (mut pairs, id) = (pairs.to_vec(), self.id());
+        let mut pairs = pairs.to_vec();
+        let id = self.id();
         let mut hidden: Vec<_> = self.secret.into_iter().collect();
         let codes = pairs.iter().filter(|(key, _)| ["code", "device_code"].contains(key));
         hidden.extend(codes.map(|(_, code)| *code));
@@ -334,7 +335,8 @@ impl OidcClient<'_> {
         let url = discovery.device_authorization_endpoint.as_ref();
         let url = super::private_url(url.ok_or(LoginError::NoDeviceFlow)?);
         let url = url.map_err(LoginError::Unreachable)?;
-        let (scope, challenge) = (self.provider.scopes.join(" "), hashed(&ticket.verifier()));
+        let scope = self.provider.scopes.join(" ");
+        let challenge = hashed(&ticket.verifier());
         let mut pairs = vec![("client_id", self.id()), ("scope", &scope)];
         if discovery.has_pkce() {
             pairs.extend([("code_challenge", &*challenge), ("code_challenge_method", "S256")]);
@@ -356,7 +358,8 @@ impl OidcClient<'_> {
         ticket: LoginTicket<'_>,
         device_code: &str,
     ) -> Result<DevicePollResult, LoginError> {
-        let (grant, verifier) = ("urn:ietf:params:oauth:grant-type:device_code", ticket.verifier());
+        let grant = "urn:ietf:params:oauth:grant-type:device_code";
+        let verifier = ticket.verifier();
         let mut pairs = vec![("grant_type", grant), ("device_code", device_code)];
         if self.metadata().await?.discovery.has_pkce() {
             pairs.push(("code_verifier", &verifier));

@@ -92,8 +92,10 @@ impl PlanningLoop {
     async fn lead(&mut self, term: u64, suspend_detector: &SuspendDetector) {
         let grace = self.config.node_timeout.as_duration();
         let mut liveness = Liveness { since: Instant::now(), grace, connected: 0, busy_at: None };
-        let (mut suspect, mut suspect_until) = (BTreeSet::new(), Instant::now());
-        let (mut views, mut event_views) = (self.consensus.views(), self.consensus.event_views());
+        let mut suspect = BTreeSet::new();
+        let mut suspect_until = Instant::now();
+        let mut views = self.consensus.views();
+        let mut event_views = self.consensus.event_views();
         let mut planner = Planner::default();
         let mut sweep_at = Instant::now();
         let mut successors = Replacements::default();
@@ -227,7 +229,8 @@ impl PlanningLoop {
 
     /// The longest time without a heartbeat of any ready node.
     fn max_heartbeat_age(&self, liveness: &Liveness, state: &State, now: Instant) -> Duration {
-        let (peers, time) = (self.peers.borrow(), self.consensus.state_time());
+        let peers = self.peers.borrow();
+        let time = self.consensus.state_time();
         liveness
             .heartbeat_ages(state, &peers, now, time)
             .map(|(_, silent)| silent)
@@ -236,8 +239,8 @@ impl PlanningLoop {
     }
 
     fn suspect_nodes(&self, state: &State, now: Instant) -> BTreeSet<NodeName> {
-        let (peers, limit) =
-            (self.peers.borrow(), self.config.heartbeat.as_duration() * MISSED_HEARTBEATS as u32);
+        let peers = self.peers.borrow();
+        let limit = self.config.heartbeat.as_duration() * MISSED_HEARTBEATS as u32;
         let is_suspect = |name: &&NodeName| {
             peers.get(*name).is_none_or(|peer| peer.last_heartbeat.borrow().at + limit < now)
         };
@@ -254,7 +257,8 @@ impl PlanningLoop {
         state: &State,
         now: Instant,
     ) -> PlanInputs {
-        let (peers, time) = (self.peers.borrow(), self.consensus.state_time());
+        let peers = self.peers.borrow();
+        let time = self.consensus.state_time();
         let node_timeout = self.config.node_timeout;
         let last_heartbeats = liveness
             .into_iter()
@@ -322,7 +326,8 @@ async fn plan(
     inputs: PlanInputs,
     planner: &mut Planner,
 ) -> Option<Plan> {
-    let (state, mut taken) = (view.state.clone(), std::mem::take(planner));
+    let state = view.state.clone();
+    let mut taken = std::mem::take(planner);
     let large = state.node_count() + state.alloc_count() > OFFLOAD_THRESHOLD;
     let work = move || {
         let plan = std::panic::catch_unwind(AssertUnwindSafe(|| taken.plan(&state, &inputs)));
@@ -469,11 +474,12 @@ mod tests {
 
     #[test]
     fn a_busy_leader_excuses_agents_without_a_stream_for_a_while() {
-        let (state, now) =
-            (nodes(&[("n1", 900), ("n2", 900), ("n3", 900)]), Instant::now() + seconds(1000));
+        let state = nodes(&[("n1", 900), ("n2", 900), ("n3", 900)]);
+        let now = Instant::now() + seconds(1000);
         let mut peers = peers_with_ages(now, &[("n1", 50), ("n2", 50)]);
         peers.get_mut(&"n2".parse::<NodeName>().unwrap()).unwrap().connected = false;
-        let (since, busy_at) = (now - seconds(140), Some(now - seconds(2)));
+        let since = now - seconds(140);
+        let busy_at = Some(now - seconds(2));
         let liveness = Liveness { since, grace: seconds(10), connected: 0, busy_at };
         let ages = liveness.heartbeat_ages(&state, &peers, now, TIME);
         assert_eq!(ages.map(|(_, age)| age.as_secs()).collect::<Vec<_>>(), [50, 2, 10]);

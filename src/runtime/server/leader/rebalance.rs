@@ -42,8 +42,8 @@ impl Rebalancer {
     /// What is unknown. Replicas of a suspect node still count as ready, and a lost proxy would not
     /// learn where replicas have gone.
     fn gap(&self) -> Option<String> {
-        let (state, usage) =
-            (self.inner.consensus.views().borrow().state.clone(), self.inner.local_usage(None));
+        let state = self.inner.consensus.views().borrow().state.clone();
+        let usage = self.inner.local_usage(None);
         let mut ready = state.nodes().filter(|node| node.state == NodeState::Ready);
         let suspect = ready.find(|node| usage.is_silent(&node.name));
         let suspect = suspect.map(|node| format!("node {} is suspect", node.name));

@@ -221,7 +221,8 @@ fn job_series(state: &State, at: i64, now: Timestamp) -> Vec<SampleBatch> {
     for (id, totals) in state.totals() {
         let mut sums: Option<[f64; 3]> = None;
         let mut add = |one: Resources, time: Millis| {
-            let (sum, part) = (sums.get_or_insert_default(), time.0 as f64 / GRID_MS as f64);
+            let sum = sums.get_or_insert_default();
+            let part = time.0 as f64 / GRID_MS as f64;
             sum[0] += part * one.cpu_milli as f64 / 1000.0;
             sum[1] += part * one.memory as f64;
             sum[2] += part * one.gpu_amount();
@@ -263,7 +264,8 @@ fn job_series(state: &State, at: i64, now: Timestamp) -> Vec<SampleBatch> {
 fn allocation(alloc: &Allocation) -> SampleGroup {
     let stopping = matches!(alloc.desired, Desired::Stop(_)) && !alloc.ended();
     let state = if stopping { "stopping" } else { alloc.status.as_str() };
-    let (project, job) = (&alloc.job.project, &alloc.job.name);
+    let project = &alloc.job.project;
+    let job = &alloc.job.name;
     let mut group = SampleGroup::new([
         (INSTANCE, alloc.node.to_string()),
         (NAME, format!("{project}/{job}.{}", alloc.index)),

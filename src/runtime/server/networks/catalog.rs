@@ -96,7 +96,8 @@ fn job_members(state: &State, id: &JobId, is_auth_job: bool) -> BTreeMap<Network
             entry.allow.extend(network.allow.iter().cloned());
         }
     }
-    let (spec, address) = (job.spec(), state.networks().services().get(id));
+    let spec = job.spec();
+    let address = state.networks().services().get(id);
     if let Some((task, address)) = spec.cluster_task().zip(address).filter(|_| !job.stopped) {
         // Programs that have learned the address depend on it, whatever the job is scaled to.
         let is_single = spec.is_single_service();
@@ -166,7 +167,8 @@ impl NetworkCatalog {
         let mut changes = CatalogChanges::default();
         let mut affected = self.affected_jobs(state);
         self.update_auth_jobs(state, &mut affected);
-        let (old, new) = (&self.services, state.networks().services());
+        let old = &self.services;
+        let new = state.networks().services();
         if !old.ptr_eq(new) {
             let all = old.keys().chain(new.keys());
             affected.extend(all.filter(|job| old.get(*job) != new.get(*job)).cloned());
@@ -174,8 +176,8 @@ impl NetworkCatalog {
         }
         for id in affected {
             let is_auth_job = self.auth_jobs.values().any(|asked| asked.contains(&id));
-            let (old, new) =
-                (self.jobs.remove(&id).unwrap_or_default(), job_members(state, &id, is_auth_job));
+            let old = self.jobs.remove(&id).unwrap_or_default();
+            let new = job_members(state, &id, is_auth_job);
             if old != new {
                 for network in old.keys().filter(|key| !new.contains_key(*key)) {
                     self.networks.entry(network.clone()).or_default().remove(&id);
@@ -203,7 +205,8 @@ impl NetworkCatalog {
     }
 
     fn affected_jobs(&self, state: &State) -> BTreeSet<JobId> {
-        let (hosts, mut jobs) = (state.networks().hosts(), BTreeSet::new());
+        let hosts = state.networks().hosts();
+        let mut jobs = BTreeSet::new();
         let since = self.last_event.filter(|_| !hosts.is_empty());
         let events = since.and_then(|since| state.events_after(since).ok());
         let is_complete = events.is_some_and(|events| {
@@ -238,7 +241,8 @@ impl NetworkCatalog {
     }
 
     fn update_peers(&mut self, state: &State, changes: &mut CatalogChanges) {
-        let (mut old, mut proxies) = (std::mem::take(&mut self.peers), BTreeSet::new());
+        let mut old = std::mem::take(&mut self.peers);
+        let mut proxies = BTreeSet::new();
         for (name, row) in state.networks().hosts() {
             let proxy = hosts_proxy(state, name);
             proxies.extend(proxy.then_some(row.block));

@@ -234,10 +234,12 @@ impl NetworkHub {
     pub fn update(&mut self, node: &NodeName) -> v1::NetworkUpdate {
         let own = self.addressing(node);
         let subscription = self.subscriptions.entry(node.clone()).or_default();
-        let (mut earlier, mut deltas) = (std::mem::take(&mut subscription.sent), Vec::new());
+        let mut earlier = std::mem::take(&mut subscription.sent);
+        let mut deltas = Vec::new();
         for id in own.block.and_then(|block| self.networks_of.get(&block)).into_iter().flatten() {
             let Some(network) = self.networks.get_mut(id) else { continue };
-            let (known, contents) = (earlier.remove(id), &network.layout.contents);
+            let known = earlier.remove(id);
+            let contents = &network.layout.contents;
             subscription.sent.insert(id.clone(), contents.digest);
             if known == Some(contents.digest) {
                 continue;
@@ -281,7 +283,8 @@ impl NetworkHub {
     /// The range, keys, blocks of proxies and service addresses that the state lacks. Comes after
     /// the [`Self::sweep`] of the same state.
     pub fn edits(&self, state: &State, range: NetworkRange) -> Vec<NetworkEdit> {
-        let (mut edits, has_exposed) = (vec![NetworkEdit::SetRange(range)], self.has_exposed());
+        let mut edits = vec![NetworkEdit::SetRange(range)];
+        let has_exposed = self.has_exposed();
         for (node, subscription) in &self.subscriptions {
             if self.blocks.contains_key(node) {
                 let is_current = subscription.applied >= self.settled.max(1)

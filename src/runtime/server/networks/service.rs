@@ -70,10 +70,12 @@ impl Controller for NetworkService {
 
     fn run<'a>(&'a mut self, context: &'a RunContext) -> BoxFuture<'a, ControllerResult> {
         Box::pin(async move {
-            let (consensus, range) = (&self.consensus, self.range);
+            let consensus = &self.consensus;
+            let range = self.range;
             let shared = Arc::new(TermHub { term: context.term, ..TermHub::default() });
             let _ended = shared.ended.clone().drop_guard();
-            let (mut views, mut events) = (consensus.views(), consensus.event_views());
+            let mut views = consensus.views();
+            let mut events = consensus.event_views();
             if views.wait_for(|view| view.state.has(Rule::ClusterNetworks)).await.is_err() {
                 return Ok(());
             }
@@ -91,8 +93,10 @@ impl Controller for NetworkService {
                 let mut hub = shared.hub.clone().lock_owned().await;
                 events.mark_unchanged();
                 let state = views.borrow().state.clone();
-                let (begin, now) = (Instant::now(), consensus.state_time());
-                let (is_used, sweeps) = (!state.networks().hosts().is_empty(), begin >= sweep_at);
+                let begin = Instant::now();
+                let now = consensus.state_time();
+                let is_used = !state.networks().hosts().is_empty();
+                let sweeps = begin >= sweep_at;
                 if sweeps {
                     sweep_at = begin + SWEEP_INTERVAL;
                 }

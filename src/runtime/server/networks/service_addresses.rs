@@ -22,7 +22,8 @@ pub(super) fn assign(state: &State, jobs: &BTreeSet<JobId>) -> Vec<NetworkEdit> 
     let may_have = |id: &&JobId| {
         state.job(id).is_some_and(|job| !has_older_agent || job.spec().endpoint_mode.is_some())
     };
-    let (table, mut taken) = (state.networks(), BTreeSet::new());
+    let table = state.networks();
+    let mut taken = BTreeSet::new();
     let edits = jobs.iter().filter(may_have).map_while(|job| {
         // So that a job that is removed and run again tends to get the same, and others do not.
         let first = xxh3_64(job.to_string().as_bytes()) as u8;

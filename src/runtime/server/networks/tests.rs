@@ -83,7 +83,9 @@ impl Cluster {
 
     fn lose(&mut self, node: u8) {
         self.streams.remove(&node);
-        let (node, state, reason) = (name(node), NodeState::Lost, Reason::NONE);
+        let node = name(node);
+        let state = NodeState::Lost;
+        let reason = Reason::NONE;
         let agent_id = self.state.node(&node).unwrap().agent_id;
         self.apply(Command::SetNodeState { node, agent_id, state, reason });
         self.settle();
@@ -114,12 +116,14 @@ impl Cluster {
         let (project, job) = job.split_once('/').unwrap_or(("default", job));
         let text = format!("{{ job: {job}, project: {project}, image: a, replicas: 1, {keys} }}");
         let spec = orch_jobfile::read(&text, orch_jobfile::Format::Yaml).unwrap().remove(0);
-        let (job, ports) = (spec.id(), spec.ports().map(|_| 20_000).collect());
+        let job = spec.id();
+        let ports = spec.ports().map(|_| 20_000).collect();
         if self.state.job(&job).is_none() {
             self.apply(Command::SubmitJob { spec: spec.into(), if_version: None });
         }
         let mut rows = Placements::default();
-        let (node, gpus) = (name(node), Vec::new());
+        let node = name(node);
+        let gpus = Vec::new();
         rows.push(Placement {
             job,
             version: 1,
@@ -138,9 +142,12 @@ impl Cluster {
 
     fn report(&mut self, id: AllocId, status: AllocStatus) {
         let alloc = self.state.alloc(id).unwrap();
-        let (node, generation) = (alloc.node.clone(), alloc.grant.generation);
+        let node = alloc.node.clone();
+        let generation = alloc.grant.generation;
         let agent_id = self.state.node(&node).unwrap().agent_id;
-        let (health, tasks, message) = (Health::Healthy, BTreeMap::new(), String::new());
+        let health = Health::Healthy;
+        let tasks = BTreeMap::new();
+        let message = String::new();
         let reports = vec![AllocReport {
             id,
             generation,
@@ -168,7 +175,8 @@ impl Cluster {
 fn names_follow_a_replica_that_is_replaced() {
     let mut cluster = Cluster::new();
     let keys = "networks: { shop: { scope: cluster, aliases: [SQL] } }";
-    let ((_, web), (old, _)) = (cluster.run("web", SHOP, 1), cluster.run("db", keys, 2));
+    let (_, web) = cluster.run("web", SHOP, 1);
+    let (old, _) = cluster.run("db", keys, 2);
     cluster.report(old, AllocStatus::Failed);
     assert_eq!(cluster.nodes[&1].resolve(web, "db", true), None);
     let (new, db) = cluster.run("db", keys, 3);
@@ -186,14 +194,16 @@ fn names_follow_a_replica_that_is_replaced() {
 fn a_replica_on_two_shared_networks_is_listed_once() {
     let mut cluster = Cluster::new();
     let both = "networks: { a: { scope: cluster }, b: { scope: cluster } }";
-    let ((_, web), (_, db)) = (cluster.run("web", both, 1), cluster.run("db", both, 2));
+    let (_, web) = cluster.run("web", both, 1);
+    let (_, db) = cluster.run("db", both, 2);
     assert_eq!(cluster.nodes[&1].resolve(web, "db", true), Some(vec![db]));
 }
 
 #[test]
 fn names_and_the_address_return_with_a_lost_node() {
     let mut cluster = Cluster::new();
-    let ((_, web), (id, db)) = (cluster.run("web", SHOP, 1), cluster.run("db", SHOP, 2));
+    let (_, web) = cluster.run("web", SHOP, 1);
+    let (id, db) = cluster.run("db", SHOP, 2);
     cluster.lose(2);
     assert_eq!((cluster.nodes[&1].resolve(web, "db", true), cluster.leases(2)), (None, Some(1)));
     cluster.register(2);
@@ -221,7 +231,8 @@ fn a_removed_node_leaves_no_member_and_no_block() {
 fn an_address_is_held_until_each_peer_has_dropped_it_or_is_lost() {
     let mut cluster = Cluster::new();
     cluster.run("web", SHOP, 1);
-    let ((db, _), (other, _)) = (cluster.run("db", SHOP, 2), cluster.run("x", OTHER, 3));
+    let (db, _) = cluster.run("db", SHOP, 2);
+    let (other, _) = cluster.run("x", OTHER, 3);
     cluster.streams.remove(&1);
     cluster.report(db, AllocStatus::Failed);
     cluster.report(other, AllocStatus::Failed);

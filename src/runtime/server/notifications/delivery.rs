@@ -104,10 +104,11 @@ impl NotificationCalls {
             text
         };
         let to = open_destination(&self.vault, receiver).await?;
-        let (origin, is_local) = (&self.origin(&to), receiver.local);
+        let origin = &self.origin(&to);
+        let is_local = receiver.local;
         if receiver.kind == ReceiverKind::Email {
-            let (subject, text) =
-                (payload::title(notification), payload::text(origin, notification));
+            let subject = payload::title(notification);
+            let text = payload::text(origin, notification);
             let sent = self.sender.mail(Mail { subject, text, ..empty_mail(&to)? }, is_local).await;
             let refused = sent.map_err(|error| shortened(error.to_string()))?;
             return Ok((!refused.is_empty()).then(|| shortened(refused.join("; "))));
@@ -230,7 +231,9 @@ impl Outbox for NotificationCalls {
         };
         notification.alerts.iter_mut().for_each(|one| self.annotations.apply(&mut one.alert));
         let sent = self.send(&queue.receiver, &notification).await;
-        let (id, version, receipt) = (id.clone(), queue.status.version, notification.receipt());
+        let id = id.clone();
+        let version = queue.status.version;
+        let receipt = notification.receipt();
         if let (Err(error) | Ok(Some(error)), 0) = (&sent, queue.status.failures) {
             tracing::warn!(receiver = %id, "can't deliver a notification: {error}");
         }

@@ -46,8 +46,10 @@ impl Controller for NoLeaderAlarm {
 
     fn run<'a>(&'a mut self, _: &'a RunContext) -> BoxFuture<'a, ControllerResult> {
         Box::pin(async move {
-            let (consensus, calls) = (self.vault.consensus(), NotificationCalls::new(&self.vault));
-            let (mut views, clock) = (consensus.event_views(), &consensus.env().clock);
+            let consensus = self.vault.consensus();
+            let calls = NotificationCalls::new(&self.vault);
+            let mut views = consensus.event_views();
+            let clock = &consensus.env().clock;
             if views
                 .wait_for(|view| view.state.notifications().queues().next().is_some())
                 .await

@@ -56,8 +56,8 @@ impl OutboxSender {
 
     /// Sends nothing to a URL for a time.
     pub(crate) fn pause(&self, url: &str, time: Duration) {
-        let (mut pauses, now) =
-            (self.pauses.lock().unwrap_or_else(PoisonError::into_inner), Instant::now());
+        let mut pauses = self.pauses.lock().unwrap_or_else(PoisonError::into_inner);
+        let now = Instant::now();
         pauses.retain(|_, until| *until > now);
         let until = pauses.entry(url.to_owned()).or_insert(now);
         *until = (now + time).max(*until);

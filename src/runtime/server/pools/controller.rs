@@ -28,8 +28,8 @@ impl Controller for PoolController {
 
     fn run<'a>(&'a mut self, context: &'a RunContext) -> BoxFuture<'a, ControllerResult> {
         Box::pin(async move {
-            let (calls, consensus) =
-                (ProviderCalls::new(&self.0, context.term), self.0.consensus());
+            let calls = ProviderCalls::new(&self.0, context.term);
+            let consensus = self.0.consensus();
             tokio::select! {
                 biased;
                 ended = outbox::run(&calls, consensus, context) => ended,
@@ -50,8 +50,9 @@ async fn run_planner(consensus: &Consensus, term: u64) -> ControllerResult {
             current_state(consensus).pools().all().map(|pool| pool.spec.name.clone()).collect();
         let mut spent = Duration::ZERO;
         for name in names {
-            let (state, now, started) =
-                (current_state(consensus), consensus.state_time(), Instant::now());
+            let state = current_state(consensus);
+            let now = consensus.state_time();
+            let started = Instant::now();
             let work = move || decide(&state, state.pools().get(&name)?, now);
             let command = consensus.env().offload.run(work).await?;
             spent += started.elapsed();

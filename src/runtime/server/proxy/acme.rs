@@ -56,13 +56,15 @@ impl Controller for AcmeClient {
             let mut tasks = JoinSet::new();
             loop {
                 let state = views.borrow_and_update().state.clone();
-                let (table, directory) = (state.certificates(), self.config.directory.as_str());
+                let table = state.certificates();
+                let directory = self.config.directory.as_str();
                 let keeps_orders = state.has(Rule::AcmeOrders);
                 if keeps_orders && table.directory() != Some(directory) {
                     worker.change(CertificateChange::SetDirectory(directory.to_owned())).await?;
                     continue;
                 }
-                let (now, cluster_time) = (worker.now(), self.consensus.state_time());
+                let now = worker.now();
+                let cluster_time = self.consensus.state_time();
                 let wanted = state.acme_names(&self.config, now);
                 for (host, task) in schedule.start(table, &wanted, now, cluster_time, keeps_orders)
                 {

@@ -62,7 +62,8 @@ impl HostCertificates {
             return Err(Status::unavailable("this server has not joined its cluster yet"));
         }
         let link = self.leader_watch();
-        let (all, parts) = (true, VecDeque::new());
+        let all = true;
+        let parts = VecDeque::new();
         let refresh_at = Instant::now();
         let reader = CertificateSubscription {
             source: self.clone(),
@@ -86,7 +87,8 @@ impl HostCertificates {
         if let Some(link) = shared.upgrade().filter(|link| !link.lost.is_cancelled()) {
             return link;
         }
-        let (consensus, lost) = (self.consensus.clone(), CancellationToken::new());
+        let consensus = self.consensus.clone();
+        let lost = CancellationToken::new();
         let on_lost = lost.clone();
         let watching = tokio::spawn(async move {
             consensus.wait_leader_lost(Duration::from_millis(ENDPOINTS_LEADERLESS_MS)).await;

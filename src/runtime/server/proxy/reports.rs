@@ -87,7 +87,8 @@ impl ProxyReports {
 
     /// What differs from the state. Silence only counts if this server `has_listened` long enough.
     fn changes(&self, state: &State, has_listened: bool) -> Vec<ProxyChange> {
-        let (table, mut changes) = (state.proxies(), Vec::new());
+        let table = state.proxies();
+        let mut changes = Vec::new();
         for proxy in self.unreported(state) {
             if has_listened && proxy.state == NodeState::Ready {
                 changes.push(ProxyChange::SetState(proxy.name.clone(), NodeState::Lost));
@@ -139,7 +140,8 @@ impl Controller for ProxyTracker {
     fn run<'a>(&'a mut self, context: &'a RunContext) -> BoxFuture<'a, ControllerResult> {
         Box::pin(async move {
             // Counted, not timed: a leader that was suspended has not listened.
-            let (mut rounds, mut last) = (0, Instant::now());
+            let mut rounds = 0;
+            let mut last = Instant::now();
             loop {
                 let state = self.consensus.views().borrow().state.clone();
                 rounds = if last.elapsed() > LOST_AFTER / 2 { 0 } else { rounds + 1 };

@@ -80,7 +80,8 @@ impl Outbox for CacheLookups {
             Some(files) => files,
             None => self.read_incoming(&step.0, &query).await,
         };
-        let (mut cells, mut images) = (Vec::new(), BTreeMap::new());
+        let mut cells = Vec::new();
+        let mut images = BTreeMap::new();
         for cell in &query.cells {
             let mut check = None;
             if let Some(candidate) = query.candidate(*cell, files) {
@@ -103,7 +104,8 @@ impl Outbox for CacheLookups {
 
 impl CacheLookups {
     async fn read_incoming(&self, run: &RunId, query: &CacheQuery<'_>) -> IncomingFiles {
-        let (reader, mut contents) = (self.files.reader(run.clone()), Vec::new());
+        let reader = self.files.reader(run.clone());
+        let mut contents = Vec::new();
         for artifacts in &query.incoming {
             let Some(digest) = self.content_of(&reader, artifacts.from).await else { break };
             contents.push(digest);

@@ -61,7 +61,8 @@ impl SecretService {
     ) -> Result<(View, Arc<Allocation>, TaskSecrets), Status> {
         let view = self.vault.consensus().read(Consistency::Linearizable).await;
         let view = view.map_err(|error| Status::unavailable(error.to_string()))?;
-        let (id, name) = (AllocId(request.get_ref().alloc), &request.get_ref().task);
+        let id = AllocId(request.get_ref().alloc);
+        let name = &request.get_ref().task;
         let over = || Status::failed_precondition(format!("allocation {id} does not run"));
         let alloc = view.state.alloc(id).ok_or_else(over)?.clone();
         let caller = request.extensions().get::<GrpcCaller>();
@@ -87,7 +88,8 @@ impl v1::secrets_server::Secrets for SecretService {
         request: Request<v1::TaskOfAlloc>,
     ) -> Result<Response<v1::SecretValues>, Status> {
         let (view, alloc, taken) = self.task(&request).await?;
-        let (mut secrets, mut names) = (Vec::new(), Vec::new());
+        let mut secrets = Vec::new();
+        let mut names = Vec::new();
         for name in taken.names().collect::<BTreeSet<_>>() {
             let id = SecretId { project: alloc.job.project.clone(), name: name.clone() };
             let version = view.state.secrets().newest(&id);
@@ -112,12 +114,13 @@ impl v1::secrets_server::Secrets for SecretService {
         if !taken.identity {
             return Err(Status::permission_denied(format!("job {} has no identity", alloc.job)));
         }
-        let (consensus, valid) =
-            (self.vault.consensus(), fault::number("JOB_TOKEN_MS", JOB_TOKEN_MS));
+        let consensus = self.vault.consensus();
+        let valid = fault::number("JOB_TOKEN_MS", JOB_TOKEN_MS);
         let now = consensus.state_time();
         // While a cluster becomes secure, anybody can call without a certificate.
         let secure = self.secure && is_member;
-        let (mut token, mut authorities) = (String::new(), String::new());
+        let mut token = String::new();
+        let mut authorities = String::new();
         if secure {
             let expires_at = consensus.log_time() + Millis(valid);
             let pass = JobTokenClaims { alloc: alloc.id, expires_at };

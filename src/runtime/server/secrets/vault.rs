@@ -102,8 +102,9 @@ impl Controller for KeyLoader {
 
     fn run<'a>(&'a mut self, context: &'a RunContext) -> BoxFuture<'a, ControllerResult> {
         Box::pin(async move {
-            let (mut event_views, mut known, mut warned) =
-                (self.0.consensus.event_views(), Vec::new(), false);
+            let mut event_views = self.0.consensus.event_views();
+            let mut known = Vec::new();
+            let mut warned = false;
             loop {
                 let named = event_views.borrow_and_update().state.secrets().keys().to_vec();
                 if named != known {
@@ -179,7 +180,8 @@ impl Vault {
     /// Gives all servers this one's keys, and takes theirs. Returns how many have them, and how many
     /// there are.
     async fn exchange(&self) -> (usize, usize) {
-        let (me, servers) = (self.consensus.me().id, self.consensus.members());
+        let me = self.consensus.me().id;
+        let servers = self.consensus.members();
         let others = servers.iter().filter(|server| server.id != me).map(async |server| {
             let done = tokio::time::timeout(EXCHANGE_TIMEOUT, self.exchange_with(server)).await;
             let done = done.unwrap_or_else(|_| Err("timed out".into()));
@@ -320,7 +322,8 @@ impl Vault {
         let last = secrets.get(id).and_then(|versions| versions.back());
         let number = last.map_or(0, |last| last.version) + 1;
         let (key, data) = self.sealing(&view).await?.seal_secret(id, number, value)?;
-        let (at, by) = (Default::default(), by.to_owned());
+        let at = Default::default();
+        let by = by.to_owned();
         let version = SecretVersion { version: number, at, by, key, data };
         self.propose(SecretChange::Put { id: id.clone(), version }).await?;
         Ok(WriteResult { version: number, changed: true })
@@ -342,11 +345,13 @@ impl Vault {
         self.publish(new, first, &named).await?;
         // From here on, nothing is written with an older key.
         let view = self.newest().await?;
-        let (keyring, secrets) = (self.sealing(&view).await?, view.state.secrets());
+        let keyring = self.sealing(&view).await?;
+        let secrets = view.state.secrets();
         let mut keys = Vec::new();
         for (id, versions) in secrets.all() {
             for version in versions.iter().filter(|version| !secrets.is_lost(version)) {
-                let (from, to) = (version.key.clone(), keyring.reseal(id, version)?);
+                let from = version.key.clone();
+                let to = keyring.reseal(id, version)?;
                 keys.push(Resealed { id: id.clone(), from, to });
             }
         }
@@ -355,7 +360,8 @@ impl Vault {
         }
         let queues: Vec<_> = view.state.notifications().queues().cloned().collect();
         for queue in queues {
-            let (id, from) = (queue.receiver.id.clone(), queue.receiver.sealed.clone());
+            let id = queue.receiver.id.clone();
+            let from = queue.receiver.sealed.clone();
             // One that is lost with its key is listed as failing.
             let Ok(plain) = keyring.open(&id.purpose(), &from.0) else { continue };
             let to = RawBytes(keyring.seal(&id.purpose(), &plain)?);

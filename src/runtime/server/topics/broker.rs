@@ -51,7 +51,8 @@ impl Pull {
 
     /// The messages from `seq` on that fit, and at least one if there is one.
     fn read(self, topic: &Topic, seq: u64) -> Vec<Arc<StoredMessage>> {
-        let (mut bytes, max) = (0, self.max_bytes.unwrap_or(u64::MAX).min(TOPIC_PULL_BYTES_MAX));
+        let mut bytes = 0;
+        let max = self.max_bytes.unwrap_or(u64::MAX).min(TOPIC_PULL_BYTES_MAX);
         let first = topic.messages_from(seq).take(self.count.min(TOPIC_PULL_MAX) as usize);
         let fitting = first.take_while(|one| {
             let is_first = bytes == 0;
@@ -272,7 +273,9 @@ impl Broker {
         pull: Pull,
         claim: Option<PullClaim>,
     ) -> Result<Vec<Delivery>, TopicError> {
-        let (broker, topic, subscription) = (self.clone(), topic.clone(), subscription.clone());
+        let broker = self.clone();
+        let topic = topic.clone();
+        let subscription = subscription.clone();
         let (reply, result) = oneshot::channel();
         let (confirm, confirmation) = oneshot::channel::<()>();
         tokio::spawn(async move {
@@ -305,7 +308,8 @@ impl Broker {
         }
         let key = (topic.clone(), id.clone());
         let leased = self.lease_after(&key, pull).await;
-        let (state, mut all) = (self.state(), lock(&self.last_pulls));
+        let state = self.state();
+        let mut all = lock(&self.last_pulls);
         if !all.contains_key(&key) {
             all.retain(|(topic, id), _| state.topics().subscription(topic, id).is_ok());
         }

@@ -126,7 +126,8 @@ impl OpQueues {
             TopicOp::Publish(message) => (true, message.stored_bytes() as usize),
             _ => (false, CONSUMER_OP_BYTES),
         };
-        let (queue, (reply, result)) = (self.queue((by.clone(), is_publish)), oneshot::channel());
+        let queue = self.queue((by.clone(), is_publish));
+        let (reply, result) = oneshot::channel();
         if let Ok(bytes) = queue.bytes.clone().acquire_many_owned(bytes as u32).await
             && queue.push(QueuedOp { topic: topic.clone(), op, reply, bytes })
         {

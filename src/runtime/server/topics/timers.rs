@@ -24,10 +24,13 @@ impl Controller for TopicTimers {
 
     fn run<'a>(&'a mut self, context: &'a RunContext) -> BoxFuture<'a, ControllerResult> {
         Box::pin(async move {
-            let (mut views, mut event_views) = (self.0.views(), self.0.event_views());
+            let mut views = self.0.views();
+            let mut event_views = self.0.event_views();
             while event_views.wait_for(|view| !view.state.topics().is_empty()).await.is_ok() {
                 let state = views.borrow_and_update().state.clone();
-                let (now, mut topics, mut next) = (self.0.state_time(), Vec::new(), IDLE_INTERVAL);
+                let now = self.0.state_time();
+                let mut topics = Vec::new();
+                let mut next = IDLE_INTERVAL;
                 for topic in state.topics().all() {
                     match state.topic_maintenance_in(topic, now) {
                         Some(Millis(0)) => topics.push(topic.id.clone()),

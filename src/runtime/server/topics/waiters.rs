@@ -58,7 +58,8 @@ impl WaitGroups {
         let mut groups = lock(&self.0);
         let slot = groups.entry((topic.clone(), subscription.cloned())).or_default();
         slot.upgrade().unwrap_or_else(|| {
-            let (changed, turn) = (watch::Sender::new(()), tokio::sync::Mutex::new(()));
+            let changed = watch::Sender::new(());
+            let turn = tokio::sync::Mutex::new(());
             let group = Arc::new(WaitGroup { changed, turn, claimed: AtomicU64::new(0) });
             *slot = Arc::downgrade(&group);
             group
@@ -87,8 +88,8 @@ impl Controller for TopicWatcher {
 
     fn run<'a>(&'a mut self, _context: &'a RunContext) -> BoxFuture<'a, ControllerResult> {
         Box::pin(async move {
-            let (mut views, mut event_views) =
-                (self.consensus.views(), self.consensus.event_views());
+            let mut views = self.consensus.views();
+            let mut event_views = self.consensus.event_views();
             let mut known = TopicTable::default();
             loop {
                 let new = views.borrow_and_update().state.topics().clone();

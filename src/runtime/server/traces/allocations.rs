@@ -80,7 +80,8 @@ pub(super) fn record(
     pull: ImagePull,
     end: Timestamp,
 ) {
-    let (placed, attempt) = (alloc.created_at, alloc.grant.attempt.as_deref());
+    let placed = alloc.created_at;
+    let attempt = alloc.grant.attempt.as_deref();
     let (parent, caused) = cause(state, alloc).unwrap_or((None, placed));
     let previous = attempt.and_then(|attempt| attempt.before.first().copied()).or(alloc.previous);
     let previous = previous.and_then(|id| state.alloc(id));

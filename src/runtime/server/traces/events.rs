@@ -36,7 +36,8 @@ impl Controller for EventSpans {
         Box::pin(async move {
             let mut views = self.consensus.event_views();
             let mut since = self.consensus.state_time() - RESEND_PERIOD;
-            let (mut open, mut index) = (OpenAllocs::new(), 0);
+            let mut open = OpenAllocs::new();
+            let mut index = 0;
             let mut checkpoint: Option<JobCheckpoint> = None;
             loop {
                 let earlier = checkpoint.take();
@@ -134,8 +135,8 @@ impl EventSpans {
     }
 
     fn record_deployment(&self, state: &State, deployment: &Deployment, end: Timestamp) {
-        let (name, own) =
-            (format!("deployment {}", deployment.job.name), state.deployment_span(deployment));
+        let name = format!("deployment {}", deployment.job.name);
+        let own = state.deployment_span(deployment);
         let span = TraceSpan::new(&name, own, deployment.trace, (deployment.started_at, end))
             .job(&deployment.job, deployment.version)
             .text("orch.deployment", &deployment.id.to_string())
@@ -145,7 +146,8 @@ impl EventSpans {
 
     /// With its steps: until the run ends, a gate or a retry can start them again.
     fn record_run(&self, state: &State, run: &Run, end: Timestamp) {
-        let (name, own) = (format!("run {}", run.id.job.name), state.run_span(run));
+        let name = format!("run {}", run.id.job.name);
+        let own = state.run_span(run);
         let record = |span: TraceSpan| {
             let span = span.job(&run.id.job, run.version);
             self.tracer.record(span.number("orch.run", Some(run.id.number.into())));
@@ -154,8 +156,8 @@ impl EventSpans {
         record(span.outcome(run.status.as_str(), run.reason.code()));
         for ((step, spec), index) in run.steps.iter().zip(run.workflow.steps.iter()).zip(0..) {
             let end = step.ended_at.unwrap_or(end);
-            let (name, times) =
-                (format!("step {}", spec.name), (step.began_at.unwrap_or(end), end));
+            let name = format!("step {}", spec.name);
+            let times = (step.began_at.unwrap_or(end), end);
             let span = TraceSpan::new(&name, state.step_span(run, index), Some(own), times);
             record(span.outcome(step.status.as_str(), step.reason.code()));
         }

@@ -179,7 +179,8 @@ pub(super) fn encode(cluster: u64, spans: Vec<TraceSpan>) -> Vec<u8> {
         KeyValue::text("service.version", env!("CARGO_PKG_VERSION")),
         KeyValue::text("orch.cluster", &format!("{cluster:016x}")),
     ];
-    let (resource, scope_spans) = (Some(SpanResource { attributes }), vec![ScopeSpans { spans }]);
+    let resource = Some(SpanResource { attributes });
+    let scope_spans = vec![ScopeSpans { spans }];
     ExportRequest { resource_spans: vec![ResourceSpans { resource, scope_spans }] }.encode_to_vec()
 }
 

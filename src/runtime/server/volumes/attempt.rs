@@ -54,7 +54,9 @@ pub(super) async fn run(leader: &VolumeMoves, one: &mut VolumeMove) -> Result<()
         let is_gone = || listed.iter().all(|found| id_of(found) != *volume);
         let is_listed = *node == one.order.to && state.node(node).is_some_and(|it| it.has_engine());
         if is_listed && !copy.identity.is_assigned() && is_gone() {
-            let (node, volume, identity) = (node.clone(), volume.clone(), copy.identity.clone());
+            let node = node.clone();
+            let volume = volume.clone();
+            let identity = copy.identity.clone();
             leader.propose(MoveChange::Removed { node, volume, identity }).await?;
         }
     }
@@ -126,7 +128,8 @@ impl MoveAttempt<'_> {
 
     /// Returns whether it had to wait.
     async fn wait_for(&self, holds: fn(&State, &VolumeMove) -> bool) -> Result<bool, MoveError> {
-        let (mut views, mut has_waited) = (self.leader.consensus.views(), false);
+        let mut views = self.leader.consensus.views();
+        let mut has_waited = false;
         loop {
             let state = views.borrow_and_update().state.clone();
             if holds(&state, self.current(&state)?) {
@@ -140,7 +143,8 @@ impl MoveAttempt<'_> {
 
     /// Has the new node fetch the images of the services. Returns whether any were not in `done`.
     async fn fetch_images(&self, done: &mut Vec<NodeImages>) -> Result<bool, MoveError> {
-        let (state, before) = (self.leader.state(), done.len());
+        let state = self.leader.state();
+        let before = done.len();
         let MoveOrder { to, project, .. } = &self.one.order;
         for (job, ..) in Vec::from_iter(state.moved_services(&self.one.members)) {
             let version = state.job(job).map_or(0, |job| job.current().version);
@@ -159,7 +163,8 @@ impl MoveAttempt<'_> {
     }
 
     async fn open_sessions(&self) -> Result<Vec<[TransferSession; 2]>, MoveError> {
-        let (agents, order) = (&self.leader.agents, &self.one.order);
+        let agents = &self.leader.agents;
+        let order = &self.one.order;
         let mut all = Vec::new();
         for copy in &self.one.copies {
             let send = request(TransferAction::Send, &copy.source, &copy.source_identity);
@@ -189,7 +194,8 @@ impl MoveAttempt<'_> {
 
     /// A new image may have brought a further anonymous volume.
     async fn check_anonymous(&self) -> Result<(), MoveError> {
-        let (state, from) = (self.leader.state(), &self.one.order.from);
+        let state = self.leader.state();
+        let from = &self.one.order.from;
         let listed = volumes_on(&self.leader.agents, &state, from).await?;
         let new = listed.iter().find(|volume| {
             is_anonymous_member(&state, &self.one.members, from, volume)
@@ -209,7 +215,8 @@ impl MoveAttempt<'_> {
 
     /// Publishes the progress, until the attempt is superseded or its last pass stalls.
     async fn report(&self) -> Result<(), MoveError> {
-        let (mut last, mut since) = ((self.progress(), [0; 2]), Instant::now());
+        let mut last = (self.progress(), [0; 2]);
+        let mut since = Instant::now();
         loop {
             sleep(PROGRESS_INTERVAL).await;
             let phase = self.current(&self.leader.state())?.phase;

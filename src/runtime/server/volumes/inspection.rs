@@ -69,7 +69,8 @@ pub async fn inspect_move(
         let request = TransferRequest { sizes, host_paths, ..request };
         TransferSession::open(agents, node, request).await.map(|(_, facts)| facts)
     };
-    let (mut all, mut needed) = (Vec::new(), 0u64);
+    let mut all = Vec::new();
+    let mut needed = 0u64;
     for source in sources {
         let volume = id_of(&source);
         let target = state.move_target(&volume, order, own, &[]).map_err(MoveError::Failed)?;

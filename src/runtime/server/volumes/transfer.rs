@@ -119,7 +119,8 @@ impl TransferSession {
         bandwidth: Option<u64>,
         counts: &TransferCounts,
     ) -> Result<Bytes, MoveError> {
-        let (before, mut due) = (counts.compared.load(Relaxed), Instant::now());
+        let before = counts.compared.load(Relaxed);
+        let mut due = Instant::now();
         loop {
             match self.next().await? {
                 Frame::Stdout(batch) => {
@@ -151,7 +152,8 @@ pub(super) async fn run_pass(
     bandwidth: Option<u64>,
     counts: &[TransferCounts; 2],
 ) -> Result<(), MoveError> {
-    let (to_source, to_target) = (source.to.clone(), target.to.clone());
+    let to_source = source.to.clone();
+    let to_target = target.to.clone();
     for side in [&to_source, &to_target] {
         let _ = side.send(SessionFrame { frame: Some(Frame::LastPass(is_last)) }).await;
     }

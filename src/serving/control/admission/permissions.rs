@@ -44,7 +44,8 @@ pub fn check_jobs(
         return Ok(());
     }
     for job in jobs {
-        let (id, project) = (job.id(), Some(&job.project));
+        let id = job.id();
+        let project = Some(&job.project);
         require_on_job(caller, verb, job).map_err(with_cause(|| format!("job {id}")))?;
         if job.has_templates() {
             let checked = caller.needs(Permission::new(Read, Variable), project);
@@ -159,7 +160,8 @@ pub async fn check_readers(
     if caller.may_all() {
         return Ok(());
     }
-    let (caller, key) = (caller.clone(), key.clone());
+    let caller = caller.clone();
+    let key = key.clone();
     let state = context.newest().await?.state;
     blocking(context, move || check_readers_in(&caller, &state, &key)).await?
 }
@@ -204,7 +206,8 @@ fn check_secrets_and_identity(
 
 /// Refuses uses of topics, beyond those of the version `before`, that the caller may not make itself.
 fn check_topics(caller: &Caller, job: &JobSpec, before: Option<&JobSpec>) -> Result<(), Problem> {
-    let (uses, known) = (job.topic_uses(), before.map(JobSpec::topic_uses).unwrap_or_default());
+    let uses = job.topic_uses();
+    let known = before.map(JobSpec::topic_uses).unwrap_or_default();
     for (how, topic) in uses.difference(&known) {
         let verb = match how {
             TopicUse::Trigger => Verb::Subscribe,

@@ -54,8 +54,10 @@ impl SchemaChecks {
 
     /// Checks the values of a layer, and then those of each layer below it.
     fn check_layers(&mut self, variables: &VariableTable, key: &VariableKey) -> Result<(), String> {
-        let (mut compiled, mut hashes) = (BTreeMap::new(), BTreeMap::new());
-        let (mut partial, (changed, path)) = (PartialValidator::new(variables), key);
+        let mut compiled = BTreeMap::new();
+        let mut hashes = BTreeMap::new();
+        let mut partial = PartialValidator::new(variables);
+        let (changed, path) = key;
         let top = VariablePath::longest_of(&Vec::from_iter(path.parts().next()));
         for layer in variables.layers_from(changed) {
             let mut hasher = DefaultHasher::new();
@@ -72,7 +74,8 @@ impl SchemaChecks {
                     let invalid = |why| format!("the schema of {owner} is not valid: {why}");
                     compiled.insert(owner.clone(), compile(&schema.value).map_err(invalid)?);
                 }
-                let (schema, own) = (&compiled[&owner], variables.of_layer(&layer));
+                let schema = &compiled[&owner];
+                let own = variables.of_layer(&layer);
                 let is_certain = match layer == *changed {
                     true => false,
                     // It matched its own schema before the change.
@@ -139,7 +142,8 @@ fn compile(text: &[u8]) -> Result<JsonSchema, String> {
     const NAME: &str = "orch:schema";
     let schema: Value = serde_json::from_slice(text).map_err(|error| error.to_string())?;
     check_complexity(&schema, &schema, 0, &mut { SCHEMA_VALUES_MAX })?;
-    let (mut schemas, mut compiler) = (Schemas::new(), Compiler::new());
+    let mut schemas = Schemas::new();
+    let mut compiler = Compiler::new();
     // Without any scheme: it reads no file of this host.
     compiler.use_loader(Box::new(SchemeUrlLoader::new()));
     let said = |error| match &error {

@@ -142,7 +142,8 @@ impl AuditDetails for BudgetChange {
                 json!({ "project": project, "budget": limits, "period": period, "warn": warn, "waits": waits })
             }
             Self::Raise { run, step, limits, .. } => {
-                let (JobId { project, name }, limits) = (&run.job, limits.to_string());
+                let JobId { project, name } = &run.job;
+                let limits = limits.to_string();
                 json!({ "project": project, "job": name, "run": run.number, "step": step, "budget": limits })
             }
             Self::Check => Value::Null,

@@ -42,8 +42,8 @@ pub async fn advise(
     now: Timestamp,
     min_days: f64,
 ) -> Result<Vec<AdviceRow>, MetricsQueryError> {
-    let (windows, min_days) =
-        (Windows::until(now, 28 * DAY_MS, HOUR_MS), min_days.max(TREND_DAYS_MIN));
+    let windows = Windows::until(now, 28 * DAY_MS, HOUR_MS);
+    let min_days = min_days.max(TREND_DAYS_MIN);
     let (kind, bound, remedy) = match project {
         Some(_) => ("quota_full", "quota", "raise the quota"),
         None => ("cluster_full", "capacity", "add nodes"),
@@ -81,7 +81,8 @@ pub async fn advise(
         } else {
             continue;
         };
-        let (held, max) = (measure.format_number(held), measure.format_number(max));
+        let held = measure.format_number(held);
+        let max = measure.format_number(max);
         let message = format!("{measure} {bound} {when}: {held} of {max} reserved; {remedy}");
         rows.push(AdviceRow { message, days_left: Some(days), ..row });
     }

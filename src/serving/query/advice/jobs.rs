@@ -97,7 +97,8 @@ impl JobAdvisor {
     /// Adds the rows and the change of a job.
     pub fn advise(&self, job: &Job, replicas: u32, series: &JobSeries, found: &mut AdviceReport) {
         let spec = job.spec();
-        let (project, name) = (spec.project.to_string(), spec.name.to_string());
+        let project = spec.project.to_string();
+        let name = spec.name.to_string();
         let of_job = AdviceRow {
             project: Some(project.clone()),
             job: Some(name.clone()),
@@ -107,11 +108,14 @@ impl JobAdvisor {
             && spec.kind != JobKind::System
             && !job.starts_on_demand()
             && !present(values(&series.proxied, job, "")).any(|rate| rate > 0.0);
-        let (mut tasks, mut job_days, mut cost) = (Vec::new(), f64::MAX, 0.0);
+        let mut tasks = Vec::new();
+        let mut job_days = f64::MAX;
+        let mut cost = 0.0;
         for task in &spec.tasks {
             let of = |series| values(series, job, task.name.as_str());
-            let (cpu, peaks, reserved) =
-                (of(&series.cpu), of(&series.memory), task.resources.reserved());
+            let cpu = of(&series.cpu);
+            let peaks = of(&series.memory);
+            let reserved = task.resources.reserved();
             let days = self.windows.days(cpu).min(self.windows.days(peaks));
             let of_task = AdviceRow { task: Some(task.name.to_string()), days, ..of_job.clone() };
             let has_enough = days >= self.min_days;
@@ -187,7 +191,8 @@ impl JobAdvisor {
             found.advice.push(row);
         }
         if !tasks.is_empty() {
-            let (if_version, if_created_at) = (job.current().version, Some(job.created_at.into()));
+            let if_version = job.current().version;
+            let if_created_at = Some(job.created_at.into());
             let request = ResizeRequest { if_version, if_created_at, tasks };
             found.changes.push(AdvisedChange { project, job: name, request });
         }
@@ -257,7 +262,8 @@ fn describe(mut row: AdviceRow, measure: Measure, cause: SizingCause, now: Allow
         SizingCause::Growing { per_day, days } => {
             row.days_left = Some(days);
             let bound = if now.limit.is_some() { "limit" } else { "reservation" };
-            let (rate, when) = (amount(per_day), format_days(days));
+            let rate = amount(per_day);
+            let when = format_days(days);
             let text = format!("grows by {rate} a day and reaches its {bound} in {when}");
             ("memory_growing", text + "; look for a leak")
         }
@@ -315,7 +321,9 @@ mod tests {
         let file = "job: web\nimage: nginx:1\nresources: { cpu: 0.1, memory: 1Gi }\n";
         let spec = read(file, Format::Yaml).unwrap().remove(0);
         let labels = Labels::new("", [(JOB, "web"), (TASK, spec.tasks[0].name.as_str())]);
-        let (mut state, id, at) = (State::default(), spec.id(), Timestamp(1));
+        let mut state = State::default();
+        let id = spec.id();
+        let at = Timestamp(1);
         let submit = Command::SubmitJob { spec: spec.into(), if_version: None };
         state.apply_to_completion(Stamp { index: 1, at }, &submit.into()).reply.unwrap();
         let windows = Windows::until(at, 300 * sizing::WINDOW_MS, sizing::WINDOW_MS);

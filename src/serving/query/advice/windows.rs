@@ -53,7 +53,8 @@ impl Windows {
         reader: &mut MetricsReader,
         query: &str,
     ) -> Result<WindowSeries, MetricsQueryError> {
-        let (first, before) = (self.start + self.step, reader.budget().used());
+        let first = self.start + self.step;
+        let before = reader.budget().used();
         let steps = QuerySteps::new(first, self.start + self.count * self.step, self.step)?;
         let mut all = Vec::new();
         if let QueryResult::Matrix(lines) = reader.evaluate(query, (steps, None)).await? {
@@ -98,7 +99,8 @@ pub fn too_little_history(row: AdviceRow, min_days: f64) -> AdviceRow {
     // A window counts from its first sample.
     let window = WINDOW_MS as f64 / DAY_MS as f64;
     let bound = if row.days < 1.5 * window { "at most " } else { "" };
-    let (has, needs) = (format_days(row.days.max(window)), format_days(min_days));
+    let has = format_days(row.days.max(window));
+    let needs = format_days(min_days);
     let message = format!("too little history: {bound}{has} measured, {needs} needed");
     AdviceRow { kind: TOO_LITTLE_HISTORY.to_owned(), message, ..row }
 }

@@ -90,7 +90,8 @@ impl ExpiredAllocation {
 
 /// Allocations that may have been placed and purged between two measurements: only events have them.
 fn brief_allocations(state: &State, since: Timestamp, until: Timestamp) -> Vec<Labels> {
-    let (mut placed, mut found) = (BTreeMap::new(), Vec::new());
+    let mut placed = BTreeMap::new();
+    let mut found = Vec::new();
     for record in state.kept_events_after(0) {
         let Event::AllocChanged { alloc, job, index, node, change, .. } = &record.event else {
             continue;
@@ -132,7 +133,8 @@ pub async fn find(
     }
     matchers.push(Matcher::named(ALLOCATION));
     let millis = |at: Timestamp| i64::try_from(at.0).unwrap_or(i64::MAX);
-    let (from, to) = (millis(since), millis(until));
+    let from = millis(since);
+    let to = millis(until);
     let selection = SeriesSelection { matchers, from, to, labels_only: true };
     let state = context.consensus.views().borrow().state.clone();
     report(context, "the search for ended replicas", |mut reader| async move {

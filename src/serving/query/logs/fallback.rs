@@ -50,7 +50,8 @@ impl LogFallback {
                 (at.0.saturating_mul(1_000_000), line)
             }));
         }
-        let (id, version) = (alloc.id, alloc.version);
+        let id = alloc.id;
+        let version = alloc.version;
         let subject = format!("{}.{} ({id}, version {version})", alloc.job, alloc.index);
         let end = match alloc.message.sentence().as_str() {
             "" => String::new(),
@@ -62,7 +63,8 @@ impl LogFallback {
     /// The last lines, stamped with the time of the task's end, and the reason why there are no
     /// others.
     pub fn render(&self, gone: &LogsUnavailable) -> (Vec<(u64, LogLine)>, String) {
-        let (subject, end) = (&self.subject, &self.end);
+        let subject = &self.subject;
+        let end = &self.end;
         let left = if self.lines.is_empty() {
             end.as_str()
         } else {

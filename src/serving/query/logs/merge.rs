@@ -55,7 +55,8 @@ impl LogOrigin {
     }
 
     fn label(&self, line: LogLine) -> LogLine {
-        let (project, job) = (self.job.project.to_string(), self.job.name.to_string());
+        let project = self.job.project.to_string();
+        let job = self.job.name.to_string();
         LogLine {
             project,
             job,
@@ -105,9 +106,11 @@ pub struct ReplicaLogSource {
 
 impl ReplicaLogSource {
     fn of(origin: LogOrigin, from: SourceState) -> Self {
-        let (seen, lines) = (BTreeMap::new(), VecDeque::new());
+        let seen = BTreeMap::new();
+        let lines = VecDeque::new();
         let opened = matches!(from, SourceState::Open(_));
-        let (quiet, waits) = (false, false);
+        let quiet = false;
+        let waits = false;
         Self {
             origin,
             confirmed: false,
@@ -530,7 +533,8 @@ mod tests {
     #[tokio::test]
     async fn lines_come_in_the_order_of_their_times() {
         for follow in [false, true] {
-            let ((first, one), (second, two)) = (source(0), source(1));
+            let (first, one) = source(0);
+            let (second, two) = source(1);
             print(&first, &[1, 4]).await;
             print(&first, &[5]).await;
             end(first).await;
@@ -544,7 +548,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_quiet_replica_holds_up_no_other_when_followed() {
-        let ((loud, one), (quiet, two)) = (source(0), source(1));
+        let (loud, one) = source(0);
+        let (quiet, two) = source(1);
         let mut merge = LogMerger::new(vec![one, two]);
         for at in 1..100 {
             print(&loud, &[at]).await;
@@ -558,7 +563,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_followed_replica_resumes_where_it_was_after_a_lost_session() {
-        let ((first, one), (second, two)) = (source(0), source(1));
+        let (first, one) = source(0);
+        let (second, two) = source(1);
         let mut merge = LogMerger::new(vec![one, two]);
         print(&first, &[7]).await;
         assert_eq!(merge.next(true).await.unwrap()[0].line, "7");
@@ -586,7 +592,9 @@ mod tests {
 
     #[tokio::test]
     async fn an_agent_that_ignores_a_filter_is_an_error() {
-        let ((old, one), (silent, two), (new, three)) = (source(0), source(1), source(2));
+        let (old, one) = source(0);
+        let (silent, two) = source(1);
+        let (new, three) = source(2);
         print(&old, &[5]).await;
         end(silent).await;
         new.send(SessionFrame { frame: Some(Frame::Opened(Opened {})) }).await.unwrap();
@@ -612,7 +620,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_lost_session_is_an_error() {
-        let ((first, one), (second, two)) = (source(0), source(1));
+        let (first, one) = source(0);
+        let (second, two) = source(1);
         print(&first, &[7]).await;
         drop(first);
         end(second).await;

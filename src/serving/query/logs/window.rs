@@ -86,7 +86,8 @@ impl LogWindow {
                 LineLimit::First(_) => (lines.len(), "later"),
                 LineLimit::Last(_) => (0, "earlier"),
             };
-            let (note, omitted) = (Some(format!("{side} lines are left out")), Some(side.into()));
+            let note = Some(format!("{side} lines are left out"));
+            let omitted = Some(side.into());
             lines.insert(at, LogLine { note, omitted, ..LogLine::default() });
         }
         for problems in self.problems {

@@ -22,7 +22,8 @@ impl Cluster {
         let alloc = self.state.allocs().find(|alloc| !alloc.ended()).unwrap().clone();
         let mut tasks = std::collections::BTreeMap::from(alloc.tasks.clone());
         change(tasks.values_mut().next().unwrap());
-        let (id, generation) = (alloc.id, alloc.grant.generation);
+        let id = alloc.id;
+        let generation = alloc.grant.generation;
         let report = AllocReport {
             id,
             generation,

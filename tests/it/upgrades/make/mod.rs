@@ -518,7 +518,8 @@ fn wait_for_row(cluster: &Cluster, row: &str) {
 
 /// An account for ACME, an order that has failed, and one that the server is killed in.
 fn certificate_orders(cluster: &mut Cluster) {
-    let (authority, silent) = (LoopbackAddress::next(), LoopbackAddress::next());
+    let authority = LoopbackAddress::next();
+    let silent = LoopbackAddress::next();
     let _silent = TcpListener::bind(silent.port(80)).unwrap();
     let root = cluster.path().join("pebble.pem");
     let directory = format!("https://{}/dir", authority.port(14_000));
@@ -716,7 +717,8 @@ fn pack(directory: &Path, kinds: &[&str], to: &Path) {
     let out = std::fs::File::create(to).unwrap();
     let mut tar =
         tar::Builder::new(flate2::write::GzEncoder::new(out, flate2::Compression::best()));
-    let (mut left, mut names) = (vec![directory.to_owned()], Vec::new());
+    let mut left = vec![directory.to_owned()];
+    let mut names = Vec::new();
     while let Some(path) = left.pop() {
         let name = Path::new(".").join(path.strip_prefix(directory).unwrap());
         // Sockets and links belong to processes that are gone.

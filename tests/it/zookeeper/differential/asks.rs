@@ -135,22 +135,29 @@ impl Ask {
     pub fn write(&self, last_zxid: i64, out: &mut Vec<u8>) {
         match self {
             Self::Create { op: Op::CreateTtl, path, data, acl, flags, ttl } => {
-                let (data, acl, flags, ttl) = (data.as_deref(), acl.clone(), *flags, *ttl);
+                let data = data.as_deref();
+                let acl = acl.clone();
+                let flags = *flags;
+                let ttl = *ttl;
                 CreateTtlRequest { path, data, acl, flags, ttl }.write(out);
             }
             Self::Create { path, data, acl, flags, .. } => {
-                let (data, acl, flags) = (data.as_deref(), acl.clone(), *flags);
+                let data = data.as_deref();
+                let acl = acl.clone();
+                let flags = *flags;
                 CreateRequest { path, data, acl, flags }.write(out);
             }
             Self::Version { path, version, .. } => {
                 VersionRequest { path, version: *version }.write(out);
             }
             Self::Set { path, data, version } => {
-                let (data, version) = (data.as_deref(), *version);
+                let data = data.as_deref();
+                let version = *version;
                 SetDataRequest { path, data, version }.write(out);
             }
             Self::SetAcl { path, acl, version } => {
-                let (acl, version) = (acl.clone(), *version);
+                let acl = acl.clone();
+                let version = *version;
                 SetAclRequest { path, acl, version }.write(out);
             }
             Self::Inspect { path, watch, .. } => WatchRequest { path, watch: *watch }.write(out),
@@ -173,9 +180,12 @@ impl Ask {
             Self::SetWatches { with_persistent, recent, lists } => {
                 let relative_zxid = if *recent { last_zxid } else { 0 };
                 let list = |i: usize| lists[i].iter().map(String::as_str).collect();
-                let (data, exist, child) = (list(0), list(1), list(2));
+                let data = list(0);
+                let exist = list(1);
+                let child = list(2);
                 if *with_persistent {
-                    let (persistent, persistent_recursive) = (list(3), list(4));
+                    let persistent = list(3);
+                    let persistent_recursive = list(4);
                     SetWatches2Request {
                         relative_zxid,
                         data,

@@ -22,7 +22,8 @@ impl Order {
                 let entries = entries.iter().enumerate().filter(|(_, e)| e.is_event == is_event);
                 entries.map(|(at, entry)| (at, entry.clone())).collect::<Vec<_>>()
             };
-            let (one, other) = (of_kind(one), of_kind(other));
+            let one = of_kind(one);
+            let other = of_kind(other);
             for (nth, ((at, one), (other_at, other))) in one.iter().zip(&other).enumerate() {
                 if one.text != other.text {
                     return Err(format!("entry {at}:\n  {}\n  {}", one.text, other.text));
@@ -41,7 +42,8 @@ impl Order {
             }
             if one.len() != other.len() {
                 let what = if is_event { "events" } else { "replies" };
-                let (one_len, other_len) = (one.len(), other.len());
+                let one_len = one.len();
+                let other_len = other.len();
                 let longer = if one_len > other_len { one } else { other };
                 let (_, first) = &longer[one_len.min(other_len)];
                 return Err(format!("{one_len} {what} and {other_len}; one has: {}", first.text));

@@ -146,7 +146,9 @@ impl Generator {
             470..640 => self.inspect(session),
             640..670 => Ask::Path { op: Op::GetAcl, path: self.path() },
             670..700 => {
-                let (path, acl, version) = (self.path(), self.acl(), self.version());
+                let path = self.path();
+                let acl = self.acl();
+                let version = self.version();
                 self.close(&path, &acl);
                 Ask::SetAcl { path, acl, version }
             }
@@ -200,7 +202,8 @@ impl Generator {
             let suffix: &str = self.pick::<&str>(&["/", "-", "/q-"]);
             path.push_str(suffix);
         }
-        let (data, acl) = (self.data(), self.acl());
+        let data = self.data();
+        let acl = self.acl();
         self.close(&path, &acl);
         Ask::Create { op, path, data, acl, flags, ttl }
     }
@@ -215,7 +218,8 @@ impl Generator {
 
     fn inspect(&mut self, session: usize) -> Ask {
         let ops = [Op::Exists, Op::GetData, Op::GetChildren, Op::GetChildren2];
-        let (op, path) = (*self.pick(&ops), self.path());
+        let op = *self.pick(&ops);
+        let path = self.path();
         let is_closed = self.closed.iter().any(|closed| path.starts_with(closed));
         let op = if op == Op::Exists && is_closed { Op::GetData } else { op };
         let watch = self.chance(40) && self.may_watch(session, &path, Kind::Once);
@@ -241,14 +245,16 @@ impl Generator {
     }
 
     fn add_watch(&mut self, session: usize) -> Ask {
-        let (path, mode) = (self.path(), self.rng.random_range(0..2));
+        let path = self.path();
+        let mode = self.rng.random_range(0..2);
         let kind = if mode == 0 { Kind::Persistent } else { Kind::Recursive };
         if self.may_watch(session, &path, kind) { Ask::AddWatch { path, mode } } else { Ask::Ping }
     }
 
     fn watches(&mut self, session: usize) -> Ask {
         // Kinds 4 and 5 are known from 3.9 on.
-        let (path, kind) = (self.path(), *self.pick(&[1, 1, 2, 2, 3, 3, 0, 9]));
+        let path = self.path();
+        let kind = *self.pick(&[1, 1, 2, 2, 3, 3, 0, 9]);
         let op = *self.pick(&[Op::CheckWatches, Op::RemoveWatches]);
         // For persistent watches the answer changed with 3.9.
         let once = self.kinds.get(&(session, path.clone())).is_none_or(|kind| *kind == Kind::Once);

@@ -77,7 +77,8 @@ impl Run {
     async fn all(&mut self, top: &str, steps: usize) -> Result<(), String> {
         // The first step of all makes a session.
         self.step().await?;
-        let (path, acl) = (top.to_owned(), vec![Acl::open()]);
+        let path = top.to_owned();
+        let acl = vec![Acl::open()];
         let top = Ask::Create { op: Op::Create, path, data: None, acl, flags: 0, ttl: 0 };
         self.carry_out(Step::Ask { session: 0, asks: vec![top] }).await?;
         for _ in 0..steps {
@@ -217,16 +218,19 @@ fn orch_answers_as_zookeeper_does() {
 
 #[test]
 fn two_zookeepers_do_not_differ() {
-    let (one, other) = (ZooKeeper::standalone(quiet()), ZooKeeper::standalone(quiet()));
+    let one = ZooKeeper::standalone(quiet());
+    let other = ZooKeeper::standalone(quiet());
     compare_all(&one.connect_string(), &other.connect_string());
 }
 
 #[test]
 fn a_server_that_differs_is_found() {
     let without_ttl = quiet().property("extendedTypesEnabled", "false");
-    let (one, other) = (ZooKeeper::standalone(quiet()), ZooKeeper::standalone(without_ttl));
+    let one = ZooKeeper::standalone(quiet());
+    let other = ZooKeeper::standalone(without_ttl);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    let (one, other) = (one.connect_string(), other.connect_string());
+    let one = one.connect_string();
+    let other = other.connect_string();
     let found = runtime.block_on(run(&one, &other, 1, STEPS));
     let Err(difference) = found else { panic!("one refuses nodes with a time to live") };
     let last = difference.history.iter().rfind(|line| line.contains(": Ask")).unwrap();

@@ -105,7 +105,8 @@ fn events_are_no_part_of_an_answer() {
 fn clients_with_a_jaas_file_have_the_rights_that_they_had() {
     let both = Both::new(&["-Dzookeeper.superUser=super"], &["--zk-sasl-super", "super"]);
     let solr = both.client("solr", "solr \\\"secret\\\"");
-    let (wrong, unknown) = (both.client("solr", "guess"), both.client("eve", "secret"));
+    let wrong = both.client("solr", "guess");
+    let unknown = both.client("eve", "secret");
     let root = both.client("super", "adminsecret");
     for address in &both.addresses {
         let say = |login: Option<&PathBuf>, command: &[&str]| {

@@ -53,7 +53,8 @@ fn a_status_page_finds_a_healthy_cluster() {
                 let all = found.iter().flatten();
                 all.filter(|status| status["zk_server_state"] == wanted).collect::<Vec<_>>()
             };
-            let (leaders, followers) = (state("leader"), state("follower"));
+            let leaders = state("leader");
+            let followers = state("follower");
             if let [leader] = leaders[..]
                 && followers.len() == 2
                 && leader["zk_synced_followers"] == "2"

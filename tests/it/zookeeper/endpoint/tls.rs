@@ -43,7 +43,8 @@ impl Authority {
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
         let key = KeyPair::generate().unwrap();
         let certificate = params.self_signed(&key).unwrap();
-        let (pem, der) = (certificate.pem(), certificate.der().clone());
+        let pem = certificate.pem();
+        let der = certificate.der().clone();
         Self { issuer: Issuer::new(params, key), certificate: der, pem }
     }
 
@@ -70,7 +71,8 @@ fn encrypted(clients: Option<&Authority>) -> (Cluster, String, String, Authority
         std::fs::write(&path, text).unwrap();
         path
     };
-    let (cert, key) = (file("cert.pem", &own.pem), file("key.pem", &own.key.serialize_pem()));
+    let cert = file("cert.pem", &own.pem);
+    let key = file("key.pem", &own.key.serialize_pem());
     let address = LoopbackAddress::next();
     let plain = address.port(CLIENT_PORT).to_string();
     let tls = address.port(CLIENT_PORT + 100).to_string();
@@ -189,7 +191,8 @@ fn a_certificate_s_subject_is_who_the_client_is() {
             (DnType::CommonName, name),
         ])
     };
-    let (alice, bob) = (of("alice"), of("bob"));
+    let alice = of("alice");
+    let bob = of("bob");
     let name = "CN=alice,O=Räder\\, Inc.,C=DE";
     run(async {
         let mut first = Secure::open(&tls, &servers, Some(&alice)).await.unwrap();
@@ -222,10 +225,12 @@ fn a_certificate_s_subject_is_who_the_client_is() {
 
 #[test]
 fn who_has_no_certificate_or_another_authority_s_is_not_let_in() {
-    let (clients, others) = (Authority::new("clients"), Authority::new("clients"));
+    let clients = Authority::new("clients");
+    let others = Authority::new("clients");
     let (_cluster, tls, _, servers) = encrypted(Some(&clients));
     let subject = [(DnType::CommonName, "alice")];
-    let (alice, forged) = (clients.sign(&subject), others.sign(&subject));
+    let alice = clients.sign(&subject);
+    let forged = others.sign(&subject);
     run(async {
         assert!(Secure::open(&tls, &servers, Some(&alice)).await.is_ok());
         assert!(Secure::open(&tls, &servers, Some(&forged)).await.is_err());

@@ -83,7 +83,8 @@ fn who_may_not_read_a_node_is_not_notified_of_it_not_even_if_it_comes_and_goes_a
         owner.multi(both).await.unwrap();
         owner.create("/public", b"", open(), ZnodeMode::Persistent).await.unwrap();
 
-        let (created, deleted) = (EventKind::Created, EventKind::Deleted);
+        let created = EventKind::Created;
+        let deleted = EventKind::Deleted;
         for (kind, path) in [(created, "/secret"), (deleted, "/secret"), (created, "/public")] {
             assert_eq!(next(&mut also_notified).await, (kind, path.to_owned()));
         }
@@ -103,7 +104,8 @@ fn all_that_a_client_receives_comes_in_the_order_of_transactions() {
         for server in [leader, follower] {
             let address = &addresses[server - 1];
             let (mut wire, _) = open_new(address).await;
-            let (own, shared) = (format!("/own-{server}"), format!("/shared-{server}"));
+            let own = format!("/own-{server}");
+            let shared = format!("/shared-{server}");
             for path in [&own, &shared] {
                 assert_eq!(err(&mut wire, Op::Create, &create(path, b"", 0)).await, ErrorCode::Ok);
             }
@@ -112,14 +114,16 @@ fn all_that_a_client_receives_comes_in_the_order_of_transactions() {
             // Somebody else changes what is read between two writes.
             let over = Arc::new(AtomicBool::new(false));
             let (mut other, _) = open_new(address).await;
-            let (path, stop) = (shared.clone(), over.clone());
+            let path = shared.clone();
+            let stop = over.clone();
             let changes = tokio::spawn(async move {
                 while !stop.load(Ordering::Relaxed) {
                     let set = SetDataRequest { path: &path, data: Some(b"x"), version: -1 };
                     assert_eq!(err(&mut other, Op::SetData, &set).await, ErrorCode::Ok);
                 }
             });
-            let (mut last, mut events) = (0, 0);
+            let mut last = 0;
+            let mut events = 0;
             for round in 0..ROUNDS {
                 let write = SetDataRequest { path: &own, data: Some(b"y"), version: -1 };
                 let read = WatchRequest { path: &shared, watch: false };

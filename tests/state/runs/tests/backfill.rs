@@ -23,7 +23,8 @@ impl Played {
     }
 
     fn plan_schedule(&mut self, times: Vec<RunTime>) {
-        let (job, next) = ("a".parse().unwrap(), Some(NOW));
+        let job = "a".parse().unwrap();
+        let next = Some(NOW);
         self.change(RunChange::DueInZone {
             job,
             version: 1,
@@ -132,7 +133,9 @@ fn the_snapshot_of_a_backfill_keeps_its_bytes() {
 #[test]
 fn a_start_that_is_retried_later_is_the_same_request() {
     let fingerprints = [Timestamp(0), NOW].map(|at| {
-        let (inputs, mut trigger, by) = (BTreeMap::new(), BTreeMap::new(), String::new());
+        let inputs = BTreeMap::new();
+        let mut trigger = BTreeMap::new();
+        let by = String::new();
         add_time(&mut trigger, RunTime::utc(at));
         let start = RunChange::Start { job: "a".parse().unwrap(), inputs, trigger, by };
         let command = Command::ChangeRuns(Box::new(start));

@@ -40,8 +40,9 @@ fn spent(played: &Played, run: &str) -> String {
 }
 
 fn raise(played: &mut Played, step: Option<&str>, limits: &str) -> bool {
-    let (run, step, limits) =
-        ("w.1".parse().unwrap(), step.map(str::to_owned), parse_usage(limits).0);
+    let run = "w.1".parse().unwrap();
+    let step = step.map(str::to_owned);
+    let limits = parse_usage(limits).0;
     played
         .apply(BudgetChange::Raise { run, step, limits, by: "ann".to_owned() }.into())
         .reply
@@ -49,7 +50,8 @@ fn raise(played: &mut Played, step: Option<&str>, limits: &str) -> bool {
 }
 
 fn set_price(played: &mut Played, cpu: u32) {
-    let (path, value) = (VariablePath::prices(), format!("{{\"cpu\": {cpu}}}").into_bytes());
+    let path = VariablePath::prices();
+    let value = format!("{{\"cpu\": {cpu}}}").into_bytes();
     let edit = VariableEdit::Put { value, json: false, lock: None };
     let change = VariableChange::new((Layer::Cluster, path), edit, None);
     played.apply(Command::ChangeVariable(Box::new(change))).reply.unwrap();

@@ -50,14 +50,16 @@ impl Played {
     }
 
     fn put_color(&mut self, value: &str) {
-        let (project, path) = (ProjectName::default(), "color".parse().unwrap());
+        let project = ProjectName::default();
+        let path = "color".parse().unwrap();
         let put = Command::PutVariable { project, path, value: value.into(), if_index: None };
         self.apply(put).reply.unwrap();
     }
 
     fn put_password(&mut self, version: u64) {
         let id = SecretId { project: ProjectName::default(), name: "password".parse().unwrap() };
-        let (key, data) = (vec![1; 9], vec![1]);
+        let key = vec![1; 9];
+        let data = vec![1];
         let version = SecretVersion { version, at: self.now, by: "ann".into(), key, data };
         self.apply(SecretChange::Put { id, version }.into()).reply.unwrap();
     }
@@ -188,7 +190,9 @@ fn no_cache_reaches_child_workflows_and_replaces_the_result() {
     let outdated = played.next_lookup(0, None).unwrap();
     played.control("a.2", RunVerb::Pause);
     let trigger = [(StepCache::BYPASS.to_owned(), Value::Bool(true))].into();
-    let (job, inputs, by) = ("b".parse().unwrap(), BTreeMap::new(), String::new());
+    let job = "b".parse().unwrap();
+    let inputs = BTreeMap::new();
+    let by = String::new();
     played.change(RunChange::Start { job, inputs, trigger, by }).unwrap();
     played.look_up(0, None);
     assert_eq!(played.work(), 1);
@@ -208,9 +212,11 @@ fn a_result_and_its_files_last_as_long_as_a_run_has_them() {
     let [attempt] = played.place_as(["it"]);
     played.succeed(attempt);
     played.start_cached("a");
-    let (first, second) = (played.run("a.1").id.clone(), played.run("a.2"));
+    let first = played.run("a.1").id.clone();
+    let second = played.run("a.2");
     testing::remove_run(&mut played.state, &first);
-    let (cache, alias) = (played.state.runs().cache(), second.cell(0, 0).unwrap().artifacts_id());
+    let cache = played.state.runs().cache();
+    let alias = second.cell(0, 0).unwrap().artifacts_id();
     assert!(cache.needs_files_of(&first));
     assert_eq!(cache.origin_of(second.id.clone(), alias.unwrap()), (first.clone(), attempt));
     played.start("a", &[]).unwrap();
@@ -232,7 +238,8 @@ fn a_cached_step_gets_the_date_only_if_it_is_in_its_key() {
     let job: JobId = "a".parse().unwrap();
     let workflow = played.state.job(&job).unwrap().spec().workflow.clone().unwrap();
     for (day, no_cache, attempts) in [(1, false, 2), (2, false, 1), (1, false, 0), (1, true, 2)] {
-        let (day, now) = (format!("2026-06-0{day}"), Timestamp(1_800_000_000_000));
+        let day = format!("2026-06-0{day}");
+        let now = Timestamp(1_800_000_000_000);
         let plan = workflow.plan_backfill((day.as_str(), day.as_str()), 1, BTreeMap::new(), now);
         let mut plan = Box::new(plan.unwrap());
         plan.no_cache = no_cache;

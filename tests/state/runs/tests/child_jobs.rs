@@ -111,7 +111,8 @@ fn a_run_of_format_2_finishes_in_format_3() {
     assert_eq!([(); 2].map(|()| played.load(AllocStatus::Complete)), ["mon", "tue"]);
     played.report(build, AllocStatus::Complete, &[("digest", "abc")]);
     played.work();
-    let (run, step) = ("release.1".parse().unwrap(), "approve".to_owned());
+    let run = "release.1".parse().unwrap();
+    let step = "approve".to_owned();
     let answers = [("size".to_owned(), Value::Int(1))].into();
     played.change(RunChange::Answer { run, step, yes: true, answers, by: String::new() }).unwrap();
     played.work();

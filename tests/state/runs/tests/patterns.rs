@@ -133,7 +133,8 @@ fn a_retried_run_queues_again_and_a_paused_one_blocks_no_other() {
 #[test]
 fn failures_in_a_row_pause_a_trigger_until_a_manual_run_succeeds() {
     let mut played = Played::new("job: a\ncommand: x\ntrigger: { variable: go, pause_after: 2 }");
-    let (failed, complete) = (AllocStatus::Failed, AllocStatus::Complete);
+    let failed = AllocStatus::Failed;
+    let complete = AllocStatus::Complete;
     for status in [failed, complete, failed, failed] {
         played.put("go");
         let [alloc] = played.place_as(["a"]);

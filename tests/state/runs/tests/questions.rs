@@ -27,14 +27,17 @@ fn ask(played: &mut Played, id: AllocId, number: u32, name: &str) {
         kind: None,
     };
     let node = Node::example("n1");
-    let (node, agent_id) = (node.name.clone(), node.agent_id);
+    let agent_id = node.agent_id;
+    let node = node.name.clone();
     played.apply(Command::ReportAllocs { node, agent_id, reports: vec![report] });
 }
 
 /// Answers; returns why that was refused.
 fn refusal(played: &mut Played, step: &str, name: &str, value: &str) -> Option<RejectedCode> {
     let answers = BTreeMap::from([(name.to_owned(), Value::Text(value.to_owned()))]);
-    let (run, step, by) = ("a.1".parse().unwrap(), step.to_owned(), "bob".to_owned());
+    let run = "a.1".parse().unwrap();
+    let step = step.to_owned();
+    let by = "bob".to_owned();
     played.change(RunChange::Answer { run, step, yes: true, answers, by }).err().map(|why| why.code)
 }
 

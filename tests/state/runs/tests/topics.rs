@@ -81,7 +81,8 @@ fn a_message_without_a_run_is_a_dead_letter_until_it_is_redriven() {
 #[test]
 fn messages_wait_for_a_paused_or_stopped_job_but_not_for_a_purged_one() {
     let text = receiver("order", ", pause_after: 1");
-    let (mut played, job) = (with_receiver(&text), "bill".parse::<JobId>().unwrap());
+    let mut played = with_receiver(&text);
+    let job = "bill".parse::<JobId>().unwrap();
     played.apply(Command::StopJob { job: job.clone(), purge: false });
     send(&mut played, 3);
     assert_eq!(left(&played, "orders"), Some((3, 0)));
@@ -102,7 +103,8 @@ fn a_missing_grant_of_another_project_is_reported() {
     let spec = played.state.job(&"other/bill".parse().unwrap()).unwrap().spec().clone();
     send(&mut played, 1);
     assert!(played.state.topic_problem(&spec).unwrap().starts_with("trigger.topic: "));
-    let (to, rights) = (spec.project.clone(), [TopicRight::Subscribe].into());
+    let to = spec.project.clone();
+    let rights = [TopicRight::Subscribe].into();
     played.apply(TopicChange::Grant { topic: topic("orders"), to, rights }.into()).reply.unwrap();
     send(&mut played, 1);
     assert_eq!((played.work(), played.state.topic_problem(&spec)), (1, None));
@@ -136,9 +138,11 @@ fn a_trigger_of_another_project_subscribes_again_after_a_restore() {
     let saved = played.state.of_project(&ProjectName::default()).unwrap();
     crate::state::snapshot::write(&saved, &mut bytes).unwrap();
     played.submit(&format!("project: billing\n{}", receiver("order", "")));
-    let (to, rights) = ("billing".parse().unwrap(), [TopicRight::Subscribe].into());
+    let to = "billing".parse().unwrap();
+    let rights = [TopicRight::Subscribe].into();
     played.apply(TopicChange::Grant { topic: topic("orders"), to, rights }.into()).reply.unwrap();
-    let (length, checksum) = (bytes.len() as u64, xxhash_rust::xxh3::xxh3_64(&bytes));
+    let length = bytes.len() as u64;
+    let checksum = xxhash_rust::xxh3::xxh3_64(&bytes);
     played.apply(Command::RestoreChunk { offset: 0, bytes });
     played.apply(Command::RestoreCommit { length, checksum, keep_zk: false }).reply.unwrap();
     assert_eq!(left(&played, "orders"), Some((0, 0)));
@@ -149,7 +153,8 @@ fn a_message_passes_the_time_of_its_run_on() {
     let mut played = with_receiver(&receiver("order", ""));
     let mut trigger = BTreeMap::new();
     add_time(&mut trigger, crate::model::schedule::RunTime { at: Timestamp(0), offset: -3600 });
-    let (job, inputs) = ("send".parse().unwrap(), [("count".to_owned(), Value::Int(1))].into());
+    let job = "send".parse().unwrap();
+    let inputs = [("count".to_owned(), Value::Int(1))].into();
     played.change(RunChange::Start { job, inputs, trigger, by: String::new() }).unwrap();
     let found = ["time", "date"].map(|field| played.run("bill.1").trigger[field].to_string());
     assert_eq!(found, ["1969-12-31T23:00:00-01:00", "1969-12-31"]);

@@ -20,7 +20,8 @@ fn runs_and_their_children_continue_a_trace_from_format_3_on() {
         let stamp = Stamp { index: played.state.stamp().index + 1, at: played.now };
         played.state.apply_to_completion(stamp, &request).reply.unwrap();
         played.work();
-        let (outer, inner) = (played.run("outer.1"), played.run("inner.1"));
+        let outer = played.run("outer.1");
+        let inner = played.run("inner.1");
         let step = Some(played.state.step_span(&outer, 0));
         let expected = if format == 2 { (None, None) } else { (trace, step) };
         assert_eq!((outer.trace, inner.trace), expected);

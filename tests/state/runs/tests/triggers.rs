@@ -18,7 +18,9 @@ impl Played {
 
     fn call_webhook(&mut self) -> Reply {
         let trigger = BTreeMap::from([("kind".to_owned(), "webhook".into())]);
-        let (job, inputs, by) = ("a".parse().unwrap(), BTreeMap::new(), String::new());
+        let job = "a".parse().unwrap();
+        let inputs = BTreeMap::new();
+        let by = String::new();
         self.change(RunChange::Start { job, inputs, trigger, by }).unwrap()
     }
 
@@ -175,7 +177,8 @@ fn a_restored_project_has_its_pauses_and_webhooks() {
     let saved = played.state.runs().workflow_state(&job).cloned();
     let mut bytes = Vec::new();
     snapshot::write(&played.state.of_project(&project).unwrap(), &mut bytes).unwrap();
-    let (length, checksum) = (bytes.len() as u64, xxhash_rust::xxh3::xxh3_64(&bytes));
+    let length = bytes.len() as u64;
+    let checksum = xxhash_rust::xxh3::xxh3_64(&bytes);
     let restore = |played: &mut Played| {
         played.apply(Command::RestoreChunk { offset: 0, bytes: bytes.clone() });
         // A refused command changes nothing: the upload is still there.
@@ -196,7 +199,8 @@ fn a_restored_project_has_its_pauses_and_webhooks() {
     assert_eq!(played.state.runs().workflow_state(&job).unwrap().hook, None, "it was revoked");
     let change = ProjectChange::Delete { cascade: true };
     played.apply(Command::ChangeProject { project, change }).reply.unwrap();
-    let (allocs, jobs) = (Vec::new(), vec![job.clone()]);
+    let allocs = Vec::new();
+    let jobs = vec![job.clone()];
     played.apply(Command::CollectGarbage { allocs, jobs, replies_before: Timestamp(0) });
     assert_eq!(played.state.runs().workflow_state(&job), None);
     restore(&mut played);

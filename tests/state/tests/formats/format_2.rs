@@ -82,7 +82,8 @@ fn workflows(log: &mut Log) {
     log.control(Some("release"), Some(4), RunVerb::Resume);
     log.control(None, None, RunVerb::Resume);
     log.place();
-    let (node, agent_id) = (parsed("n1"), Node::example("n1").agent_id);
+    let node = parsed("n1");
+    let agent_id = Node::example("n1").agent_id;
     log.apply(Command::SetNodeState { node, agent_id, state: NodeState::Lost, reason: "".into() });
     log.apply(register("n1"));
     log.place();
@@ -102,7 +103,8 @@ fn workflows(log: &mut Log) {
 }
 
 fn variables(log: &mut Log) {
-    let (cluster, web) = (|| Layer::Cluster, || Layer::Job(id("shop/web")));
+    let cluster = || Layer::Cluster;
+    let web = || Layer::Job(id("shop/web"));
     let file = text("format-2/variables.yaml");
     log.apply(register("n1"));
     log.submit(file.split("---").next().unwrap());
@@ -219,7 +221,8 @@ pub(super) fn secret(name: &str, project: &str) -> SecretId {
 }
 
 pub(super) fn put_secret(id: SecretId, version: u64, key: u8) -> SecretChange {
-    let (key, data) = (vec![key; 9], vec![version as u8]);
+    let key = vec![key; 9];
+    let data = vec![version as u8];
     let version = SecretVersion { version, at: Timestamp(0), by: "ann".into(), key, data };
     SecretChange::Put { id, version }
 }
@@ -294,7 +297,8 @@ fn projects(log: &mut Log) {
     for allowed in [false, true] {
         log.submit(&job("api", good));
         log.rules(PolicyChange::Ask(vec![scan("shop/a:1"), scan("shop/b:1")]));
-        let (digest, message) = (Some("sha256:00ff".into()), "one finding".into());
+        let digest = Some("sha256:00ff".into());
+        let message = "one finding".into();
         let verdict = ScanVerdict { allowed, digest, message, at: Timestamp(0) };
         log.rules(PolicyChange::Judge(scan("shop/a:1"), verdict));
     }
@@ -348,8 +352,10 @@ fn projects(log: &mut Log) {
 }
 
 fn declaration(plan: Option<u64>) -> Arc<Declaration> {
-    let (version, unmet) = (Timestamp(plan.unwrap_or(99)), vec!["fetch".to_owned()]);
-    let (kind, json) = (app::DefinitionKind::App, "{}".into());
+    let version = Timestamp(plan.unwrap_or(99));
+    let unmet = vec!["fetch".to_owned()];
+    let kind = app::DefinitionKind::App;
+    let json = "{}".into();
     Arc::new(Declaration { kind, json, version, configured_at: Timestamp(1), unmet, plan })
 }
 
@@ -383,7 +389,8 @@ fn plan(state: &State, steps: &[&[AppChange<'_>]]) -> MarathonDeploy {
         id: format!("/{name}"),
         job: id(name),
     };
-    let (version, project) = (Timestamp(number), ProjectName::default());
+    let version = Timestamp(number);
+    let project = ProjectName::default();
     let group = Group { project: project.clone(), version, json: "{}".into() };
     let plan = DeploymentPlan {
         number,
@@ -416,8 +423,8 @@ fn marathon_plans(log: &mut Log) {
     // A diamond of dependencies, whose jobs settle in another order than their steps.
     let api = "image: 'a:1', replicas: 2, depends_on: { db: healthy, cache: started }";
     let web = "image: 'w:1', replicas: 1, depends_on: [api, db]";
-    let (db, cache) =
-        ("image: 'd:1', replicas: 1, volumes: ['data:/data']", "image: c, replicas: 3");
+    let db = "image: 'd:1', replicas: 1, volumes: ['data:/data']";
+    let cache = "image: c, replicas: 3";
     deploy(
         log,
         &[
@@ -491,11 +498,13 @@ fn access_and_certificates(log: &mut Log) {
         trusted_until: None,
     };
     let member = |role, name: &str| MemberId { role, name: name.to_owned() };
-    let (founder, later) = (member(MemberRole::Server, "s1"), log.now + Millis::from_secs(60));
+    let founder = member(MemberRole::Server, "s1");
+    let later = log.now + Millis::from_secs(60);
     log.apply(Command::FoundCluster { cluster_id: 42 });
     log.access(AccessChange::FoundAuthority { authority: authority(1), founder });
     log.apply(SecretChange::Keys { ids: vec![[1; 8]], after: Vec::new() });
-    let (after, until) = (Timestamp(1), later);
+    let after = Timestamp(1);
+    let until = later;
     log.access(AccessChange::RotateAuthority { authority: authority(2), after, until });
     for (secret, rotate) in [(1, false), (2, true)] {
         let token = JoinToken {
@@ -509,7 +518,8 @@ fn access_and_certificates(log: &mut Log) {
         log.access(AccessChange::CreateJoinToken { token, rotate });
     }
     for (secret, name) in [(1, "n1"), (2, "n1"), (2, "n2"), (2, "n3")] {
-        let (token, key) = (Digest([secret; 32]), Digest([9; 32]));
+        let token = Digest([secret; 32]);
+        let key = Digest([9; 32]);
         log.access(AccessChange::Admit { token, member: member(MemberRole::Agent, name), key });
     }
     log.access(AccessChange::AdmitOwn { member: member(MemberRole::Agent, "s1"), issue: 2 });
@@ -540,7 +550,8 @@ fn access_and_certificates(log: &mut Log) {
         AcmeAccount { directory: "https://acme.example".into(), sealed: RawBytes(vec![5]) };
     log.certificates(CertificateChange::SetAccount(account));
     log.certificates(CertificateChange::SetAnswers(vec![("token".into(), "answer".into())]));
-    let (host, reason) = (parsed("new.example"), "timeout".into());
+    let host = parsed("new.example");
+    let reason = "timeout".into();
     log.certificates(CertificateChange::Failed(IssuanceFailure {
         host,
         attempts: 2,
@@ -580,9 +591,11 @@ fn secrets_and_roles(log: &mut Log) {
     log.apply(SecretChange::Remove { id: secret("other", "shop") });
     log.apply(SecretChange::Remove { id: password() });
     log.apply(SecretChange::Keys { ids: vec![[2; 8]], after: vec![[2; 8], [1; 8]] });
-    let (changed_at, changed_by) = (Timestamp(1), || "ann".to_owned());
+    let changed_at = Timestamp(1);
+    let changed_by = || "ann".to_owned();
     for name in ["web", "old"] {
-        let (name, rules) = (parsed(name), ["write:job:web-*", "read:job"].map(parsed).into());
+        let name = parsed(name);
+        let rules = ["write:job:web-*", "read:job"].map(parsed).into();
         log.apply(RoleChange::Put(CustomRole {
             name,
             rules,
@@ -666,7 +679,8 @@ fn zookeeper(log: &mut Log) {
     };
     for existing in [ZkExisting::Refuse, ZkExisting::Keep, ZkExisting::Replace] {
         let generation = Some(copy(log, "merged", false));
-        let (at, only) = ("/once".into(), "/app".into());
+        let at = "/once".into();
+        let only = "/app".into();
         step(log, "merged", ZkImportStep::Merge { generation, at, only, existing });
         step(log, "merged", ZkImportStep::Abort { reason: "done".into(), generation, open: true });
     }

@@ -72,12 +72,15 @@ impl Log {
     }
 
     pub(super) fn start(&mut self, job: &str, inputs: &[(&str, Value)]) {
-        let (inputs, trigger) = (values(inputs), values(&[("kind", "hand".into())]));
+        let inputs = values(inputs);
+        let trigger = values(&[("kind", "hand".into())]);
         self.runs(RunChange::Start { job: id(job), inputs, trigger, by: "ann".into() });
     }
 
     pub(super) fn answer(&mut self, run: &str, step: &str, yes: bool, answers: &[(&str, Value)]) {
-        let (run, step, answers) = (parsed(run), step.into(), values(answers));
+        let run = parsed(run);
+        let step = step.into();
+        let answers = values(answers);
         self.runs(RunChange::Answer { run, step, yes, answers, by: "bob".into() });
     }
 
@@ -162,7 +165,8 @@ impl Log {
                 }
             }
             if job.active() && job.spec().kind != JobKind::Workflow {
-                let (version, since) = (job.current().version, job.current().runs_as);
+                let version = job.current().version;
+                let since = job.current().runs_as;
                 let is_service = matches!(job.spec().kind, JobKind::Service { .. });
                 for index in 0..if is_service { job.replicas() } else { 1 } {
                     if !self.state.live_of(id).any(|one| one.index == index && one.version >= since)
@@ -180,7 +184,8 @@ impl Log {
     /// The next report of an allocation's agent, which the task's environment directs.
     pub(super) fn next_report(&self, alloc: &Allocation) -> Option<AllocReport> {
         let spec = self.state.spec_of(alloc)?;
-        let (task, attempt) = (&spec.tasks[0], alloc.grant.attempt.as_ref());
+        let task = &spec.tasks[0];
+        let attempt = alloc.grant.attempt.as_ref();
         let fails: u32 = task.environment.get("FAILS").map_or(0, |count| parsed(count));
         let stays = matches!(spec.kind, JobKind::Service { .. } | JobKind::System);
         let status = if !alloc.is_active() {

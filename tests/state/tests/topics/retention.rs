@@ -8,15 +8,16 @@ fn retaining(retention: TopicRetention) -> TopicSpec {
 
 #[test]
 fn however_a_subscription_ends_what_the_others_have_acknowledged_is_removed() {
-    let (rights, change) =
-        ([TopicRight::Subscribe].into(), ProjectChange::Delete { cascade: true });
+    let rights = [TopicRight::Subscribe].into();
+    let change = ProjectChange::Delete { cascade: true };
     let ends = [
         (TopicChange::Unsubscribe { topic: topic(), subscription: worker("billing") }.into(), None),
         (TopicChange::Revoke { topic: topic(), from: project("billing"), rights }.into(), None),
         (Command::ChangeProject { project: project("billing"), change }, None),
         (maintain(), Some(Millis(8000))),
     ];
-    let (queue, interest) = (TopicRetention::WorkQueue, TopicRetention::Interest);
+    let queue = TopicRetention::WorkQueue;
+    let interest = TopicRetention::Interest;
     for (format, retention, left) in [(3, queue, 2), (4, queue, 1), (4, interest, 1)] {
         for (end, idle_timeout) in ends.clone() {
             let mut shop = Shop::in_format(format, retaining(retention), once());

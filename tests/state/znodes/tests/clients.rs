@@ -72,7 +72,8 @@ fn a_session_takes_its_nodes_along_in_one_transaction() {
     assert_eq!(world.create("/e1/x", 0), Err(ErrorCode::NoChildrenForEphemerals));
     assert_eq!(world.stat("/e3").ephemeral_owner, world.caller.session);
     let before = world.tree().zxid();
-    let (session, attachment) = (world.caller.session, world.caller.attachment);
+    let session = world.caller.session;
+    let attachment = world.caller.attachment;
     world.batch(Vec::new(), vec![ZkRequest::Close { session, attachment }]);
     assert_eq!((world.tree().zxid(), world.tree().node_count()), (before + 1, 4));
     assert_eq!(world.create("/late", 0), Err(ErrorCode::SessionExpired));
@@ -217,7 +218,8 @@ fn a_change_is_for_those_who_could_read_the_node_then() {
     for (op, body) in steps {
         world.ask_as(root.clone(), op, body).unwrap();
     }
-    let (alice, bob) = ([alice], [id("digest", "bob:hash")]);
+    let alice = [alice];
+    let bob = [id("digest", "bob:hash")];
     let requester = |ids| Requester { ids, superuser: false };
     let notified: Vec<(bool, bool)> = world
         .tree()
@@ -250,7 +252,8 @@ fn a_checksum_shows_which_node_has_which_access_list() {
         }
         (world.tree().digest(), world.state.checksum())
     };
-    let (one, other) = (world(&read, &create_only), world(&create_only, &read));
+    let one = world(&read, &create_only);
+    let other = world(&create_only, &read);
     assert_eq!(one.0, other.0, "ZooKeeper's digest does not");
     assert_ne!(one.1, other.1);
 }

@@ -72,7 +72,8 @@ pub(super) fn transaction(behind: i64, txn: Txn<'_>, digest: Option<u64>) -> Vec
         Txn::Check(_) => Op::Check,
         Txn::Error(_) => Op::Error,
     };
-    let (zxid, op) = (S + behind, op.number());
+    let zxid = S + behind;
+    let op = op.number();
     let header = TxnHeader { client_id: SESSION, cxid: 1, zxid, time: 77_000, op };
     let digest = digest.map(|digest| TxnDigest { version: 2, digest: digest.cast_signed() });
     Some(Transaction { header, txn, digest }.to_bytes().as_slice()).to_bytes()
@@ -298,7 +299,8 @@ fn a_session_that_ends_takes_its_nodes_along() {
 fn a_multi_that_failed_changes_nothing() {
     let mut imports = Imports::copied(true, true);
     let digest = imports.import().tree.digest();
-    let (mut fine, mut failed) = (Vec::new(), Vec::new());
+    let mut fine = Vec::new();
+    let mut failed = Vec::new();
     set("/app", 9).write(&mut fine);
     Txn::Error(-2).write(&mut failed);
     let sub = |op: Op, data| SubTxn { op: op.number(), data: Some(data) };
@@ -571,7 +573,8 @@ fn an_attempt_does_not_outlive_its_copy() {
 fn ports_that_were_seen_open_are_remembered_within_bounds() {
     let mut imports = Imports::copied(true, false);
     let seen = |ports: &[String], from: &str| {
-        let (ports, from) = (ports.to_vec(), from.to_owned());
+        let ports = ports.to_vec();
+        let from = from.to_owned();
         ZkImportStep::PortsOpen { ports, from }
     };
     let zk1 = ["zk1:2181".to_owned()];

@@ -30,7 +30,8 @@ fn the_list_has_the_members_that_have_an_endpoint_each_with_a_number_that_stays(
     let mut world = World::new();
     assert!(!list(&mut world, &[member("a", None, true)]), "there is nobody to list");
     assert!(!world.tree().lists_members());
-    let (a, b) = (member("a", Some("a:2181"), true), member("[fd00::b]", Some("b:2182"), true));
+    let a = member("a", Some("a:2181"), true);
+    let b = member("[fd00::b]", Some("b:2182"), true);
     assert!(list(&mut world, std::slice::from_ref(&b)));
     assert!(list(&mut world, &[a.clone(), b.clone()]));
     let both = [

@@ -50,7 +50,8 @@ impl World {
 
     fn restore(&mut self, bytes: &[u8], keep_zk: bool) -> Result<Reply, Rejected> {
         self.run(Command::RestoreChunk { offset: 0, bytes: bytes.to_vec() });
-        let (length, checksum) = (bytes.len() as u64, xxhash_rust::xxh3::xxh3_64(bytes));
+        let length = bytes.len() as u64;
+        let checksum = xxhash_rust::xxh3::xxh3_64(bytes);
         self.index += 1;
         let stamp = Stamp { index: self.index, at: Timestamp(self.now) };
         let reply = self
@@ -83,14 +84,16 @@ impl World {
 fn a_restore_that_changes_znodes_ends_all_sessions_and_hands_out_no_lock_early() {
     for holder_returns in [true, false] {
         let mut world = World::of_format_3();
-        let (first, second) = (world.open(), world.open());
+        let first = world.open();
+        let second = world.open();
         world.caller = first.clone();
         world.create("/lock", EPHEMERAL).unwrap();
         let saved = world.save();
         world.delete("/lock").unwrap();
         world.caller = second.clone();
         world.create("/lock", EPHEMERAL).unwrap();
-        let (zxid, changes) = (world.tree().zxid(), world.tree().change_count());
+        let zxid = world.tree().zxid();
+        let changes = world.tree().change_count();
 
         world.restore(&saved, true).unwrap();
         assert_eq!(
@@ -233,7 +236,9 @@ fn the_server_list_is_the_ensembles_after_the_cutover_and_after_a_rollback() {
 fn older_servers_never_get_what_they_would_apply_otherwise() {
     let step = |step| Command::ImportZk { name: "move".into(), step: Box::new(step) };
     for is_new in [false, true] {
-        let (length, checksum, keep_zk) = (0, 0, is_new);
+        let length = 0;
+        let checksum = 0;
+        let keep_zk = is_new;
         let grace = is_new.then_some(Millis(0));
         for command in [
             Command::RestoreCommit { length, checksum, keep_zk },

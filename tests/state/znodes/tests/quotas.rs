@@ -129,7 +129,8 @@ fn a_server_that_comes_in_the_middle_of_an_import_has_the_same_in_the_end() {
         snapshot::write(&imports.state, &mut bytes).unwrap();
         bytes
     };
-    let (mut all, mut again) = (Imports::default(), Imports::default());
+    let mut all = Imports::default();
+    let mut again = Imports::default();
     for step in steps {
         let what = format!("{step:?}");
         all.takes(step.clone());

@@ -10,9 +10,13 @@ use crate::testing;
 
 /// Counts, indexes and the digest are what a fresh look at all nodes comes to.
 pub(super) fn assert_whole(tree: &ZnodeTree) {
-    let (mut sum, mut ascii, mut latin1, mut bytes) = (0_u64, 0_u64, 0_u64, 0_u64);
+    let mut sum = 0_u64;
+    let mut ascii = 0_u64;
+    let mut latin1 = 0_u64;
+    let mut bytes = 0_u64;
     let mut children = BTreeMap::<String, u32>::new();
-    let (mut ephemerals, mut mortals) = (Vec::new(), Vec::new());
+    let mut ephemerals = Vec::new();
+    let mut mortals = Vec::new();
     let mut walked = 0;
     for (path, node) in tree.walk("/") {
         walked += 1;

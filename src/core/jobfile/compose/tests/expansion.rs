@@ -39,7 +39,8 @@ fn services(count: usize, keys: &str) -> String {
 #[test]
 fn every_kind_of_expansion_is_refused_beyond_the_budget() {
     // `A5` has a million bytes.
-    let (env, large) = (|| file(".env", growing(5)), "x".repeat(500_000));
+    let env = || file(".env", growing(5));
+    let large = "x".repeat(500_000);
     let base = format!("services: {{ base: {{ image: b, x-a: {large} }} }}");
     let options = format!("{{ driver_opts: {{ o: {large} }} }}");
     let links = format!("links: [{}]", each(10_000, |i| format!("'s0:n{i}', ")));

@@ -13,7 +13,8 @@ fn needs(application: &Application, service: &str) -> Vec<String> {
 #[test]
 fn networks_whose_names_differ_stay_apart_and_the_first_keeps_its_name() {
     let long = "n".repeat(61);
-    let (long_first, long_second) = (format!("{long}_a"), format!("{long}-a"));
+    let long_first = format!("{long}_a");
+    let long_second = format!("{long}-a");
     for (first, second) in [
         ("front_tier", "front-tier"),
         ("front-tier", "Front.tier"),
@@ -26,7 +27,8 @@ fn networks_whose_names_differ_stay_apart_and_the_first_keeps_its_name() {
                  a: {{ image: x, networks: [{second}] }}\n  b: {{ image: x, networks: [{first}] }}\n  \
                  both: {{ image: x, networks: [{first}, {second}] }}\n"
             ));
-            let (a, b) = (networks(&found, "a"), networks(&found, "b"));
+            let a = networks(&found, "a");
+            let b = networks(&found, "b");
             assert_eq!(b, [normalize_name(first)]);
             assert_ne!(a, b);
             assert_eq!(networks(&found, "both").len(), 2);

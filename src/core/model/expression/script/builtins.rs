@@ -111,7 +111,9 @@ impl ScriptReader<'_> {
 
     fn restrict_declaration(&mut self, arguments: &[ShellWord], takes_subscripts: bool) {
         let has = |options: &[u8]| arguments.iter().any(|word| has_option(word, options));
-        let (is_integer, is_reference, is_array) = (has(b"i"), has(b"n"), has(b"aA"));
+        let is_integer = has(b"i");
+        let is_reference = has(b"n");
+        let is_array = has(b"aA");
         for word in arguments {
             if is_integer {
                 self.integers.insert(word.name().to_vec());

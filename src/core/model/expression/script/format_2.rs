@@ -108,7 +108,8 @@ pub(super) fn replace(
     script: &str,
     mut value: impl FnMut(&str) -> Result<String, ExpressionError>,
 ) -> Result<RenderedScript, ExpressionError> {
-    let (mut filled, mut variables) = (String::with_capacity(script.len()), BTreeMap::new());
+    let mut filled = String::with_capacity(script.len());
+    let mut variables = BTreeMap::new();
     let mut quotes = QuoteTracker { begins_word: true, ..QuoteTracker::default() };
     for piece in text::pieces(script)? {
         let inside = match piece {

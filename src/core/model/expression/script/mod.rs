@@ -58,7 +58,8 @@ pub fn fill(script: &str, scope: &dyn Scope) -> Result<RenderedScript, Expressio
     let (positions, bytes_read) = reader::positions(&pieces);
     count(bytes_read, READ_WORK);
     let mut positions = positions.into_iter();
-    let (mut filled, mut variables) = (String::with_capacity(script.len()), BTreeMap::new());
+    let mut filled = String::with_capacity(script.len());
+    let mut variables = BTreeMap::new();
     let mut has_unknown = None;
     for piece in pieces {
         let inside = match piece {

@@ -168,7 +168,8 @@ impl ScriptReader<'_> {
 
     /// Tries one way to read what follows, and backtracks unless `read` returns true.
     pub(super) fn attempt(&mut self, read: impl FnOnce(&mut Self) -> Read<bool>) -> Read<bool> {
-        let (at, count) = (self.at, self.positions.len());
+        let at = self.at;
+        let count = self.positions.len();
         let result = self.outside_word(read).map(|(is_read, _)| is_read);
         if matches!(result, Ok(true) | Err(TOO_DEEP)) {
             return result;
@@ -283,7 +284,8 @@ impl ScriptReader<'_> {
 
     /// Reads a reserved word with what belongs to it, or a simple command.
     fn command(&mut self) -> Read<Option<Terminator>> {
-        let (mut assignments, mut words) = (Vec::new(), Vec::<ShellWord>::new());
+        let mut assignments = Vec::new();
+        let mut words = Vec::<ShellWord>::new();
         loop {
             self.skip_blanks();
             if self.redirection()? {
@@ -354,7 +356,8 @@ impl ScriptReader<'_> {
 
     /// Reads what follows `[[`.
     fn conditional(&mut self) -> Read {
-        let (mut words, mut has_regex) = (Vec::new(), false);
+        let mut words = Vec::new();
+        let mut has_regex = false;
         loop {
             if self.eat_any(b" \t") {
                 if has_regex && self.peek() == Some(b'#') {
@@ -413,7 +416,8 @@ impl ScriptReader<'_> {
         if word.has_expansion || (word.text.is_empty() && !word.has_quotes) {
             return Err("a here-document whose delimiter is not a fixed word");
         }
-        let (delimiter, is_quoted) = (word.text, word.has_quotes);
+        let delimiter = word.text;
+        let is_quoted = word.has_quotes;
         self.here_documents.push(HereDocument { delimiter, is_quoted, strips_tabs });
         Ok(())
     }
@@ -443,7 +447,8 @@ impl ScriptReader<'_> {
     fn body(&mut self, document: &HereDocument) -> Read<Vec<u8>> {
         let mut body = Vec::new();
         while self.at < self.text.len() {
-            let (mut line, mut is_continued) = (Vec::new(), false);
+            let mut line = Vec::new();
+            let mut is_continued = false;
             while let Some(byte) = self.next_raw().filter(|byte| *byte != b'\n') {
                 match byte {
                     b'\t' if document.strips_tabs && line.is_empty() => {}

@@ -78,7 +78,8 @@ fn assert_outputs(shells: &[&[&str]], cases: &[Case]) {
         let mut command = Command::new(shell[0]);
         command.args(&shell[1..]).current_dir("/").stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut child = command.spawn().unwrap_or_else(|error| panic!("{shell:?}: {error}"));
-        let (mut stdin, input) = (child.stdin.take().unwrap(), input.as_bytes());
+        let mut stdin = child.stdin.take().unwrap();
+        let input = input.as_bytes();
         let output = std::thread::scope(|threads| {
             threads.spawn(move || stdin.write_all(input));
             child.wait_with_output().unwrap()
@@ -381,7 +382,8 @@ fn generated_scripts_receive_their_values_unchanged() {
         "[ -~\t\n]{0,8}",
         "[ *?'\"\\\\$`(){}#;\\[\\]]{1,5}",
     ];
-    let (strategy, mut runner) = ((scripts, values), TestRunner::deterministic());
+    let strategy = (scripts, values);
+    let mut runner = TestRunner::deterministic();
     let generate = |_| {
         let ((script, output), value) = strategy.new_tree(&mut runner).unwrap().current();
         case(&script, &value, &output)

@@ -184,7 +184,8 @@ impl ScriptReader<'_> {
     }
 
     fn value(&mut self, context: QuoteContext) {
-        let (index, offset) = (self.positions.len(), self.word.text.len());
+        let index = self.positions.len();
+        let offset = self.word.text.len();
         let is_quoted = context.is_quoted();
         self.positions.push(ScriptPosition::Expanded { is_quoted, allowed: AllowedValues::Any });
         self.word.values.push(WordValue { index, offset, is_split: false });

@@ -25,7 +25,9 @@ fn project(branch: &str) -> ProjectName {
 }
 
 fn put(path: &str) -> SourceAction {
-    let (branches, like, lifetime) = ("pr/*".into(), parent().project, Millis(100));
+    let branches = "pr/*".into();
+    let like = parent().project;
+    let lifetime = Millis(100);
     let previews = Some(PreviewSpec { branches, like, lifetime, limit: 2, ..Default::default() });
     let spec =
         SourceSpec { reference: "main".into(), path: path.into(), previews, ..Default::default() };
@@ -151,7 +153,8 @@ fn only_its_parent_changes_the_source_of_a_preview() {
 
 #[test]
 fn each_branch_has_its_own_project_host_names_and_ports() {
-    let (long, mut seen) = ("x".repeat(60), std::collections::BTreeSet::new());
+    let long = "x".repeat(60);
+    let mut seen = std::collections::BTreeSet::new();
     let text = "{ job: a, image: x, replicas: 1, ports: { p: '80:80' }, \
                 expose: { p: { host: a.example } } }";
     for branch in ["pr/a-b", "pr/a/b", "pr/A_b", "ü", long.as_str(), &long[1..]] {

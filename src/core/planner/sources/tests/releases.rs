@@ -23,7 +23,9 @@ fn fixture() -> Fixture {
 
 impl Fixture {
     fn answer(&mut self, run: &str, yes: bool) {
-        let (run, step, answers) = (run.parse().unwrap(), "test".into(), Default::default());
+        let run = run.parse().unwrap();
+        let step = "test".into();
+        let answers = Default::default();
         let change = RunChange::Answer { run, step, yes, answers, by: "ann".into() };
         self.apply(Command::ChangeRuns(Box::new(change))).unwrap();
     }
@@ -69,9 +71,10 @@ impl Fixture {
     }
 
     fn start_migration(&mut self) {
-        let (job, node) = ("migrate".parse().unwrap(), "n1".parse().unwrap());
-        let (version, (ports, gpus, previous, step)) =
-            (self.job("migrate").current().version, Default::default());
+        let job = "migrate".parse().unwrap();
+        let node = "n1".parse().unwrap();
+        let version = self.job("migrate").current().version;
+        let (ports, gpus, previous, step) = Default::default();
         let mut rows = Placements::default();
         rows.push(Placement { job, version, index: 0, node, ports, gpus, previous, step });
         self.apply(Command::Place(Box::new(rows))).unwrap();
@@ -80,7 +83,9 @@ impl Fixture {
 
     fn report(&mut self, status: AllocStatus) {
         let alloc = self.state.allocs().max_by_key(|alloc| alloc.id).unwrap();
-        let (id, generation, node) = (alloc.id, alloc.grant.generation, alloc.node.clone());
+        let id = alloc.id;
+        let generation = alloc.grant.generation;
+        let node = alloc.node.clone();
         let (health, ready, tasks, message, kind) = Default::default();
         let reports =
             vec![AllocReport { id, generation, status, health, ready, tasks, message, kind }];
@@ -209,8 +214,8 @@ fn a_failed_batch_job_fails_the_sync_also_when_it_has_expired() {
     f.report(AllocStatus::Failed);
     assert!(f.has_failed() && f.failures_reported() == 1);
     f.push("2", &[IDLE, MIGRATE]);
-    let (allocs, jobs) =
-        (f.state.allocs().map(|alloc| alloc.id).collect(), vec!["migrate".parse().unwrap()]);
+    let allocs = f.state.allocs().map(|alloc| alloc.id).collect();
+    let jobs = vec!["migrate".parse().unwrap()];
     f.apply(Command::CollectGarbage { allocs, jobs, replies_before: Timestamp(0) }).unwrap();
     assert!(f.has_failed() && !f.settle());
     f.push("3", &[IDLE, &MIGRATE.replace("image: x", "image: z")]);

@@ -10,7 +10,8 @@ fn nightly() -> BackupId {
 }
 
 fn sources(site: &mut Site, id: &BackupId) -> Vec<BackupSource> {
-    let (spec, sealed) = (BackupSpec::example().into(), RawBytes(Vec::new()));
+    let spec = BackupSpec::example().into();
+    let sealed = RawBytes(Vec::new());
     site.cluster.apply(BackupAction::Put { spec, sealed, start: true }.on(id));
     let state = &site.cluster.state;
     state.backup_sources(state.backup_plans().get(id).unwrap())
@@ -38,7 +39,8 @@ fn each_replica_gets_its_own_data_back() {
         site.make(&on("n1"));
         let series = saved.record.series().unwrap().to_owned();
         let backup = CopyBackup { backup: nightly(), series, at: Timestamp(1), is_restored: true };
-        let (volume, node) = (site.found(&on("n1")), on("n1").node);
+        let volume = site.found(&on("n1"));
+        let node = on("n1").node;
         site.cluster.apply(VolumeChange::RestoredFrom { node, volume, backup }.into());
         site.settle();
         assert_eq!(site.nodes("db"), ["n1"]);

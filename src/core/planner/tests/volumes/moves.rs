@@ -11,7 +11,9 @@ use crate::volume_moves::{
 const DAY: Millis = Millis::from_secs(24 * 3600);
 
 fn order(from: &str, to: &str) -> MoveOrder {
-    let (from, to, project) = (on(from).node, on(to).node, Default::default());
+    let from = on(from).node;
+    let to = on(to).node;
+    let project = Default::default();
     MoveOrder { project, volume: data(), from, to, bandwidth: None, is_for_drain: false }
 }
 
@@ -36,7 +38,8 @@ impl Site {
     /// Lets the leader and the agents do what follows from the state.
     fn lead(&mut self) {
         for _ in 0..2 {
-            let (state, now) = (self.cluster.state.clone(), self.cluster.now);
+            let state = self.cluster.state.clone();
+            let now = self.cluster.now;
             let expired = expired_copies(&state, now)
                 .map(|(node, volume)| MoveChange::Expire { node, volume });
             for change in expired.chain(plan_moves(&state, now, true)) {
@@ -146,7 +149,8 @@ fn an_outdated_copy_is_never_mounted_and_only_expires_beside_the_current_one() {
     site.cluster.now = site.cluster.now + DAY;
     site.lead();
     assert_eq!([site.inactive("n0"), site.inactive("n1")], [Some("outdated"); 2]);
-    let (with_data, disks) = (site.cluster.state.clone(), site.disks.clone());
+    let with_data = site.cluster.state.clone();
+    let disks = site.disks.clone();
 
     site.reinstall("n2");
     site.lead();

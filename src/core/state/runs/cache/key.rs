@@ -82,9 +82,11 @@ fn mentioned_variables(text: &str, run: &Run, step: &str) -> Vec<(&'static str, 
 
 /// The digest of what rendering has set.
 fn rendered_values(before: &JobSpec, after: &JobSpec, meter: &WorkMeter) -> Option<Digest> {
-    let (mut values, mut files) = (Vec::new(), Vec::new());
+    let mut values = Vec::new();
+    let mut files = Vec::new();
     for (old, new) in before.tasks.iter().zip(&after.tasks) {
-        let (environment, config) = (new.environment.iter(), new.options.config.iter());
+        let environment = new.environment.iter();
+        let config = new.options.config.iter();
         values.extend(environment.filter(|(key, now)| old.environment.get(*key) != Some(*now)));
         files.extend(config.filter(|(path, now)| old.options.config.get(*path) != Some(*now)));
     }
@@ -116,7 +118,8 @@ impl State {
     ) -> Option<(CacheKey, Arc<JobSpec>)> {
         let step = run.workflow.steps.get(usize::from(index))?;
         let StepAction::Task(task) = &step.action else { return None };
-        let (job, content) = (&run.id.job, files.content?);
+        let job = &run.id.job;
+        let content = files.content?;
         meter.add(4 * work::of(task));
         let (filled, paths) = self.in_scope(run, Some((index, cell)), meter, |scope| {
             task.filled(scope).ok().zip(task.filled_artifacts(scope).ok())

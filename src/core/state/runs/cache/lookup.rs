@@ -72,7 +72,9 @@ impl CacheQuery<'_> {
 
     /// The result that has to be checked for a cell.
     pub fn candidate(&self, cell: u32, files: IncomingFiles) -> Option<CacheCandidate> {
-        let (state, run, step) = (self.state, self.run, self.step);
+        let state = self.state;
+        let run = self.run;
+        let step = self.step;
         let (key, spec) = state.cache_key(run, (step, cell), files, &state.check_meter())?;
         let result = state.cell_with_result(run, &key)?.cached_result()?.clone();
         let action = &run.workflow.steps[usize::from(step)].action;
@@ -114,14 +116,16 @@ impl State {
 
     /// The query for one of them.
     pub fn cache_query(&self, of: &(RunId, u16)) -> Option<CacheQuery<'_>> {
-        let (run, step) = (&**self.runs.get(&of.0)?, of.1);
+        let run = &**self.runs.get(&of.0)?;
+        let step = of.1;
         let (incoming, sources) = self.incoming_files(run, step, &WorkMeter::unlimited());
         let cells = self.due_cells(of, CACHE_LOOKUP_CELLS_MAX);
         Some(CacheQuery { state: self, run, step, sources, incoming, cells })
     }
 
     fn due_cells(&self, of: &(RunId, u16), max: usize) -> Vec<u32> {
-        let (cache, step) = (&self.runs.cache, of.1);
+        let cache = &self.runs.cache;
+        let step = of.1;
         let run = self.runs.get(&of.0).filter(|run| self.may_look_up(run, step));
         let Some((run, cells)) = run.zip(cache.pending.get(of)) else { return Vec::new() };
         let is_due =
@@ -148,7 +152,8 @@ impl ApplyContext<'_> {
     /// Applies a lookup, and replies with the number of hits. Cells for which it is outdated, or
     /// that exceed the work of the entry, stay pending and get another one.
     pub(crate) fn apply_cache_lookup(&mut self, lookup: &CacheLookup) -> Reply {
-        let (step, mut hits) = (lookup.step, 0);
+        let step = lookup.step;
+        let mut hits = 0;
         let run = self.load_run(&lookup.run).filter(|run| {
             self.state.may_look_up(run, step)
                 && self.state.incoming_files(run, step, &self.work).1 == lookup.files.sources

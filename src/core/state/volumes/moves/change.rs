@@ -136,7 +136,8 @@ impl ApplyContext<'_> {
 
     /// Counts the work of finding the members of a move.
     fn count_members(&self, one: &VolumeMove) {
-        let (state, node) = (&*self.state, &one.order.from);
+        let state = &*self.state;
+        let node = &one.order.from;
         let rows = state.volumes.on(node).count() + state.allocs_on(node).count();
         let links =
             one.members.volumes.len() * (one.members.replicas.len() + state.volumes.moves.len());

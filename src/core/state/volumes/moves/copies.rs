@@ -60,7 +60,8 @@ impl VolumeTable {
             {
                 let MovedVolume { source: volume, source_identity: current, .. } =
                     one.recorded(copy).clone();
-                let (since, node) = (one.changed_at, one.order.from.clone());
+                let since = one.changed_at;
+                let node = one.order.from.clone();
                 known.status =
                     InactiveStatus::Outdated { since, node, volume, current, is_partial: true };
             }
@@ -172,7 +173,8 @@ impl ApplyContext<'_> {
 
     /// Makes the new copies the current ones, and the old ones outdated.
     pub(super) fn switch_copies(&mut self, one: &VolumeMove) -> Result<(), String> {
-        let (from, to) = (&one.order.from, &one.order.to);
+        let from = &one.order.from;
+        let to = &one.order.to;
         let table = &mut self.state.volumes;
         for copy in &one.copies {
             let status = table.inactive_copy(to, &copy.target).map(|known| &known.status);
@@ -217,7 +219,8 @@ impl ApplyContext<'_> {
         listed: &FoundVolume,
     ) -> bool {
         let key = (node.clone(), listed.id.copy(listed.number));
-        let (all, nodes) = (&mut self.state.volumes.inactive, &self.state.nodes);
+        let all = &mut self.state.volumes.inactive;
+        let nodes = &self.state.nodes;
         if all.get(&key).is_some_and(|known| !known.identity.differs_from(&listed.identity)) {
             return true;
         }

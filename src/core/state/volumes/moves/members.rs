@@ -116,9 +116,11 @@ impl State {
         reader: &ProjectName,
     ) -> Result<MoveMembers, String> {
         let links = self.links_on(node);
-        let (mut members, mut jobs, mut groups) =
-            (MoveMembers::default(), BTreeSet::new(), BTreeSet::new());
-        let (mut volumes, mut replicas) = (vec![volume], Vec::new());
+        let mut members = MoveMembers::default();
+        let mut jobs = BTreeSet::new();
+        let mut groups = BTreeSet::new();
+        let mut volumes = vec![volume];
+        let mut replicas = Vec::new();
         while !volumes.is_empty() || !replicas.is_empty() {
             if let Some(next) = volumes.pop().filter(|one| members.volumes.insert((*one).clone())) {
                 self.check_source(next, node)?;

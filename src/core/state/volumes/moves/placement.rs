@@ -37,7 +37,8 @@ impl State {
             });
             let volume = shared.or((is_member || is_in_group).then_some(&one.order.volume));
             if let Some(volume) = volume.filter(|_| one.phase.is_paused()) {
-                let (volume, to) = (volume.name.clone(), one.order.to.clone());
+                let volume = volume.name.clone();
+                let to = one.order.to.clone();
                 return Err(VolumeWait::Moving { volume, to });
             }
             bound = bound.or(is_member.then(|| one.data_node()));

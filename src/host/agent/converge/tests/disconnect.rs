@@ -155,7 +155,8 @@ fn what_a_runtime_ran_that_is_away_for_long_is_unknown_and_goes_on_being_called(
     bench.settle();
     for id in [2, 3] {
         let run = bench.converge.allocs()[&AllocId(id)].tasks.values().next().unwrap().run;
-        let (kind, finding) = (CheckKind::Liveness, CheckOutcome::Passes);
+        let kind = CheckKind::Liveness;
+        let finding = CheckOutcome::Passes;
         bench.handle_event(Event::Checked { key: key(id, "web"), run, kind, finding });
     }
     bench.handle_event(Event::Down { runtime: RUNTIME, message: "no answer".to_owned() });

@@ -93,7 +93,8 @@ fn an_agent_without_memory_adopts_what_is_assigned_and_ends_the_rest() {
 
 #[test]
 fn after_a_reboot_a_task_waits_for_its_dependency_but_not_for_ever() {
-    let (mut db, mut web) = (service(1, 1), service(2, 1));
+    let mut db = service(1, 1);
+    let mut web = service(2, 1);
     let spec = Arc::make_mut(&mut db.spec);
     (spec.name, spec.tasks[0].readiness) = ("db".parse().unwrap(), Some(check()));
     let needed = Dependency {

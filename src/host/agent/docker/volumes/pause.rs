@@ -31,7 +31,9 @@ impl<'p> ContainerPause<'p> {
         pauses: bool,
     ) -> Result<Self, RuntimeError> {
         let first = volumes.first().ok_or(RuntimeError::Cancelled)?;
-        let (mut guards, mut suspensions, mut paused) = (Vec::new(), Vec::new(), Vec::new());
+        let mut guards = Vec::new();
+        let mut suspensions = Vec::new();
+        let mut paused = Vec::new();
         for (id, alloc) in running(if pauses { volumes } else { &[] }).await? {
             // Another of its volumes may be being saved.
             guards.push(locks::exclusive(LockKey::Container(id.clone())).await);

@@ -88,7 +88,8 @@ impl ContainerDir {
 
 fn move_entries(from: &Path, to: &Path, prefix: &str) -> io::Result<()> {
     for entry in fs::read_dir(from)? {
-        let (entry, mut name) = (entry?, std::ffi::OsString::from(prefix));
+        let entry = entry?;
+        let mut name = std::ffi::OsString::from(prefix);
         name.push(entry.file_name());
         fs::rename(entry.path(), to.join(name))?;
     }

@@ -90,7 +90,8 @@ impl Docker {
         let id = attempt.container.id.as_str();
         let terminate = async {
             let command = ["/bin/sh", "-c", "kill -TERM -1"].map(str::to_owned).to_vec();
-            let ((_open, input), (output, _unread)) = (mpsc::channel(1), mpsc::channel(16));
+            let (_open, input) = mpsc::channel(1);
+            let (output, _unread) = mpsc::channel(16);
             let order = ExecSpec { command, ..ExecSpec::default() };
             let _ = exec::run(&self.engine, id, order, input, output).await;
             wait_for_end(&attempt).await;
@@ -109,8 +110,10 @@ impl Docker {
         if !matches!(attempt.end.get(), Some(Some(_))) {
             return Ok(());
         }
-        let (container, key) = (attempt.container.clone(), attempt.key.clone());
-        let (pool, dir) = (self.warm.clone(), self.warm.container_dir(&container.name));
+        let container = attempt.container.clone();
+        let key = attempt.key.clone();
+        let pool = self.warm.clone();
+        let dir = self.warm.container_dir(&container.name);
         let reset = move || pool.detach(&attempt, result).map(|()| dir.reset().is_ok());
         let is_clean = blocking(reset).await?;
         let surplus =

@@ -69,7 +69,8 @@ impl OutputCopier {
     fn write(&mut self, stream: usize, bytes: &[u8]) {
         for part in bytes.split_inclusive(|byte| *byte == b'\n') {
             let line = part.strip_suffix(b"\n");
-            let (text, more) = (line.unwrap_or(part).to_vec(), line.is_none());
+            let text = line.unwrap_or(part).to_vec();
+            let more = line.is_none();
             self.is_in_line[stream] = more;
             self.log.line(clock::wall_nanos(), &OutputFragment { stderr: stream == 1, text, more });
         }

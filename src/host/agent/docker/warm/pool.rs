@@ -186,7 +186,8 @@ impl WarmPool {
     /// Copies the output of an attempt on a thread, and reports its end.
     fn follow(self: &Arc<Self>, attempt: WarmAttempt, copier: OutputCopier) -> io::Result<()> {
         let attempt = Arc::new(attempt);
-        let (pool, followed) = (self.clone(), attempt.clone());
+        let pool = self.clone();
+        let followed = attempt.clone();
         std::thread::Builder::new().name("warm-step".to_owned()).spawn(move || {
             let _ = followed.end.set(copier.run().then(now));
             let notices = pool.state().notices.clone();
@@ -277,7 +278,8 @@ mod tests {
     fn idle_containers_are_bounded_and_stay_with_their_project_and_secrets() {
         let mut pool = PoolState::default();
         let mut put = |number: usize, steps| {
-            let (name, settings) = (number.to_string(), Some(Arc::default()));
+            let name = number.to_string();
+            let settings = Some(Arc::default());
             let key = TaskKey { alloc: AllocId(1), task: "a".parse().unwrap() };
             let container = WarmContainer { name, id: String::new(), steps, settings };
             pool.put(container, key).map(|removed| removed.name)
@@ -286,7 +288,8 @@ mod tests {
         assert_eq!(put(98, 1).unwrap(), "0");
         assert_eq!(put(99, WARM_STEPS_MAX).unwrap(), "99");
 
-        let (project, same) = ("shop".parse().unwrap(), WarmSettings::default);
+        let project = "shop".parse().unwrap();
+        let same = WarmSettings::default;
         let secrets = TaskSecrets { identity: true, ..TaskSecrets::default() };
         assert!(pool.take(&WarmSettings { project, ..same() }).is_none());
         assert!(pool.take(&WarmSettings { secrets, ..same() }).is_none());

@@ -88,7 +88,8 @@ impl Docker {
             host_config: Some(host),
             ..ContainerCreateBody::default()
         };
-        let (project, secrets) = (order.job.project.clone(), order.spec.options.secrets.clone());
+        let project = order.job.project.clone();
+        let secrets = order.spec.options.secrets.clone();
         let checkout = order.spec.options.step.checkout;
         Ok(Arc::new(WarmSettings { project, secrets, checkout, body }))
     }
@@ -114,7 +115,8 @@ impl Docker {
         name: &str,
         settings: Arc<WarmSettings>,
     ) -> Result<(WarmContainer, Sender), RuntimeError> {
-        let (dir, mut body) = (self.warm.container_dir(name), settings.body.clone());
+        let dir = self.warm.container_dir(name);
+        let mut body = settings.body.clone();
         let mounts = dir.mounts(body.working_dir.as_deref().unwrap_or(WORKING_DIR));
         body.host_config.get_or_insert_default().mounts = Some(mounts);
         blocking(move || dir.create()).await?;
@@ -145,7 +147,8 @@ impl Docker {
         if let Some(file) = &step.files {
             files::add(&self.engine, &container.id, order, file).await?;
         }
-        let (dir, shared) = (self.warm.container_dir(&container.name), step.shared.clone());
+        let dir = self.warm.container_dir(&container.name);
+        let shared = step.shared.clone();
         let log = self.warm.attempt_dir(&order.key);
         let prepare = move || dir.attach(&shared).and_then(|()| OutputCopier::open(&dir, &log));
         let copier = blocking(prepare).await?;
@@ -162,7 +165,8 @@ impl Docker {
             end: OnceLock::new(),
             result: OnceLock::new(),
         };
-        let (pool, handle) = (self.warm.clone(), attempt.handle());
+        let pool = self.warm.clone();
+        let handle = attempt.handle();
         blocking(move || pool.add(attempt, copier)).await?;
         Ok(handle)
     }

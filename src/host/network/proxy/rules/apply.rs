@@ -90,7 +90,8 @@ impl HttpRules {
         body: Incoming,
         entry: Option<&mut AccessEntry>,
     ) -> Result<Response<ResponseBody>, ForwardError> {
-        let (paths, rules) = (&of.backend.exposed.paths, &of.backend.exposed.rules);
+        let paths = &of.backend.exposed.paths;
+        let rules = &of.backend.exposed.rules;
         admit(&of.client.shared, of.backend, of.from)?;
         // Before a password is asked for without TLS.
         if let Some(redirect) = redirect(of, &request) {

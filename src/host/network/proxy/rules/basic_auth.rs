@@ -64,7 +64,8 @@ impl BasicAuth {
             headers.remove(http::header::AUTHORIZATION);
             return Ok(());
         }
-        let (shared, secret) = (&of.client.shared, of.backend.exposed.rules.password_secret());
+        let shared = &of.client.shared;
+        let secret = of.backend.exposed.rules.password_secret();
         let users = self
             .users
             .clone()

@@ -51,8 +51,8 @@ impl ForwardAuth {
             question.headers.remove(name);
         }
         // The service decides by these, so that not even a trusted proxy may state them.
-        let (method, uri) =
-            (request.method.as_str(), request.uri.path_and_query().map_or("/", |uri| uri.as_str()));
+        let method = request.method.as_str();
+        let uri = request.uri.path_and_query().map_or("/", |uri| uri.as_str());
         let scheme = if of.secure { "https" } else { "http" };
         for (name, value) in [
             ("x-forwarded-method", Some(method)),
@@ -111,8 +111,8 @@ impl ForwardAuth {
         else {
             return Ok((url, of.backend.exposed.rules.calls_loopback()));
         };
-        let (known, random) =
-            (of.client.shared.services.read(), of.client.shared.rules.clock.random());
+        let known = of.client.shared.services.read();
+        let random = of.client.shared.rules.clock.random();
         let address = known.service(project.as_str(), job.as_str()).and_then(|service| {
             let replica =
                 service.replicas.get((random as usize).checked_rem(service.replicas.len())?)?;

@@ -46,7 +46,8 @@ impl RateLimiter {
             let next = all.range(..key).next_back().or(all.first_key_value()).map(|(key, _)| *key);
             all.remove(&next.unwrap_or(key));
         }
-        let (full_at, period) = (all.entry(key).or_default(), rate.period.as_duration());
+        let full_at = all.entry(key).or_default();
+        let period = rate.period.as_duration();
         let next = now.max(*full_at) + period / rate.count.max(1);
         if next > now + period {
             return Err(next - now - period);
@@ -62,7 +63,8 @@ mod tests {
 
     #[test]
     fn each_client_of_a_route_has_its_rate_and_the_table_is_bounded() {
-        let (limiter, rate) = (RateLimiter::default(), "10/s".parse().unwrap());
+        let limiter = RateLimiter::default();
+        let rate = "10/s".parse().unwrap();
         let admitted = |route, client: &str, ms| {
             let take =
                 || limiter.take(route, client.parse().unwrap(), rate, Duration::from_millis(ms));

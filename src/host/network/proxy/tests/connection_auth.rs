@@ -13,7 +13,8 @@ const SIGNED_IN: u8 = 2;
 /// Signs a connection in after `first` and then `second` on it, or after `ticket`.
 async fn serve(replica: &TcpListener) {
     loop {
-        let (stream, state) = (replica.accept().await.unwrap().0, Arc::<AtomicU8>::default());
+        let stream = replica.accept().await.unwrap().0;
+        let state = Arc::<AtomicU8>::default();
         let service = hyper::service::service_fn(move |request: Request<Incoming>| {
             let given = request.headers().get("authorization").map(|one| one.to_str().unwrap());
             let token = given.and_then(|given| Some(given.split_once(' ')?.1));
@@ -43,7 +44,8 @@ async fn serve(replica: &TcpListener) {
 impl ScriptedPeer {
     /// The status of a request with this header, and a body of that length.
     async fn ask(&mut self, header: &str, bytes: usize) -> u16 {
-        let (method, body) = (if bytes > 0 { "POST" } else { "GET" }, "x".repeat(bytes));
+        let method = if bytes > 0 { "POST" } else { "GET" };
+        let body = "x".repeat(bytes);
         let header = if header.is_empty() { "x-none: 1" } else { header };
         let head = format!("{method} / HTTP/1.1\r\nhost: shop.test\r\ncontent-length: {bytes}");
         self.send(&format!("{head}\r\n{header}\r\n\r\n{body}")).await;
@@ -109,7 +111,8 @@ async fn a_ticket_without_a_challenge_signs_in_no_other_client() {
 async fn clients_that_share_a_trusted_proxy_s_connection_stay_apart() {
     let fixture = Fixture::start(ORCH, &["127.0.0.0/8"]).await;
     let test = async {
-        let (mut front, ann) = (fixture.client("").await, "x-forwarded-for: 192.0.2.1");
+        let mut front = fixture.client("").await;
+        let ann = "x-forwarded-for: 192.0.2.1";
         assert_eq!(front.ask(&format!("{ann}\r\nauthorization: NTLM ticket"), 0).await, 200);
         assert_eq!(front.ask("x-forwarded-for: 192.0.2.2", 0).await, 401);
         assert_eq!(front.ask(ann, 0).await, 200);

@@ -40,7 +40,8 @@ impl Decoded {
 
 /// Answers one request in packets of this size, and closes ten seconds later.
 fn scripted(response: &[u8], packet: usize) -> Connection {
-    let ((ours, mut theirs), response) = (tokio::io::duplex(packet), response.to_vec());
+    let (ours, mut theirs) = tokio::io::duplex(packet);
+    let response = response.to_vec();
     tokio::spawn(async move {
         let mut request = Vec::new();
         while !request.ends_with(b"\r\n\r\n") {

@@ -57,7 +57,8 @@ async fn answer(mut proxy: ScriptedPeer, seen: Seen) {
 
 /// The status that the client gets, and how often the replica has seen the request.
 async fn exchange(client: &mut ScriptedPeer, request: (&str, &str), seen: &Seen) -> (u16, usize) {
-    let ((line, rest), before) = (request, seen.lock().unwrap().len());
+    let (line, rest) = request;
+    let before = seen.lock().unwrap().len();
     client.send(&format!("{line} HTTP/1.1\r\nhost: a\r\n{rest}")).await;
     let mut status = 100;
     while status == 100 {
@@ -72,7 +73,9 @@ async fn exchange(client: &mut ScriptedPeer, request: (&str, &str), seen: &Seen)
 
 #[tokio::test]
 async fn only_safe_requests_are_repeated_and_only_clean_connections_reused() {
-    let (get, post, served) = (("GET /", NO_BODY), ("POST /", BODY), [(200, 1); 2]);
+    let get = ("GET /", NO_BODY);
+    let post = ("POST /", BODY);
+    let served = [(200, 1); 2];
     let upgrade = "connection: upgrade\r\nupgrade: chat\r\n\r\n";
     // The first request and its status; the second, and its outcome with HAProxy and with orch.
     let cases = [
@@ -99,7 +102,8 @@ async fn only_safe_requests_are_repeated_and_only_clean_connections_reused() {
     ];
     for (first, status, second, outcomes) in cases {
         for (program, outcome) in [HAPROXY, ORCH].into_iter().zip(outcomes) {
-            let (fixture, seen) = (Fixture::start(program, &[]).await, Seen::default());
+            let fixture = Fixture::start(program, &[]).await;
+            let seen = Seen::default();
             let case = format!("port {program}: {first:?}, then {second:?}");
             let test = async {
                 let mut client = fixture.client("").await;

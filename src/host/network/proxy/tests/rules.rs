@@ -224,7 +224,8 @@ async fn compress_streams_text_and_leaves_the_rest() {
         decoder.write_all(&[soon(client.0.read_u8()).await.unwrap()]).unwrap();
         decoder.flush().unwrap();
     }
-    let (text, mut rest) = ("more ".repeat(50_000), Vec::new());
+    let text = "more ".repeat(50_000);
+    let mut rest = Vec::new();
     replica.send(&text).await;
     drop(replica);
     assert!(soon(client.0.read_to_end(&mut rest)).await.unwrap() < 10_000);

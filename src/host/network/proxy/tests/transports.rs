@@ -7,7 +7,8 @@ use super::*;
 impl Fixture {
     /// Puts HAProxy between orch and the replica, with these options for `bind`.
     async fn before_haproxy(mut self, options: &str) -> Self {
-        let (orch, middle) = (self.address, self.replica.local_addr().unwrap());
+        let orch = self.address;
+        let middle = self.replica.local_addr().unwrap();
         self.replica = TcpListener::bind((middle.ip(), 0)).await.unwrap();
         let bind = format!(
             "{middle} {options}\n http-request set-header seen %[src],%[ssl_fc_sni],%[fc_http_major]"
@@ -79,8 +80,8 @@ async fn the_proxy_protocol_carries_each_client_to_the_replica() {
             client.read_until("hello").await;
         }
         for header in ["", "PROXY TCP4 192.0.2.2 192.0.2.2 1 2\r\n"] {
-            let (mut client, mut bytes) =
-                (fixture.client(&format!("{header}{GET}")).await, [0; 12]);
+            let mut client = fixture.client(&format!("{header}{GET}")).await;
+            let mut bytes = [0; 12];
             assert!(
                 soon(client.0.read_exact(&mut bytes)).await.is_err() || &bytes == b"HTTP/1.1 403"
             );
@@ -120,7 +121,8 @@ async fn passthrough_finds_the_name_in_a_fragmented_hello() {
         .with_root_certificates(rustls::RootCertStore::empty())
         .with_no_client_auth();
     for name in ["shop.test", "ended.test"] {
-        let (mut hello, mut client) = (Vec::new(), fixture.connect().await);
+        let mut hello = Vec::new();
+        let mut client = fixture.connect().await;
         rustls::ClientConnection::new(config.clone().into(), name.try_into().unwrap())
             .unwrap()
             .write_tls(&mut hello)
@@ -151,10 +153,8 @@ async fn udp_replies_reach_their_client_also_beyond_the_limit_of_flows() {
         "udp: {{ port: {ORCH}, max_requests: 2, allow: 127.0.0.1 }}, web: {{ port: {ORCH} }}"
     );
     let fixture = Fixture::exposing(&expose, |_| ()).await;
-    let (replica, port) = (
-        UdpSocket::bind(fixture.replica.local_addr().unwrap()).await.unwrap(),
-        (fixture.address.ip(), ORCH),
-    );
+    let replica = UdpSocket::bind(fixture.replica.local_addr().unwrap()).await.unwrap();
+    let port = (fixture.address.ip(), ORCH);
     // Listeners are tasks of this thread, which were all spawned at once.
     fixture.connect().await;
     tokio::task::yield_now().await;

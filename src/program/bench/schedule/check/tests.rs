@@ -24,7 +24,8 @@ impl Tables {
         let mut jobs = SIZE.services("job", 2).unwrap();
         for (zone, job) in jobs.iter_mut().enumerate() {
             job.placement.require.push(format!("attr.zone == z{zone}").parse().unwrap());
-            let (name, protocol) = ("http".parse().unwrap(), Protocol::Tcp);
+            let name = "http".parse().unwrap();
+            let protocol = Protocol::Tcp;
             job.tasks[0].ports.push(PortSpec { name, container: None, host: None, protocol });
             job.tasks[0].resources = ResourceRequest {
                 cpu_milli: Some(slots(1).cpu_milli),
@@ -42,7 +43,8 @@ impl Tables {
     }
 
     fn verify(&self) -> Result<u64, String> {
-        let (nodes, jobs) = (Vec::from_iter(&self.nodes), Vec::from_iter(&self.jobs));
+        let nodes = Vec::from_iter(&self.nodes);
+        let jobs = Vec::from_iter(&self.jobs);
         verify(&nodes, &jobs, &Vec::from_iter(&self.allocs), &self.jobs)
     }
 

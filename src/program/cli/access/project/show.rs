@@ -100,7 +100,8 @@ pub(super) fn status(status: &ProjectStatus, output: &Output) -> String {
     let _ = writeln!(text, "\n{}", output.table(&headers, lines));
     if !status.waiting_jobs.is_empty() {
         let lines = status.waiting_jobs.iter().map(|one| {
-            let (job, why) = (one.job.clone().into(), one.reason.clone().into());
+            let job = one.job.clone().into();
+            let why = one.reason.clone().into();
             vec![
                 job,
                 Cell::number(one.replicas),
@@ -116,7 +117,9 @@ pub(super) fn status(status: &ProjectStatus, output: &Output) -> String {
 }
 
 pub(super) fn usage(usage: &ProjectUsage, output: &Output) -> String {
-    let (name, since, until) = (&usage.project, usage.since, usage.until);
+    let name = &usage.project;
+    let since = usage.since;
+    let until = usage.until;
     if usage.jobs.is_empty() {
         return format!("{name} has reserved nothing from {since} to {until}");
     }

@@ -77,7 +77,8 @@ pub(super) async fn history(
     layer: &LayerFlags,
     context: &Context,
 ) -> Result<(), Failure> {
-    let (rows, output) = (revisions(path, layer, context).await?, &context.output);
+    let rows = revisions(path, layer, context).await?;
+    let output = &context.output;
     output.rows(&rows, &["REVISION", "WRITTEN", "KIND", "VALUE"], "no revisions", |row| {
         let kind = if row.value.is_some() { super::kind(row.json, row.locked) } else { "deleted" };
         let value = short(row.value.as_deref().unwrap_or("-"));
@@ -113,7 +114,8 @@ pub(super) async fn diff(
     let to = find(to.or(rows.first().map(|row| row.revision)).unwrap_or(0))?;
     let from = find(from.unwrap_or(to.revision - 1))?;
     let [old, new] = [from, to].map(|one| format!("{path} revision {}", one.revision));
-    let (before, after) = (lines(from), lines(to));
+    let before = lines(from);
+    let after = lines(to);
     let diff = TextDiff::from_lines(&before, &after).unified_diff().header(&old, &new).to_string();
     let both = json!({ "path": path, "from": from, "to": to, "diff": diff });
     context.output.value(&both, || {

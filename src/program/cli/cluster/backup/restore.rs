@@ -126,7 +126,8 @@ pub(super) async fn run(args: RestoreBackupArgs, context: &Context) -> Result<()
     let BackupRestored { volume, snapshot } = &done;
     volume.warning.iter().for_each(|text| warn(text));
     if snapshot.contents.len() > 1 {
-        let (all, id) = (snapshot.contents.join(", "), &snapshot.id);
+        let all = snapshot.contents.join(", ");
+        let id = &snapshot.id;
         warn(&format!("{all} were saved together; restore each with --snapshot {id}"));
     }
     context.output.value(&done, || {

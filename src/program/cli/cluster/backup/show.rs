@@ -60,7 +60,8 @@ pub(crate) async fn overview(project: Option<String>, context: &Context) -> Stri
 
 pub(super) async fn list(project: Option<String>, context: &Context) -> Result<(), Failure> {
     let headers = ["NAME", "PROJECT", "SAVES", "STATUS", "LAST SUCCESS", "NEXT", "TARGET"];
-    let (rows, now) = (fetch(project, context).await?, context.output.now);
+    let rows = fetch(project, context).await?;
+    let now = context.output.now;
     context.output.rows(&rows, &headers, "no backups; see: orch help backup", |row| {
         vec![
             row.name.clone().into(),
@@ -90,7 +91,8 @@ pub(super) fn summary(row: &BackupRow, run: &BackupRunRow) -> String {
 }
 
 pub(super) fn status(row: &BackupRow, context: &Context) -> Result<(), Failure> {
-    let (settings, now) = (&row.settings, context.output.now);
+    let settings = &row.settings;
+    let now = context.output.now;
     let next = row.next_run_at.map(|at| format!(", next at {at}")).unwrap_or_default();
     let keep = settings.keep.as_deref().unwrap_or_default();
     let mut lines = vec![

@@ -95,7 +95,8 @@ async fn download(url: Url, to: &Path, is_checked: bool, http: reqwest::Client) 
     let response = tokio::time::timeout(STALL_TIMEOUT, http.get(url).send()).await?;
     let mut response = response.and_then(reqwest::Response::error_for_status).map_err(failed)?;
     check_protected(response.url(), is_checked)?;
-    let (mut file, mut length) = (File::create(to)?, 0);
+    let mut file = File::create(to)?;
+    let mut length = 0;
     while let Some(bytes) =
         tokio::time::timeout(STALL_TIMEOUT, response.chunk()).await?.map_err(failed)?
     {

@@ -43,14 +43,17 @@ pub(super) async fn run(
     to: Option<&Path>,
     context: &Context,
 ) -> Outcome {
-    let (name, project) = (format!("{}.{run}", job.name), Some(job.project.to_string()));
+    let name = format!("{}.{run}", job.name);
+    let project = Some(job.project.to_string());
     let consistency = context.consistency;
     let query = ListArtifacts { project: project.clone(), step, consistency, ..Default::default() };
     let call = ApiCall::get(["runs", &name, "artifacts"]).query(&query);
     let mut sets: Vec<ArtifactSet> = context.client.list(call).await?;
     if let Some(to) = to {
         for set in sets.iter_mut().filter(|set| set.error.is_none()) {
-            let (project, step, cell) = (project.clone(), set.step.clone(), set.cell);
+            let project = project.clone();
+            let step = set.step.clone();
+            let cell = set.cell;
             let query = DownloadArtifacts { project, step, cell, path: None, consistency };
             let call = ApiCall::get(["runs", &name, "artifacts", "download"]).query(&query);
             if let Err(failure) = download(call, to, &directory(set), context).await {
@@ -71,7 +74,8 @@ pub(super) async fn run(
         context.output.rows(&rows, &["STEP", "CELL", "PATH", "SIZE"], &nothing, cells)?;
     }
     for set in intact().filter(|set| set.truncated) {
-        let (dir, count) = (directory(set), set.files.len());
+        let dir = directory(set);
+        let count = set.files.len();
         warn(&format!("only {count} files of {} are listed; --to downloads all", dir.display()));
     }
     if let Some(to) = to.filter(|_| !rows.is_empty() && context.output.is_text()) {
@@ -154,7 +158,8 @@ mod tests {
     #[test]
     fn nothing_is_unpacked_outside_the_directory() {
         let dir = tempfile::tempdir().unwrap();
-        let (to, file) = (dir.path().join("to"), dir.path().join("file"));
+        let to = dir.path().join("to");
+        let file = dir.path().join("file");
         fs::create_dir(&to).unwrap();
         fs::write(&file, "").unwrap();
         std::os::unix::fs::symlink("..", to.join("link")).unwrap();

@@ -79,13 +79,15 @@ async fn wait_for_end(
     mut status: BackfillStatus,
     context: &Context,
 ) -> Result<BackfillStatus, Failure> {
-    let (client, name) = (context.client.quietly(), job.name.to_string());
+    let client = context.client.quietly();
+    let name = job.name.to_string();
     let query = ListRuns {
         project: Some(job.project.to_string()),
         job: Some(name.clone()),
         ..ListRuns::default()
     };
-    let (number, mut shown) = (status.number, String::new());
+    let number = status.number;
+    let mut shown = String::new();
     while status.state == "running" {
         if shown != status.message {
             note(&status.message);

@@ -43,7 +43,8 @@ fn cells(row: &SourceRow, output: &Output) -> Vec<Cell> {
 }
 
 pub(super) async fn list(project: Option<String>, context: &Context) -> Result<(), Failure> {
-    let (rows, output) = (rows(project, context).await?, &context.output);
+    let rows = rows(project, context).await?;
+    let output = &context.output;
     let nothing = "no sources; add one with: orch source put NAME --git URL";
     output.rows(&rows, HEADERS, nothing, |row| cells(row, output))
 }
@@ -129,7 +130,8 @@ fn describe(status: &SourceStatus, output: &Output) -> String {
     let others = status.problems.iter().filter(|problem| !row.message.contains(&problem.text));
     text.extend(others.map(problem_line));
     text.push_str(&format!("git: {}\n", settings(status)));
-    let (roles, put_by) = (or_dash(status.roles.join(", ")), printable(&status.put_by));
+    let roles = or_dash(status.roles.join(", "));
+    let put_by = printable(&status.put_by);
     text.push_str(&format!("roles: {roles}, within the permissions of {put_by}\n"));
     if let Some(commit) = &row.commit {
         let since = status.healthy_since.filter(|_| row.health == "healthy");

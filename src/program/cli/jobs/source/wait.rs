@@ -134,7 +134,8 @@ impl SyncWaitFlags {
                 return Err(Failure::new(Exit::INTERRUPTED, "interrupted; the sync continues"));
             }
         };
-        let (sync, result) = (wait.sync(&status), wait.result(id, &status));
+        let sync = wait.sync(&status);
+        let result = wait.result(id, &status);
         sync.iter().flat_map(|sync| &sync.warnings).for_each(|warning| warn(warning));
         if result.is_err() && context.output.is_text() {
             return result;

@@ -36,7 +36,8 @@ impl ManualChange {
 
     pub(crate) async fn warn_of_sources(self, mut jobs: Vec<JobId>, context: &Context) {
         // A stale read needs no leader.
-        let (client, consistency) = (context.client.quietly(), ConsistencyChoice::Stale);
+        let client = context.client.quietly();
+        let consistency = ConsistencyChoice::Stale;
         let context = Context { client, consistency, ..context.clone() };
         let lookup = async {
             if jobs.len() > DIRECT_LOOKUPS {

@@ -91,7 +91,8 @@ pub(super) struct TailArgs {
 
 pub(super) async fn publish(context: &Context, args: PublishArgs) -> Result<(), Failure> {
     let PublishArgs { target, body, key, id, delay, subject } = args;
-    let (mut body, max) = (body.into_bytes(), TOPIC_MESSAGE_BYTES_MAX as u64);
+    let mut body = body.into_bytes();
+    let max = TOPIC_MESSAGE_BYTES_MAX as u64;
     if body == b"-" {
         body.clear();
         let read = std::io::stdin().take(max + 1).read_to_end(&mut body);
@@ -135,7 +136,8 @@ fn print_all(
     rows: &[MessageRow],
     print: impl Fn(&MessageRow) -> Result<(), Failure>,
 ) -> (SettleRequest, Result<(), Failure>) {
-    let (mut answers, mut printed) = (Vec::new(), Ok(()));
+    let mut answers = Vec::new();
+    let mut printed = Ok(());
     for row in rows {
         printed = printed.and_then(|()| print(row));
         let action = if printed.is_ok() { "ack" } else { "release" }.to_owned();
@@ -154,7 +156,8 @@ pub(super) async fn consume(context: &Context, args: ConsumeArgs) -> Result<(), 
     let settings = SubscriptionSettings { start, filters: filter, ack_wait, max_deliver };
     context.client.send(call(Method::PUT, "subscription").json(&settings)?).await?;
     let idle_limit = wait.map_or(u64::MAX, |wait| wait.0);
-    let (mut remaining, mut idle) = (count.unwrap_or(u64::MAX), 0);
+    let mut remaining = count.unwrap_or(u64::MAX);
+    let mut idle = 0;
     while remaining > 0 {
         let wait = POLL_WAIT.0.min(idle_limit - idle);
         let request = PullMessages {

@@ -158,8 +158,8 @@ fn take_schedulers(
 type Contents = Result<(Vec<String>, Vec<SurveyItem>), String>;
 
 fn scheduler(found: &MesosFramework, kind: &str, read: Contents) -> Vec<SurveyItem> {
-    let (is_active, tasks) =
-        (found.active != Some(false), count(found.tasks.len() as u64, "task", "tasks"));
+    let is_active = found.active != Some(false);
+    let tasks = count(found.tasks.len() as u64, "task", "tasks");
     let mut notes =
         vec![format!("{}, with {tasks} in Mesos", if is_active { "running" } else { "stopped" })];
     let (state, items) = match read {
@@ -277,8 +277,8 @@ impl Cluster<'_> {
     }
 
     async fn chronos_jobs(&self, http: &reqwest::Client, source: &str) -> Contents {
-        let (text, now) =
-            (site::read_chronos(http, named(source)?).await?, self.context.clock.now());
+        let text = site::read_chronos(http, named(source)?).await?;
+        let now = self.context.clock.now();
         let options = cron::Options { now: self.now(), ..Default::default() };
         let found = cron::translate(&text, &options).map_err(|error| error.to_string())?;
         let specs = found.jobs.iter().map(|job| (job.id.as_str(), &job.spec)).collect();
@@ -302,7 +302,8 @@ impl Cluster<'_> {
         let mut by_id: BTreeMap<&str, Vec<&Finding>> =
             specs.keys().map(|id| (*id, Vec::new())).collect();
         findings.iter().for_each(|finding| by_id.entry(&finding.id).or_default().push(finding));
-        let (general, mut items) = (by_id.remove("*").unwrap_or_default(), Vec::new());
+        let general = by_id.remove("*").unwrap_or_default();
+        let mut items = Vec::new();
         for (id, own) in by_id {
             let serious: Vec<_> = own
                 .iter()

@@ -141,8 +141,9 @@ struct CutoverAttempt<'a> {
 
 pub(super) async fn run(args: CutOverArgs, context: &Context) -> Outcome {
     let feed = ImportClient::new(&args.name, context);
-    let (stage, closed, first_end) =
-        (Cell::new(CutoverStage::Checking), Cell::default(), Cell::default());
+    let stage = Cell::new(CutoverStage::Checking);
+    let closed = Cell::default();
+    let first_end = Cell::default();
     let reconnect_wait = args.reconnect_wait;
     let attempt = CutoverAttempt {
         feed,
@@ -170,7 +171,8 @@ pub(super) async fn run(args: CutOverArgs, context: &Context) -> Outcome {
         settled = attempt.cancel() => settled,
         _ = tokio::signal::ctrl_c() => CancelOutcome::Unknown(Failure::failed("interrupted again")),
     };
-    let (name, why) = (attempt.name, broken.message.clone());
+    let name = attempt.name;
+    let why = broken.message.clone();
     match settled {
         CancelOutcome::CutOver(row) => {
             note(&format!("{why}; but {name} is cut over: clients use orch now"));
@@ -313,7 +315,8 @@ impl CutoverAttempt<'_> {
                 return Err(why);
             }
             if has_heartbeats && at_rest {
-                let (at, attempt) = (row.zxid.clone(), Some(row.attempt));
+                let at = row.zxid.clone();
+                let attempt = Some(row.attempt);
                 let step = ZkStep::CutOver {
                     at,
                     attempt,
@@ -341,7 +344,8 @@ impl CutoverAttempt<'_> {
             note(&warning);
         }
         let ports = WatchedPorts::new(watched).await;
-        let (open, from) = (ports.open(), host_name());
+        let open = ports.open();
+        let from = host_name();
         if !open.is_empty() {
             self.feed.step(&ZkStep::PortsOpen { ports: open, from: from.clone() }).await?;
         }

@@ -31,7 +31,8 @@ impl ZkEndpoints {
     /// If no server has one.
     pub(super) async fn find(context: &Context) -> Result<Self, Failure> {
         let servers: Page<ServerRow> = context.client.json(ApiCall::get(["servers"])).await?;
-        let (mut found, mut without) = (Self::default(), Vec::new());
+        let mut found = Self::default();
+        let mut without = Vec::new();
         for server in servers.items {
             if server.zk_addr.is_none() && server.zk_tls_addr.is_none() {
                 without.push(if server.reachable {

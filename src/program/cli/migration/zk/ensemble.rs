@@ -153,7 +153,8 @@ async fn as_client(
         // imported.
         for above in ancestors(top) {
             let name = if above == "/" { "" } else { above };
-            let (acl, stat) = (OPEN_ACL_KEY, StatPersisted::default());
+            let acl = OPEN_ACL_KEY;
+            let stat = StatPersisted::default();
             let row = NodeRow { path: name, data: None, acl, stat };
             chunks
                 .add(&SnapshotRow::Node(row))

@@ -25,7 +25,8 @@ fn failed(error: impl std::fmt::Display) -> Failure {
 /// Checks that there is something to copy, so that a wrong path fails before any server is
 /// contacted.
 async fn check_source(path: &Path, logs: Option<&Path>) -> Result<(), Failure> {
-    let (path, logs) = (path.to_owned(), logs.map(Path::to_owned));
+    let path = path.to_owned();
+    let logs = logs.map(Path::to_owned);
     let found = tokio::task::spawn_blocking(move || DataDir::find(&path, logs.as_deref()));
     match found.await.map_err(failed)? {
         Ok(_) => Ok(()),
@@ -45,7 +46,8 @@ pub(super) async fn copy(
     feed: &ImportClient<'_>,
 ) -> Result<StagedCopy, Failure> {
     check_source(path, logs).await?;
-    let (path, logs) = (path.to_owned(), logs.map(Path::to_owned));
+    let path = path.to_owned();
+    let logs = logs.map(Path::to_owned);
     let begun = feed.find().await?.filter(|row| {
         !again && matches!(row.phase.as_str(), "copying" | "catching_up" | "following")
     });
@@ -92,7 +94,8 @@ async fn verify(
     copied: &CopySummary,
     right_at_first: bool,
 ) -> Result<CopyVerification, Failure> {
-    let (looked, so_far) = (files.clone(), copied.clone());
+    let looked = files.clone();
+    let so_far = copied.clone();
     let missing = tokio::task::spawn_blocking(move || looked.missing(&so_far));
     if let Some(what) = missing.await.map_err(failed)?.map_err(failed)? {
         return Ok(CopyVerification::Incomplete(what));
@@ -143,7 +146,8 @@ async fn rows(
     if first > 0 {
         note(&format!("resuming at chunk {}", start.next_chunk));
     }
-    let (source, bar) = (files.clone(), progress(files.nodes(), "nodes"));
+    let source = files.clone();
+    let bar = progress(files.nodes(), "nodes");
     let counted = bar.clone();
     let read = move |take: &mut dyn FnMut(Vec<u8>) -> bool| {
         counted.reset();
@@ -176,8 +180,10 @@ async fn transactions(
     feed: &ImportClient<'_>,
 ) -> Result<(ZkImportRow, CopySummary, Option<bool>), Failure> {
     let (sender, mut chunks) = mpsc::channel::<TransactionChunk>(BUFFERED_CHUNKS);
-    let (source, has) = (files.clone(), super::number(&row.zxid)?);
-    let (exact_from, snapshot_digest) = (copied.exact_from, copied.snapshot_digest);
+    let source = files.clone();
+    let has = super::number(&row.zxid)?;
+    let exact_from = copied.exact_from;
+    let snapshot_digest = copied.snapshot_digest;
     let reader = tokio::task::spawn_blocking(move || {
         let read =
             source.read_transactions(&mut copied, has, |chunk| sender.blocking_send(chunk).is_ok());

@@ -312,7 +312,8 @@ pub(super) fn hex(digest: u64) -> String {
 
 /// What is not imported into an existing tree, or with only a part of the source.
 fn omissions(copy: &StagedCopy) -> impl Iterator<Item = String> + use<> {
-    let (row, quotas) = (&copy.row, copy.inventory.quotas);
+    let row = &copy.row;
+    let quotas = copy.inventory.quotas;
     let found = [
         (row.sessions, "session", "sessions"),
         (row.ephemerals, "ephemeral znode", "ephemeral znodes"),

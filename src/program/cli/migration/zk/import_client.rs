@@ -130,7 +130,8 @@ impl<'c> ImportClient<'c> {
         let mut tries = 0;
         loop {
             let (sender, chunks) = mpsc::channel::<Bytes>(BUFFERED_CHUNKS);
-            let (read, skip) = (read.clone(), next);
+            let read = read.clone();
+            let skip = next;
             let reader = tokio::task::spawn_blocking(move || {
                 let mut number = 0;
                 read(&mut |chunk: Vec<u8>| {

@@ -93,7 +93,8 @@ pub(super) async fn run(args: ZkInspectArgs, context: &Context) -> Outcome {
 }
 
 async fn files(path: &Path, logs: Option<&Path>) -> Result<Inspection, Failure> {
-    let (path, logs) = (path.to_owned(), logs.map(Path::to_owned));
+    let path = path.to_owned();
+    let logs = logs.map(Path::to_owned);
     let read = tokio::task::spawn_blocking(move || {
         let files = DataDirSource::open(&path, logs.as_deref())?;
         let mut copied = files.read_rows(|_| Ok(()))?;

@@ -240,7 +240,8 @@ async fn start(
     let mut row = feed.step(&step).await?;
     if let Some(clients) = &source.clients {
         let ports = WatchedPorts::new(&clients.servers).await;
-        let (open, closed) = (ports.open(), ports.not_open());
+        let open = ports.open();
+        let closed = ports.not_open();
         if !open.is_empty() {
             row = feed.step(&ZkStep::PortsOpen { ports: open, from: host_name() }).await?;
         }

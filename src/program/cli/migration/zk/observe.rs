@@ -308,7 +308,8 @@ impl ObserverImport<'_> {
     }
 
     async fn mark_copied(&mut self, zxid: i64) -> Result<(), ReceiveError> {
-        let (generation, zxid) = (self.row.generation, format!("{zxid:#x}"));
+        let generation = self.row.generation;
+        let zxid = format!("{zxid:#x}");
         let step = ZkStep::Copied { generation, zxid, fuzzy: true };
         self.row = self.feed.step(&step).await.map_err(of_server)?;
         self.digest = None;

@@ -363,7 +363,8 @@ mod tests {
     fn a_port_must_have_been_open_from_here() {
         let looked = ports(vec![PortStatus::Open, PortStatus::Refused]);
         let seen = |from: &str| {
-            let (address, at) = ("b:2181".to_owned(), Time(Timestamp(0)));
+            let address = "b:2181".to_owned();
+            let at = Time(Timestamp(0));
             vec![ZkPortSeen { address, from: from.to_owned(), at }]
         };
         assert!(looked.must_have_been_open(&seen("here"), "here").is_ok());
@@ -392,7 +393,8 @@ mod tests {
     }
 
     fn member(id: i64, quorum: &str, client: Option<&str>) -> ZkMember {
-        let (quorum, client) = (quorum.to_owned(), client.map(str::to_owned));
+        let quorum = quorum.to_owned();
+        let client = client.map(str::to_owned);
         ZkMember { id, quorum, client }
     }
 

@@ -19,7 +19,8 @@ pub(super) fn list(
     name: Option<&str>,
     context: &Context,
 ) -> ApiCall {
-    let (name, consistency) = (name.map(str::to_owned), context.consistency);
+    let name = name.map(str::to_owned);
+    let consistency = context.consistency;
     ApiCall::get([route]).query(&ListAlerts { project, name, consistency, ..ListAlerts::default() })
 }
 
@@ -127,7 +128,8 @@ pub(super) async fn rules(project: Option<String>, context: &Context) -> Outcome
 }
 
 pub(super) async fn status(project: Option<String>, name: &str, context: &Context) -> Outcome {
-    let (client, output) = (&context.client, &context.output);
+    let client = &context.client;
+    let output = &context.output;
     let rules: Vec<AlertRuleRow> =
         client.list(list("alert-rules", project.clone(), Some(name), context)).await?;
     if rules.is_empty() {

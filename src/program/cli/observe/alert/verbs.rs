@@ -126,7 +126,8 @@ pub(crate) async fn run(args: AlertArgs, context: &Context) -> Outcome {
 }
 
 async fn switch(args: &NamedRuleArgs, verb: &str, context: &Context) -> Outcome {
-    let (name, query) = (args.name.as_str(), args.owner.query());
+    let name = args.name.as_str();
+    let query = args.owner.query();
     let call = ApiCall::new(Method::POST, ["alert-rules", name, verb]).query(&query);
     context.client.send(call.hint("orch alert ls --rules")).await?;
     let done = json!({ "rule": name, "project": query.project, "enabled": verb == "enable" });

@@ -133,7 +133,8 @@ pub(super) struct PutReceiverArgs {
 
 /// No error names the file: it may be the credential, given by mistake.
 pub(crate) fn read_credential(flag: &str, path: &Path) -> Result<String, Failure> {
-    let (mut text, max) = (String::new(), RECEIVER_DESTINATION_BYTES_MAX as u64);
+    let mut text = String::new();
+    let max = RECEIVER_DESTINATION_BYTES_MAX as u64;
     File::open(path)
         .and_then(|file| file.take(max).read_to_string(&mut text))
         .map_err(|error| Failure::failed(format!("--{flag}: can't read the file: {error}")))?;
@@ -218,7 +219,9 @@ pub(crate) async fn warnings(context: &Context) -> String {
     let mut text = String::new();
     for row in list(None, context).await.unwrap_or_default() {
         if let Some(error) = &row.error {
-            let (name, error, test) = (&row.name, printable(error), test_command(&row));
+            let name = &row.name;
+            let error = printable(error);
+            let test = test_command(&row);
             text.push_str(&format!("\nwarning: receiver {name} is failing: {error}; try: {test}"));
         }
     }
@@ -226,7 +229,8 @@ pub(crate) async fn warnings(context: &Context) -> String {
 }
 
 pub(super) async fn run(verb: ReceiverVerb, context: &Context) -> Result<(), Failure> {
-    let (client, output) = (&context.client, &context.output);
+    let client = &context.client;
+    let output = &context.output;
     match verb {
         ReceiverVerb::Put(args) => {
             let ReceiverNameArgs { name, project } = &args.receiver;

@@ -133,7 +133,8 @@ async fn follow(
     project: Option<String>,
     context: &Context,
 ) -> Result<VolumeMoveRow, Failure> {
-    let (mut shown, mut answered_at) = (String::new(), std::time::Instant::now());
+    let mut shown = String::new();
+    let mut answered_at = std::time::Instant::now();
     loop {
         match fetch(project.clone(), context).await {
             Ok(rows) => {

@@ -63,10 +63,12 @@ pub(super) async fn all(
     let mut found = scope.list(None, false, context).await?;
     found.items.retain(|volume| !volume.is_inactive());
     std::fs::create_dir_all(directory).map_err(|error| unwritable(directory, &error))?;
-    let (mut saved, total) = (Vec::new(), found.items.len());
+    let mut saved = Vec::new();
+    let total = found.items.len();
     interruptible(async {
         for volume in &found.items {
-            let (name, node) = (&volume.name, &volume.node);
+            let name = &volume.name;
+            let node = &volume.node;
             // The name comes from an agent, and becomes part of a path.
             super::volume_name(name).map_err(Failure::failed)?;
             let is_shared =
@@ -95,8 +97,8 @@ pub(super) async fn all(
 
 /// Drops `work` on a signal, which removes its partial file.
 async fn interruptible<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
-    let (mut interrupt, mut terminate) =
-        (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut terminate = signal(SignalKind::terminate())?;
     tokio::select! {
         done = work => done,
         _ = interrupt.recv() => Err(Failure::new(Exit::INTERRUPTED, "interrupted")),

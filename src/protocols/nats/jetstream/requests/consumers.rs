@@ -49,7 +49,8 @@ impl ApiCall<'_> {
         }
         let old = topic.subscription(id);
         if let Some(old) = old {
-            let (was, old_target) = (&old.spec, old.spec.metadata.get(DELIVER_SUBJECT));
+            let was = &old.spec;
+            let old_target = old.spec.metadata.get(DELIVER_SUBJECT);
             let fixed = [
                 (
                     "deliver_policy",
@@ -77,7 +78,8 @@ impl ApiCall<'_> {
 
     pub(super) fn consumer_info(&self, topic: &Topic, consumer: &Subscription) -> Value {
         let prefix = wire::subject_prefix(&self.client.project, &topic.id);
-        let (name, floor) = (&*consumer.id.name, consumer.ack_floor());
+        let name = &*consumer.id.name;
+        let floor = consumer.ack_floor();
         json!({
             "stream_name": wire::stream_name(&self.client.project, &topic.id),
             "name": name,
@@ -147,7 +149,8 @@ impl ApiCall<'_> {
             _ => PutMode::Upsert,
         };
         self.check_consumer(&topic, &id, &spec)?;
-        let (topic, spec) = (&topic.id, Arc::new(spec));
+        let topic = &topic.id;
+        let spec = Arc::new(spec);
         let change = TopicChange::Subscribe {
             topic: topic.clone(),
             subscription: id.clone(),

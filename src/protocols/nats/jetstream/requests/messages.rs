@@ -32,7 +32,8 @@ pub(super) fn add_subjects(
     topic.messages_from(0).for_each(|one| *counts.entry(&one.content.subject).or_default() += 1);
     info["state"]["num_subjects"] = counts.len().into();
     counts.retain(|one, _| subject::matches(filter.strip_prefix(prefix).unwrap_or(filter), one));
-    let (mut page, mut bytes) = (Map::new(), 0);
+    let mut page = Map::new();
+    let mut bytes = 0;
     for (subject, count) in counts.iter().skip(offset) {
         bytes += prefix.len() + subject.len() + 8;
         if bytes > NATS_PENDING_BYTES_MAX / 2 {
@@ -58,7 +59,8 @@ pub(crate) async fn direct_get(client: &Client, subject: &str, body: &[u8], inbo
 }
 
 async fn direct_message(client: &Client, subject: &str, body: &[u8]) -> ApiResult<Message> {
-    let (rest, mut fields) = (&subject[DIRECT_GET.len()..], Fields::parse(body)?);
+    let rest = &subject[DIRECT_GET.len()..];
+    let mut fields = Fields::parse(body)?;
     let (stream, last) = rest.split_once('.').unwrap_or((rest, ""));
     fields.0.entry("last_by_subj").or_insert(last.into());
     let call =

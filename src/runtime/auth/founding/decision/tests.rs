@@ -8,7 +8,8 @@ use super::*;
 
 fn server(number: usize, id: u64) -> Server {
     let name = format!("s{number}");
-    let (rpc_addr, api_addr) = (format!("{name}:7401"), format!("{name}:7400"));
+    let rpc_addr = format!("{name}:7401");
+    let api_addr = format!("{name}:7400");
     Server { id, name: name.parse().unwrap(), rpc_addr, api_addr }
 }
 
@@ -36,7 +37,8 @@ fn waits(step: &FoundingStep, text: &str) {
 
 #[test]
 fn the_first_server_founds_once_all_have_promised() {
-    let (new, all) = (promised(&[]), promised(&[1, 2, 3]));
+    let new = promised(&[]);
+    let all = promised(&[1, 2, 3]);
     let step = |me: usize, own, others| {
         let reports = [1, 2, 3, 3].map(|n| empty(n, n as u64, others));
         decide(&server(me, me as u64), own, &reports, &[])
@@ -107,7 +109,8 @@ fn a_name_that_does_not_resolve_does_not_prevent_joining() {
 
 #[test]
 fn keys_are_not_copied_from_a_founder_that_was_replaced() {
-    let (mut own, founders) = (promised(&[1, 2, 3]), set(&[1, 2, 3]));
+    let mut own = promised(&[1, 2, 3]);
+    let founders = set(&[1, 2, 3]);
     let reports = [member(1, false, Some(founders.clone()))];
     let step = decide(&server(2, 2), &own, &reports, &[]);
     assert_eq!(step, FoundingStep::CopyKeys { from: 1, founders });

@@ -97,7 +97,8 @@ impl Cluster {
 
     fn step(&mut self, step: &Step) {
         let example = Node::example("n1");
-        let (node, agent_id) = (node_name(), example.agent_id);
+        let node = node_name();
+        let agent_id = example.agent_id;
         match step {
             Step::Place(index) => self.place(*index),
             Step::Stop(number) => {
@@ -122,13 +123,15 @@ impl Cluster {
                 self.apply(Command::SubmitJob { spec, if_version: None });
             }
             Step::LoseNode => {
-                let (state, reason) = (NodeState::Lost, "".into());
+                let state = NodeState::Lost;
+                let reason = "".into();
                 self.apply(Command::SetNodeState { node, agent_id, state, reason });
             }
             Step::NodeBack => self.apply(Command::RegisterNode { spec: example.spec }),
             Step::Collect(number) => {
                 let allocs = vec![self.pick(*number)];
-                let (jobs, replies_before) = (Vec::new(), Timestamp(0));
+                let jobs = Vec::new();
+                let replies_before = Timestamp(0);
                 self.apply(Command::CollectGarbage { allocs, jobs, replies_before });
             }
             Step::SendChanges | Step::Sync => {}
@@ -244,7 +247,8 @@ proptest! {
     #[test]
     fn an_agent_knows_what_the_state_has(steps in steps()) {
         let mut cluster = Cluster::new();
-        let (mut sent, mut agent) = (SentAssignments::default(), Agent::default());
+        let mut sent = SentAssignments::default();
+        let mut agent = Agent::default();
         agent.sync(cluster.sync(&mut sent));
         for step in &steps {
             cluster.step(step);
@@ -356,7 +360,8 @@ fn a_reconnecting_agent_receives_only_what_it_lacks() {
 
 #[test]
 fn missed_events_need_a_sync_only_if_something_has_ended() {
-    let (mut cluster, mut sent) = (Cluster::new(), SentAssignments::default());
+    let mut cluster = Cluster::new();
+    let mut sent = SentAssignments::default();
     cluster.place(0);
     cluster.sync(&mut sent);
     cluster.place(1);

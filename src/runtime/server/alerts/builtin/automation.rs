@@ -26,7 +26,8 @@ fn of_owner(project: Option<&ProjectName>) -> (Condition, String) {
 }
 
 pub(super) fn lost_proxies(input: &RuleInput) -> Vec<Condition> {
-    let (state, mut found) = (&*input.state, Vec::new());
+    let state = &*input.state;
+    let mut found = Vec::new();
     let running = || state.proxies().all().filter(|proxy| proxy.state != NodeState::Left);
     for proxy in state.proxies().all() {
         let name = &proxy.name;
@@ -77,7 +78,8 @@ pub(super) fn degraded_nodes(input: &RuleInput) -> Vec<Condition> {
 pub(super) fn failing_networks(input: &RuleInput) -> Vec<Condition> {
     let ready = || input.state.nodes().filter(|node| node.state == NodeState::Ready);
     let faults = ready().filter_map(|node| {
-        let (name, why) = (&node.name, node.network_fault()?);
+        let name = &node.name;
+        let why = node.network_fault()?;
         Some(Condition::of(INSTANCE, name.as_str()).describe(
             &format!("node {name} takes no new members of cluster networks: {why}"),
             "Repair the host, or drain it; its members may be cut off",
@@ -118,7 +120,8 @@ pub(super) fn failing_rules(input: &RuleInput) -> Vec<Condition> {
     let of_files = table.files().flat_map(|file| {
         file.rules().map(|rule| (file.project.as_ref(), &*file.name, &*rule.name, rule.id))
     });
-    let (mut seen, mut found) = (BTreeSet::new(), Vec::new());
+    let mut seen = BTreeSet::new();
+    let mut found = Vec::new();
     for (project, file, name, id) in builtin.chain(of_files) {
         let error = table.error(project, id).unwrap_or_default();
         if !error.is_empty() && seen.insert((project, file)) {
@@ -170,7 +173,8 @@ pub(super) fn inconclusive_checks(input: &RuleInput) -> Vec<Condition> {
 
 pub(super) fn halted_pools(input: &RuleInput) -> Vec<Condition> {
     let halted = input.state.pools().all().filter(|pool| !pool.paused).filter_map(|pool| {
-        let (name, why) = (&pool.spec.name, mass_loss(&input.state, &pool.status)?);
+        let name = &pool.spec.name;
+        let why = mass_loss(&input.state, &pool.status)?;
         Some(Condition::of("pool", name.as_str()).describe(
             &format!("pool {name} {why}"),
             "Check the network between the nodes and the servers",
@@ -182,7 +186,8 @@ pub(super) fn halted_pools(input: &RuleInput) -> Vec<Condition> {
 
 pub(super) fn failing_pools(input: &RuleInput) -> Vec<Condition> {
     let failing = input.state.pools().all().filter_map(|pool| {
-        let (name, all) = (&pool.spec.name, failures(pool));
+        let name = &pool.spec.name;
+        let all = failures(pool);
         Some(Condition::of("pool", name.as_str()).describe(
             &format!("pool {name}: {}", all.first()?),
             "Check its provider, and the agents of the hosts that it starts",

@@ -19,7 +19,8 @@ fn each_backup(
     problem: &dyn Fn(&BackupPlan) -> Option<String>,
 ) -> Vec<Condition> {
     let each = input.state.backup_plans().all().filter_map(|plan| {
-        let (id, problem) = (&plan.id, problem(plan)?);
+        let id = &plan.id;
+        let problem = problem(plan)?;
         let own =
             (plan.spec.scope == BackupScope::Project).then(|| Condition::of_project(&id.project));
         Some(own.unwrap_or_default().with("backup", id.name.as_str()).describe(

@@ -16,7 +16,8 @@ pub(super) fn exhausted(input: &RuleInput) -> Vec<Condition> {
 }
 
 fn conditions(input: &RuleInput, is_exhausted: bool) -> Vec<Condition> {
-    let (state, mut found) = (&*input.state, Vec::new());
+    let state = &*input.state;
+    let mut found = Vec::new();
     for (id, _) in state.budgets().accounts().filter(|(_, account)| !account.warned.is_empty()) {
         let (subject, command) = if let AccountId::Run(run, step) = id {
             let ended_at = state.runs().get(run).and_then(|run| run.ended_at);

@@ -130,7 +130,8 @@ pub(super) fn reached_quotas(input: &RuleInput) -> Vec<Condition> {
     let state = &*input.state;
     let mut found = Vec::new();
     for project in state.projects().all() {
-        let (name, quota) = (&project.name, &project.settings.max);
+        let name = &project.name;
+        let quota = &project.settings.max;
         if project.state != ProjectState::Active || quota.is_empty() {
             continue;
         }

@@ -214,7 +214,8 @@ impl RemoteSources {
             _ => Vec::new(),
         };
         let Some(metrics) = &self.metrics else { return Ok(found) };
-        let (mut reader, mut results) = (metrics.reader(cancellation), Vec::new());
+        let mut reader = metrics.reader(cancellation);
+        let mut results = Vec::new();
         for query in &queries {
             let rows =
                 reader.at(query, at.0.cast_signed()).await.map_err(|error| error.to_string())?;

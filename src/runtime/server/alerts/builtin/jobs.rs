@@ -227,7 +227,8 @@ const PLANNED_REPLICAS: usize = 20_000;
 
 pub(super) fn unplaced(input: &RuleInput) -> Vec<Condition> {
     let state = &*input.state;
-    let (mut scopes, mut missing) = (BTreeMap::<usize, PlanScope>::new(), 0);
+    let mut scopes = BTreeMap::<usize, PlanScope>::new();
+    let mut missing = 0;
     for (id, job) in state.jobs().filter(|(_, job)| job.active()) {
         // Batch work normally waits for the capacity that its own tasks use.
         let is_idle = || state.live_of(id).next().is_none();

@@ -96,10 +96,12 @@ fn disk_problem(
 }
 
 pub(super) fn disks(input: &RuleInput, answers: &QueryAnswers) -> Vec<Condition> {
-    let (mut found, mut measured) = (Vec::new(), BTreeSet::new());
+    let mut found = Vec::new();
+    let mut measured = BTreeSet::new();
     for (labels, size) in answers.subjects() {
         let Some(free) = answers.value(1, labels) else { continue };
-        let (host, mount) = (labels.get(INSTANCE), labels.get(MOUNT_POINT));
+        let host = labels.get(INSTANCE);
+        let mount = labels.get(MOUNT_POINT);
         measured.insert(if mount.is_empty() { (host, "") } else { ("", host) });
         let subject = Condition::of(if mount.is_empty() { SERVER } else { INSTANCE }, host);
         let subject = subject.with(MOUNT_POINT, mount);
@@ -140,7 +142,8 @@ pub(super) fn certificates(input: &RuleInput, answers: &QueryAnswers) -> Vec<Con
     let mut found = answers.unmeasured(input, ["kind", "name"]);
     found.retain(|one| one.label("kind") != "host");
     for (labels, seconds) in answers.subjects() {
-        let (kind, name) = (labels.get("kind"), labels.get("name"));
+        let kind = labels.get("kind");
+        let name = labels.get("name");
         let end = Timestamp((seconds * 1000.0) as u64);
         if end <= answers.at + EXPIRY_NOTICE
             && (kind != "agent" || node_state(input, name) == Some(NodeState::Ready))

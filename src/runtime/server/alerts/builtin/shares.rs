@@ -19,7 +19,8 @@ const TABLES: [(ClusterLimit, &str); 5] = [
 ];
 
 pub(super) fn filling_up(input: &RuleInput) -> Vec<Condition> {
-    let (state, mut found) = (&input.state, Vec::new());
+    let state = &input.state;
+    let mut found = Vec::new();
     let mut check = |name: &str, limit: SharedLimit, project: &str, action: &str, command: &str| {
         let subject = Condition::of("limit", name);
         let percent = if input.is_firing(&subject) { 80 } else { 90 };

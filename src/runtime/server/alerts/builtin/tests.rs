@@ -202,7 +202,8 @@ fn the_manual_lists_every_rule() {
 
 #[tokio::test]
 async fn an_expensive_rule_pauses_and_needs_two_evaluations_for_its_hold() {
-    let (mut cache, cost) = (RuleCache::default(), Duration::from_millis(200));
+    let mut cache = RuleCache::default();
+    let cost = Duration::from_millis(200);
     cache.store(rule("JobDown"), Vec::new(), cost);
     assert!(cache.is_due(), "one slow evaluation may be the host's fault");
     let found = vec![Condition::of_job(&web())];
@@ -215,7 +216,8 @@ async fn an_expensive_rule_pauses_and_needs_two_evaluations_for_its_hold() {
 
 #[tokio::test]
 async fn a_check_that_waits_for_a_server_has_no_result_and_is_not_repeated() {
-    let (mut cache, (answer, answered)) = (RuleCache::default(), tokio::sync::oneshot::channel());
+    let mut cache = RuleCache::default();
+    let (answer, answered) = tokio::sync::oneshot::channel();
     cache.start(Duration::ZERO, async { Ok(answered.await.unwrap()) });
     tokio::task::yield_now().await;
     cache.poll();

@@ -87,7 +87,9 @@ fn each_subscription(
     let mut found = Vec::new();
     for topic in input.state.topics().all() {
         for one in topic.subscriptions().filter(|one| one.spec.idle_timeout.is_none()) {
-            let (id, project, name) = (&topic.id, &one.id.project, &*one.id.name);
+            let id = &topic.id;
+            let project = &one.id.project;
+            let name = &*one.id.name;
             if holds(topic, one) && input.state.inactive_block(project).is_none() {
                 let subject = Condition::of_project(project).with("topic", &id.to_string());
                 found.push(subject.with("subscription", name).describe(

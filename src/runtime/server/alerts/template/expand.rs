@@ -118,7 +118,8 @@ impl Template {
 
     /// Expands it for the message of a notification.
     pub(crate) fn expand_message(&self, message: &Value) -> Result<String, String> {
-        let (queries, variables) = (&TemplateQueries::new(), vec![("$", Json(message))]);
+        let queries = &TemplateQueries::new();
+        let variables = vec![("$", Json(message))];
         let max = (20 * ALERT_TEMPLATE_STEPS_MAX, NOTIFICATION_BODY_BYTES_MAX);
         let mut expansion =
             TemplateExpansion { queries, variables, text: String::new(), steps: 0, max };

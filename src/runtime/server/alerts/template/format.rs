@@ -44,7 +44,8 @@ fn general(number: f64, digits: Option<usize>) -> String {
 
 /// None for a width or precision above 255.
 pub(super) fn printf(mut format: &str, values: &[TemplateValue<'_>]) -> Option<String> {
-    let (mut text, mut values) = (String::new(), values.iter());
+    let mut text = String::new();
+    let mut values = values.iter();
     let count = |digits: &str| {
         if digits.is_empty() { Some(0) } else { digits.parse::<u8>().ok().map(usize::from) }
     };

@@ -98,7 +98,8 @@ fn compare(one: &TemplateValue<'_>, other: &TemplateValue<'_>) -> Option<Orderin
 
 /// With a space between two values of which neither is a string.
 fn concatenate(values: &[TemplateValue<'_>]) -> String {
-    let (mut text, mut was_text) = (String::new(), true);
+    let mut text = String::new();
+    let mut was_text = true;
     for value in values {
         let is_text = matches!(value, Text(_));
         if !was_text && !is_text {

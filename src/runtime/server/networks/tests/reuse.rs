@@ -122,7 +122,8 @@ impl LaggingCluster {
 #[test]
 fn a_lost_node_has_no_tunnel_until_it_knows_the_freed_addresses() {
     let mut cluster = Cluster::new();
-    let ((web, _), (db, _)) = (cluster.run("web", SHOP, 1), cluster.run("db", SHOP, 2));
+    let (web, _) = cluster.run("web", SHOP, 1);
+    let (db, _) = cluster.run("db", SHOP, 2);
     cluster.run("cache", SHOP, 2);
     cluster.lose(1);
     cluster.report(db, AllocStatus::Failed);

@@ -71,10 +71,12 @@ fn only_the_default_of_compose_waits_for_all_agents() {
 #[test]
 fn a_host_name_resolves_both_ways_on_its_networks_only() {
     let mut cluster = Cluster::new();
-    let ((_, web), (_, stranger)) = (cluster.run("web", SHOP, 1), cluster.run("x", OTHER, 1));
+    let (_, web) = cluster.run("web", SHOP, 1);
+    let (_, stranger) = cluster.run("x", OTHER, 1);
     let (id, db) = cluster.run("db", SHOP, 2);
     cluster.report(id, AllocStatus::Starting);
-    let (known, full) = (&cluster.nodes[&1], format!("db-{id}.default.orch"));
+    let known = &cluster.nodes[&1];
+    let full = format!("db-{id}.default.orch");
     assert_eq!(known.name_of(web, db), Some(full.clone()));
     for name in [full, format!("db-{id}")] {
         assert_eq!(known.resolve(web, &name, true), Some(vec![db]));

@@ -21,7 +21,8 @@ impl AcmeWorker {
         lost: Option<&Account>,
     ) -> Result<Account, OrderError> {
         let builder = || Account::builder_with_http(Box::new(transport.clone()));
-        let (directory, binding) = (self.config.directory.clone(), self.config.binding.as_ref());
+        let directory = self.config.directory.clone();
+        let binding = self.config.binding.as_ref();
         let _guard = self.account_lock.lock().await;
         let known = self.state().certificates().account(&directory).cloned();
         if let Some(known) = known {

@@ -151,7 +151,8 @@ async fn poll_while(
     order: &mut Order,
     transport: &AcmeTransport,
 ) -> Result<(), OrderError> {
-    let (began, mut interval) = (Instant::now(), POLL_INTERVALS.0);
+    let began = Instant::now();
+    let mut interval = POLL_INTERVALS.0;
     while order.state().status == status {
         let asked = transport.last_response().retry_after.unwrap_or(Millis(0));
         let pause = interval.max(asked.as_duration());

@@ -33,7 +33,8 @@ pub(super) struct RenewalPlan {
 
 impl RenewalPlan {
     pub(super) fn new(certificate: &Certificate) -> Self {
-        let (from, until) = (certificate.valid_from, certificate.valid_until);
+        let from = certificate.valid_from;
+        let until = certificate.valid_until;
         Self {
             id: certificate_id(certificate).map(|id| id.to_string()),
             validity: (from, until),

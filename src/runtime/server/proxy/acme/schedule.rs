@@ -41,7 +41,8 @@ impl AcmeSchedule {
     ) -> Vec<(HostPattern, AcmeTask)> {
         self.plans.retain(|host, plan| table.renewable(host).is_some_and(|one| plan.is_for(one)));
         let waited = std::mem::take(&mut self.waiting);
-        let (mut due, mut checks) = (BTreeSet::new(), Vec::new());
+        let mut due = BTreeSet::new();
+        let mut checks = Vec::new();
         for &host in wanted.iter().filter(|host| !self.running.contains(**host)) {
             let again_at = table.failure(host).map(|failure| failure.again_at);
             let has_begun = again_at.is_some() || table.order(host).is_some();
@@ -103,7 +104,8 @@ mod tests {
     #[test]
     fn slow_names_do_not_starve_later_ones() {
         let hosts = ["a", "b", "c", "d", "zebra"].map(|host| host.parse::<HostPattern>().unwrap());
-        let (table, wanted) = (CertificateTable::default(), BTreeSet::from_iter(&hosts));
+        let table = CertificateTable::default();
+        let wanted = BTreeSet::from_iter(&hosts);
         let mut schedule = AcmeSchedule::default();
         let start = |schedule: &mut AcmeSchedule, at| -> Vec<HostPattern> {
             let tasks = schedule.start(&table, &wanted, Timestamp(at), Timestamp(at), true);
@@ -120,7 +122,8 @@ mod tests {
         let one = certificate("a.example");
         let table = CertificateTable::from_iter([one.clone()]);
         let task = |hosts: &[HostPattern], at| {
-            let (wanted, at) = (BTreeSet::from_iter(hosts), Timestamp(at));
+            let wanted = BTreeSet::from_iter(hosts);
+            let at = Timestamp(at);
             AcmeSchedule::default().start(&table, &wanted, at, at, true).pop().map(|one| one.1)
         };
         assert_eq!(task(&one.hosts, 599), Some(AcmeTask::CheckRenewal(RenewalPlan::new(&one))));

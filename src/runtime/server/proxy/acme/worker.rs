@@ -120,7 +120,8 @@ impl AcmeWorker {
         error: OrderError,
     ) -> Result<(), ProposeError> {
         let before = self.state().certificates().failure(host).map_or(0, |one| one.attempts);
-        let (attempts, pause) = (before.saturating_add(1), error.pause(before));
+        let attempts = before.saturating_add(1);
+        let pause = error.pause(before);
         let mut reason = error.to_string();
         reason.truncate(reason.floor_char_boundary(MESSAGE_BYTES_MAX));
         tracing::warn!(%host, "no certificate, next attempt in {pause}: {reason}");

@@ -6,7 +6,8 @@ use crate::state::{Rejected, RestoreOptions};
 fn restore(played: &mut Played, saved: &State, replace_topics: bool) -> Result<Reply, Rejected> {
     let mut bytes = Vec::new();
     snapshot::write(saved, &mut bytes).unwrap();
-    let (length, checksum) = (bytes.len() as u64, xxhash_rust::xxh3::xxh3_64(&bytes));
+    let length = bytes.len() as u64;
+    let checksum = xxhash_rust::xxh3::xxh3_64(&bytes);
     played.apply(Command::RestoreChunk { offset: 0, bytes });
     let options = RestoreOptions { replace_topics, ..RestoreOptions::default() };
     let plain = Command::RestoreCommit { length, checksum, keep_zk: false };
@@ -28,7 +29,8 @@ fn shared(format: u32) -> Played {
     let mut played = Played::in_format(format, SENDER);
     create(&mut played, "orders");
     played.submit(&format!("project: billing\n{}", receiver("order", "")));
-    let (to, rights) = ("billing".parse().unwrap(), [TopicRight::Subscribe].into());
+    let to = "billing".parse().unwrap();
+    let rights = [TopicRight::Subscribe].into();
     played.apply(TopicChange::Grant { topic: topic("orders"), to, rights }.into()).reply.unwrap();
     send(&mut played, 3);
     played

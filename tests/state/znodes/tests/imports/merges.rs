@@ -120,7 +120,8 @@ fn the_root_stays_its_own_unless_all_is_taken() {
         let before = imports.state.zk().clone();
         imports.takes(merge("/", "/app", existing));
         let tree = imports.state.zk();
-        let (root, was) = (tree.get("/").unwrap(), before.get("/").unwrap());
+        let root = tree.get("/").unwrap();
+        let was = before.get("/").unwrap();
         assert_eq!((root.data(), tree.acl_of(root)), (was.data(), before.acl_of(was)));
         assert_eq!(root.persisted().version, was.persisted().version);
         assert!(tree.get("/box").is_some() && tree.get("/zookeeper/quota").is_some());

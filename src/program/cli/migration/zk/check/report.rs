@@ -46,7 +46,8 @@ impl CheckInput<'_> {
     /// The sets of settings that the ensemble may run with. Its servers can differ from each other,
     /// and from the file, so that orch has to fit each.
     fn versions(&self) -> Vec<Settings> {
-        let (file, asked) = (&self.source.settings, &self.survey.settings);
+        let file = &self.source.settings;
+        let asked = &self.survey.settings;
         let over = |below: &Settings, above: &Settings| -> Settings {
             below.clone().into_iter().chain(above.clone()).collect()
         };
@@ -134,8 +135,11 @@ impl SettingFinding {
 
 impl CheckReport {
     pub(super) fn of(facts: &CheckInput<'_>) -> Self {
-        let (settings, defaults) = (facts.versions(), ZkSettings::default());
-        let (survey, copy, ports) = (facts.survey, facts.source.contents.as_ref(), facts.ports);
+        let settings = facts.versions();
+        let defaults = ZkSettings::default();
+        let survey = facts.survey;
+        let copy = facts.source.contents.as_ref();
+        let ports = facts.ports;
         let versions: Vec<_> = settings
             .iter()
             .map(|settings| EnsembleInfo { settings, survey, copy, ports })

@@ -208,7 +208,8 @@ fn sasl(theirs: &EnsembleInfo<'_>, ours: &ZkSettings) -> RuleResult {
 
 fn required(theirs: &EnsembleInfo<'_>, ours: &ZkSettings) -> RuleResult {
     let Some(schemes) = theirs.list(key::REQUIRED_SCHEMES) else { return unchecked(NEEDS_PROBE) };
-    let (own, names) = (&ours.require_auth, joined(&schemes));
+    let own = &ours.require_auth;
+    let names = joined(&schemes);
     let flag = format!("--zk-require-auth {names}");
     // Anybody can make up an identity of this scheme.
     let is_weaker = own.contains("digest") && !schemes.contains("digest");
@@ -291,7 +292,8 @@ fn super_user(theirs: &EnsembleInfo<'_>, ours: &ZkSettings) -> RuleResult {
         None => unchecked(NEEDS_FILE),
         Some(users) if users == ours.sasl_super => ok(joined(&users)),
         Some(users) => {
-            let (names, own) = (joined(&users), joined(&ours.sasl_super));
+            let names = joined(&users);
+            let own = joined(&ours.sasl_super);
             loss(format!("the ensemble's super users are [{names}], and orch's [{own}]"))
                 .with(format!("--zk-sasl-super {names}"))
         }
@@ -299,7 +301,8 @@ fn super_user(theirs: &EnsembleInfo<'_>, ours: &ZkSettings) -> RuleResult {
 }
 
 fn max_connections(theirs: &EnsembleInfo<'_>, ours: &ZkSettings) -> RuleResult {
-    let (limit, own) = (theirs.number(key::CONNECTION_LIMIT), ours.max_connections);
+    let limit = theirs.number(key::CONNECTION_LIMIT);
+    let own = ours.max_connections;
     let limit = limit.map(|limit| u64::try_from(limit).unwrap_or(0));
     if own == 0 {
         return ok("orch has no limit");
@@ -332,8 +335,8 @@ fn max_connections(theirs: &EnsembleInfo<'_>, ours: &ZkSettings) -> RuleResult {
 }
 
 fn min_timeout(theirs: &EnsembleInfo<'_>, ours: &ZkSettings) -> RuleResult {
-    let (limit, own) =
-        (theirs.number(key::SHORTEST_TIMEOUT), i64::from(ours.min_session_timeout_ms));
+    let limit = theirs.number(key::SHORTEST_TIMEOUT);
+    let own = i64::from(ours.min_session_timeout_ms);
     match limit.into_iter().chain(theirs.timeouts().map(i64::from)).min() {
         Some(least) if least < own => {
             // No timeout is shorter than a tick.
@@ -354,8 +357,8 @@ fn min_timeout(theirs: &EnsembleInfo<'_>, ours: &ZkSettings) -> RuleResult {
 }
 
 fn max_timeout(theirs: &EnsembleInfo<'_>, ours: &ZkSettings) -> RuleResult {
-    let (limit, own) =
-        (theirs.number(key::LONGEST_TIMEOUT), i64::from(ours.max_session_timeout_ms));
+    let limit = theirs.number(key::LONGEST_TIMEOUT);
+    let own = i64::from(ours.max_session_timeout_ms);
     let longest = theirs.timeouts().map(i64::from).max();
     let flag = format!("--zk-max-session-timeout {}ms", limit.max(longest).unwrap_or(own));
     match (longest, limit) {
@@ -373,7 +376,8 @@ fn max_timeout(theirs: &EnsembleInfo<'_>, ours: &ZkSettings) -> RuleResult {
 }
 
 fn max_request(theirs: &EnsembleInfo<'_>, ours: &ZkSettings) -> RuleResult {
-    let (own, max) = (ours.max_request, ZK_SERVED_REQUEST_BYTES_MAX as u64);
+    let own = ours.max_request;
+    let max = ZK_SERVED_REQUEST_BYTES_MAX as u64;
     let limit = theirs.number(key::REQUEST_LIMIT).and_then(|limit| u64::try_from(limit).ok());
     let largest = theirs.copy.filter(|copy| copy.largest_request > own);
     let needed = limit.max(largest.map(|copy| copy.largest_request)).unwrap_or(own);

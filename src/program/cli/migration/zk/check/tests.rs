@@ -68,7 +68,9 @@ impl Scenario {
     }
 
     fn report(&self) -> CheckReport {
-        let (survey, source, servers) = (&self.survey, &self.source, &self.servers);
+        let survey = &self.survey;
+        let source = &self.source;
+        let servers = &self.servers;
         CheckReport::of(&CheckInput { ports: &["zk1:2181".to_owned()], survey, source, servers })
     }
 

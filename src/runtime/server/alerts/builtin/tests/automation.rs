@@ -26,7 +26,8 @@ fn assert_says(s: &mut Scenario, rule: &'static str, text: &str) {
 
 #[test]
 fn a_lost_proxy_fires_and_one_that_has_left_if_it_was_the_last() {
-    let (mut s, name) = (scenario(&["n1"]), |text: &str| text.parse().unwrap());
+    let mut s = scenario(&["n1"]);
+    let name = |text: &str| text.parse().unwrap();
     s.submit("a", "replicas: 1\nports: { http: auto }\nexpose: { http: { host: a.example } }");
     s.run();
     for one in ["p1", "p2"] {
@@ -61,7 +62,8 @@ fn a_job_is_degraded_from_a_third_of_its_replicas_but_not_while_they_start() {
 
 #[test]
 fn a_fault_of_a_node_fires_until_it_is_over_or_overridden() {
-    let (mut s, node) = (scenario(&["n1"]), Node::example("n1").spec.name);
+    let mut s = scenario(&["n1"]);
+    let node = Node::example("n1").spec.name;
     s.apply(Command::SetNodeFault { node: node.clone(), fault: Some("the disk is full".into()) });
     assert_says(&mut s, "NodeDegraded", "n1 gets no new work: the disk is full");
     s.apply(Command::SetEligibility { node, eligible: true });
@@ -74,7 +76,8 @@ fn receivers_and_rules_that_fail_fire() {
     let id = ReceiverId { project: None, name: "ops".parse().unwrap() };
     let (sealed, matchers, filters, group_by) = Default::default();
     let [group_wait, group_interval, repeat_interval] = [Millis(1); 3];
-    let (kind, local) = (ReceiverKind::Webhook, false);
+    let kind = ReceiverKind::Webhook;
+    let local = false;
     let receiver = Receiver {
         id: id.clone(),
         kind,
@@ -110,7 +113,8 @@ fn an_autoscaler_that_waits_names_what_for() {
     let mut s = scenario(&["n1"]);
     s.submit("a", "autoscale: { max: 2, cpu: 70% }");
     s.quiet("AutoscalerWaiting");
-    let (limit, gap) = (Some(ScalingLimit::NoMeasurements), "proxy p1 is lost".to_owned());
+    let limit = Some(ScalingLimit::NoMeasurements);
+    let gap = "proxy p1 is lost".to_owned();
     let decision = ScalingDecision { limit, gap, ..ScalingDecision::new(1, 1, ScalingCause::Load) };
     s.apply(
         ScalingChange { job: web(), action: ScalingAction::Decide { version: 1, decision } }.into(),
@@ -126,7 +130,8 @@ fn a_pause_fires_if_a_check_has_made_it() {
         s.run();
     }
     let known = s.state.deployments().last().unwrap().clone();
-    let (deployment, round) = (known.id, known.steps.as_ref().unwrap().round);
+    let deployment = known.id;
+    let round = known.steps.as_ref().unwrap().round;
     s.apply(
         StepChange {
             deployment,
@@ -172,7 +177,8 @@ fn a_failed_test_of_cluster_networks_fires_until_it_passes() {
         (FAULT_ATTRIBUTE, "no DNS", "n1 takes no new members of cluster networks: no DNS"),
         (UNREACHABLE_ATTRIBUTE, "does not reach n2", "node n1 does not reach n2"),
     ] {
-        let (mut s, mut spec) = (scenario(&["n1"]), Node::example("n1").spec);
+        let mut s = scenario(&["n1"]);
+        let mut spec = Node::example("n1").spec;
         spec.attributes.insert(attribute.into(), value.into());
         s.apply(Command::RegisterNode { spec });
         assert_says(&mut s, "NetworkFailing", said);

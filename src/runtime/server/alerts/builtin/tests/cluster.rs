@@ -37,8 +37,8 @@ fn a_node_is_lost_unless_it_left_or_was_drained() {
 
 #[test]
 fn a_source_fails_until_it_is_suspended() {
-    let (mut s, id) =
-        (Scenario::new(&[]), SourceId::parse_relative(&web().project, "git").unwrap());
+    let mut s = Scenario::new(&[]);
+    let id = SourceId::parse_relative(&web().project, "git").unwrap();
     s.apply(SourceAction::Put(Arc::default()).on(&id));
     s.all_quiet();
     let fence = SyncFence { term: 1, epoch: s.state.stamp().index };
@@ -103,7 +103,8 @@ fn an_order_fires_at_its_third_failure() {
     let mut s = Scenario::new(&[]);
     for attempts in 1..=3 {
         s.all_quiet();
-        let (host, reason) = ("shop.example.com".parse().unwrap(), "NXDOMAIN".to_owned());
+        let host = "shop.example.com".parse().unwrap();
+        let reason = "NXDOMAIN".to_owned();
         let failure = IssuanceFailure { host, attempts, reason, again_at: s.now };
         s.apply(Command::ChangeCertificates(Box::new(CertificateChange::Failed(failure))));
     }
@@ -138,7 +139,8 @@ fn a_snapshot_is_due_each_day_once_there_are_jobs() {
         assert!(s.fires("SnapshotOld").annotations["summary"].starts_with(summary));
         s.apply(Command::RecordBackup);
     }
-    let (from, to) = (s.now, s.now + Millis::from_secs(9 * DAY));
+    let from = s.now;
+    let to = s.now + Millis::from_secs(9 * DAY);
     s.apply(Command::SetTime { from, to });
     s.now = to;
     s.all_quiet();
@@ -150,16 +152,19 @@ fn a_backup_is_late_or_has_failed_until_a_run_succeeds() {
     let id = BackupId { project: Default::default(), name: "nightly".parse().unwrap() };
     let plan = |s: &Scenario| s.state.backup_plans().get(&id).unwrap().clone();
     let end = |s: &mut Scenario, errors: Vec<String>| {
-        let (run, report) = (plan(s).runs[0].id, BackupReport { errors, ..Default::default() });
+        let run = plan(s).runs[0].id;
+        let report = BackupReport { errors, ..Default::default() };
         s.apply(BackupAction::Report { run, report, saved: Vec::new(), has_ended: true }.on(&id));
     };
-    let (spec, sealed) = (BackupSpec::example().into(), RawBytes(Vec::new()));
+    let spec = BackupSpec::example().into();
+    let sealed = RawBytes(Vec::new());
     s.apply(BackupAction::Put { spec, sealed, start: true }.on(&id));
     s.all_quiet();
     for expected in [1, 2, 0] {
         end(&mut s, vec!["full".into()]);
         assert!(s.fires("BackupFailed").annotations["summary"].ends_with("full"));
-        let ((_, retry), after) = (plan(&s).next_run().unwrap(), Some(plan(&s).runs[0].id));
+        let (_, retry) = plan(&s).next_run().unwrap();
+        let after = Some(plan(&s).runs[0].id);
         assert_eq!(retry, expected);
         s.apply(BackupAction::Due { after, retry }.on(&id));
     }

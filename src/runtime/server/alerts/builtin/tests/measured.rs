@@ -11,17 +11,20 @@ fn answers(
     queries: &[String],
     sample: &dyn Fn(&mut SampleGroup, f64),
 ) -> QueryAnswers {
-    let (dir, end) = (tempfile::tempdir().unwrap(), s.now.0.cast_signed() / 60_000 * 60_000);
+    let dir = tempfile::tempdir().unwrap();
+    let end = s.now.0.cast_signed() / 60_000 * 60_000;
     let store = SeriesStore::open(dir.path(), 1 << 30, end - 31 * 60_000).unwrap();
     for minutes in (0..=30).rev() {
-        let (mut group, at) = (SampleGroup::default(), end - minutes * 60_000);
+        let mut group = SampleGroup::default();
+        let at = end - minutes * 60_000;
         sample(&mut group, minutes as f64);
         let batch = SampleBatch { at, instance: "n1".to_owned(), groups: vec![group] };
         store.append(&batch, &batch.pack().unwrap(), at).unwrap();
     }
     let mut results = Vec::new();
     for text in queries {
-        let (query, mut data) = (Query::parse(text).unwrap(), QueryData::default());
+        let query = Query::parse(text).unwrap();
+        let mut data = QueryData::default();
         for (key, selection) in query.selections(QuerySteps::once(end)).unwrap() {
             data.put(key, store.select(&selection).unwrap().with_job_labels());
         }

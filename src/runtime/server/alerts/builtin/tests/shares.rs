@@ -12,13 +12,15 @@ const RULE: &str = "SharedLimitFillingUp";
 
 #[test]
 fn a_limit_fires_before_shares_apply_and_names_its_largest_user() {
-    let (mut s, count) = (Scenario::new(&[]), SILENCES_MAX * 9 / 10);
+    let mut s = Scenario::new(&[]);
+    let count = SILENCES_MAX * 9 / 10;
     for number in 0..count {
         if number + 1 == count {
             s.quiet(RULE);
         }
         let project = if number < PROJECT_SILENCES_MAX { 5 } else { 10 + number % 50 };
-        let (project, alert) = (format!("p{project}").parse().ok(), format!("A{number}"));
+        let project = format!("p{project}").parse().ok();
+        let alert = format!("A{number}");
         let silence = Silence { project, alert, ..Silence::default() };
         s.apply(NotificationChange::PutSilence(silence.into(), Millis(1000)).into());
     }

@@ -13,14 +13,16 @@ fn a_missing_topic_an_old_message_and_a_dead_letter_each_fire() {
     let mut s = Scenario::new(&["n1"]);
     s.submit("v1", "trigger: { topic: a }");
     s.fires("TopicUnavailable");
-    let (topic, spec) = (TopicId::new(&web().project, "a").unwrap(), TopicSpec::named("a").into());
+    let topic = TopicId::new(&web().project, "a").unwrap();
+    let spec = TopicSpec::named("a").into();
     s.apply(TopicChange::Put { topic, spec, mode: PutMode::Create }.into());
     s.quiet("TopicUnavailable");
 
     s.stop();
     let text = "job: send\nsteps: { it: { publish: { topic: a, body: x } } }";
     let spec = orch_jobfile::read(text, orch_jobfile::Format::Yaml).unwrap().remove(0);
-    let (job, (inputs, trigger, by)) = (spec.id(), Default::default());
+    let job = spec.id();
+    let (inputs, trigger, by) = Default::default();
     s.apply(Command::SubmitJob { spec: Arc::new(spec), if_version: None });
     s.apply(Command::ChangeRuns(Box::new(RunChange::Start { job, inputs, trigger, by })));
     s.wait(800);
