@@ -339,6 +339,22 @@ fn what_must_be_absent_is_absent() {
     none(&faults);
 }
 
+/// Clippy's lists can't hold this rule: one of them also serves `tests`, which may use these types.
+#[test]
+fn blocking_locks_are_those_of_parking_lot() {
+    let names_std_lock = |text: &str| {
+        let mut names = text.split("std::sync::").skip(1).flat_map(first_segments);
+        names.any(|name| ["Mutex", "RwLock", "Condvar"].contains(&name.as_str()))
+    };
+    let mut faults = Vec::new();
+    for file in sources().iter().filter(|file| names_std_lock(&file.text)) {
+        faults.push(format!("{}: use parking_lot's lock, not std's", file.path.display()));
+    }
+    none(&faults);
+    assert!(names_std_lock("use std::sync::{Arc, Mutex};"));
+    assert!(!names_std_lock("use std::sync::{Arc, Weak};\nuse tokio::sync::{Notify, Mutex};"));
+}
+
 /// `model` is exempt: it says what a value contains, and does not build on `state`.
 #[test]
 fn conditions_on_a_format_name_their_rule() {

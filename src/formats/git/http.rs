@@ -1,7 +1,8 @@
 //! Git's smart HTTP transport.
 
 use std::net::IpAddr;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use parking_lot::Mutex;
 
 use crate::auth::client::{Authorities, outside_config};
 use crate::env::egress::header::{
@@ -76,12 +77,8 @@ impl HttpTransport {
         Some(())
     }
 
-    fn cached(&self) -> MutexGuard<'_, Option<GitEndpoint>> {
-        self.endpoint.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(crate) async fn list(&self, prefixes: &[String]) -> Result<References, GitError> {
-        let cached = self.cached().take();
+        let cached = self.endpoint.lock().take();
         let (endpoint, mut references) = match cached {
             Some(known) if known.capabilities.is_version_2 => (known, References::new()),
             Some(known) => self.discover(&known.base, prefixes).await?,
@@ -91,12 +88,12 @@ impl HttpTransport {
             let body = self.post(&endpoint, list_request(prefixes), GIT_REFS_BYTES_MAX).await?;
             references = parse_references(&body, prefixes)?;
         }
-        *self.cached() = Some(endpoint);
+        *self.endpoint.lock() = Some(endpoint);
         Ok(references)
     }
 
     pub(crate) async fn fetch(&self, wanted: &mut CommitFetch) -> Result<Download, GitError> {
-        let cached = self.cached().clone();
+        let cached = self.endpoint.lock().clone();
         let endpoint = match cached {
             Some(known) => known,
             None => self.discover(self.url.as_str(), &[]).await?.0,

@@ -2,8 +2,9 @@
 //! removed. They belong to the process, since they outlive a connection to the engine.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
+use parking_lot::Mutex;
 use tokio::sync::{OwnedRwLockReadGuard, OwnedRwLockWriteGuard, RwLock};
 
 use super::launch_spec::LaunchSpec;
@@ -22,7 +23,7 @@ pub(super) enum LockKey {
 static LOCKS: Mutex<BTreeMap<LockKey, Weak<RwLock<()>>>> = Mutex::new(BTreeMap::new());
 
 fn lock_of(key: LockKey) -> Arc<RwLock<()>> {
-    let mut locks = LOCKS.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut locks = LOCKS.lock();
     locks.retain(|_, lock| lock.strong_count() > 0);
     let lock = locks.get(&key).and_then(Weak::upgrade).unwrap_or_default();
     locks.insert(key, Arc::downgrade(&lock));

@@ -3,7 +3,9 @@
 
 use std::collections::VecDeque;
 use std::mem::take;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use super::runtime::{LogQuery, OutputLine, OutputPosition};
 use crate::limits::LOG_MATCH_BYTES_MAX;
@@ -42,13 +44,9 @@ impl LogContext {
         (before > 0 || after > 0).then(|| Self { before, after, buffer: Arc::default() })
     }
 
-    fn buffer(&self) -> MutexGuard<'_, ContextBuffer> {
-        self.buffer.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// The last lines that it has seen; they must not be read again.
     pub(super) fn position(&self) -> OutputPosition {
-        self.buffer().position
+        self.buffer.lock().position
     }
 
     /// Takes a line, and returns what is selected because of it.
@@ -58,7 +56,7 @@ impl LogContext {
         is_match: bool,
         is_whole: bool,
     ) -> Vec<OutputLine> {
-        let mut buffer = self.buffer();
+        let mut buffer = self.buffer.lock();
         for part in &mut parts {
             part.context = !is_match;
             buffer.position.advance(part);

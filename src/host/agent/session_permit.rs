@@ -1,6 +1,6 @@
 //! Bounds the sessions that have a container of their own, for the node and for each project.
 
-use std::sync::{Mutex, PoisonError};
+use parking_lot::Mutex;
 
 use super::sessions::SessionFailure;
 use crate::limits::{NODE_TEMPORARY_CONTAINERS_MAX, PROJECT_TEMPORARY_CONTAINERS_MAX};
@@ -14,7 +14,7 @@ pub(super) struct ContainerPermit(String);
 
 impl ContainerPermit {
     pub(super) fn acquire(project: &str) -> Result<Self, SessionFailure> {
-        let mut holders = HOLDERS.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut holders = HOLDERS.lock();
         let own = holders.iter().filter(|holder| *holder == project).count();
         if own >= PROJECT_TEMPORARY_CONTAINERS_MAX || holders.len() >= NODE_TEMPORARY_CONTAINERS_MAX
         {
@@ -32,7 +32,7 @@ impl ContainerPermit {
 
 impl Drop for ContainerPermit {
     fn drop(&mut self) {
-        let mut holders = HOLDERS.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut holders = HOLDERS.lock();
         if let Some(at) = holders.iter().position(|holder| *holder == self.0) {
             holders.swap_remove(at);
         }

@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, OnceLock};
 
+use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use prost::Message as _;
 use tokio::sync::Notify;
 
@@ -259,7 +260,7 @@ pub(crate) struct ChangeFeed {
 
 impl ChangeFeed {
     fn add(&self, new: ChangedServices) {
-        let mut changed = self.changed.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut changed = self.changed.lock();
         changed.all |= new.all;
         changed.jobs.extend(new.jobs);
         drop(changed);
@@ -269,7 +270,7 @@ impl ChangeFeed {
     /// Waits until something has changed.
     pub(crate) async fn next(&self) -> ChangedServices {
         self.wakeup.notified().await;
-        std::mem::take(&mut *self.changed.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut *self.changed.lock())
     }
 }
 
@@ -280,21 +281,17 @@ impl Services {
     }
 
     pub(crate) fn read(&self) -> RwLockReadGuard<'_, ServiceCatalog> {
-        self.known.read().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn write(&self) -> RwLockWriteGuard<'_, ServiceCatalog> {
-        self.known.write().unwrap_or_else(PoisonError::into_inner)
+        self.known.read()
     }
 
     /// Discards the parts of an incomplete list.
     pub(crate) fn discard_partial(&self) {
-        *self.parts.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        *self.parts.lock() = None;
     }
 
     /// Applies a message from a server. A list replaces everything once its last part has arrived.
     pub fn apply(&self, message: v1::Services) {
-        let mut parts = self.parts.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut parts = self.parts.lock();
         if message.all {
             *parts = Some(ServiceCatalog::default());
         }
@@ -306,7 +303,7 @@ impl Services {
             let id = |service: &v1::Service| (service.project.clone(), service.job.clone());
             changed.jobs.extend(message.services.iter().map(id));
         }
-        let mut known = self.write();
+        let mut known = self.known.write();
         let into = list.as_mut().unwrap_or(&mut *known);
         message.services.into_iter().for_each(|service| into.put(service));
         if message.more {
@@ -379,7 +376,7 @@ impl Services {
     }
 
     pub(crate) fn set_addresses(&self, hosts: BTreeMap<String, Vec<IpAddr>>) {
-        let mut known = self.write();
+        let mut known = self.known.write();
         if known.hosts != hosts {
             known.hosts = hosts;
             drop(known);

@@ -5,9 +5,10 @@ use std::io;
 use std::net::Ipv4Addr;
 use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use ipnet::Ipv4Net;
+use parking_lot::Mutex;
 use rustix::thread::{CapabilitySet, capabilities};
 
 use crate::filter::{self, Ruleset};
@@ -34,10 +35,6 @@ pub(crate) trait Tunnel: Send {
     fn status(&self) -> io::Result<Vec<PeerStatus>>;
     /// False if it must be opened again.
     fn is_running(&self) -> bool;
-}
-
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// The backend that this host can use. Creates no device or rule.
@@ -150,12 +147,12 @@ impl Overlay {
 
     /// The containers that can use service addresses; kept up to date.
     pub fn service_users(&self) -> Arc<Mutex<BTreeSet<Ipv4Addr>>> {
-        lock(&self.host).nat.users.clone()
+        self.host.lock().nat.users.clone()
     }
 
     /// Replaces the topology. Open connections that it no longer allows pass no more packets.
     pub fn apply(&self, topology: &Topology) -> io::Result<()> {
-        let host = &mut *lock(&self.host);
+        let host = &mut *self.host.lock();
         let peers = usable_peers(&host.config, topology);
         let changed = peers.values().filter(|peer| host.peers.get(&peer.block) != Some(peer));
         let mtu = routing::tunnel_mtu(changed);
@@ -184,7 +181,7 @@ impl Overlay {
                 self.block
             )));
         }
-        let mut host = lock(&self.host);
+        let mut host = self.host.lock();
         let mac = links::bind(address, mac, process)
             .map_err(context("can't bind the container's interface"))?;
         host.update_filter()?;
@@ -194,12 +191,12 @@ impl Overlay {
     /// Restores what other programs have removed, and follows the MTU of the host's routes. Call it
     /// every few seconds, and when the bridge was created.
     pub fn repair(&self) -> io::Result<()> {
-        lock(&self.host).repair()
+        self.host.lock().repair()
     }
 
     /// Switches to a key that the peers have as `next_key`.
     pub fn rotate(&self, key: PrivateKey) -> io::Result<()> {
-        let host = &mut *lock(&self.host);
+        let host = &mut *self.host.lock();
         if let Some((_, tunnel)) = &mut host.tunnel {
             tunnel.set_key(&key)?;
         }
@@ -212,7 +209,7 @@ impl Overlay {
 
     /// The state of the tunnel.
     pub fn status(&self) -> io::Result<Status> {
-        let host = lock(&self.host);
+        let host = self.host.lock();
         let (_, tunnel) = host.tunnel.as_ref().ok_or(io::ErrorKind::NetworkDown)?;
         Ok(Status { backend: host.config.backend, mtu: host.mtu, peers: tunnel.status()? })
     }
@@ -221,7 +218,7 @@ impl Overlay {
     /// repair restores the rules that are missing within containers.
     pub fn check_host(&self, has_dns: bool) -> io::Result<Option<HostFault>> {
         let probes = {
-            let mut host = lock(&self.host);
+            let mut host = self.host.lock();
             host.nat.forget_removed();
             host.probes.clone()
         };
@@ -236,7 +233,7 @@ impl Overlay {
             return Ok(tunnel);
         }
         let (probes, mtu) = {
-            let host = lock(&self.host);
+            let host = self.host.lock();
             (host.probes.clone(), host.mtu)
         };
         let connect = || probes::connect(block, probes::CALLER);
@@ -257,7 +254,7 @@ impl Overlay {
 
     fn check_tunnel(&self, block: Ipv4Net) -> io::Result<PathCheck> {
         let (peer, mtu) = {
-            let host = lock(&self.host);
+            let host = self.host.lock();
             (host.peers.get(&block).cloned(), host.mtu)
         };
         let Some(peer) = peer else { return Ok(PathCheck::UnknownPeer) };

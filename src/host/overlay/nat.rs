@@ -7,14 +7,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::Ipv4Addr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use ipnet::Ipv4Net;
+use parking_lot::Mutex;
 use rustix::io::Errno;
 use rustix::net::netlink::NETFILTER;
 
 use crate::filter::{DADDR, DPORT, L4PROTO, OUTPUT, POSTROUTING, SADDR, TCP, UDP};
-use crate::host::lock;
 use crate::links::{self, Binding};
 use crate::namespace::Namespace;
 use crate::netlink::{self, AF_INET, Attributes, NLM_F_DUMP, Payload};
@@ -78,7 +78,7 @@ impl ContainerNat {
             self.installed.insert(binding.port.clone(), (binding.clone(), installed));
         }
         let done = self.installed.values().filter(|(_, services)| services.is_some());
-        *lock(&self.users) = done.map(|(binding, _)| binding.address).collect();
+        *self.users.lock() = done.map(|(binding, _)| binding.address).collect();
     }
 }
 

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use boringtun::noise::handshake::parse_handshake_anon;
@@ -11,8 +11,9 @@ use boringtun::noise::rate_limiter::RateLimiter;
 use boringtun::noise::{Packet, Tunn, TunnResult};
 use boringtun::x25519;
 use ipnet::Ipv4Net;
+use parking_lot::Mutex;
 
-use crate::host::{Peers, lock};
+use crate::host::Peers;
 use crate::routing::is_inside;
 use crate::types::{KEEPALIVE_SECONDS, PeerStatus, PrivateKey, PublicKey};
 
@@ -124,7 +125,7 @@ impl SessionTable {
                 entry.block = peer.block;
                 if entry.configured_endpoint != peer.endpoint {
                     entry.configured_endpoint = peer.endpoint;
-                    lock(&entry.session).endpoint = peer.endpoint;
+                    entry.session.lock().endpoint = peer.endpoint;
                 }
                 self.by_key.insert(key, index);
                 index
@@ -186,7 +187,7 @@ impl SessionTable {
             Packet::PacketCookieReply(packet) => packet.receiver_idx >> 8,
             Packet::PacketData(packet) => packet.receiver_idx >> 8,
         })?;
-        let mut session = lock(&entry.session);
+        let mut session = entry.session.lock();
         let len = match session.noise.decapsulate(Some(from.ip()), datagram, out) {
             TunnResult::WriteToTunnelV4(packet, source) => {
                 entry.block.contains(&source).then_some(packet.len())
@@ -222,7 +223,7 @@ impl SessionTable {
         let mut out = [0; PACKET_BUFFER];
         let mut budget = INITIATIONS_PER_TICK;
         for entry in self.entries.values() {
-            let mut session = lock(&entry.session);
+            let mut session = entry.session.lock();
             if session.is_established() {
                 session.needs_initiation = false;
             } else {
@@ -250,7 +251,7 @@ impl SessionTable {
     pub(crate) fn status(&self) -> Vec<PeerStatus> {
         let peers = self.by_key.iter().filter_map(|(key, index)| {
             let entry = self.entries.get(index)?;
-            let (_, sent, received, ..) = lock(&entry.session).noise.stats();
+            let (_, sent, received, ..) = entry.session.lock().noise.stats();
             Some(PeerStatus {
                 key: *key,
                 has_handshake: entry.is_used.load(Ordering::Relaxed),

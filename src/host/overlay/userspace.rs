@@ -6,11 +6,12 @@
 use std::io::{self, IoSliceMut};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::os::fd::{AsFd, OwnedFd};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
+use parking_lot::RwLock;
 use quinn_udp::{RecvMeta, Transmit, UdpSocketState};
 use rustix::event::{EventfdFlags, PollFd, PollFlags, Timespec, eventfd, poll};
 use rustix::io::Errno;
@@ -18,7 +19,7 @@ use rustix::net::sockopt::{self, Ipv4PathMtuDiscovery};
 use rustix::net::{self, AddressFamily, SocketFlags, SocketType};
 use tun_rs::{DeviceBuilder, GROTable, SyncDevice, VIRTIO_NET_HDR_LEN};
 
-use crate::host::{Peers, Tunnel, lock};
+use crate::host::{Peers, Tunnel};
 use crate::sessions::{PACKET_BUFFER, SessionTable};
 use crate::types::{Config, PeerStatus, PrivateKey, TUNNEL};
 
@@ -100,18 +101,18 @@ impl Drop for UserspaceTunnel {
 
 impl Tunnel for UserspaceTunnel {
     fn set_peers(&mut self, peers: &Peers) -> io::Result<()> {
-        self.path.sessions.write().unwrap_or_else(PoisonError::into_inner).set_peers(peers);
+        self.path.sessions.write().set_peers(peers);
         self.path.tick();
         Ok(())
     }
 
     fn set_key(&mut self, key: &PrivateKey) -> io::Result<()> {
-        self.path.sessions.write().unwrap_or_else(PoisonError::into_inner).set_key(key);
+        self.path.sessions.write().set_key(key);
         Ok(())
     }
 
     fn status(&self) -> io::Result<Vec<PeerStatus>> {
-        Ok(self.path.sessions().status())
+        Ok(self.path.sessions.read().status())
     }
 
     fn is_running(&self) -> bool {
@@ -120,12 +121,8 @@ impl Tunnel for UserspaceTunnel {
 }
 
 impl DataPath {
-    fn sessions(&self) -> RwLockReadGuard<'_, SessionTable> {
-        self.sessions.read().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn tick(&self) {
-        self.sessions().tick(&|to, datagram| self.send(to, datagram));
+        self.sessions.read().tick(&|to, datagram| self.send(to, datagram));
     }
 
     fn wait(&self, source: &impl AsFd) {
@@ -178,9 +175,9 @@ impl DataPath {
                 }
             };
             // The packets of one read are segments of one flow.
-            let sessions = self.sessions();
+            let sessions = self.sessions.read();
             let Some(session) = sessions.route(&packets[0][..sizes[0]]) else { continue };
-            let mut session = lock(session);
+            let mut session = session.lock();
             let mut len = 0;
             let mut segment = 0;
             for (packet, size) in packets.iter().zip(&sizes[..count]) {
@@ -213,7 +210,7 @@ impl DataPath {
                 continue;
             }
             let [RecvMeta { addr, len, stride, .. }] = meta;
-            let sessions = self.sessions();
+            let sessions = self.sessions.read();
             let mut count = 0;
             for datagram in buffer[..len].chunks(stride.max(1)) {
                 let send = |to, reply: &[u8]| self.send(to, reply);

@@ -2,9 +2,10 @@
 //! others wait on the node.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Endpoint;
@@ -38,15 +39,13 @@ pub(super) struct TaskTimes(Arc<Mutex<Vec<(Instant, bool)>>>);
 
 impl TaskTimes {
     fn record(&self, is_end: bool) {
-        if let Ok(mut times) = self.0.lock() {
-            times.push((Instant::now(), is_end));
-        }
+        self.0.lock().push((Instant::now(), is_end));
     }
 
     /// From the end of each task to the arrival of the next one, in milliseconds. Only for tasks that
     /// follow each other.
     pub(super) fn gaps(&self) -> Vec<f64> {
-        let times = self.0.lock().map(|mut times| std::mem::take(&mut *times)).unwrap_or_default();
+        let times = std::mem::take(&mut *self.0.lock());
         let pairs = times.windows(2).filter(|pair| pair[0].1 && !pair[1].1);
         pairs.map(|pair| (pair[1].0 - pair[0].0).as_secs_f64() * 1000.0).collect()
     }

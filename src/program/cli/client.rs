@@ -9,12 +9,13 @@ pub(crate) mod socket;
 pub(crate) mod tls;
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt, TryStreamExt};
+use parking_lot::Mutex;
 use reqwest::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, RETRY_AFTER};
 use reqwest::redirect::Policy;
 use reqwest::{ClientBuilder, Method, Response, StatusCode, Url};
@@ -341,7 +342,7 @@ impl ApiClient {
         let until = Instant::now() + RETRY_TIMEOUT;
         let why = Mutex::new(String::new());
         let again = |failure: &Failure| {
-            why.lock().unwrap_or_else(PoisonError::into_inner).clone_from(&failure.message);
+            why.lock().clone_from(&failure.message);
             failure.retryable && Instant::now() < until
         };
         let mut answer = std::pin::pin!(async {
@@ -357,7 +358,7 @@ impl ApiClient {
             // Streaming and long requests report their own progress.
             () = tokio::time::sleep(SLOW_NOTICE_DELAY), if !self.quiet && call.timeout == Some(RESPONSE_TIMEOUT) => {}
         }
-        let why = why.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let why = why.lock().clone();
         note(&match why.as_str() {
             "" => "waiting for a response from the server".to_owned(),
             why => format!("retrying: {why}"),

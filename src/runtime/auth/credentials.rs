@@ -1,8 +1,9 @@
 //! The certificate of a running member and the authorities that it trusts. Renewals replace both
 //! while connections continue.
 
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
+use parking_lot::RwLock;
 use rustls::client::danger::ServerCertVerifier;
 use rustls::client::{Resumption, WebPkiServerVerifier};
 use rustls::crypto::CryptoProvider;
@@ -120,11 +121,11 @@ impl Credentials {
     /// Uses those of `other` from now on, for new connections.
     pub fn replace(&self, other: &Self) {
         let other = other.live();
-        *self.live.write().unwrap_or_else(PoisonError::into_inner) = other;
+        *self.live.write() = other;
     }
 
     fn live(&self) -> Arc<CurrentCredentials> {
-        self.live.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.live.read().clone()
     }
 
     /// The identity of this process.

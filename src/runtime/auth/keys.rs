@@ -2,9 +2,10 @@
 //! older snapshots need it.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use arc_swap::ArcSwap;
+use parking_lot::Mutex;
 use zeroize::Zeroizing;
 
 use super::join::JoinError;
@@ -119,7 +120,7 @@ impl KeyStore {
         &self,
         change: impl FnOnce(&mut Keyring) -> Result<(), KeyringError>,
     ) -> Result<(), JoinError> {
-        let _turn = self.write_lock.lock().unwrap_or_else(PoisonError::into_inner);
+        let _turn = self.write_lock.lock();
         let before = self.keyring();
         let mut keyring = (*before).clone();
         change(&mut keyring).map_err(|error| self.keyring_error(error))?;

@@ -7,12 +7,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures::Stream;
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{CertificateError, Error as TlsError};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -164,7 +165,7 @@ impl MemberConnections {
     /// Ends the connections of the members that `refused` names, and of those whose certificate
     /// `credentials` would not accept any more.
     pub fn end(&self, credentials: &Credentials, refused: impl Fn(&MemberIdentity) -> bool) {
-        let table = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let table = self.0.lock();
         for OpenConnection { identity, chain: shown, closed: over } in table.open.values() {
             let accepted =
                 || matches!(credentials.verify_peer(Some(shown)), PresentedCertificate::Member(_));
@@ -177,7 +178,7 @@ impl MemberConnections {
     /// Records a certificate that a member has presented, or was issued.
     pub fn record_certificate(&self, identity: &MemberIdentity, chain: &[CertificateDer<'_>]) {
         let Some((_, ends)) = chain.first().and_then(validity) else { return };
-        let mut table = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut table = self.0.lock();
         let newest = table.expiries.entry(identity.member.clone()).or_default();
         *newest = (identity.issue, ends).max(*newest);
     }
@@ -185,14 +186,14 @@ impl MemberConnections {
     /// When the newest certificate of each member expires, also of those that are not connected any
     /// more.
     pub fn expiries(&self) -> Vec<(MemberIdentity, Timestamp)> {
-        let table = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let table = self.0.lock();
         let all = table.expiries.clone().into_iter();
         all.map(|(member, (issue, ends))| (MemberIdentity { member, issue }, ends)).collect()
     }
 
     /// Drops the expiries of members that are not connected, unless `keep` names them.
     pub fn retain_expiries(&self, keep: impl Fn(&MemberId) -> bool) {
-        let mut table = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut table = self.0.lock();
         let ConnectionTable { open, expiries, .. } = &mut *table;
         let connected: BTreeSet<_> = open.values().map(|one| &one.identity.member).collect();
         expiries.retain(|member, _| connected.contains(member) || keep(member));
@@ -205,7 +206,7 @@ impl MemberConnections {
     ) -> ConnectionGuard {
         self.record_certificate(&identity, &shown);
         let over = CancellationToken::new();
-        let mut table = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut table = self.0.lock();
         table.last += 1;
         let number = table.last;
         table.open.insert(number, OpenConnection { identity, chain: shown, closed: over.clone() });
@@ -227,7 +228,7 @@ struct ConnectionGuard {
 
 impl Drop for ConnectionGuard {
     fn drop(&mut self) {
-        let mut table = self.connections.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut table = self.connections.0.lock();
         table.open.remove(&self.number);
     }
 }

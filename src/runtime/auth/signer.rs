@@ -4,8 +4,9 @@
 //! It signs its own at each start, so that it is valid however long the cluster was down.
 
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use rustls::pki_types::CertificateDer;
 use zeroize::Zeroizing;
 
@@ -127,22 +128,18 @@ impl Signer {
         ServerFiles::new(dir).write_signer_state(&kept)
     }
 
-    fn lock_state(&self) -> MutexGuard<'_, SignerState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn keyring(&self) -> Arc<Keyring> {
         self.keys.keyring()
     }
 
     /// The known authorities; the signing one is first.
     pub fn authorities(&self) -> Vec<access::Authority> {
-        self.lock_state().authorities.clone()
+        self.state.lock().authorities.clone()
     }
 
     /// The digest of the certificate of the authority that signs.
     pub fn fingerprint(&self) -> Digest {
-        let kept = self.lock_state();
+        let kept = self.state.lock();
         kept.authorities.first().map(|one| digest(&one.certificate)).unwrap_or_default()
     }
 
@@ -154,7 +151,7 @@ impl Signer {
         &self,
         authorities: Vec<access::Authority>,
     ) -> Result<bool, JoinError> {
-        let mut kept = self.lock_state();
+        let mut kept = self.state.lock();
         if kept.authorities == authorities || authorities.is_empty() {
             return Ok(false);
         }
@@ -186,7 +183,7 @@ impl Signer {
     /// # Errors
     /// They can't be signed.
     pub fn own_credentials(&self) -> Result<Credentials, JoinError> {
-        let issue = self.lock_state().issue;
+        let issue = self.state.lock().issue;
         let identity = MemberIdentity::new(MemberRole::Server, self.name.clone(), issue);
         self.credentials(&identity, &self.names)
     }

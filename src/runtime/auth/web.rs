@@ -2,9 +2,10 @@
 //! one from files, which is read again when they change.
 
 use std::path::Path;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use parking_lot::RwLock;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::{ClientHello, ResolvesServerCert, WebPkiClientVerifier};
@@ -141,7 +142,7 @@ impl WebCertificate {
 
     fn own(&self) -> Option<Arc<FileCertificate>> {
         let own = self.own.as_ref()?;
-        Some(own.read().unwrap_or_else(PoisonError::into_inner).clone())
+        Some(own.read().clone())
     }
 
     /// The host names in the certificate of the files.
@@ -168,7 +169,7 @@ impl WebCertificate {
             seen = now;
             match FileCertificate::read(&files) {
                 Ok(own) => {
-                    *current.write().unwrap_or_else(PoisonError::into_inner) = own;
+                    *current.write() = own;
                     tracing::info!(cert = %files.cert.display(), "reloaded the certificate");
                 }
                 Err(error) => {

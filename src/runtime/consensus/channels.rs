@@ -3,9 +3,10 @@
 
 use std::collections::BTreeMap;
 use std::error::Error;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tonic::transport::Channel;
 use tonic::{ConnectError, Request, Status};
 
@@ -56,7 +57,7 @@ impl Channels {
 
     /// A channel that connects on its first use, and reconnects when necessary.
     fn channel(&self, addr: &str, kind: ChannelKind) -> Result<Channel, CallError> {
-        let mut channels = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut channels = self.known.lock();
         let key = (addr.to_owned(), kind);
         if let Some(channel) = channels.get(&key) {
             return Ok(channel.clone());

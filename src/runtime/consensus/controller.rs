@@ -7,11 +7,12 @@
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::panic::AssertUnwindSafe;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
@@ -95,12 +96,12 @@ impl RunContext {
         let seconds = i64::try_from(at.0 / 1000).unwrap_or_default();
         metrics.controller_last_error.with_label_values(&[self.name]).set(seconds);
         let error = ControllerError { controller: self.name.to_owned(), at, message };
-        self.errors.last().insert(self.name, (Instant::now(), error));
+        self.errors.0.last.lock().insert(self.name, (Instant::now(), error));
     }
 
     /// Stops reporting the last error.
     pub fn recovered(&self) {
-        self.errors.last().remove(self.name);
+        self.errors.0.last.lock().remove(self.name);
     }
 }
 
@@ -129,12 +130,8 @@ impl ControllerErrors {
         Self(Arc::new(ErrorTable { clock, metrics, last: Mutex::default() }))
     }
 
-    fn last(&self) -> MutexGuard<'_, BTreeMap<&'static str, (Instant, ControllerError)>> {
-        self.0.last.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(super) fn recent(&self) -> Vec<ControllerError> {
-        let last = self.last();
+        let last = self.0.last.lock();
         let recent = last.values().filter(|(at, _)| at.elapsed() < ERROR_LIFETIME);
         recent.map(|(_, error)| error.clone()).collect()
     }

@@ -2,11 +2,12 @@
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver as _;
 use openraft::{Raft, RaftMetrics, ServerState};
+use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore, mpsc, oneshot, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -213,17 +214,17 @@ impl Core {
         if let Err(error) = self.log.save_identity(changed).await {
             self.fail(format!("can't save this server's identity: {error}"));
         }
-        *self.identity.lock().unwrap_or_else(PoisonError::into_inner) = changed;
+        *self.identity.lock() = changed;
         self.cluster_id.store(changed.cluster_id, Ordering::Relaxed);
     }
 
     pub(super) fn identity(&self) -> ServerIdentity {
-        *self.identity.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.identity.lock()
     }
 
     /// The time of the last message from a leader.
     pub(super) fn last_leader_contact(&self) -> Instant {
-        *self.last_leader_contact.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.last_leader_contact.lock()
     }
 
     /// Whether the leader that Raft names is reachable.
@@ -233,7 +234,7 @@ impl Core {
 
     /// Records a message from a leader.
     pub(super) fn record_leader_contact(&self) {
-        *self.last_leader_contact.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now();
+        *self.last_leader_contact.lock() = Instant::now();
     }
 
     /// Stops the server because of an error.

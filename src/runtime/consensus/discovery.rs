@@ -4,11 +4,12 @@
 //! A member that was found elsewhere is only called there; the leader changes the membership.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
 use openraft::Instant as _;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::background::{LEADERLESS_MAX, Ticker};
@@ -44,16 +45,12 @@ impl Discovery {
         Self { process_id, found: Mutex::default() }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Findings> {
-        self.found.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(super) fn foreign_addresses(&self) -> Vec<String> {
-        self.lock().foreign.clone()
+        self.found.lock().foreign.clone()
     }
 
     pub(super) fn newcomers(&self) -> Vec<Server> {
-        self.lock().newcomers.clone()
+        self.found.lock().newcomers.clone()
     }
 }
 
@@ -106,7 +103,7 @@ impl Core {
     pub(super) fn record_announcement(&self, server: &Server) {
         let membership = self.membership();
         if membership.get_node(&server.id).is_some_and(|known| known.rpc_addr != server.rpc_addr) {
-            self.discovery.lock().announced.insert(server.id, server.rpc_addr.clone());
+            self.discovery.found.lock().announced.insert(server.id, server.rpc_addr.clone());
         }
     }
 
@@ -129,7 +126,7 @@ impl Core {
         let lacks_majority = self.lacks_majority();
         let listed = all_addresses(&self.env.net, &self.config.join).await;
         let mut addresses = BTreeSet::from_iter(listed.iter().cloned());
-        let announced = std::mem::take(&mut self.discovery.lock().announced);
+        let announced = std::mem::take(&mut self.discovery.found.lock().announced);
         if lacks_majority {
             addresses.extend(announced.into_values());
             addresses.extend(members.iter().map(|member| member.rpc_addr.clone()));
@@ -154,7 +151,7 @@ impl Core {
         }
         let is_new = |server: &&Server| members.iter().all(|member| member.id != server.id);
         let servers = answers.values().filter(|one| one.cluster_id != 0).map(|one| &one.server);
-        let mut found = self.discovery.lock();
+        let mut found = self.discovery.found.lock();
         found.newcomers = servers.filter(is_new).cloned().collect();
         for addr in foreign.iter().filter(|addr| !found.foreign.contains(addr)) {
             tracing::warn!("{addr} of --join belongs to another cluster");

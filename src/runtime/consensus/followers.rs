@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::model::server::Server;
@@ -30,15 +30,15 @@ impl FollowerTracker {
     /// Sets the addresses of the members. openraft keeps using the address with which a connection
     /// was created.
     pub(super) fn set_addresses(&self, addresses: BTreeMap<u64, String>) {
-        let mut moved = self.moved.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut moved = self.moved.lock();
         moved.retain(|id, (stored, _)| addresses.get(id) == Some(stored));
-        *self.addresses.lock().unwrap_or_else(PoisonError::into_inner) = addresses;
+        *self.addresses.lock() = addresses;
     }
 
     /// Uses another address for a member until the membership changes it; none: that one again.
     /// Returns whether this is new.
     pub(super) fn set_moved(&self, member: &Server, to: Option<&str>) -> bool {
-        let mut moved = self.moved.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut moved = self.moved.lock();
         let Some(to) = to else { return moved.remove(&member.id).is_some() };
         let entry = (member.rpc_addr.clone(), to.to_owned());
         moved.insert(member.id, entry.clone()) != Some(entry)
@@ -46,38 +46,37 @@ impl FollowerTracker {
 
     /// Where a member was found, if that is not its address in the membership.
     pub(super) fn moved_to(&self, id: u64) -> Option<String> {
-        let moved = self.moved.lock().unwrap_or_else(PoisonError::into_inner);
+        let moved = self.moved.lock();
         moved.get(&id).map(|(_, to)| to.clone())
     }
 
     /// The address of a member, if it is known.
     pub(super) fn address(&self, id: u64) -> Option<String> {
-        let stored =
-            || self.addresses.lock().unwrap_or_else(PoisonError::into_inner).get(&id).cloned();
+        let stored = || self.addresses.lock().get(&id).cloned();
         self.moved_to(id).or_else(stored)
     }
 
     /// Records that a member has acknowledged entry `index` to the leader of `term`.
     pub(super) fn record_ack(&self, id: u64, term: u64, index: u64) {
-        let mut known = self.acknowledged.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.acknowledged.lock();
         let known = known.entry(id).or_insert((term, index));
         *known = (*known).max((term, index));
     }
 
     /// The last entry that a member has acknowledged to the leader of `term`; 0: none.
     pub(super) fn acknowledged(&self, id: u64, term: u64) -> u64 {
-        let known = self.acknowledged.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = self.acknowledged.lock();
         known.get(&id).filter(|(in_term, _)| *in_term == term).map_or(0, |(_, index)| *index)
     }
 
     /// Records that a follower has forwarded a write or a read.
     pub(super) fn record_caller(&self, id: u64) {
-        self.callers.lock().unwrap_or_else(PoisonError::into_inner).insert(id, Instant::now());
+        self.callers.lock().insert(id, Instant::now());
     }
 
     /// Whether a caller on a follower may wait for the commit index.
     pub(super) fn has_callers(&self, id: u64) -> bool {
-        let callers = self.callers.lock().unwrap_or_else(PoisonError::into_inner);
+        let callers = self.callers.lock();
         [id, 0].iter().filter_map(|id| callers.get(id)).any(|at| at.elapsed() < CALLER_WINDOW)
     }
 

@@ -8,11 +8,12 @@
 //! A ZooKeeper client, for example, may write 50 MB at once.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt;
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::background::Ticker;
@@ -42,7 +43,7 @@ pub struct OwnReplies(Arc<Mutex<BTreeMap<u64, oneshot::Sender<Outcome>>>>);
 
 impl OwnReplies {
     fn with<T>(&self, access: impl FnOnce(&mut BTreeMap<u64, oneshot::Sender<Outcome>>) -> T) -> T {
-        access(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        access(&mut self.0.lock())
     }
 
     fn expect(&self, id: u64) -> ExpectedReply {

@@ -5,10 +5,11 @@ use std::collections::VecDeque;
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
 use openraft::base::OptionalSend;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
+use parking_lot::RwLock;
 use tokio::sync::{mpsc, oneshot};
 
 use super::log_disk::{Completion, LoadedLog, LogDisk, LogJob, LogOp, ServerIdentity};
@@ -82,11 +83,11 @@ impl RaftLog {
     }
 
     fn read<T>(&self, inspect: impl FnOnce(&LogTail) -> T) -> T {
-        inspect(&self.tail.read().unwrap_or_else(PoisonError::into_inner))
+        inspect(&self.tail.read())
     }
 
     fn change<T>(&self, change: impl FnOnce(&mut LogTail) -> T) -> T {
-        change(&mut self.tail.write().unwrap_or_else(PoisonError::into_inner))
+        change(&mut self.tail.write())
     }
 
     async fn queue(&self, op: LogOp, done: Completion) -> io::Result<()> {

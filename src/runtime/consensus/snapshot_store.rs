@@ -6,8 +6,10 @@
 //! [`SnapshotMeta`]. A snapshot from another server has the same body and gets a new head.
 
 use std::io::{self, Read, Write};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+
+use parking_lot::Mutex;
 
 use super::directory::{Directory, DurableWrite};
 use super::types::SnapshotMeta;
@@ -121,7 +123,7 @@ impl SnapshotStore {
 
     /// The newest snapshot.
     pub fn current(&self) -> Option<(SnapshotMeta, SnapshotData)> {
-        let current = self.0.current.lock().unwrap_or_else(PoisonError::into_inner);
+        let current = self.0.current.lock();
         let (meta, name) = current.as_ref()?;
         Some((
             meta.clone(),
@@ -176,7 +178,7 @@ impl SnapshotStore {
         if data.unfinished.is_none() {
             return Ok(data);
         }
-        let mut current = self.0.current.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.0.current.lock();
         if let Some((known, name)) = &*current
             && known.last_log_id >= meta.last_log_id
         {

@@ -13,8 +13,9 @@
 //! An entry has the time of its creation, but never an earlier one than the entry before it.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
+
+use parking_lot::Mutex;
 
 use crate::clock::SharedClock;
 use crate::model::time::{Millis, Timestamp};
@@ -74,7 +75,7 @@ impl StateTime {
 
     /// The current cluster time.
     pub(super) fn now(&self) -> Timestamp {
-        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.known.lock();
         match known.as_mut() {
             Some(known) => {
                 *known = known.at(self.clock.uptime(), self.day());
@@ -101,7 +102,7 @@ impl StateTime {
 
     /// The current cluster time, if a leader has sent it since this server started.
     pub(super) fn leader_time(&self) -> Option<Timestamp> {
-        let known = *self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = *self.known.lock();
         known.filter(|known| known.is_from_leader).map(|_| self.now())
     }
 
@@ -116,7 +117,7 @@ impl StateTime {
         let micros = now.0.saturating_mul(1000);
         let at = self.clock.uptime();
         let known = Some(TimeAnchor { micros, at, is_from_leader });
-        *self.known.lock().unwrap_or_else(PoisonError::into_inner) = known;
+        *self.known.lock() = known;
     }
 
     /// Called when this server becomes the leader of a state that was last changed at `stamp`.

@@ -2,10 +2,11 @@
 //! each of which wakes the receiver; a request on an open stream arrives in one.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use futures::FutureExt;
 use futures::channel::mpsc;
+use parking_lot::Mutex;
 use tonic::transport::Channel;
 use tonic::{Status, Streaming};
 
@@ -64,7 +65,7 @@ impl StreamPool {
 
     /// Takes an idle stream that is still open, and sends `question` on it.
     fn take(&self, addr: &str, id: u64, question: &Question) -> Option<PooledStream> {
-        let mut idle = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut idle = self.0.lock();
         let lines = idle.get_mut(&(addr.to_owned(), id))?;
         while let Some(mut pooled) = lines.pop() {
             // No request is open, so the only thing to receive is the end of the stream.
@@ -77,7 +78,7 @@ impl StreamPool {
     }
 
     fn put(&self, addr: &str, id: u64, pooled: PooledStream) {
-        let mut idle = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut idle = self.0.lock();
         let lines = idle.entry((addr.to_owned(), id)).or_default();
         if lines.len() < IDLE_MAX {
             lines.push(pooled);
@@ -183,7 +184,7 @@ mod tests {
         assert_eq!((ask().await, ask().await), (0, 0));
         // Its end may be on its way still.
         let place = (addr.clone(), 1);
-        let mut pooled = lines.0.lock().unwrap().get_mut(&place).unwrap().pop().unwrap();
+        let mut pooled = lines.0.lock().get_mut(&place).unwrap().pop().unwrap();
         assert!(pooled.answers.message().await.unwrap().is_none());
         lines.put(&addr, 1, pooled);
         assert_eq!((ask().await, ask().await), (1, 1));

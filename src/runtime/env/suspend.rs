@@ -1,9 +1,9 @@
 //! Detects that the process was suspended, by a signal or with its machine. Heartbeats missed
 //! meanwhile don't count against peers.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 /// Time between two checks.
@@ -31,7 +31,7 @@ impl Default for SuspendDetector {
 impl SuspendDetector {
     /// When the process last resumed, or started. Correct only while [`Self::watch`] is polled.
     pub fn resumed_at(&self) -> Instant {
-        let mut times = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut times = self.0.lock();
         let now = Instant::now();
         let still = now.duration_since(std::mem::replace(&mut times.last, now));
         if still > CHECK_INTERVAL + SUSPEND_THRESHOLD {

@@ -6,9 +6,10 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use orch_model::share::SharedLimit;
+use parking_lot::Mutex;
 
 use super::GRID_MS;
 use super::batch::SampleBatch;
@@ -178,7 +179,7 @@ impl SeriesStore {
             return Err(SeriesError::Time(format!("are {} min old", -ahead / MINUTE)));
         }
         let span = TIERS[0].span(batch.at);
-        let mut heads = self.heads();
+        let mut heads = self.0.heads.lock();
         let open = heads.open.range((span.start, 0)..=(span.start, u32::MAX)).next_back();
         let key = open.map_or_else(|| self.unused_key(span.start), |(key, _)| *key);
         let head =
@@ -197,22 +198,15 @@ impl SeriesStore {
         keys.find(|key| !self.log(*key).exists()).unwrap_or((start, u32::MAX))
     }
 
-    fn heads(&self) -> MutexGuard<'_, HeadBlocks> {
-        self.0.heads.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn blocks(&self) -> MutexGuard<'_, [Blocks; 3]> {
-        self.0.blocks.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Why series of the current hour are dropped, if any are.
     pub fn overflow(&self) -> Option<String> {
-        self.heads().open.values().next_back()?.limits.dropped().gap(None, &QueryBudget::default())
+        let heads = self.0.heads.lock();
+        heads.open.values().next_back()?.limits.dropped().gap(None, &QueryBudget::default())
     }
 
     /// The fullest limit of the open hours, with the project that has the most series; empty: hosts.
     pub fn fullest_limit(&self) -> Option<(SharedLimit, String)> {
-        let heads = self.heads();
+        let heads = self.0.heads.lock();
         let fullest =
             heads.all().flat_map(|head| head.limits.uses()).max_by_key(|(one, _)| one.used);
         fullest.map(|(limit, project)| (limit, project.clone()))
@@ -225,12 +219,13 @@ impl SeriesStore {
     }
 
     pub fn size(&self) -> StoreSize {
-        let heads = self.heads();
+        let heads = self.0.heads.lock();
         let series = heads.open.values().next_back().map_or(0, |head| head.series.len());
         let numbers =
             heads.sample_count + heads.open.values().map(|head| head.sample_count).sum::<u64>();
         drop(heads);
-        let bytes = self.blocks().iter().flat_map(BTreeMap::values).map(|block| block.bytes).sum();
+        let bytes =
+            self.0.blocks.lock().iter().flat_map(BTreeMap::values).map(|block| block.bytes).sum();
         StoreSize { series, samples: numbers, bytes }
     }
 
@@ -252,7 +247,7 @@ impl SeriesStore {
         budget: &QueryBudget,
     ) -> Result<SeriesSet, SeriesError> {
         let (logs, first_head) = {
-            let heads = self.heads();
+            let heads = self.0.heads.lock();
             let of_time = |head: &&HeadBlock| {
                 head.span.end() > selection.from && head.span.start <= selection.to
             };
@@ -265,7 +260,7 @@ impl SeriesStore {
             self.select_recent(&log, selection, &mut recent, budget)?;
         }
         let mut found = SeriesSet::default();
-        let blocks = self.blocks().clone();
+        let blocks = self.0.blocks.lock().clone();
         let mut to = selection.to;
         // Coarse to fine, since they are found in the order of their times.
         let mut parts = Vec::new();
@@ -301,13 +296,13 @@ impl SeriesStore {
         found: &mut SeriesSet,
         budget: &QueryBudget,
     ) -> Result<(), BudgetError> {
-        let dropped = self.heads().by_log(log).map(|head| head.limits.dropped());
+        let dropped = self.0.heads.lock().by_log(log).map(|head| head.limits.dropped());
         found.gaps.extend(dropped.and_then(|dropped| dropped.gap(Some(selection), budget)));
         let mut last = None;
         loop {
             let next =
                 |head: &HeadBlock| head.labels(selection.name(), last.as_ref(), SERIES_PER_LOCK);
-            let slice = self.heads().by_log(log).map(next).unwrap_or_default();
+            let slice = self.0.heads.lock().by_log(log).map(next).unwrap_or_default();
             last = slice.last().cloned();
             if last.is_none() {
                 return Ok(());
@@ -318,7 +313,7 @@ impl SeriesStore {
                     matching.push(labels);
                 }
             }
-            let heads = self.heads();
+            let heads = self.0.heads.lock();
             let Some(head) = heads.by_log(log) else { return Ok(()) };
             for labels in matching {
                 let points = if selection.labels_only {
@@ -336,7 +331,8 @@ impl SeriesStore {
     /// Syncs the logs, seals finished hours, downsamples old blocks and removes the oldest. To be
     /// called once for each point of the grid, by one caller; may take seconds.
     pub fn tick(&self, now: i64) {
-        let logs: Vec<_> = self.heads().open.values().filter_map(HeadBlock::synced).collect();
+        let logs: Vec<_> =
+            self.0.heads.lock().open.values().filter_map(HeadBlock::synced).collect();
         let synced = logs.iter().try_for_each(fs::File::sync_data);
         let done = synced.and_then(|()| self.seal(now)).and_then(|()| self.downsample(now));
         if let Err(error) = done {
@@ -348,7 +344,7 @@ impl SeriesStore {
 
     fn seal(&self, now: i64) -> io::Result<()> {
         loop {
-            let mut heads = self.heads();
+            let mut heads = self.0.heads.lock();
             let due = heads.open.iter().find(|(_, head)| {
                 let over = now - head.span.end();
                 over > SEAL_DEADLINE_MS
@@ -361,10 +357,10 @@ impl SeriesStore {
             let sealed = self.path(0, key.0).and_then(|(key, path)| {
                 let block = head.seal(&path)?;
                 tracing::debug!(file = %path.display(), bytes = block.bytes, "wrote an hour");
-                self.blocks()[0].insert(key, Arc::new(block));
+                self.0.blocks.lock()[0].insert(key, Arc::new(block));
                 Ok(())
             });
-            let mut heads = self.heads();
+            let mut heads = self.0.heads.lock();
             heads.sealing = None;
             if sealed.is_ok() {
                 head.remove();
@@ -379,7 +375,7 @@ impl SeriesStore {
     /// A free name for a block.
     fn path(&self, kind: usize, start: i64) -> io::Result<((i64, u32), PathBuf)> {
         let dir = self.0.dir.join(TIERS[kind].dir);
-        let blocks = self.blocks();
+        let blocks = self.0.blocks.lock();
         let taken = blocks[kind].range((start, 0)..=(start, u32::MAX)).next_back();
         let number = taken.map_or(0, |((_, number), _)| number + 1);
         Ok(((start, number), dir.join(format!("{start}.{number}"))))
@@ -387,7 +383,7 @@ impl SeriesStore {
 
     fn downsample(&self, now: i64) -> io::Result<()> {
         for (kind, coarse) in TIERS.iter().enumerate().skip(1) {
-            let finer = self.blocks()[kind - 1].clone();
+            let finer = self.0.blocks.lock()[kind - 1].clone();
             let mut spans: Vec<BlockSpan> = Vec::new();
             for (start, _) in finer.keys() {
                 let span = coarse.span(*start);
@@ -398,21 +394,21 @@ impl SeriesStore {
             // The finer blocks have to be complete.
             let grace = SEAL_DEADLINE_MS * i64::try_from(kind).unwrap_or(1) + HOUR;
             for span in spans.into_iter().filter(|span| now - span.end() > grace) {
-                if self.blocks()[kind].contains_key(&(span.start, 0)) {
+                if self.0.blocks.lock()[kind].contains_key(&(span.start, 0)) {
                     continue;
                 }
                 let parts = finer.range((span.start, 0)..(span.end(), 0));
                 let parts: Vec<_> = parts.map(|(_, block)| block.clone()).collect();
                 let (key, path) = self.path(kind, span.start)?;
                 let block = downsample(&parts, &path, span)?;
-                self.blocks()[kind].insert(key, Arc::new(block));
+                self.0.blocks.lock()[kind].insert(key, Arc::new(block));
             }
         }
         Ok(())
     }
 
     fn remove_old(&self, now: i64) {
-        let mut blocks = self.blocks();
+        let mut blocks = self.0.blocks.lock();
         for (kind, blocks) in TIERS.iter().zip(blocks.iter_mut()) {
             let max_bytes = self.0.size / 8 * kind.share;
             let mut bytes: u64 = blocks.values().map(|block| block.bytes).sum();

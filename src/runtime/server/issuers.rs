@@ -5,9 +5,10 @@ mod http;
 mod logins;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use serde::Deserialize;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
@@ -142,7 +143,7 @@ impl Issuers {
     }
 
     fn cache_entry(&self, provider: &OidcProvider) -> Arc<CachedProvider> {
-        let mut all = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.cache.lock();
         // Settings of issuers that were replaced.
         if all.len() > 2 * ISSUERS_MAX {
             all.clear();
@@ -159,7 +160,7 @@ impl Issuers {
     ) -> Result<(Arc<ProviderMetadata>, bool), String> {
         let known = self.cache_entry(provider);
         let kept = |age| {
-            let published = known.published.lock().unwrap_or_else(PoisonError::into_inner).clone();
+            let published = known.published.lock().clone();
             published.filter(|(at, _)| at.elapsed() < age).map(|(_, one)| (serves(&one), one))
         };
         // A request does not wait for a fetch of keys that it does not need.
@@ -180,9 +181,7 @@ impl Issuers {
                 .map(|published| (Instant::now(), Arc::new(published)));
             *asked = Some((Instant::now(), read.as_ref().err().cloned()));
             match read {
-                Ok(new) => {
-                    *known.published.lock().unwrap_or_else(PoisonError::into_inner) = Some(new)
-                }
+                Ok(new) => *known.published.lock() = Some(new),
                 Err(why) => tracing::warn!("can't read the keys of an issuer: {why}"),
             }
         }

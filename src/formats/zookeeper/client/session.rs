@@ -2,11 +2,12 @@
 //! reconnects to another server when the connection is lost.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tokio::io::{ReadHalf, WriteHalf};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
@@ -255,7 +256,7 @@ impl SessionTask {
             ended = self.state.receive(&mut from, &in_flight, &self.shared, timeout * 2 / 3) => ended,
         };
         self.state.xid = xid;
-        let left = in_flight.into_inner().unwrap_or_else(PoisonError::into_inner);
+        let left = in_flight.into_inner();
         let ordered = left.ordered.into_iter().filter_map(|open| open.answer);
         for answer in ordered.chain(left.auth.into_iter().filter_map(|(_, answer)| answer)) {
             let _ = answer.send(Err(match &ended {
@@ -284,7 +285,7 @@ async fn send(
         match tokio::time::timeout(ping, more).await {
             Ok(0) => return DisconnectReason::SessionEnded(ClientError::Closed),
             Ok(_) => {
-                let mut in_flight = lock(in_flight);
+                let mut in_flight = in_flight.lock();
                 for request in batch.drain(..) {
                     in_flight.add(request, to, xid);
                 }
@@ -341,10 +342,6 @@ fn add_frame(to: &mut FrameWriter<WriteHalf<Connection>>, xid: i32, op: i32, bod
     });
 }
 
-fn lock(in_flight: &Mutex<InFlightRequests>) -> MutexGuard<'_, InFlightRequests> {
-    in_flight.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl SessionState {
     async fn emit(&self, event: Event) {
         // The receiver of events is optional.
@@ -358,7 +355,7 @@ impl SessionState {
         in_flight: &Mutex<InFlightRequests>,
         last_zxid: i64,
     ) {
-        let mut in_flight = lock(in_flight);
+        let mut in_flight = in_flight.lock();
         for identity in &self.identities {
             add_frame(to, XID_AUTH, Op::Auth.number(), identity);
             in_flight.auth.push_back((identity.clone(), None));
@@ -439,7 +436,7 @@ impl SessionState {
         header: &ReplyHeader,
         in_flight: &Mutex<InFlightRequests>,
     ) -> Result<(), DisconnectReason> {
-        let open = lock(in_flight).auth.pop_front();
+        let open = in_flight.lock().auth.pop_front();
         let Some((identity, answer)) = open else {
             return Err(WireError::OutOfOrder { got: XID_AUTH, expected: 0 }.into());
         };
@@ -466,7 +463,7 @@ impl SessionState {
         body: Bytes,
         in_flight: &Mutex<InFlightRequests>,
     ) -> Result<(), DisconnectReason> {
-        let open = lock(in_flight).take(header.xid)?;
+        let open = in_flight.lock().take(header.xid)?;
         let found = header.err == 0;
         let mut over = None;
         match open.effect {

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bollard::errors::Error;
@@ -19,6 +19,7 @@ use hyper::body::Incoming;
 use hyper::client::conn::http1;
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
@@ -137,20 +138,17 @@ impl Client {
 
     /// The check in `container` that was abandoned and may still run.
     pub(super) fn abandoned_check(&self, container: &str) -> Option<String> {
-        self.abandoned_checks.lock().unwrap_or_else(PoisonError::into_inner).get(container).cloned()
+        self.abandoned_checks.lock().get(container).cloned()
     }
 
     /// Records that the check `exec` was abandoned.
     pub(super) fn record_abandoned_check(&self, container: String, exec: String) {
-        self.abandoned_checks
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .insert(container, exec);
+        self.abandoned_checks.lock().insert(container, exec);
     }
 
     /// Removes the record of an abandoned check.
     pub(super) fn clear_abandoned_check(&self, container: &str) {
-        self.abandoned_checks.lock().unwrap_or_else(PoisonError::into_inner).remove(container);
+        self.abandoned_checks.lock().remove(container);
     }
 
     /// The same client with another response timeout.

@@ -2,11 +2,11 @@
 //! ends, so that the next agent can do it if this one is killed.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bollard::models::{ContainerCreateBody, ContainerSummary};
 use bollard::query_parameters::CreateContainerOptionsBuilder;
 use http::Method;
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -22,7 +22,7 @@ const LABEL_CLEANUP: &str = "orch.cleanup";
 /// The names of the containers whose session is open.
 fn active() -> MutexGuard<'static, BTreeSet<String>> {
     static ACTIVE: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
-    ACTIVE.lock().unwrap_or_else(PoisonError::into_inner)
+    ACTIVE.lock()
 }
 
 /// What is undone with the removal of a temporary container.

@@ -2,10 +2,11 @@
 //! engine, which takes far longer.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, Once, PoisonError};
+use std::sync::Once;
 
 use bollard::query_parameters::StatsOptionsBuilder;
 use futures::StreamExt as _;
+use parking_lot::Mutex;
 
 use super::cgroups;
 use super::client::Client as Engine;
@@ -30,7 +31,7 @@ impl ContainerUsage {
     }
 
     fn known(&self, handle: &str) -> Option<String> {
-        self.groups.lock().unwrap_or_else(PoisonError::into_inner).get(handle).cloned()
+        self.groups.lock().get(handle).cloned()
     }
 
     /// Measures the resource usage of these tasks.
@@ -47,7 +48,7 @@ impl ContainerUsage {
             };
             groups.extend(group.map(|group| (handle.clone(), group)));
         }
-        self.groups.lock().unwrap_or_else(PoisonError::into_inner).clone_from(&groups);
+        self.groups.lock().clone_from(&groups);
         let wanted = tasks.to_vec();
         let read = move || {
             let mut found = Vec::new();

@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::mpsc::Sender;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::task::AbortOnDropHandle;
 
@@ -57,10 +58,6 @@ impl TaskLogStore {
         Ok(Self(Arc::new(Inner { dir, commands: orders, followed: Mutex::default() })))
     }
 
-    fn followed(&self) -> MutexGuard<'_, Containers> {
-        self.0.followed.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Follows each task of the event loop, until the event loop ends.
     pub(crate) async fn run(self, events: mpsc::Sender<Event>) {
         loop {
@@ -73,7 +70,7 @@ impl TaskLogStore {
                 self.follow(view).await;
             }
             let there: BTreeSet<_> = views.iter().map(|view| &view.key).collect();
-            let known: Vec<_> = self.followed().keys().cloned().collect();
+            let known: Vec<_> = self.0.followed.lock().keys().cloned().collect();
             // Their containers were removed by others.
             for key in known.into_iter().filter(|key| !there.contains(key)) {
                 self.unfollow(key).await;
@@ -99,7 +96,7 @@ impl TaskLogStore {
             view.running && reading.as_ref().is_some_and(|reading| reading.is_finished())
         };
         let followed = |(known, reading): &(String, _)| known == handle && !is_over(reading);
-        if self.followed().get(&view.key).is_some_and(followed) {
+        if self.0.followed.lock().get(&view.key).is_some_and(followed) {
             return;
         }
         // While its container is being made, or its engine does not answer.
@@ -117,11 +114,11 @@ impl TaskLogStore {
             let orders = self.0.commands.clone();
             AbortOnDropHandle::new(tokio::spawn(read_from_engine(view, last, orders)))
         });
-        self.followed().insert(view.key.clone(), (handle.clone(), reading));
+        self.0.followed.lock().insert(view.key.clone(), (handle.clone(), reading));
     }
 
     async fn unfollow(&self, key: TaskKey) {
-        self.followed().remove(&key);
+        self.0.followed.lock().remove(&key);
         self.request(|reply| CollectorCommand::End { key, reply }).await;
     }
 

@@ -2,9 +2,10 @@
 //! for two hours.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio_util::task::AbortOnDropHandle;
 use tonic::Code;
@@ -45,10 +46,6 @@ struct SendBuffer {
 pub struct MeasurementQueue(Arc<(Mutex<SendBuffer>, Notify)>);
 
 impl MeasurementQueue {
-    fn buffer(&self) -> MutexGuard<'_, SendBuffer> {
-        self.0.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Starts the senders, which run as long as the second value lives.
     pub fn start(
         node: &NodeName,
@@ -68,7 +65,7 @@ impl MeasurementQueue {
 
     /// Whether no server stores measurements.
     pub(super) fn is_disabled(&self, servers: usize) -> bool {
-        self.buffer().disabled.iter().take(servers.clamp(1, COPIES)).all(|off| *off)
+        self.0.0.lock().disabled.iter().take(servers.clamp(1, COPIES)).all(|off| *off)
     }
 
     /// Adds measurements.
@@ -84,7 +81,7 @@ impl MeasurementQueue {
             }
             Err(error) => return tracing::warn!(%error, "measurements are lost"),
         };
-        let mut waiting = self.buffer();
+        let mut waiting = self.0.0.lock();
         waiting.bytes += packed.len();
         waiting.batches.push_back(packed);
         while waiting.batches.len() > BUFFERED_POINTS || waiting.bytes > SERIES_WAITING_BYTES_MAX {
@@ -98,7 +95,7 @@ impl MeasurementQueue {
 
     /// The first batch from this number on, with its number.
     fn next(&self, number: u64) -> Option<(u64, Arc<Vec<u8>>)> {
-        let waiting = self.buffer();
+        let waiting = self.0.0.lock();
         let number = number.max(waiting.first);
         let at = usize::try_from(number - waiting.first).ok()?;
         Some((number, waiting.batches.get(at)?.clone()))
@@ -154,7 +151,7 @@ impl MeasurementQueue {
             match answer {
                 Ok(Ok(answer)) => {
                     let off = answer.into_inner().off;
-                    if let Some(known) = self.buffer().disabled.get_mut(rank) {
+                    if let Some(known) = self.0.0.lock().disabled.get_mut(rank) {
                         *known = off;
                     }
                     *number = next + 1;

@@ -1,8 +1,9 @@
 //! Suspends the health checks of allocations while the agent has paused one of their containers.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::model::name::AllocId;
@@ -13,7 +14,7 @@ type Count = watch::Sender<usize>;
 static COUNTS: Mutex<BTreeMap<AllocId, Weak<Count>>> = Mutex::new(BTreeMap::new());
 
 pub(super) fn count_of(alloc: AllocId) -> Arc<Count> {
-    let mut counts = COUNTS.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut counts = COUNTS.lock();
     counts.retain(|_, count| count.strong_count() > 0);
     let count = counts.get(&alloc).and_then(Weak::upgrade).unwrap_or_default();
     counts.insert(alloc, Arc::downgrade(&count));

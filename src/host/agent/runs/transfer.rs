@@ -4,11 +4,12 @@
 use std::collections::BTreeMap;
 use std::io::{self, Write as _};
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures::future::join_all;
+use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_stream::wrappers::ReceiverStream;
@@ -149,17 +150,13 @@ impl TransferClient {
         Self { env, servers, timeouts: TIMEOUTS, failed_at, last_version }
     }
 
-    fn failed_at(&self) -> MutexGuard<'_, BTreeMap<String, Instant>> {
-        self.failed_at.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(super) fn server_count(&self) -> usize {
         self.servers.borrow().len()
     }
 
     fn ranked(&self, alloc: AllocId) -> Vec<String> {
         let mut servers = ranked(&alloc.to_string(), &self.servers.borrow());
-        let mut failed_at = self.failed_at();
+        let mut failed_at = self.failed_at.lock();
         failed_at.retain(|_, at| at.elapsed() < FAILURE_MEMORY);
         servers.sort_by_key(|server| failed_at.contains_key(server));
         servers
@@ -218,7 +215,7 @@ impl TransferClient {
                     Err(TransferError::Corrupt) => "checksum mismatch".to_owned(),
                     Err(TransferError::Absent { .. }) => "unknown attempt".to_owned(),
                 };
-                self.failed_at().insert(server.clone(), Instant::now());
+                self.failed_at.lock().insert(server.clone(), Instant::now());
                 failures.insert(server, why);
             }
             if copies > 0 {
@@ -304,7 +301,7 @@ impl TransferClient {
                     Err(TransferError::Absent { never_stored }) => was_never_stored |= never_stored,
                     Err(TransferError::Corrupt) => is_corrupt = true,
                     Err(TransferError::Unavailable(why)) => {
-                        self.failed_at().insert(server.clone(), Instant::now());
+                        self.failed_at.lock().insert(server.clone(), Instant::now());
                         unreachable.insert(server.clone(), why);
                     }
                 }

@@ -1,9 +1,9 @@
 //! Secrets of the containers of `orch exec --new`. Their values come with the session, since their
 //! job may have no running allocation for which to ask.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::SecretManager;
@@ -15,7 +15,7 @@ use crate::rpc::v1::SecretValues;
 /// The containers whose secrets are needed.
 pub(super) fn in_use() -> MutexGuard<'static, Vec<TaskKey>> {
     static IN_USE: Mutex<Vec<TaskKey>> = Mutex::new(Vec::new());
-    IN_USE.lock().unwrap_or_else(PoisonError::into_inner)
+    IN_USE.lock()
 }
 
 /// Keeps the secrets of a container, and renews its token, until it is dropped.

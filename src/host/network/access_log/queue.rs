@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
+use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::files::AccessLogFiles;
@@ -62,13 +63,9 @@ impl QueuedLines {
 pub(super) struct LineQueue(Arc<Mutex<QueuedLines>>);
 
 impl LineQueue {
-    fn lock(&self) -> MutexGuard<'_, QueuedLines> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Adds a line, or counts it as dropped. True if the thread has to be woken.
     pub(super) fn push(&self, project: &str, job: &str, line: &[u8]) -> bool {
-        let mut queued = self.lock();
+        let mut queued = self.0.lock();
         let bytes = queued.bytes + line.len() + 1;
         if bytes <= ACCESS_LOG_QUEUE_BYTES_MAX && line.len() < LOG_FILE_LINE_BYTES_MAX {
             queued.bytes = bytes;
@@ -87,7 +84,7 @@ impl LineQueue {
 
     /// Why the last lines of a job were not written; empty if they were.
     pub(super) fn write_error(&self, project: &str, job: &str) -> String {
-        self.lock().errors.get(&(project.to_owned(), job.to_owned())).cloned().unwrap_or_default()
+        self.0.lock().errors.get(&(project.to_owned(), job.to_owned())).cloned().unwrap_or_default()
     }
 
     pub(super) fn spawn_writer(&self, root: PathBuf) -> mpsc::Sender<WriteRequest> {
@@ -108,7 +105,7 @@ impl LineQueue {
             let dropped = self.write_to(&mut files);
             if dropped > 0 && warned_at.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
                 warned_at = Some(Instant::now());
-                let error = self.lock().errors.values().next().cloned();
+                let error = self.0.lock().errors.values().next().cloned();
                 let why = error.as_deref().unwrap_or("the disk is too slow");
                 tracing::warn!(dropped, why, "lines of the access log were dropped");
             }
@@ -123,7 +120,7 @@ impl LineQueue {
     /// stays queued.
     pub(super) fn write_to(&self, files: &mut AccessLogFiles) -> u64 {
         let batches = {
-            let mut queued = self.lock();
+            let mut queued = self.0.lock();
             queued.bytes = 0;
             queued.is_scheduled = false;
             std::mem::take(&mut queued.batches)
@@ -141,7 +138,7 @@ impl LineQueue {
                 if let Err((written, error)) = files.append(&project, &job, &text) {
                     let lost = &text[written.min(length)..length];
                     dropped += lost.split_inclusive(|byte| *byte == b'\n').count() as u64;
-                    self.lock().update(&project, &job, |batch| {
+                    self.0.lock().update(&project, &job, |batch| {
                         batch.dropped += dropped;
                         batch.dropped_at = dropped_at.or_else(|| time_of(&text));
                     });
@@ -150,7 +147,7 @@ impl LineQueue {
                 total += dropped;
             }
         }
-        self.lock().errors = errors;
+        self.0.lock().errors = errors;
         total
     }
 }

@@ -9,8 +9,8 @@ use rustix::net::{AddressFamily, SocketFlags, SocketType, bind, socket_with, soc
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpSocket, TcpStream, UdpSocket};
 
+use super::Shared;
 use super::answer::{QueryContext, QueryOutcome, answer_member};
-use super::{Shared, lock};
 use crate::limits::DNS_QUESTION_BYTES_MAX;
 use crate::udp::UdpListener;
 
@@ -30,7 +30,7 @@ pub(super) async fn run(shared: Arc<Shared>, address: SocketAddr, is_bridge: boo
     loop {
         match open(address, is_bridge) {
             Ok((udp, tcp)) => {
-                lock(&shared.listeners).insert(address, true);
+                shared.listeners.lock().insert(address, true);
                 tracing::info!(%address, "answering DNS");
                 tokio::select! {
                     () = serve_udp(&shared, Arc::new(udp)) => {}
@@ -183,7 +183,6 @@ mod tests {
     use tokio_util::sync::CancellationToken;
 
     use super::super::Dns;
-    use super::lock;
     use crate::clock::SystemClock;
     use crate::model::agent::{DnsListen, LegacyDomain};
     use crate::services::Services;
@@ -197,7 +196,7 @@ mod tests {
         let services = Services::default();
         let clock = SystemClock::shared();
         let dns = Dns::start(choice, LegacyDomain::default(), services, clock, stop.clone());
-        let is_open = || lock(&dns.0.listeners).get(&address).copied();
+        let is_open = || dns.0.listeners.lock().get(&address).copied();
         // The first attempt is over when this task has its turn again.
         tokio::task::yield_now().await;
         assert_eq!(is_open(), Some(false));

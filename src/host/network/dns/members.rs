@@ -2,12 +2,13 @@
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::names::Resolution;
-use super::{Dns, PORT, Shared, listener, lock};
+use super::{Dns, PORT, Shared, listener};
 use crate::model::agent::DnsListen;
 use crate::model::cluster_network::AddressBlock;
 use crate::model::cluster_network::topology::NodeTopology;
@@ -25,7 +26,7 @@ pub(super) struct NetworkNames {
 impl Dns {
     /// Gives service addresses to the members that are in this set at the time.
     pub fn set_service_users(&self, members: Arc<Mutex<BTreeSet<Ipv4Addr>>>) {
-        lock(&self.0.members).with_services = members;
+        self.0.members.lock().with_services = members;
     }
 
     /// Answers members from this topology, at the node's own address on cluster networks.
@@ -34,10 +35,10 @@ impl Dns {
             if all.iter().any(|at| at.ip().is_unspecified() && at.port() == PORT));
         let block = topology.as_ref().and_then(|known| known.own.block).filter(|_| !has_wildcard);
         let wanted = block.map(|block| SocketAddr::from((block.node_address(), PORT)));
-        let mut names = lock(&self.0.members);
+        let mut names = self.0.members.lock();
         names.topology = topology;
         if let Some((old, _)) = names.listener.take_if(|(at, _)| Some(*at) != wanted) {
-            lock(&self.0.listeners).remove(&old);
+            self.0.listeners.lock().remove(&old);
         }
         if let Some(address) = wanted.filter(|_| names.listener.is_none()) {
             let task = tokio::spawn(listener::run(self.0.clone(), address, true));
@@ -50,7 +51,7 @@ impl Shared {
     /// The topology, if a query comes from this node's block.
     pub(super) fn member(&self, from: IpAddr) -> Option<(Arc<NodeTopology>, Ipv4Addr)> {
         let IpAddr::V4(from) = from.to_canonical() else { return None };
-        let topology = lock(&self.members).topology.clone()?;
+        let topology = self.members.lock().topology.clone()?;
         (topology.own.block == Some(AddressBlock::of(from))).then_some((topology, from))
     }
 
@@ -65,8 +66,8 @@ impl Shared {
             let is_ours = topology.own.range.net().contains(&address);
             return is_ours.then(|| name.map_or(Resolution::Unknown, Resolution::Pointer));
         }
-        let users = lock(&self.members).with_services.clone();
-        let with_services = lock(&users).contains(&from);
+        let users = self.members.lock().with_services.clone();
+        let with_services = users.lock().contains(&from);
         let all = topology.resolve(from, &labels.join("."), with_services)?;
         Some(Resolution::Hosts(all.iter().map(ToString::to_string).collect()))
     }

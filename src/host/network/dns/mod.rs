@@ -13,8 +13,9 @@ mod upstream;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
@@ -53,10 +54,6 @@ struct Shared {
     stop: CancellationToken,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Dns {
     /// Serves until `stop`. Binding an address is retried until it succeeds.
     pub fn start(
@@ -89,7 +86,7 @@ impl Dns {
     }
 
     fn open(&self, address: SocketAddr, is_bridge: bool) {
-        if let Entry::Vacant(slot) = lock(&self.0.listeners).entry(address) {
+        if let Entry::Vacant(slot) = self.0.listeners.lock().entry(address) {
             slot.insert(false);
             tokio::spawn(listener::run(self.0.clone(), address, is_bridge));
         }
@@ -100,17 +97,17 @@ impl Dns {
         if let (DnsListen::Standard, Some(gateway)) = (&self.0.choice, bridge.gateway) {
             self.open(SocketAddr::new(gateway, PORT), true);
         }
-        *lock(&self.0.bridge) = bridge;
+        *self.0.bridge.lock() = bridge;
     }
 
     /// The address at which containers reach the server; none if they don't.
     pub fn container_address(&self) -> Option<IpAddr> {
-        let gateway = lock(&self.0.bridge).gateway?;
+        let gateway = self.0.bridge.lock().gateway?;
         let reaches = |(address, open): (&SocketAddr, &bool)| {
             let here = address.ip() == gateway || address.ip().is_unspecified();
             *open && here && address.port() == PORT
         };
-        lock(&self.0.listeners).iter().any(reaches).then_some(gateway)
+        self.0.listeners.lock().iter().any(reaches).then_some(gateway)
     }
 }
 
@@ -120,7 +117,7 @@ impl Shared {
         let from = from.to_canonical();
         from.is_loopback()
             || self.member(from).is_some()
-            || lock(&self.bridge).subnets.iter().any(|subnet| subnet.contains(from))
+            || self.bridge.lock().subnets.iter().any(|subnet| subnet.contains(from))
             || own_addresses().contains(&from)
     }
 
@@ -131,6 +128,6 @@ impl Shared {
             let ip = slot.ip();
             slot.port() == PORT && (ip == server || (ip.is_unspecified() && is_here()))
         };
-        lock(&self.listeners).keys().any(answers)
+        self.listeners.lock().keys().any(answers)
     }
 }

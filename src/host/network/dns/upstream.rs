@@ -3,17 +3,17 @@
 use std::fs;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV6};
-use std::sync::Mutex;
 use std::time::Duration;
 
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use hickory_proto::op::{Message, MessageType, Metadata, OpCode, ResponseCode};
+use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpStream, UdpSocket};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{PORT, lock};
+use super::PORT;
 
 /// The host's resolver configuration, and the one that systemd-resolved uses.
 const RESOLV_CONF: &str = "/etc/resolv.conf";
@@ -50,7 +50,7 @@ impl Upstreams {
     }
 
     fn servers(&self) -> Vec<SocketAddr> {
-        let mut known = lock(&self.0);
+        let mut known = self.0.lock();
         if let Some((_, servers)) = known.as_ref().filter(|(at, _)| at.elapsed() < RESOLV_CONF_TTL)
         {
             return servers.clone();

@@ -1,16 +1,17 @@
 //! A proxy's part in autoscaling: measures the traffic of autoscaled services, and holds requests
 //! while one starts its first replica.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex};
 
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::backend::{Backend, ReplicaPool};
 use super::counters::BOUNDS_MS;
 use super::error::ForwardError;
-use super::{Proxy, Shared, lock};
+use super::{Proxy, Shared};
 use crate::limits::{PROXY_HELD_REQUESTS_MAX, PROXY_REPORT_MS};
 use crate::model::name::JobId;
 use crate::model::proxy::ServiceTraffic;
@@ -78,7 +79,7 @@ impl Backend {
     fn traffic(&self, now: u64) -> Option<ServiceTraffic> {
         let meter = self.counts.traffic.get().filter(|_| self.exposed.autoscaled)?;
         let (times, _) = self.counts.times();
-        let mut window = lock(&meter.window);
+        let mut window = meter.window.lock();
         let last = window.get_or_insert_with(|| TrafficWindow {
             end: now.saturating_sub(PROXY_REPORT_MS),
             times: times.clone(),

@@ -4,9 +4,10 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
-use super::lock;
+use parking_lot::Mutex;
+
 use super::proxy_protocol::AddressPair;
 use crate::limits::PROXY_CALLERS_TRACKED;
 
@@ -56,7 +57,7 @@ impl CallerTable {
             IpAddr::V4(ip) => ip.is_private() || ip.is_loopback(),
             IpAddr::V6(ip) => ip.is_unique_local() || ip.is_loopback(),
         });
-        let mut all = lock(&self.0);
+        let mut all = self.0.lock();
         let choices = [
             ((source, Some(local)), PROXY_CALLERS_TRACKED),
             ((None, Some(local)), 2 * PROXY_CALLERS_TRACKED),
@@ -68,7 +69,7 @@ impl CallerTable {
     }
 
     pub(super) fn end_interval(&self) {
-        lock(&self.0).retain(|_, counts| {
+        self.0.lock().retain(|_, counts| {
             counts.closed_before = std::mem::take(&mut counts.closed);
             let is_idle = counts.open == 0 && counts.closed_before == 0;
             counts.idle_intervals = if is_idle { counts.idle_intervals + 1 } else { 0 };
@@ -77,7 +78,7 @@ impl CallerTable {
     }
 
     pub(super) fn read(&self) -> Vec<CallerMetrics> {
-        let all = lock(&self.0);
+        let all = self.0.lock();
         let used = all.iter().filter(|(_, counts)| counts.open > 0 || counts.closed_before > 0);
         let rows = used.map(|((source, to), counts)| CallerMetrics {
             source: source.map(|source| source.to_string()).unwrap_or_default(),
@@ -91,7 +92,7 @@ impl CallerTable {
 
 impl Drop for CallerGuard {
     fn drop(&mut self) {
-        if let Some(counts) = lock(&self.0.0).get_mut(&self.1) {
+        if let Some(counts) = self.0.0.lock().get_mut(&self.1) {
             counts.open -= 1;
             counts.closed = counts.closed.saturating_add(1);
         }
@@ -122,6 +123,6 @@ mod tests {
         assert_eq!(table.read().iter().map(|row| row.closed).sum::<u32>(), 200);
         (0..IDLE_INTERVALS).for_each(|_| table.end_interval());
         assert_eq!(table.read(), [row("10.0.0.2", 1, 0)]);
-        assert_eq!(lock(&table.0).len(), 1);
+        assert_eq!(table.0.lock().len(), 1);
     }
 }

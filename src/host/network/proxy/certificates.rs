@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
 use std::path::Path;
-use std::sync::{Arc, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use futures::future::BoxFuture;
+use parking_lot::RwLock;
 use rustls::ServerConfig;
 use rustls::crypto::ring;
 use rustls::pki_types::PrivateKeyDer;
@@ -84,14 +85,14 @@ impl CertResolver {
     }
 
     fn own_cert(&self, host: &str) -> Option<LoadedCert> {
-        let own = self.own.read().unwrap_or_else(PoisonError::into_inner);
+        let own = self.own.read();
         own.get(host)?.cert.as_ref().map(|(_, made)| made.clone())
     }
 
     /// Removes a host's certificate if a wildcard covers it; otherwise frees space for one, by removing
     /// the oldest of names below wildcards.
     fn evict_below_wildcards(&self, table: &RoutingTable, host: &str, is_covered: bool) {
-        let mut own = self.own.write().unwrap_or_else(PoisonError::into_inner);
+        let mut own = self.own.write();
         if is_covered {
             own.remove(host);
             return;
@@ -108,7 +109,7 @@ impl CertResolver {
 
     /// Whether a certificate has to be issued or renewed for a host.
     fn is_due(&self, host: &str) -> bool {
-        let own = self.own.read().unwrap_or_else(PoisonError::into_inner);
+        let own = self.own.read();
         own.get(host).is_none_or(|own| own.renew_at <= Instant::now())
     }
 }
@@ -307,7 +308,7 @@ impl CertStore {
                 one.names = vec![host];
                 self.put_own(one, Instant::now() + RENEW_INTERVAL);
                 let all: Vec<_> = {
-                    let own = self.known.own.read().unwrap_or_else(PoisonError::into_inner);
+                    let own = self.known.own.read();
                     own.values().filter_map(|own| Some(own.cert.as_ref()?.0.clone())).collect()
                 };
                 self.own_cache
@@ -316,7 +317,7 @@ impl CertStore {
             }
             Err(why) => {
                 tracing::warn!(host, "can't get a certificate of the cluster's authority: {why}");
-                let mut own = self.known.own.write().unwrap_or_else(PoisonError::into_inner);
+                let mut own = self.known.own.write();
                 let made = own.remove(&host).and_then(|own| own.cert);
                 own.insert(
                     host,
@@ -330,7 +331,7 @@ impl CertStore {
         match (load_cert(&one), one.names.first().cloned()) {
             (Ok(made), Some(host)) => {
                 let own = IssuedCert { cert: Some((one, made)), renew_at };
-                let mut all = self.known.own.write().unwrap_or_else(PoisonError::into_inner);
+                let mut all = self.known.own.write();
                 all.insert(host, own);
             }
             (Err(why), _) => tracing::warn!("a certificate can't be used: {why}"),
@@ -362,7 +363,7 @@ mod tests {
             for number in 0..150 {
                 all.prepare_for_client(&table, &format!("n{number}.{domain}")).await;
             }
-            assert_eq!(all.0.known.own.read().unwrap().len(), count);
+            assert_eq!(all.0.known.own.read().len(), count);
             assert!(all.0.known.own_cert(last).is_some());
         }
     }

@@ -5,15 +5,15 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use http::{HeaderMap, Response};
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::backend::Backend;
-use super::lock;
 use crate::model::checks::{AttemptCounts, ProxyCheckCounts};
 use crate::services::ServiceCatalog;
 
@@ -60,7 +60,7 @@ pub(super) struct CheckTable {
 impl CheckTable {
     /// Adds a check, unless it is known.
     pub(super) fn add(&self, (project, job): &(String, String), round: u64) {
-        lock(&self.running).entry((project.clone(), job.clone(), round)).or_default();
+        self.running.lock().entry((project.clone(), job.clone(), round)).or_default();
         self.started.notify_one();
     }
 
@@ -71,7 +71,7 @@ impl CheckTable {
         backends: impl Iterator<Item = &'b Arc<Backend>>,
     ) {
         let mut of_alloc = BTreeMap::new();
-        lock(&self.running).retain(|(project, job, round), versions| {
+        self.running.lock().retain(|(project, job, round), versions| {
             let service = known.service(project, job).filter(|one| one.check_round == *round);
             for replica in service.iter().flat_map(|service| &service.replicas) {
                 let counts = &versions[usize::from(replica.canary)];
@@ -105,12 +105,12 @@ impl CheckTable {
     }
 
     fn read(&self) -> Vec<ProxyCheckCounts> {
-        let running = lock(&self.running);
+        let running = self.running.lock();
         let all = running.iter().map(|((project, job, round), versions)| ProxyCheckCounts {
             project: project.clone(),
             job: job.clone(),
             round: *round,
-            versions: versions.each_ref().map(|counts| lock(counts).counts(Instant::now())),
+            versions: versions.each_ref().map(|counts| counts.lock().counts(Instant::now())),
         });
         all.collect()
     }
@@ -125,7 +125,7 @@ pub(super) struct CheckRecorder {
 
 impl CheckRecorder {
     fn connect(&self, to: Weak<Mutex<VersionAttempts>>) {
-        let mut counts = lock(&self.counts);
+        let mut counts = self.counts.lock();
         *counts = to;
         self.is_connected.store(true, Relaxed);
     }
@@ -135,11 +135,11 @@ impl CheckRecorder {
         if !self.is_connected.load(Relaxed) {
             return AttemptGuard(None);
         }
-        let weak = lock(&self.counts);
+        let weak = self.counts.lock();
         let counts = weak.upgrade();
         self.is_connected.store(counts.is_some(), Relaxed);
         let began = Instant::now();
-        counts.iter().for_each(|counts| *lock(counts).open.entry(began).or_default() += 1);
+        counts.iter().for_each(|counts| *counts.lock().open.entry(began).or_default() += 1);
         AttemptGuard(counts.map(|counts| (counts, began)))
     }
 }
@@ -153,7 +153,7 @@ impl AttemptGuard {
     pub(super) fn succeed(mut self) -> Option<CountedSuccess> {
         let (counts, began) = self.0.take()?;
         let micros = u32::try_from(began.elapsed().as_micros()).unwrap_or(u32::MAX);
-        lock(&counts).close(began).record(micros);
+        counts.lock().close(began).record(micros);
         Some(CountedSuccess { counts, micros, is_error: false })
     }
 
@@ -167,7 +167,7 @@ impl AttemptGuard {
     /// Counts nothing: the attempt says nothing about the replica.
     pub(super) fn discard(mut self) {
         if let Some((counts, began)) = self.0.take() {
-            lock(&counts).close(began);
+            counts.lock().close(began);
         }
     }
 }
@@ -190,7 +190,7 @@ pub(super) struct CountedSuccess {
 impl Drop for CountedSuccess {
     fn drop(&mut self) {
         if self.is_error {
-            lock(&self.counts).ended.revoke(self.micros);
+            self.counts.lock().ended.revoke(self.micros);
         }
     }
 }
@@ -198,7 +198,7 @@ impl Drop for CountedSuccess {
 impl Drop for AttemptGuard {
     fn drop(&mut self) {
         if let Some((counts, began)) = &self.0 {
-            lock(counts).close(*began).errors += 1;
+            counts.lock().close(*began).errors += 1;
         }
     }
 }
@@ -220,7 +220,7 @@ mod tests {
             recorder.begin().finish(&response.body(()).unwrap());
         }
         let hanging = recorder.begin();
-        let seen = |later| lock(&counts).counts(Instant::now() + later);
+        let seen = |later| counts.lock().counts(Instant::now() + later);
         assert_eq!((seen(Duration::ZERO).errors, seen(Duration::ZERO).total()), (3, 5));
         assert_eq!(seen(OVERDUE_AFTER).errors, 4);
         let mut late = hanging.succeed().unwrap();

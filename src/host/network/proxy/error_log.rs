@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::Mutex;
 
-use super::lock;
+use parking_lot::Mutex;
 
 const PERIOD_MS: u64 = 10_000;
 /// Lines for each status in a period: a scanner's 404s must not hide a 502.
@@ -37,7 +36,7 @@ impl ErrorLog {
 
     /// The number of errors omitted before this one; none if this one is omitted too.
     fn admit(&self, now: u64, status: u16) -> Option<u64> {
-        let mut budgets = lock(&self.0);
+        let mut budgets = self.0.lock();
         let budget = budgets.entry(status).or_default();
         if budget.period < now / PERIOD_MS {
             (budget.period, budget.lines) = (now / PERIOD_MS, 0);

@@ -1,9 +1,10 @@
 //! Starts and stops a proxy, and has the state that its threads share.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
+use parking_lot::Mutex;
 use rustix::process::{Resource, getrlimit};
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::{Instant, timeout};
@@ -53,10 +54,6 @@ pub(super) struct Shared {
     pub(super) stop: CancellationToken,
 }
 
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Proxy {
     /// Starts forwarding traffic for the services that proxies of its groups serve.
     pub fn start(
@@ -94,7 +91,7 @@ impl Proxy {
     /// Closes all ports, and waits a limited time for open connections to drain.
     pub async fn stop(&self) {
         self.0.stop.cancel();
-        lock(&self.0.listeners).clear();
+        self.0.listeners.lock().clear();
         self.0.tasks.close();
         let drain = self.0.config.timeouts.drain;
         if timeout(drain, self.0.tasks.wait()).await.is_err() {

@@ -1,17 +1,17 @@
 //! Passes informational responses such as `103 Early Hints` to HTTP/1.1 clients. hyper's server can't
 //! send them, so `timeout_stream` writes them while hyper has nothing to write.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Arc, Mutex};
 use std::task::Context;
 
 use bytes::Bytes;
 use futures::task::AtomicWaker;
 use http::{HeaderMap, Request, StatusCode};
+use parking_lot::Mutex;
 
 use super::bodies::RequestBody;
 use super::headers::remove_hop_by_hop;
-use super::lock;
 use super::timeout_stream::LastRequest;
 use crate::limits::PROXY_HEAD_BYTES_MAX;
 
@@ -46,7 +46,7 @@ impl InterimQueue {
     }
 
     pub(super) fn push(&self, status: StatusCode, mut headers: HeaderMap) {
-        let mut bytes = lock(&self.bytes);
+        let mut bytes = self.bytes.lock();
         if !self.is_open.load(Relaxed) || bytes.len() > PROXY_HEAD_BYTES_MAX {
             return;
         }
@@ -65,14 +65,14 @@ impl InterimQueue {
             return Bytes::new();
         }
         self.connection.register(cx.waker());
-        std::mem::take(&mut *lock(&self.bytes)).into()
+        std::mem::take(&mut *self.bytes.lock()).into()
     }
 
     /// Before the final response: gives the connection one turn to send what waits.
     pub(super) async fn close(&self) {
-        if !lock(&self.bytes).is_empty() {
+        if !self.bytes.lock().is_empty() {
             tokio::task::yield_now().await;
-            lock(&self.bytes).clear();
+            self.bytes.lock().clear();
         }
         self.is_open.store(false, Relaxed);
     }

@@ -2,14 +2,15 @@
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::net::{TcpListener, TcpSocket, UdpSocket};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::workers::{AcceptedConn, WorkerPool};
-use super::{Shared, lock, udp};
+use super::{Shared, udp};
 use crate::udp::UdpListener;
 
 /// Delay before binding a port again after a failure.
@@ -60,7 +61,7 @@ async fn run(
     loop {
         match listen(shared.config.address, port, kind) {
             Ok(listener) => {
-                *lock(&problem) = None;
+                *problem.lock() = None;
                 tracing::info!(port, "the proxy is listening");
                 match listener {
                     BoundSocket::Tcp(listener) => {
@@ -74,7 +75,7 @@ async fn run(
             }
             Err(error) => {
                 let why = describe_error(&error);
-                let before = lock(&problem).replace(why.clone());
+                let before = problem.lock().replace(why.clone());
                 if before.as_ref() != Some(&why) {
                     tracing::warn!(port, "the proxy can't listen, and will keep trying: {why}");
                 }

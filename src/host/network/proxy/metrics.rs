@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use super::Proxy;
 use super::backend::Backend;
 use super::callers::CallerMetrics;
 use super::counters::BOUNDS_MS;
 use super::listeners::ListenerKind;
-use super::{Proxy, lock};
 use crate::model::proxy::PortReport;
 
 /// All counts since the start.
@@ -78,13 +78,13 @@ impl Proxy {
                 table.ports.get(&port).map(|of| of.name()).unwrap_or_default()
             }
         };
-        let listeners = lock(&self.0.listeners);
+        let listeners = self.0.listeners.lock();
         let named = listeners.iter().filter(|(_, listener)| {
             matches!(listener.kind, ListenerKind::Http | ListenerKind::Https)
         });
         let named_ports: BTreeSet<u16> = named.map(|((port, _), _)| *port).collect();
         let listeners = listeners.iter().map(|((port, _), listener)| {
-            let problem = lock(&listener.problem).clone();
+            let problem = listener.problem.lock().clone();
             PortReport { port: *port, what: what(*port, listener.kind), problem }
         });
         // Ports of services that the proxy has taken for host names.

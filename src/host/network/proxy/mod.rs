@@ -50,7 +50,7 @@ pub use self::callers::CallerMetrics;
 pub use self::certificates::{Certificates, Issuer};
 pub use self::cluster::{ProxyRpcClient, UntrustedIssuer};
 pub use self::handle::Proxy;
-use self::handle::{Shared, lock};
+use self::handle::Shared;
 pub use self::metrics::{BackendMetrics, ProxyMetrics, ReplicaMetrics};
 pub use self::request_target::{TargetEscaper, path_readings};
 pub use self::response_decoder::{MalformedResponse, ResponseDecoder};

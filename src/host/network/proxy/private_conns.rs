@@ -5,13 +5,13 @@
 //! after a credential, the client's next requests go to it.
 
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 
 use http::header::{AUTHORIZATION, PROXY_AUTHENTICATE, PROXY_AUTHORIZATION, WWW_AUTHENTICATE};
 use http::{HeaderMap, HeaderValue};
+use parking_lot::Mutex;
 
 use super::backend::Backend;
-use super::lock;
 use super::replica::{Http1Conn, Replica};
 
 const SCHEMES: [&[u8]; 3] = [b"ntlm", b"negotiate", b"kerberos"];
@@ -52,20 +52,20 @@ impl PrivateConn {
 impl PrivateConns {
     /// The allocation of `backend` to which a client has one.
     pub(super) fn alloc(&self, from: IpAddr, backend: &Backend) -> Option<u64> {
-        lock(&self.0).iter().rev().filter(|idle| idle.from == from).find_map(|idle| {
+        self.0.lock().iter().rev().filter(|idle| idle.from == from).find_map(|idle| {
             Some(backend.replicas.load().all().find(|replica| idle.leads_to(replica))?.alloc)
         })
     }
 
     pub(super) fn take(&self, from: IpAddr, replica: &Arc<Replica>) -> Option<Http1Conn> {
-        let mut all = lock(&self.0);
+        let mut all = self.0.lock();
         let at = all.iter().rposition(|idle| idle.from == from && idle.leads_to(replica))?;
         Some(all.remove(at).conn)
     }
 
     /// Keeps a connection after its response has ended.
     pub(super) fn release(&self, from: IpAddr, replica: &Arc<Replica>, conn: Http1Conn) {
-        let mut all = lock(&self.0);
+        let mut all = self.0.lock();
         all.retain(|idle| {
             let is_replaced = idle.from == from && idle.leads_to(replica);
             !is_replaced && idle.replica.strong_count() > 0 && !idle.conn.is_closed()

@@ -12,7 +12,7 @@ use super::backend::{Backend, ReplicaPool};
 use super::listeners::{ListenerKind, ProxyListener};
 use super::replica::Replica;
 use super::table::RoutingTable;
-use super::{Shared, lock, workers};
+use super::{Shared, workers};
 use crate::model::expose::{ExposeSpec, Mode};
 use crate::services::{ChangedServices, Service, ServiceCatalog};
 
@@ -183,7 +183,7 @@ fn sync_listeners(shared: &Arc<Shared>, table: &RoutingTable) {
     let all = health.into_iter().chain(services).chain(named).chain(udp);
     let wanted: BTreeMap<_, _> =
         all.map(|(port, kind)| ((port, kind == ListenerKind::Udp), kind)).collect();
-    let mut listeners = lock(&shared.listeners);
+    let mut listeners = shared.listeners.lock();
     if shared.stop.is_cancelled() {
         return;
     }

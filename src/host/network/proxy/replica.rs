@@ -4,11 +4,12 @@
 use std::io;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use hyper::client::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 use super::bodies::RequestBody;
@@ -16,7 +17,6 @@ use super::checks::CheckRecorder;
 use super::connector::Connector;
 use super::counters::StatusCounters;
 use super::liveness::{ACK_TIMEOUT, STREAM_SILENCE};
-use super::lock;
 use super::pooled_conn::PooledConn;
 use crate::net::Connection;
 
@@ -164,7 +164,7 @@ impl Replica {
     ) -> io::Result<(Box<PooledConn>, Option<Instant>)> {
         if let Some(idle) = self.idle.get(thread).filter(|_| reuse < ConnReuse::New) {
             let fresh = Duration::from_millis(self.fresh_ms.load(Relaxed));
-            let idle = &mut lock(idle).conns;
+            let idle = &mut idle.lock().conns;
             // The last one is the newest.
             while let Some((mut conn, since)) =
                 idle.pop_if(|(_, since)| reuse == ConnReuse::Any || since.elapsed() <= fresh)
@@ -193,7 +193,8 @@ impl Replica {
 
     /// Returns a connection to the pool after its response has ended.
     pub(super) fn release(self: &Arc<Self>, thread: usize, conn: Box<PooledConn>) {
-        let Some(mut idle) = self.idle.get(thread).map(lock) else { return };
+        let Some(idle) = self.idle.get(thread) else { return };
+        let mut idle = idle.lock();
         if idle.conns.len() < IDLE_MAX {
             idle.conns.push((conn, Instant::now()));
         }
@@ -205,7 +206,7 @@ impl Replica {
     /// Sends no further request over it.
     pub(super) fn discard_http2_conn(&self, thread: usize, conn: &Http2Conn) {
         if let Some(bundles) = self.http2_conns.get(thread) {
-            lock(bundles).retain(|other| !Arc::ptr_eq(&other.streams, &conn.streams));
+            bundles.lock().retain(|other| !Arc::ptr_eq(&other.streams, &conn.streams));
         }
     }
 
@@ -221,7 +222,7 @@ impl Replica {
             return Err(io::ErrorKind::NotFound.into());
         };
         let free = || {
-            let mut bundles = lock(bundles);
+            let mut bundles = bundles.lock();
             bundles.retain(|bundle| !bundle.sender.is_closed());
             bundles.iter().find(|bundle| bundle.streams.load(Relaxed) < STREAMS_MAX).cloned()
         };
@@ -241,7 +242,7 @@ impl Replica {
         tokio::spawn(connection);
         let bundle = Http2Conn { sender, streams: Arc::default() };
         if is_shared {
-            lock(bundles).push(bundle.clone());
+            bundles.lock().push(bundle.clone());
         }
         Ok(bundle)
     }
@@ -252,7 +253,7 @@ async fn watch_idle(replica: Weak<Replica>, thread: usize) {
     loop {
         sleep(IDLE_CHECK_INTERVAL).await;
         let Some(replica) = replica.upgrade() else { return };
-        let mut idle = lock(&replica.idle[thread]);
+        let mut idle = replica.idle[thread].lock();
         idle.conns.retain_mut(|(conn, since)| since.elapsed() <= IDLE_TIMEOUT && conn.is_idle());
         if idle.conns.is_empty() {
             idle.is_watched = false;

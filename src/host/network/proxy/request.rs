@@ -3,12 +3,14 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use http::header::{HOST, LOCATION};
 use http::{HeaderValue, Method, Request, Response, StatusCode, Version, request};
 use hyper::body::Incoming;
+use parking_lot::Mutex;
 
+use super::Shared;
 use super::backend::Backend;
 use super::bodies::ResponseBody;
 use super::callers::CallerGuard;
@@ -18,7 +20,6 @@ use super::headers::{self, ClientOrigin};
 use super::private_conns::PrivateConns;
 use super::table::normalize_host;
 use super::timeout_stream::LastRequest;
-use super::{Shared, lock};
 use crate::model::expose::Mode;
 
 /// The path prefix of ACME HTTP-01 challenges.
@@ -142,7 +143,9 @@ fn route(
         return Err(ForwardError::AmbiguousPath);
     }
     let callers = &backend.counts.callers;
-    lock(&client.callers)
+    client
+        .callers
+        .lock()
         .entry(callers.id())
         .or_insert_with(|| callers.open((client.peer, client.local)));
     Ok((backend.clone(), host))

@@ -3,12 +3,12 @@
 
 use std::io;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, BufWriter, ReadBuf};
 
-use super::lock;
 use crate::net::Connection;
 
 /// One TLS record.
@@ -40,7 +40,7 @@ impl BatchedStream {
 
     /// Writes what it can, and wakes the task for the rest.
     pub(super) fn send(&self, cx: &mut Context<'_>) -> io::Result<()> {
-        let _ = Pin::new(&mut *lock(&self.0)).poll_flush(cx)?;
+        let _ = Pin::new(&mut *self.0.lock()).poll_flush(cx)?;
         Ok(())
     }
 }
@@ -51,7 +51,7 @@ impl AsyncRead for BatchedStream {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut *lock(&self.0)).poll_read(cx, buffer)
+        Pin::new(&mut *self.0.lock()).poll_read(cx, buffer)
     }
 }
 
@@ -69,7 +69,7 @@ impl AsyncWrite for BatchedStream {
         cx: &mut Context<'_>,
         parts: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut *lock(&self.0)).poll_write_vectored(cx, parts)
+        Pin::new(&mut *self.0.lock()).poll_write_vectored(cx, parts)
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -81,6 +81,6 @@ impl AsyncWrite for BatchedStream {
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut *lock(&self.0)).poll_shutdown(cx)
+        Pin::new(&mut *self.0.lock()).poll_shutdown(cx)
     }
 }

@@ -97,7 +97,7 @@ fn a_process_outside_the_container_gets_no_rules() {
     let other = c.at(0, 3).1;
     let process = Some(ContainerProcess { pid: resident.0.id(), redirects_dns: false });
     c.on(0, |overlay| overlay.attach(other, "02:00:00:00:01:03", process));
-    assert_eq!(*c.overlays[0].service_users().lock().unwrap(), [c.at(0, 2).1].into());
+    assert_eq!(*c.overlays[0].service_users().lock(), [c.at(0, 2).1].into());
 }
 
 #[test]

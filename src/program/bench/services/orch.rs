@@ -1,7 +1,6 @@
 //! orch's side, through the REST API.
 
-use std::sync::Mutex;
-
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::super::cluster::ClusterClient;
@@ -29,14 +28,12 @@ impl Orch {
     }
 
     pub(super) fn record_drain(&self, node: &str) {
-        if let Ok(mut drained) = self.drained.lock() {
-            *drained = Some(node.to_owned());
-        }
+        *self.drained.lock() = Some(node.to_owned());
     }
 
     /// Makes the drained node eligible again, if there is one.
     pub(super) async fn end_drain(&self) -> Result<(), BenchError> {
-        let drained = self.drained.lock().ok().and_then(|mut drained| drained.take());
+        let drained = self.drained.lock().take();
         match drained {
             Some(node) => self.cluster.make_eligible(&node).await,
             None => Ok(()),

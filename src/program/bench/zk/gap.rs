@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use serde::Serialize;
 use tokio::task::JoinSet;
 
@@ -151,7 +152,7 @@ struct AckStats {
     reconnects: AtomicU64,
     expired: AtomicU64,
     /// Duration and start of the longest gap in microseconds.
-    longest: std::sync::Mutex<(u64, u64)>,
+    longest: Mutex<(u64, u64)>,
     longest_of_one: AtomicU64,
 }
 
@@ -164,7 +165,7 @@ impl AckStats {
             failed: AtomicU64::new(0),
             reconnects: AtomicU64::new(0),
             expired: AtomicU64::new(0),
-            longest: std::sync::Mutex::new((0, 0)),
+            longest: Mutex::new((0, 0)),
             longest_of_one: AtomicU64::new(0),
         }
     }
@@ -177,7 +178,7 @@ impl AckStats {
     fn record_gap(&self, now: u64) {
         let before = self.latest.fetch_max(now, Ordering::Relaxed);
         let gap = now.saturating_sub(before);
-        let mut longest = self.longest.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let mut longest = self.longest.lock();
         if gap > longest.0 {
             *longest = (gap, before);
         }
@@ -185,7 +186,7 @@ impl AckStats {
 
     fn row(&self, target: &BenchTarget, writers: usize) -> GapRow {
         let millis = |micros: u64| micros as f64 / 1000.0;
-        let longest = *self.longest.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let longest = *self.longest.lock();
         GapRow {
             target: target.label.clone(),
             writers,

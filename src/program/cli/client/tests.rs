@@ -1,12 +1,12 @@
 //! Tests the client against servers that fail, disappear or don't speak HTTP.
 
 use std::sync::Arc;
-use std::sync::Mutex;
 
 use axum::Router;
 use axum::extract::Request;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response as Answer};
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
@@ -28,7 +28,7 @@ async fn server(
     let router = Router::new().fallback(move |request: Request| {
         let key = request.headers().get("idempotency-key");
         let key = key.and_then(|key| key.to_str().ok()).map(str::to_owned);
-        let mut seen = noted.lock().unwrap();
+        let mut seen = noted.lock();
         seen.push((format!("{} {}", request.method(), request.uri()), key));
         std::future::ready(answer(seen.len()))
     });
@@ -65,7 +65,7 @@ async fn a_write_is_repeated_under_one_key_until_there_is_a_leader() {
     let call = ApiCall::new(Method::PUT, ["variables", "a"]).body("x", "text/plain");
     let reply: Value = client(&address).json(call).await.unwrap();
     assert_eq!(reply, json!({"fine": true}));
-    let seen = seen.lock().unwrap();
+    let seen = seen.lock();
     assert_eq!(seen.len(), 4);
     let key = seen[0].1.clone().unwrap();
     assert_eq!(key.len(), 32);
@@ -82,7 +82,7 @@ async fn the_next_server_is_tried_and_remembered() {
         let reply: Value = client.json(ApiCall::get(["jobs"])).await.unwrap();
         assert_eq!(reply, json!(1));
     }
-    assert_eq!(seen.lock().unwrap().len(), 2);
+    assert_eq!(seen.lock().len(), 2);
     assert!(client.servers_in_turn().next().unwrap().url.as_str().contains(&address));
 }
 
@@ -114,7 +114,7 @@ async fn an_error_says_what_and_ends_with_its_code() {
     assert_eq!(failures[2].details, "2:3: imag: no\n");
     assert!(failures[3].message.contains("500"), "{}", failures[3]);
     // None of these gets better by asking again.
-    assert_eq!(seen.lock().unwrap().len(), 4);
+    assert_eq!(seen.lock().len(), 4);
 }
 
 #[tokio::test]
@@ -129,7 +129,7 @@ async fn all_pages_are_one_list() {
     .await;
     let rows: Vec<u32> = client(&address).list(ApiCall::get(["jobs"])).await.unwrap();
     assert_eq!(rows, [1, 2, 3]);
-    assert!(seen.lock().unwrap()[1].0.ends_with("cursor=a+b"), "{seen:?}");
+    assert!(seen.lock()[1].0.ends_with("cursor=a+b"), "{seen:?}");
 }
 
 #[test]

@@ -1,9 +1,10 @@
 //! The client certificate for a receiver of the audit log.
 
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use rustls::SignatureScheme;
 use rustls::client::ResolvesClientCert;
 use rustls::sign::CertifiedKey;
@@ -31,7 +32,7 @@ impl ClientCertificate {
     /// Reads the files again. While they are being renewed they may not fit together.
     pub(super) fn current(&self) -> Option<Arc<CertifiedKey>> {
         let read = pair(self.files.as_ref()?);
-        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.last.lock();
         if let Ok(read) = read {
             *last = Some(Arc::new(read));
         }

@@ -1,8 +1,8 @@
 //! Sends rows to a webhook, as lines of JSON.
 
 use std::io;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::Mutex;
 use rustls::ClientConfig;
 use tokio::time::Instant;
 
@@ -33,10 +33,6 @@ impl WebhookReceiver {
         let client = EgressClient::new(&env.egress, rules);
         Self { client, url, token, clock: env.clock.clone(), not_before: Mutex::default() }
     }
-
-    fn lock(&self) -> MutexGuard<'_, Option<Instant>> {
-        self.not_before.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl AuditReceiver for WebhookReceiver {
@@ -44,7 +40,7 @@ impl AuditReceiver for WebhookReceiver {
     const CONTROLLER: &'static str = "audit-webhook";
 
     fn not_before(&self) -> Option<Instant> {
-        self.lock().take()
+        self.not_before.lock().take()
     }
 
     async fn send(&self, rows: &[String]) -> io::Result<()> {
@@ -60,7 +56,7 @@ impl AuditReceiver for WebhookReceiver {
         }
         let asked = response.headers().get(RETRY_AFTER).and_then(|one| one.to_str().ok());
         if let Some(pause) = asked.and_then(|text| parse_retry_after(text, self.clock.now())) {
-            *self.lock() =
+            *self.not_before.lock() =
                 Some(Instant::now() + pause.min(Millis(RETRY_AFTER_MS_MAX)).as_duration());
         }
         Err(io::Error::other(format!("it answered {status}")))

@@ -4,10 +4,11 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
@@ -88,13 +89,13 @@ impl CachingResolver {
 
     /// The addresses last found for `addr`; empty if it was never resolved.
     pub(super) fn cached(&self, addr: &str) -> Vec<SocketAddr> {
-        let known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = self.known.lock();
         known.get(addr).map(|host| host.addresses.clone()).unwrap_or_default()
     }
 
     /// The cached addresses, and the receiver of a new lookup.
     fn start_lookup(&self, addr: &str) -> (Vec<SocketAddr>, Outcome) {
-        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.known.lock();
         if known.len() >= HOSTS_CACHED_MAX && !known.contains_key(addr) {
             known.retain(|_, host| host.in_flight.is_some());
         }
@@ -118,7 +119,7 @@ impl CachingResolver {
     }
 
     fn finish_lookup(&self, addr: &str, addresses: Option<&Vec<SocketAddr>>) {
-        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.known.lock();
         let Some(host) = known.get_mut(addr) else { return };
         host.in_flight = None;
         match addresses {
@@ -211,6 +212,6 @@ mod tests {
         for host in 0..HOSTS_CACHED_MAX + 10 {
             names.resolve(&format!("s{host}:1"), LONG).await.unwrap();
         }
-        assert!(names.known.lock().unwrap().len() <= HOSTS_CACHED_MAX);
+        assert!(names.known.lock().len() <= HOSTS_CACHED_MAX);
     }
 }

@@ -5,8 +5,9 @@ mod process;
 
 use std::collections::BTreeSet;
 use std::ops::Deref;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
+use parking_lot::RwLock;
 use prometheus::proto::MetricType;
 use prometheus::{
     Encoder, GaugeVec, Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge, IntGaugeVec,
@@ -420,12 +421,12 @@ impl Metrics {
     /// many series. The first callers keep theirs, since a counter must not vanish when others become
     /// busier.
     pub fn count_caller(&self, caller: &str, route: &str) {
-        let known = self.api_callers.read().unwrap_or_else(PoisonError::into_inner);
+        let known = self.api_callers.read();
         let is_known = known.contains(caller);
         let is_full = known.len() >= API_CALLERS_COUNTED_MAX;
         drop(known);
         if !is_known && !is_full {
-            let mut known = self.api_callers.write().unwrap_or_else(PoisonError::into_inner);
+            let mut known = self.api_callers.write();
             known.insert(caller.to_owned());
         }
         // In parentheses, which no token's name has.

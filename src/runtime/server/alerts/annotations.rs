@@ -2,7 +2,9 @@
 //! last change of state, since values change too often for the log.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use crate::model::alert::{Alert, AlertId, LabelSet};
 use crate::model::time::Timestamp;
@@ -18,7 +20,7 @@ pub struct LatestAnnotations(Arc<Mutex<Annotations>>);
 impl LatestAnnotations {
     /// Adds those of an evaluation, and drops those of alerts that have ended.
     pub(super) fn update(&self, state: &State, evaluated: Vec<Alert>) {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock();
         for alert in evaluated {
             all.insert(alert.id, (alert.firing_since, alert.annotations));
         }
@@ -29,7 +31,7 @@ impl LatestAnnotations {
 
     /// Replaces those of an alert, if there are newer ones.
     pub(crate) fn apply(&self, alert: &mut Arc<Alert>) {
-        let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let all = self.0.lock();
         if let Some((_, latest)) = all.get(&alert.id).filter(|one| one.0 == alert.firing_since) {
             Arc::make_mut(alert).annotations.clone_from(latest);
         }

@@ -4,11 +4,12 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, BufWriter, Write as _};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{StreamExt as _, stream};
 use orch_git::{AllowedSigners, Checkout, GitError, ObjectId};
+use parking_lot::Mutex;
 use tokio::time::timeout;
 use tonic::{Code, Status};
 
@@ -32,7 +33,7 @@ pub(super) struct CheckoutLocks(Mutex<BTreeMap<SourceId, Arc<tokio::sync::Mutex<
 
 impl CheckoutLocks {
     fn of(&self, source: &SourceId) -> Arc<tokio::sync::Mutex<()>> {
-        let mut locks = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut locks = self.0.lock();
         locks.retain(|_, lock| Arc::strong_count(lock) > 1);
         locks.entry(source.clone()).or_default().clone()
     }

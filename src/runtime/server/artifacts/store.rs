@@ -7,9 +7,9 @@ use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
+use parking_lot::Mutex;
 use tempfile::NamedTempFile;
 use tokio::sync::Notify;
 use tonic::{Code, Status};
@@ -131,13 +131,9 @@ impl LocalFileStore {
         self.dir.join(dir_of(&id.run)).join(format!("{}.{}{suffix}", id.alloc, id.kind))
     }
 
-    fn lock(&self) -> MutexGuard<'_, ()> {
-        self.names.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Opens a copy, without verifying its checksum.
     pub(super) fn open(&self, id: &FileId) -> Result<OpenFile, Status> {
-        let _names = self.lock();
+        let _names = self.names.lock();
         self.open_locked(id)
     }
 
@@ -170,7 +166,7 @@ impl LocalFileStore {
     /// reader.
     #[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
     pub(super) fn mark_corrupt(&self, id: &FileId, copy: &OpenFile) -> Status {
-        let _names = self.lock();
+        let _names = self.names.lock();
         let current = fs::metadata(self.path(id, "")).ok().zip(copy.file.metadata().ok());
         let is_current = current.is_some_and(|(named, open)| named.ino() == open.ino());
         // Without a checksum, nothing would show that this server had the file.
@@ -230,7 +226,7 @@ impl LocalFileStore {
             record.write_all(format!("{checksum} {size} {}\n", header.version).as_bytes())?;
             data.as_file().sync_all()?;
             record.as_file().sync_all()?;
-            let names = self.lock();
+            let names = self.names.lock();
             if self.open_locked(id).is_ok_and(|copy| copy.header.version > header.version) {
                 return Ok(());
             }

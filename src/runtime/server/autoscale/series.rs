@@ -3,10 +3,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::stream::{FuturesUnordered, StreamExt};
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
 use crate::alerts::RuleSource as _;
@@ -70,10 +71,6 @@ impl SeriesInputs {
         Self { consensus, history, latest: Arc::default() }
     }
 
-    fn latest(&self) -> MutexGuard<'_, LatestResults> {
-        self.latest.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn specs(&self) -> Vec<Arc<JobSpec>> {
         let state = self.consensus.views().borrow().state.clone();
         state.autoscaled().map(|(_, job)| job.spec().clone()).collect()
@@ -84,7 +81,7 @@ impl SeriesInputs {
     }
 
     pub(super) fn add_to(&self, inputs: &mut ScalingInputs, state: &State) {
-        let mut latest = self.latest();
+        let mut latest = self.latest.lock();
         latest.queries.retain(|id, (at, expr, _)| {
             at.elapsed() < QUERY_TTL
                 && state.job(id).and_then(|job| query_of(job.spec())) == Some(expr.as_str())
@@ -100,7 +97,7 @@ impl SeriesInputs {
 
     /// The error of the first query that fails, with the number of others.
     pub(super) fn failure(&self) -> Option<String> {
-        let latest = self.latest();
+        let latest = self.latest.lock();
         let mut failed =
             latest.queries.iter().filter_map(|(id, one)| Some((id, one.2.as_ref().err()?)));
         let (id, error) = failed.next()?;
@@ -150,7 +147,7 @@ impl SeriesInputs {
                 .await?;
             let outcome = found
                 .map(|(mut all, gap)| all.pop_last().map(|(_, value)| Measured::new(value, gap)));
-            self.latest().queries.insert(id, (Instant::now(), expr, outcome));
+            self.latest.lock().queries.insert(id, (Instant::now(), expr, outcome));
         }
         Ok(project)
     }
@@ -218,7 +215,7 @@ impl SeriesInputs {
                     replicas = replicas.max(predicted);
                     kept.insert(key, past);
                 }
-                self.latest().predicted.insert(id, (Instant::now(), replicas));
+                self.latest.lock().predicted.insert(id, (Instant::now(), replicas));
             }
             // Releases the memory of the last result.
             drop(reader);

@@ -4,9 +4,10 @@
 //! a request.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::limits::PROXIES_MAX;
@@ -25,7 +26,7 @@ pub(crate) struct CheckCountStore(Arc<Mutex<CountsByProxy>>);
 
 impl CheckCountStore {
     pub(crate) fn put(&self, proxy: String, counts: Vec<ProxyCheckCounts>) {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock();
         all.remove(&proxy);
         if all.len() >= PROXIES_MAX {
             all.retain(|_, (at, _)| at.elapsed() < FRESH);
@@ -42,7 +43,7 @@ impl CheckCountStore {
         round: u64,
         mut expected: Vec<String>,
     ) -> Measured<[AttemptCounts; 2]> {
-        let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let all = self.0.lock();
         let mut sums = <[AttemptCounts; 2]>::default();
         let is_own = |one: &&ProxyCheckCounts| {
             one.round == round && one.project == id.project.as_str() && one.job == id.name.as_str()

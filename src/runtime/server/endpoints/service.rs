@@ -5,10 +5,11 @@
 
 use std::collections::BTreeSet;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::Stream;
+use parking_lot::Mutex;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::{broadcast, watch};
 use tokio::time::Instant;
@@ -61,7 +62,7 @@ impl EndpointService {
 
     /// Subscribes to changes, and starts the task that computes them if it is not running.
     fn subscribe(&self) -> broadcast::Receiver<ServicesUpdate> {
-        let mut running = self.updates.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut running = self.updates.lock();
         if let Some(updates) = &*running {
             return updates.subscribe();
         }
@@ -111,7 +112,7 @@ impl EndpointService {
             not_before = Instant::now() + (begin.elapsed() * PAUSE_FACTOR).min(LONGEST_PAUSE);
             let messages = self.with_servers(messages);
             let gone = messages.into_iter().any(|message| sender.send(message.into()).is_err());
-            let mut running = self.updates.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut running = self.updates.lock();
             if gone || sender.receiver_count() == 0 {
                 // No subscriber can be added meanwhile.
                 *running = None;
@@ -119,7 +120,7 @@ impl EndpointService {
             }
         }
         // Ends all streams.
-        *self.updates.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        *self.updates.lock() = None;
     }
 
     /// Adds the addresses of all servers to the last message.
@@ -145,7 +146,7 @@ impl EndpointService {
         if known && !leadership.ready {
             return None;
         }
-        let mut all = self.all.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.all.lock();
         if let Some((position, messages)) = &*all
             && state.events_after(*position).is_ok()
             && *position <= state.last_event()
@@ -161,7 +162,7 @@ impl EndpointService {
             let cached = self.all.clone();
             tokio::spawn(async move {
                 tokio::time::sleep(LISTING_KEPT).await;
-                *cached.lock().unwrap_or_else(PoisonError::into_inner) = None;
+                *cached.lock() = None;
             });
         }
         Some((messages, state.last_event()))

@@ -8,7 +8,7 @@
 //! AD FS refuses its own tokens there. Likewise, each way to send the client's secret is tried,
 //! since discovery does not show which one a client is registered for.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use base64::Engine as _;
@@ -288,7 +288,7 @@ impl OidcClient<'_> {
         let discovery = &self.metadata().await?.discovery;
         let url = endpoint(discovery.token_endpoint.as_ref(), "token_endpoint");
         let url = url.map_err(LoginError::Unreachable)?;
-        let accepted = || self.known.accepted.lock().unwrap_or_else(PoisonError::into_inner);
+        let accepted = || self.known.accepted.lock();
         let basic = discovery.supports_auth("client_secret_basic").unwrap_or(true);
         let usual = if basic { ClientAuth::Basic } else { ClientAuth::Post };
         let first = accepted().unwrap_or(usual);

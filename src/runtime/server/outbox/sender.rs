@@ -1,9 +1,9 @@
 //! One attempt to deliver a message to an address that a user has given.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 
@@ -56,7 +56,7 @@ impl OutboxSender {
 
     /// Sends nothing to a URL for a time.
     pub(crate) fn pause(&self, url: &str, time: Duration) {
-        let mut pauses = self.pauses.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pauses = self.pauses.lock();
         let now = Instant::now();
         pauses.retain(|_, until| *until > now);
         let until = pauses.entry(url.to_owned()).or_insert(now);
@@ -65,7 +65,7 @@ impl OutboxSender {
 
     /// What is left of that time.
     pub(crate) fn paused_for(&self, url: &str) -> Option<Duration> {
-        let pauses = self.pauses.lock().unwrap_or_else(PoisonError::into_inner);
+        let pauses = self.pauses.lock();
         pauses.get(url)?.checked_duration_since(Instant::now()).filter(|left| !left.is_zero())
     }
 

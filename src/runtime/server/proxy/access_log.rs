@@ -4,10 +4,11 @@
 //! A stream carries one query at a time.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::SinkExt;
+use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -30,13 +31,9 @@ struct LoggingProxy {
 pub struct AccessLogStreams(Arc<Mutex<BTreeMap<String, LoggingProxy>>>);
 
 impl AccessLogStreams {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, LoggingProxy>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Their names, including those that have lost contact recently.
     pub fn proxies(&self) -> Vec<String> {
-        let mut proxies = self.lock();
+        let mut proxies = self.0.lock();
         let kept = Duration::from_millis(ACCESS_LOG_PROXY_KEPT_MS);
         proxies.retain(|_, proxy| proxy.seen_at.elapsed() < kept);
         proxies.keys().cloned().collect()
@@ -44,7 +41,7 @@ impl AccessLogStreams {
 
     /// Records that a proxy has an access log, and its stream if that is new.
     pub(super) fn register(&self, name: &str, queries: Option<QuerySender>) {
-        let mut proxies = self.lock();
+        let mut proxies = self.0.lock();
         let before = proxies.remove(name).and_then(|proxy| proxy.queries);
         if proxies.len() < PROXIES_MAX {
             let proxy = LoggingProxy { seen_at: Instant::now(), queries: queries.or(before) };
@@ -84,7 +81,7 @@ impl AccessLogStreams {
     /// # Errors
     /// A sentence that names the proxy, if it does not answer or can't read its log.
     pub async fn page(&self, proxy: &str, query: AccessLogQuery) -> Result<AccessLogPage, String> {
-        let queries = self.lock().get(proxy).and_then(|known| known.queries.clone());
+        let queries = self.0.lock().get(proxy).and_then(|known| known.queries.clone());
         let answer = async move {
             let (reply, page) = oneshot::channel::<AccessLogPage>();
             queries?.send((query, reply)).await.ok()?;

@@ -3,10 +3,11 @@
 
 use std::collections::{BTreeSet, VecDeque};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures::Stream;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
@@ -83,7 +84,7 @@ impl HostCertificates {
 
     /// The leader watch that all streams share.
     fn leader_watch(&self) -> Arc<LeaderWatch> {
-        let mut shared = self.leader_watch.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut shared = self.leader_watch.lock();
         if let Some(link) = shared.upgrade().filter(|link| !link.lost.is_cancelled()) {
             return link;
         }

@@ -2,10 +2,11 @@
 //! report, are lost or have left.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
@@ -37,12 +38,8 @@ pub struct ProxyReports {
 }
 
 impl ProxyReports {
-    fn lock(&self) -> MutexGuard<'_, LatestReports> {
-        self.latest.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn recent(&self) -> MutexGuard<'_, LatestReports> {
-        let mut reports = self.lock();
+        let mut reports = self.latest.lock();
         reports.retain(|_, (at, _)| at.elapsed() < LOST_AFTER);
         reports
     }
@@ -73,7 +70,7 @@ impl ProxyReports {
     }
 
     pub(super) fn put(&self, name: NodeName, report: ProxyStatus) {
-        let mut reports = self.lock();
+        let mut reports = self.latest.lock();
         let is_accepted = match reports.get(&name) {
             // A report may be overtaken by the last one.
             Some((_, known)) => !known.has_left || known.started_at != report.started_at,

@@ -2,15 +2,16 @@
 //! project; the state checks that project's grant.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 
-use super::queues::{OpQueues, lock, no_reply};
+use super::queues::{OpQueues, no_reply};
 use super::refusals::RefusalCounter;
 use super::timers::TopicTimers;
 use super::waiters::{PullClaim, TopicWatcher, WaitGroup, WaitGroups};
@@ -309,7 +310,7 @@ impl Broker {
         let key = (topic.clone(), id.clone());
         let leased = self.lease_after(&key, pull).await;
         let state = self.state();
-        let mut all = lock(&self.last_pulls);
+        let mut all = self.last_pulls.lock();
         if !all.contains_key(&key) {
             all.retain(|(topic, id), _| state.topics().subscription(topic, id).is_ok());
         }
@@ -331,7 +332,7 @@ impl Broker {
         pull: Pull,
     ) -> Result<Vec<Delivery>, TopicError> {
         let deliveries = self.lease(topic, id, pull).await?;
-        let last = lock(&self.last_pulls).get(key).copied().unwrap_or_default();
+        let last = self.last_pulls.lock().get(key).copied().unwrap_or_default();
         let Some(first) = deliveries.first().filter(|_| !last.has_succeeded) else {
             return Ok(deliveries);
         };

@@ -5,8 +5,9 @@
 //! turns. So only a few milliseconds of work on messages are ever ahead of another request.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use super::refusals::RefusalCounter;
@@ -51,10 +52,6 @@ pub(super) struct OpQueues {
     queues: Mutex<BTreeMap<QueueKey, Weak<OpQueue>>>,
 }
 
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 pub(super) fn no_reply() -> TopicError {
     TopicErrorKind::Unknown.error("the outcome is unknown: no reply from the log")
 }
@@ -72,7 +69,7 @@ fn topic_error(error: &ProposeError) -> TopicError {
 impl OpQueue {
     /// Returns whether a task has to be started.
     fn push(&self, op: QueuedOp) -> bool {
-        let mut ops = lock(&self.ops);
+        let mut ops = self.ops.lock();
         let was_idle = ops.is_none();
         ops.get_or_insert_default().push_back(op);
         was_idle
@@ -80,7 +77,7 @@ impl OpQueue {
 
     /// Fills up a batch. If that stays empty, the task has to end.
     fn fill(&self, batch: &mut Vec<QueuedOp>) {
-        let mut ops = lock(&self.ops);
+        let mut ops = self.ops.lock();
         let mut bytes: usize = batch.iter().map(|one| one.bytes.num_permits()).sum();
         while batch.len() < TOPIC_BATCH_MAX && bytes < TOPIC_BATCH_BYTES_MAX {
             let Some(next) = ops.as_mut().and_then(VecDeque::pop_front) else { break };
@@ -104,7 +101,7 @@ impl OpQueues {
     }
 
     fn queue(&self, key: QueueKey) -> Arc<OpQueue> {
-        let mut queues = lock(&self.queues);
+        let mut queues = self.queues.lock();
         if let Some(queue) = queues.get(&key).and_then(Weak::upgrade) {
             return queue;
         }
@@ -167,7 +164,7 @@ impl OpQueues {
                 self.fail(&by, op, &error);
             }
             // Those behind them must not overtake them, nor each wait for a timeout of their own.
-            let waiting = lock(&queue.ops).replace(VecDeque::new());
+            let waiting = queue.ops.lock().replace(VecDeque::new());
             let error = TopicErrorKind::Unavailable
                 .error(format!("not sent, since an earlier request failed: {error}"));
             for op in waiting.into_iter().flatten() {

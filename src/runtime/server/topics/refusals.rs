@@ -2,10 +2,11 @@
 //! their topic's count as soon as there is a leader. A publisher may not wait for an answer.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
-use super::queues::lock;
+use parking_lot::Mutex;
+
 use crate::consensus::{Consensus, ProposeError};
 use crate::limits::TOPIC_TEXT_BYTES_MAX;
 use crate::model::name::ProjectName;
@@ -38,7 +39,7 @@ impl RefusalCounter {
         {
             return;
         }
-        let mut unreported = lock(&self.unreported);
+        let mut unreported = self.unreported.lock();
         let entry = unreported.entry((by.clone(), topic.clone())).or_insert_with_key(|key| {
             tokio::spawn(self.clone().report(key.clone()));
             Default::default()
@@ -48,7 +49,7 @@ impl RefusalCounter {
 
     /// What is left after so many were reported. With nothing, the entry is removed.
     fn remaining(&self, key: &RefusalKey, reported: u64) -> Option<(u64, String)> {
-        let mut unreported = lock(&self.unreported);
+        let mut unreported = self.unreported.lock();
         let (count, reason) = unreported.remove(key).filter(|(count, _)| *count > reported)?;
         unreported.insert(key.clone(), (count - reported, reason.clone()));
         Some((count - reported, reason))

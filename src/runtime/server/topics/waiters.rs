@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use super::queues::lock;
 use crate::consensus::Consensus;
 use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope};
 use crate::model::topic::{SubscriptionId, TopicId};
@@ -55,7 +55,7 @@ impl WaitGroups {
         topic: &TopicId,
         subscription: Option<&SubscriptionId>,
     ) -> Arc<WaitGroup> {
-        let mut groups = lock(&self.0);
+        let mut groups = self.0.lock();
         let slot = groups.entry((topic.clone(), subscription.cloned())).or_default();
         slot.upgrade().unwrap_or_else(|| {
             let changed = watch::Sender::new(());
@@ -67,7 +67,7 @@ impl WaitGroups {
     }
 
     fn wake(&self, old: &TopicTable, new: &TopicTable) {
-        lock(&self.0).retain(|(id, _), group| {
+        self.0.lock().retain(|(id, _), group| {
             let Some(group) = group.upgrade() else { return false };
             if old.get(id).zip(new.get(id)).is_none_or(|(old, new)| !Arc::ptr_eq(old, new)) {
                 group.changed.send_replace(());

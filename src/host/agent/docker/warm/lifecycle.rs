@@ -117,7 +117,7 @@ impl Docker {
         let reset = move || pool.detach(&attempt, result).map(|()| dir.reset().is_ok());
         let is_clean = blocking(reset).await?;
         let surplus =
-            if is_clean { self.warm.state().put(container, key) } else { Some(container) };
+            if is_clean { self.warm.state.lock().put(container, key) } else { Some(container) };
         match surplus {
             Some(container) => self.discard_warm(&container.name).await,
             None => Ok(()),
@@ -127,18 +127,18 @@ impl Docker {
     /// Removes an attempt, and its container unless a later step has used it. So none outlasts its
     /// job or project.
     pub(crate) async fn remove_warm(&self, attempt: Arc<WarmAttempt>) -> Result<(), RuntimeError> {
-        let was_last = self.warm.state().take_of(&attempt.key).is_some();
+        let was_last = self.warm.state.lock().take_of(&attempt.key).is_some();
         if was_last || attempt.result.get().is_none() {
             self.discard_warm(&attempt.container.name).await?;
         }
-        self.warm.state().attempts.remove(&attempt.key);
+        self.warm.state.lock().attempts.remove(&attempt.key);
         let _ = tokio::fs::remove_dir_all(self.warm.attempt_dir(&attempt.key)).await;
         Ok(())
     }
 
     /// Removes a container and its directory. After a failure, the next listing tries again.
     pub(super) async fn discard_warm(&self, name: &str) -> Result<(), RuntimeError> {
-        self.warm.state().names.remove(name);
+        self.warm.state.lock().names.remove(name);
         match create::remove(&self.engine, name, true).await {
             Ok(()) | Err(RuntimeError::NotFound(_)) => {}
             Err(error) => return Err(error),
@@ -161,8 +161,8 @@ impl Docker {
         for entry in std::fs::read_dir(self.warm.containers_dir()).into_iter().flatten().flatten() {
             found.extend(entry.file_name().into_string().ok());
         }
-        self.warm.state().expire(Instant::now());
-        found.retain(|name| !self.warm.state().names.contains(name));
+        self.warm.state.lock().expire(Instant::now());
+        found.retain(|name| !self.warm.state.lock().names.contains(name));
         for name in found {
             if let Err(error) = self.discard_warm(&name).await {
                 tracing::warn!(name, %error, "can't remove a warm container");

@@ -5,11 +5,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use std::{fs, io};
 
 use bollard::models::ContainerCreateBody;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 
@@ -133,7 +134,7 @@ impl PoolState {
 #[derive(Debug)]
 pub(crate) struct WarmPool {
     dir: PathBuf,
-    state: Mutex<PoolState>,
+    pub(super) state: Mutex<PoolState>,
 }
 
 pub(super) fn now() -> Timestamp {
@@ -146,7 +147,7 @@ impl WarmPool {
     pub(crate) fn of(data_dir: &Path) -> Arc<Self> {
         static POOLS: Mutex<Vec<Arc<WarmPool>>> = Mutex::new(Vec::new());
         let dir = std::path::absolute(data_dir).unwrap_or_else(|_| data_dir.into()).join("warm");
-        let mut pools = POOLS.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pools = POOLS.lock();
         if let Some(pool) = pools.iter().find(|pool| pool.dir == dir) {
             return pool.clone();
         }
@@ -165,11 +166,11 @@ impl WarmPool {
         let attempt: WarmAttempt = serde_json::from_slice(&fs::read(dir.join(RECORD))?)?;
         if let Ok(bytes) = fs::read(dir.join(RESULT)) {
             let _ = attempt.result.set(serde_json::from_slice(&bytes)?);
-            self.state().attempts.insert(attempt.key.clone(), Arc::new(attempt));
+            self.state.lock().attempts.insert(attempt.key.clone(), Arc::new(attempt));
             return Ok(());
         }
         let copier = OutputCopier::open(&self.container_dir(&attempt.container.name), dir)?;
-        self.state().names.insert(attempt.container.name.clone());
+        self.state.lock().names.insert(attempt.container.name.clone());
         self.follow(attempt, copier)
     }
 
@@ -190,12 +191,12 @@ impl WarmPool {
         let followed = attempt.clone();
         std::thread::Builder::new().name("warm-step".to_owned()).spawn(move || {
             let _ = followed.end.set(copier.run().then(now));
-            let notices = pool.state().notices.clone();
+            let notices = pool.state.lock().notices.clone();
             if let Some(notices) = notices {
                 let _ = notices.blocking_send(RuntimeNotice::Task(followed.key.clone()));
             }
         })?;
-        self.state().attempts.insert(attempt.key.clone(), attempt);
+        self.state.lock().attempts.insert(attempt.key.clone(), attempt);
         Ok(())
     }
 
@@ -211,10 +212,6 @@ impl WarmPool {
         let dir = self.attempt_dir(key);
         fs::write(dir.join("new"), bytes)?;
         fs::rename(dir.join("new"), dir.join(name))
-    }
-
-    pub(super) fn state(&self) -> MutexGuard<'_, PoolState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn containers_dir(&self) -> PathBuf {
@@ -235,13 +232,13 @@ impl WarmPool {
 
     /// Reports the end of each step on `sink` from now on.
     pub(crate) fn notify(&self, sink: mpsc::Sender<RuntimeNotice>) {
-        self.state().notices = Some(sink);
+        self.state.lock().notices = Some(sink);
     }
 
     /// The attempt with this handle; none for other tasks.
     pub(crate) fn attempt(&self, key: &TaskKey, handle: &str) -> Option<Arc<WarmAttempt>> {
         let id = handle.strip_prefix(HANDLE_PREFIX)?;
-        self.state().attempts.get(key).filter(|attempt| attempt.container.id == id).cloned()
+        self.state.lock().attempts.get(key).filter(|attempt| attempt.container.id == id).cloned()
     }
 
     /// The results of an attempt that has given up its container.
@@ -258,7 +255,7 @@ impl WarmPool {
     }
 
     pub(crate) fn list(&self, owner: &TaskOwner) -> Vec<ListedTask> {
-        let state = self.state();
+        let state = self.state.lock();
         let own = state.attempts.values().filter(|attempt| attempt.owner == *owner);
         let listed = own.map(|attempt| ListedTask {
             key: attempt.key.clone(),

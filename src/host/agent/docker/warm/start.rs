@@ -31,7 +31,7 @@ impl Docker {
         order: &LaunchSpec,
         step: &StepInputs,
     ) -> Result<String, RuntimeError> {
-        let earlier = self.warm.state().attempts.get(&order.key).cloned();
+        let earlier = self.warm.state.lock().attempts.get(&order.key).cloned();
         if let Some(earlier) = earlier {
             self.remove_warm(earlier).await?;
         }
@@ -43,7 +43,7 @@ impl Docker {
             Some((container, _)) => container.name.clone(),
             None => order.owner.engine_name(&format!("orch-warm-{:016x}", clock::random())),
         };
-        self.warm.state().names.insert(name.clone());
+        self.warm.state.lock().names.insert(name.clone());
         let ready = match idle {
             Some(idle) => Ok(idle),
             None => self.create_warm(order, &name, settings).await,
@@ -101,7 +101,7 @@ impl Docker {
 
     async fn take_idle(&self, settings: &WarmSettings) -> Option<(WarmContainer, Sender)> {
         loop {
-            let container = self.warm.state().take(settings)?;
+            let container = self.warm.state.lock().take(settings)?;
             if let Some(pipe) = self.command_pipe(&container.name) {
                 return Some((container, pipe));
             }

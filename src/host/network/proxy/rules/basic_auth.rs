@@ -1,11 +1,12 @@
 //! HTTP Basic authentication against an htpasswd file.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use http::header::AUTHORIZATION;
 use http::{HeaderMap, HeaderName, HeaderValue};
+use parking_lot::Mutex;
 use sha2::{Digest as _, Sha256};
 
 use super::password;
@@ -14,7 +15,6 @@ use crate::model::route_rules::{RouteAuth, UserSource};
 use crate::proxy::error::ForwardError;
 use crate::proxy::forward::Forwarding;
 use crate::proxy::headers::remove_with_aliases;
-use crate::proxy::lock;
 
 const USER_HEADER: HeaderName = HeaderName::from_static("x-forwarded-user");
 /// The work of some hashes grows with the length of a password.
@@ -78,7 +78,7 @@ impl BasicAuth {
         let known = users.0.get(&user);
         let (scheme, hash) = known.or(users.0.values().next()).cloned().ok_or_else(refusal)?;
         let digest: [u8; 32] = Sha256::digest([hash.as_bytes(), &password].concat()).into();
-        let is_verified = || known.is_some() && lock(&self.verified).contains(&digest);
+        let is_verified = || known.is_some() && self.verified.lock().contains(&digest);
         if !is_verified() {
             let _turn = self.queue.lock().await;
             if !is_verified() {
@@ -87,7 +87,7 @@ impl BasicAuth {
                 if !tokio::task::spawn_blocking(verify).await.unwrap_or(false) || known.is_none() {
                     return Err(refusal());
                 }
-                let mut verified = lock(&self.verified);
+                let mut verified = self.verified.lock();
                 if verified.len() >= CACHE_ENTRIES {
                     verified.clear();
                 }

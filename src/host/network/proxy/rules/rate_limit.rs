@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::Mutex;
 use std::time::Duration;
+
+use parking_lot::Mutex;
 
 use crate::limits::PROXY_RATE_CLIENTS_MAX;
 use crate::model::route_rules::RateLimit;
-use crate::proxy::lock;
 
 /// Interval at which full buckets are removed.
 const CLEANUP_INTERVAL: Duration = Duration::from_secs(10);
@@ -35,7 +35,7 @@ impl RateLimiter {
             // One subscriber has a whole /64.
             IpAddr::V6(address) => (route, IpAddr::V6((address.to_bits() >> 64 << 64).into())),
         };
-        let mut buckets = lock(&self.0);
+        let mut buckets = self.0.lock();
         if buckets.cleanup_at <= now {
             buckets.cleanup_at = now + CLEANUP_INTERVAL;
             buckets.full_at.retain(|_, full_at| *full_at > now);
@@ -76,7 +76,7 @@ mod tests {
         for client in 0..PROXY_RATE_CLIENTS_MAX as u32 {
             limiter.take(3, IpAddr::V4(client.into()), rate, Duration::from_secs(5)).unwrap();
         }
-        assert_eq!(lock(&limiter.0).full_at.len(), PROXY_RATE_CLIENTS_MAX);
+        assert_eq!(limiter.0.lock().full_at.len(), PROXY_RATE_CLIENTS_MAX);
         assert_eq!(admitted(1, "fd00::1", 5000), 0);
     }
 }

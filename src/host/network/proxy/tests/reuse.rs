@@ -1,6 +1,6 @@
 //! Which connections to a replica are used again, and which requests are sent again.
 
-use std::sync::Mutex;
+use parking_lot::Mutex;
 
 use super::*;
 
@@ -29,8 +29,8 @@ async fn answer(mut proxy: ScriptedPeer, seen: Seen) {
     while has_more(&proxy).await {
         let head = proxy.head().await;
         let path = head.split(' ').nth(1).unwrap();
-        let is_repeated = seen.lock().unwrap().iter().any(|before| before == path);
-        seen.lock().unwrap().push(path.to_owned());
+        let is_repeated = seen.lock().iter().any(|before| before == path);
+        seen.lock().push(path.to_owned());
         if head.contains("content-length: 4") && path != "/early" {
             proxy.read_until("body").await;
         }
@@ -58,7 +58,7 @@ async fn answer(mut proxy: ScriptedPeer, seen: Seen) {
 /// The status that the client gets, and how often the replica has seen the request.
 async fn exchange(client: &mut ScriptedPeer, request: (&str, &str), seen: &Seen) -> (u16, usize) {
     let (line, rest) = request;
-    let before = seen.lock().unwrap().len();
+    let before = seen.lock().len();
     client.send(&format!("{line} HTTP/1.1\r\nhost: a\r\n{rest}")).await;
     let mut status = 100;
     while status == 100 {
@@ -67,7 +67,7 @@ async fn exchange(client: &mut ScriptedPeer, request: (&str, &str), seen: &Seen)
     if matches!(status, 200 | 413) && !line.starts_with("HEAD") {
         client.read_until("hello").await;
     }
-    let after = seen.lock().unwrap().len();
+    let after = seen.lock().len();
     (status, after - before)
 }
 

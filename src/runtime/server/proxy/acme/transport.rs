@@ -2,7 +2,7 @@
 //! and without redirects.
 
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -12,6 +12,7 @@ use http::response::Parts;
 use http::{Method, Request, Response};
 use http_body_util::BodyExt as _;
 use instant_acme::{BodyWrapper, BytesResponse, Error, HttpClient};
+use parking_lot::Mutex;
 use serde_json::Value;
 
 use crate::auth::client::{Authorities, outside_config};
@@ -57,11 +58,11 @@ impl AcmeTransport {
     }
 
     pub(super) fn last_response(&self) -> LastResponse {
-        *self.last.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.last.lock()
     }
 
     fn record(&self, last: LastResponse) {
-        *self.last.lock().unwrap_or_else(PoisonError::into_inner) = last;
+        *self.last.lock() = last;
     }
 
     /// Reads a resource that needs no account.

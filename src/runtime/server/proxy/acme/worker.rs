@@ -1,7 +1,9 @@
 //! Runs the tasks of the schedule, and records their results in the state.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use super::AcmeClient;
 use super::failure::OrderError;
@@ -63,7 +65,7 @@ impl AcmeWorker {
 
     /// All open orders.
     pub(super) fn orders(&self) -> BTreeMap<HostPattern, AcmeOrder> {
-        let mut all = self.unstored.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let mut all = self.unstored.lock().clone();
         let state = self.state();
         all.extend(state.certificates().orders().map(|(host, one)| (host.clone(), one.clone())));
         all
@@ -79,7 +81,7 @@ impl AcmeWorker {
             self.change(CertificateChange::SetOrder(host.clone(), order.take())).await?;
         }
         {
-            let mut unstored = self.unstored.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut unstored = self.unstored.lock();
             unstored.remove(host);
             unstored.extend(order.map(|order| (host.clone(), order)));
         }
