@@ -29,7 +29,7 @@ fn exec_spec(request: CustomExecRequest) -> Result<ExecSpec, SessionFailure> {
     let exec = request.exec.unwrap_or_default();
     if exec.command.is_empty() || exec.command.len() > COMMAND_WORDS_MAX {
         let text = format!("the command must have 1 to {COMMAND_WORDS_MAX} words");
-        return Err(SessionFailure("refused", text));
+        return Err(SessionFailure::refused(text));
     }
     let variables = request.environment.iter().filter_map(|text| text.split_once('='));
     Ok(ExecSpec {
@@ -71,10 +71,7 @@ impl AgentSession {
         let order = exec_spec(request)?;
         let runtime = view.runtime.as_ref().ok_or_else(|| unavailable_error(view))?;
         let Some(handle) = view.handle.as_deref().filter(|_| view.running) else {
-            return Err(SessionFailure(
-                "refused",
-                format!("task {} is not running", view.key.task),
-            ));
+            return Err(SessionFailure::refused(format!("task {} is not running", view.key.task)));
         };
         let start = |input, output| runtime.exec(&view.key, handle, order, input, output);
         self.relay(start, incoming).await
@@ -88,14 +85,14 @@ impl AgentSession {
     ) -> Result<i32, SessionFailure> {
         let command = exec_spec(request.command.unwrap_or_default())?;
         let assignment: Assignment = rpc::unpack(&request.assignment)
-            .map_err(|error| SessionFailure("refused", format!("{error}; upgrade the agent")))?;
+            .map_err(|error| SessionFailure::refused(format!("{error}; upgrade the agent")))?;
         let permit = ContainerPermit::acquire(assignment.spec.project.as_str())?;
         let EngineAccess { docker, owner, config, dns, secrets, tasks } = self.engine().await?;
         let order = task.parse().ok().and_then(|task| {
             LaunchSpec::new(&assignment, &task, &owner, &config.address, config.bind_address)
         });
         let mut order =
-            order.ok_or_else(|| SessionFailure("not_found", format!("task {task} not found")))?;
+            order.ok_or_else(|| SessionFailure::not_found(format!("task {task} not found")))?;
         order.resolver = service_dns::resolver(dns.as_ref(), &order);
         order.ports.clear();
         let replica = order.key.clone();

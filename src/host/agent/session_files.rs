@@ -22,14 +22,11 @@ impl AgentSession {
         let path = request.path.as_str();
         if path.is_empty() || path.len() > FILE_PATH_BYTES_MAX || path.contains('\0') {
             let text = format!("the path must have 1 to {FILE_PATH_BYTES_MAX} bytes and no NUL");
-            return Err(SessionFailure("refused", text));
+            return Err(SessionFailure::refused(text));
         }
         let runtime = view.runtime.as_ref().ok_or_else(|| unavailable_error(view))?;
         let Some(handle) = &view.handle else {
-            return Err(SessionFailure(
-                "refused",
-                format!("task {} has not started yet", key.task),
-            ));
+            return Err(SessionFailure::refused(format!("task {} has not started yet", key.task)));
         };
         match FilesAction::try_from(request.action) {
             Ok(FilesAction::Look) => {
@@ -53,14 +50,14 @@ impl AgentSession {
                         passed?;
                         Ok(read?)
                     }
-                    () = left => Err(SessionFailure("failed", "the client disconnected".to_owned())),
+                    () = left => Err(SessionFailure::failed("the client disconnected".to_owned())),
                 }
             }
             Ok(FilesAction::Write) => {
                 // Checked first, so that a missing directory is reported before the upload.
                 let into = runtime.stat(key, handle, path).await?;
                 if !into.directory {
-                    return Err(SessionFailure("refused", format!("{path} is not a directory")));
+                    return Err(SessionFailure::refused(format!("{path} is not a directory")));
                 }
                 self.send(Frame::Opened(Opened {})).await?;
                 let (feed, input) = mpsc::channel(SESSION_QUEUE_MAX);
@@ -82,10 +79,10 @@ impl AgentSession {
                 };
                 tokio::select! {
                     written = write => Ok(written?),
-                    () = pass => Err(SessionFailure("failed", "the client disconnected".to_owned())),
+                    () = pass => Err(SessionFailure::failed("the client disconnected".to_owned())),
                 }
             }
-            Err(_) => Err(SessionFailure("refused", "unknown file operation".to_owned())),
+            Err(_) => Err(SessionFailure::refused("unknown file operation".to_owned())),
         }
     }
 }

@@ -23,7 +23,7 @@ impl ContainerPermit {
                  ({PROJECT_TEMPORARY_CONTAINERS_MAX} for a project, {NODE_TEMPORARY_CONTAINERS_MAX} \
                  in all); wait for one to end"
             );
-            return Err(SessionFailure("refused", why));
+            return Err(SessionFailure::refused(why));
         }
         holders.push(project.to_owned());
         Ok(Self(project.to_owned()))

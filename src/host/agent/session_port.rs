@@ -32,18 +32,18 @@ impl AgentSession {
         let socket = match connect.await {
             Ok(Ok(socket)) => socket,
             Ok(Err(error)) => {
-                return Err(SessionFailure("failed", format!("port {}: {error}", name(request))));
+                return Err(SessionFailure::failed(format!("port {}: {error}", name(request))));
             }
             Err(_) => {
                 let text = format!("port {} does not answer", name(request));
-                return Err(SessionFailure("failed", text));
+                return Err(SessionFailure::failed(text));
             }
         };
         let _ = socket.set_nodelay(true);
         self.send(Frame::Opened(Opened {})).await?;
         let (mut from, mut to) = socket.into_split();
         let broke =
-            |error: std::io::Error| SessionFailure("failed", format!("connection lost: {error}"));
+            |error: std::io::Error| SessionFailure::failed(format!("connection lost: {error}"));
         let outward = async {
             let mut piece = BytesMut::with_capacity(SESSION_CHUNK_BYTES);
             loop {
@@ -114,7 +114,7 @@ async fn address(
                     name(request),
                     port.protocol
                 );
-                return Err(SessionFailure("refused", text));
+                return Err(SessionFailure::refused(text));
             }
             running(view)?;
             if let Some(address) = port.cluster_address {
@@ -132,10 +132,10 @@ async fn address(
     let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
     if !request.name.is_empty() {
         let text = format!("port {:?} not found; the job's ports are: {known}", request.name);
-        return Err(SessionFailure("not_found", text));
+        return Err(SessionFailure::not_found(text));
     }
     let Ok(number) = u16::try_from(request.port) else {
-        return Err(SessionFailure("refused", format!("{} is not a valid port", request.port)));
+        return Err(SessionFailure::refused(format!("{} is not a valid port", request.port)));
     };
     // The port is not published: connect to the container itself, if it is unambiguous.
     let view = super::sessions::single_task(views)?;
@@ -144,7 +144,7 @@ async fn address(
         Some(address) => Ok(SocketAddr::new(address, number)),
         None => {
             let text = format!("port {number} does not belong to the job; its ports are: {known}");
-            Err(SessionFailure("refused", text))
+            Err(SessionFailure::refused(text))
         }
     }
 }
@@ -154,14 +154,13 @@ fn running(
 ) -> Result<(&std::sync::Arc<dyn super::runtime::Runtime>, &str), SessionFailure> {
     let task = &view.key.task;
     let Some(runtime) = &view.runtime else {
-        return Err(SessionFailure(
-            "unreachable",
-            format!("the runtime of task {task} does not answer"),
-        ));
+        return Err(SessionFailure::unreachable(format!(
+            "the runtime of task {task} does not answer"
+        )));
     };
     match view.handle.as_deref().filter(|_| view.running) {
         Some(handle) => Ok((runtime, handle)),
-        None => Err(SessionFailure("refused", format!("task {task} is not running"))),
+        None => Err(SessionFailure::refused(format!("task {task} is not running"))),
     }
 }
 

@@ -32,7 +32,7 @@ impl VolumeAccess {
         let runtime =
             self.runtimes.get("process").map(|one| one.clone() as Arc<dyn Any + Send + Sync>);
         let missing =
-            || SessionFailure("refused", format!("node {} runs no processes", self.owner.node));
+            || SessionFailure::refused(format!("node {} runs no processes", self.owner.node));
         runtime.and_then(|runtime| runtime.downcast().ok()).ok_or_else(missing)
     }
 
@@ -57,10 +57,9 @@ impl VolumeAccess {
     pub(super) fn check_unused(&self, name: &str) -> Result<(), SessionFailure> {
         self.tasks_with(name).next().map_or(Ok(()), |key| {
             let node = &self.owner.node;
-            Err(SessionFailure(
-                "refused",
-                format!("volume {name} is in use by {key} on {node}; stop its job first"),
-            ))
+            Err(SessionFailure::refused(format!(
+                "volume {name} is in use by {key} on {node}; stop its job first"
+            )))
         })
     }
 }
@@ -72,7 +71,7 @@ async fn outcome(
     work: tokio::task::JoinHandle<io::Result<()>>,
 ) -> Result<(), SessionFailure> {
     let done = work.await.unwrap_or_else(|panic| Err(panic.into()));
-    done.map_err(|error| SessionFailure("failed", format!("can't {verb} volume {name}: {error}")))
+    done.map_err(|error| SessionFailure::failed(format!("can't {verb} volume {name}: {error}")))
 }
 
 impl AgentSession {
@@ -128,8 +127,7 @@ impl AgentSession {
         });
         let limit = Duration::from_millis(VOLUME_STALL_MS);
         while let Some(chunk) = chunks.recv().await {
-            let stalled =
-                |_| SessionFailure("failed", format!("the transfer stalled for {limit:?}"));
+            let stalled = |_| SessionFailure::failed(format!("the transfer stalled for {limit:?}"));
             timeout(limit, self.send(Frame::Stdout(chunk))).await.map_err(stalled)??;
         }
         outcome("save", name, work).await.inspect_err(|SessionFailure(_, error)| {

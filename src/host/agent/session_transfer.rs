@@ -41,7 +41,7 @@ enum VolumePresence {
 }
 
 fn refused(why: &str) -> SessionFailure {
-    SessionFailure("refused", why.to_owned())
+    SessionFailure::refused(why.to_owned())
 }
 
 impl AgentSession {
@@ -57,7 +57,7 @@ impl AgentSession {
         let action = action.ok_or_else(|| refused("invalid request for a volume"))?;
         let name = if request.process { "process" } else { "docker" };
         let missing =
-            || SessionFailure("unreachable", format!("its {name} runtime is not available"));
+            || SessionFailure::unreachable(format!("its {name} runtime is not available"));
         let runtime = self.volume_access().await?.runtimes.remove(name).ok_or_else(missing)?;
         let store = runtime.volume_store().ok_or_else(missing)?;
         let transfer = VolumeTransfer {
@@ -104,8 +104,7 @@ impl VolumeTransfer<'_> {
     }
 
     async fn lock(&self) -> Result<VolumeLock, SessionFailure> {
-        let busy =
-            |_| SessionFailure("unreachable", "another operation on it has not ended".into());
+        let busy = |_| SessionFailure::unreachable("another operation on it has not ended".into());
         timeout(LOCK_TIMEOUT, self.store.lock_volume(&self.request.name)).await.map_err(busy)
     }
 

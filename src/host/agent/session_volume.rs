@@ -27,10 +27,10 @@ impl AgentSession {
         request: VolumeRequest,
         incoming: &mut Streaming<SessionFrame>,
     ) -> Result<(), SessionFailure> {
-        let unknown = || SessionFailure("refused", "unknown volume operation".to_owned());
+        let unknown = || SessionFailure::refused("unknown volume operation".to_owned());
         let action = VolumeAction::try_from(request.action).map_err(|_| unknown())?;
         if !request.name.is_empty() && !is_volume_name(&request.name) {
-            return Err(SessionFailure("refused", "not a valid name of a volume".to_owned()));
+            return Err(SessionFailure::refused("not a valid name of a volume".to_owned()));
         }
         if action == VolumeAction::List {
             return self.list_volumes(&request).await;
@@ -59,7 +59,7 @@ impl AgentSession {
         let (reply, answer) = oneshot::channel();
         let _ = self.events.send(Event::Volumes { reply }).await;
         let unavailable =
-            || SessionFailure("unreachable", "the agent is starting or stopping".to_owned());
+            || SessionFailure::unreachable("the agent is starting or stopping".to_owned());
         answer.await.ok().flatten().ok_or_else(unavailable)
     }
 
@@ -67,8 +67,7 @@ impl AgentSession {
     async fn list_volumes(&self, request: &VolumeRequest) -> Result<(), SessionFailure> {
         let access = self.volume_access().await?;
         if !request.process && !access.runtimes.contains_key("docker") {
-            return Err(SessionFailure(
-                "unreachable",
+            return Err(SessionFailure::unreachable(
                 "the Docker engine does not answer".to_owned(),
             ));
         }
@@ -109,10 +108,7 @@ impl AgentSession {
     ) -> Result<File, SessionFailure> {
         self.send(Frame::Opened(Opened {})).await?;
         receive(directory, incoming).await.map_err(|error| {
-            SessionFailure(
-                "refused",
-                format!("can't accept the file: {error}; nothing was changed"),
-            )
+            SessionFailure::refused(format!("can't accept the file: {error}; nothing was changed"))
         })
     }
 

@@ -32,6 +32,7 @@ use crate::model::name::{AllocId, TaskName};
 use crate::model::pattern::Pattern;
 use crate::model::time::Millis;
 use crate::rpc;
+use crate::rpc::AgentErrorCode;
 use crate::rpc::v1::agents_client::AgentsClient;
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::session_request::Kind;
@@ -49,16 +50,34 @@ const LINE_QUEUE_CAPACITY: usize = 256;
 
 /// Why a session failed, with its code.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct SessionFailure(pub(super) &'static str, pub(super) String);
+pub(super) struct SessionFailure(pub(super) AgentErrorCode, pub(super) String);
+
+impl SessionFailure {
+    pub(super) fn not_found(message: String) -> Self {
+        Self(AgentErrorCode::NotFound, message)
+    }
+
+    pub(super) fn refused(message: String) -> Self {
+        Self(AgentErrorCode::Refused, message)
+    }
+
+    pub(super) fn unreachable(message: String) -> Self {
+        Self(AgentErrorCode::Unreachable, message)
+    }
+
+    pub(super) fn failed(message: String) -> Self {
+        Self(AgentErrorCode::Failed, message)
+    }
+}
 
 impl From<RuntimeError> for SessionFailure {
     fn from(error: RuntimeError) -> Self {
         let code = match error {
-            RuntimeError::NotFound(_) | RuntimeError::ImageMissing(_) => "not_found",
-            RuntimeError::Unavailable(_) => "unreachable",
-            RuntimeError::Refused(_) | RuntimeError::VolumeNotReady(..) => "refused",
+            RuntimeError::NotFound(_) | RuntimeError::ImageMissing(_) => AgentErrorCode::NotFound,
+            RuntimeError::Unavailable(_) => AgentErrorCode::Unreachable,
+            RuntimeError::Refused(_) | RuntimeError::VolumeNotReady(..) => AgentErrorCode::Refused,
             RuntimeError::Failed(_) | RuntimeError::PortInUse(_) | RuntimeError::Cancelled => {
-                "failed"
+                AgentErrorCode::Failed
             }
         };
         Self(code, error.to_string())
@@ -73,7 +92,7 @@ fn check_timeout(key: &TaskKey, query: &LogQuery) -> Result<(), SessionFailure> 
             "the search in the output of {key} timed out after {seconds}s without a line; narrow it \
              with --since and --until, or use a simpler pattern"
         );
-        return Err(SessionFailure("refused", why));
+        return Err(SessionFailure::refused(why));
     }
     Ok(())
 }
@@ -97,7 +116,7 @@ pub(super) async fn run(
     };
     let session = AgentSession { frames: frames.clone(), events, clock, offload, output, network };
     let outcome = if refused {
-        Err(SessionFailure("refused", "too many sessions are open on this node".to_owned()))
+        Err(SessionFailure::refused("too many sessions are open on this node".to_owned()))
     } else {
         tokio::select! {
             outcome = session.serve(open.request.unwrap_or_default(), &mut incoming) => outcome,
@@ -107,9 +126,7 @@ pub(super) async fn run(
     };
     let last = match outcome {
         Ok(code) => Frame::Exit(Exit { code }),
-        Err(SessionFailure(code, message)) => {
-            Frame::Error(SessionError { code: code.to_owned(), message })
-        }
+        Err(SessionFailure(code, message)) => Frame::Error(SessionError::new(code, message)),
     };
     let _ = frames.send(SessionFrame { frame: Some(last) }).await;
     // Dropping the responses would reset the stream and lose frames in flight.
@@ -150,7 +167,7 @@ impl AgentSession {
         let task = match request.task.as_str() {
             "" => None,
             name => Some(name.parse::<TaskName>().map_err(|error| {
-                SessionFailure("not_found", format!("task {name:?} not found: {error}"))
+                SessionFailure::not_found(format!("task {name:?} not found: {error}"))
             })?),
         };
         self.wait_until_caught_up().await;
@@ -168,7 +185,7 @@ impl AgentSession {
                     None => alloc.to_string(),
                 };
                 let why = format!("the agent no longer keeps {what}");
-                return Err(SessionFailure("not_found", why));
+                return Err(SessionFailure::not_found(why));
             }
             // A client that reads logs sends nothing, so only the end of the stream can arrive.
             let left = async { while let Ok(Some(_)) = incoming.message().await {} };
@@ -180,7 +197,7 @@ impl AgentSession {
         if views.is_empty() {
             let what =
                 task.map_or_else(|| alloc.to_string(), |task| format!("task {task} of {alloc}"));
-            return Err(SessionFailure("not_found", format!("{what} not found on this node")));
+            return Err(SessionFailure::not_found(format!("{what} not found on this node")));
         }
         match request.kind {
             Some(Kind::Exec(exec)) => {
@@ -200,21 +217,20 @@ impl AgentSession {
                 | Kind::Transfer(_)
                 | Kind::Volume(_),
             )
-            | None => Err(SessionFailure("refused", "unknown session request".to_owned())),
+            | None => Err(SessionFailure::refused("unknown session request".to_owned())),
         }
     }
 
     /// Finds the running containers of these Mesos tasks.
     async fn find(&self, mesos_tasks: &[String]) -> Result<(), SessionFailure> {
         if mesos_tasks.len() > ADOPT_TASKS_MAX {
-            return Err(SessionFailure("refused", format!("more than {ADOPT_TASKS_MAX} tasks")));
+            return Err(SessionFailure::refused(format!("more than {ADOPT_TASKS_MAX} tasks")));
         }
         let (reply, answer) = oneshot::channel();
-        let stops = || SessionFailure("unreachable", "the agent is stopping".to_owned());
+        let stops = || SessionFailure::unreachable("the agent is stopping".to_owned());
         self.events.send(Event::Containers { reply }).await.map_err(|_| stops())?;
         let Some(runtime) = answer.await.map_err(|_| stops())? else {
-            return Err(SessionFailure(
-                "unreachable",
+            return Err(SessionFailure::unreachable(
                 "the Docker engine does not answer".to_owned(),
             ));
         };
@@ -227,8 +243,8 @@ impl AgentSession {
     /// Resolves an image name.
     async fn look_up_image(&self, alloc: AllocId, query: &[u8]) -> Result<(), SessionFailure> {
         let invalid =
-            |error| SessionFailure("refused", format!("invalid query for an image: {error}"));
-        let stops = || SessionFailure("unreachable", "the agent is stopping".to_owned());
+            |error| SessionFailure::refused(format!("invalid query for an image: {error}"));
+        let stops = || SessionFailure::unreachable("the agent is stopping".to_owned());
         let (reply, answer) = oneshot::channel();
         let event = Event::LookUpImage(alloc, rpc::unpack(query).map_err(invalid)?, reply);
         self.wait_until_caught_up().await;
@@ -243,7 +259,7 @@ impl AgentSession {
         let (reply, answer) = oneshot::channel();
         let _ = self.events.send(Event::Engine { reply }).await;
         let unavailable =
-            || SessionFailure("unreachable", "the Docker engine does not answer".to_owned());
+            || SessionFailure::unreachable("the Docker engine does not answer".to_owned());
         answer.await.ok().flatten().ok_or_else(unavailable)
     }
 
@@ -266,7 +282,7 @@ impl AgentSession {
         task: Option<TaskName>,
     ) -> Result<Vec<TaskView>, SessionFailure> {
         let (reply, answer) = oneshot::channel();
-        let stops = || SessionFailure("unreachable", "the agent is stopping".to_owned());
+        let stops = || SessionFailure::unreachable("the agent is stopping".to_owned());
         let asked = Event::Lookup { alloc, task, reply };
         self.events.send(asked).await.map_err(|_| stops())?;
         answer.await.map_err(|_| stops())
@@ -280,19 +296,20 @@ impl AgentSession {
         tasks: Vec<TaskName>,
         request: LogsRequest,
     ) -> Result<(), SessionFailure> {
-        let grep = match request.grep.clone() {
-            text if text.is_empty() => None,
-            text => {
-                let ignore_case = request.ignore_case;
-                let compile = move || Pattern::new(&text, ignore_case);
-                let compiled = self.offload.run(compile).await;
-                let compiled =
-                    compiled.map_err(|error| SessionFailure("failed", error.to_string()))?;
-                Some(compiled.map_err(|error| {
-                    SessionFailure("refused", format!("search pattern: {error}"))
-                })?)
-            }
-        };
+        let grep =
+            match request.grep.clone() {
+                text if text.is_empty() => None,
+                text => {
+                    let ignore_case = request.ignore_case;
+                    let compile = move || Pattern::new(&text, ignore_case);
+                    let compiled = self.offload.run(compile).await;
+                    let compiled =
+                        compiled.map_err(|error| SessionFailure::failed(error.to_string()))?;
+                    Some(compiled.map_err(|error| {
+                        SessionFailure::refused(format!("search pattern: {error}"))
+                    })?)
+                }
+            };
         // Includes lines of the same millisecond.
         let since = request.since.saturating_mul(1_000_000).max(request.since_nanos);
         let since = OutputPosition::both(since.saturating_sub(1));
@@ -308,7 +325,7 @@ impl AgentSession {
         let until = until.map(|until| until.saturating_mul(1_000_000).saturating_add(999_999));
         let until = Some(request.until_nanos).filter(|until| *until > 0).or(until);
         let fields = request.conditions();
-        let mut fields = fields.map_err(|error| SessionFailure("refused", error.to_string()))?;
+        let mut fields = fields.map_err(|error| SessionFailure::refused(error.to_string()))?;
         fields.truncate(LOG_CONDITIONS_MAX);
         if request.confirm {
             self.send(Frame::Opened(Opened {})).await?;
@@ -365,7 +382,7 @@ impl AgentSession {
             Ok(None) if tail == 0 => now,
             Ok(None) => 0,
             // The task may be between two containers.
-            Err(SessionFailure("not_found", _)) if query.follow => 0,
+            Err(SessionFailure(AgentErrorCode::NotFound, _)) if query.follow => 0,
             Err(failure) => return Err(failure),
         };
         let after = query.after.max(OutputPosition::both(start.saturating_sub(1)));
@@ -537,7 +554,7 @@ impl AgentSession {
 }
 
 pub(super) fn disconnected() -> SessionFailure {
-    SessionFailure("failed", "the client disconnected".to_owned())
+    SessionFailure::failed("the client disconnected".to_owned())
 }
 
 /// Starts work that reaches its cleanup even if the session is dropped.
@@ -550,7 +567,7 @@ pub(super) fn detached<T: Send + 'static>(
 
 /// The error if a task's runtime does not answer.
 pub(super) fn unavailable_error(view: &TaskView) -> SessionFailure {
-    SessionFailure("unreachable", format!("the runtime of task {} does not answer", view.key.task))
+    SessionFailure::unreachable(format!("the runtime of task {} does not answer", view.key.task))
 }
 
 /// Why there is no output of a task that has run.
@@ -561,7 +578,7 @@ fn removed_error(view: &TaskView) -> SessionFailure {
             "its container no longer exists on the node; docker container prune removes ended ones"
         }
     };
-    SessionFailure("not_found", why.to_owned())
+    SessionFailure::not_found(why.to_owned())
 }
 
 /// The only task, if the request names none.
@@ -571,10 +588,9 @@ pub(super) fn single_task(views: &[TaskView]) -> Result<&TaskView, SessionFailur
         _ => {
             let names = views.iter().map(|view| view.key.task.to_string()).collect::<Vec<_>>();
             let names = names.join(", ");
-            Err(SessionFailure(
-                "refused",
-                format!("the allocation has several tasks; name one of: {names}"),
-            ))
+            Err(SessionFailure::refused(format!(
+                "the allocation has several tasks; name one of: {names}"
+            )))
         }
     }
 }
@@ -591,7 +607,7 @@ impl TaskLogSource {
         drop(self.lines);
         match self.read.await {
             Ok(result) => result,
-            Err(error) => Err(SessionFailure("failed", error.to_string())),
+            Err(error) => Err(SessionFailure::failed(error.to_string())),
         }
     }
 }

@@ -18,6 +18,7 @@ use crate::http::routes::{Route, route};
 use crate::limits::{API_BODY_DRAIN_BYTES, FILE_PATH_BYTES_MAX, SESSION_CHUNK_BYTES};
 use crate::model::name::AllocId;
 use crate::model::time::Timestamp;
+use crate::rpc::AgentErrorCode;
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::session_request::Kind;
 use crate::rpc::v1::{FileInfo, FilesAction, FilesRequest, SessionFrame, SessionRequest, StdinEnd};
@@ -56,7 +57,7 @@ async fn open(
 /// The next frame from the agent.
 pub(super) async fn next(session: &mut SessionChannels) -> Result<Frame, Problem> {
     match session.from.recv().await.and_then(|frame| frame.frame) {
-        Some(Frame::Error(error)) => Err(Problem::from_agent(&error.code, error.message)),
+        Some(Frame::Error(error)) => Err(Problem::from_agent(error.code(), error.message)),
         Some(frame) => Ok(frame),
         None => Err(interrupted_problem()),
     }
@@ -64,7 +65,7 @@ pub(super) async fn next(session: &mut SessionChannels) -> Result<Frame, Problem
 
 fn interrupted_problem() -> Problem {
     Problem::from_agent(
-        "unreachable",
+        AgentErrorCode::Unreachable,
         "the agent closed the session without giving a reason".to_owned(),
     )
 }
@@ -88,7 +89,7 @@ pub(super) async fn read_files(
         Frame::File(info) => Ok(Json(status(info)).into_response()),
         Frame::Stdout(bytes) => Ok(stream(TAR, bytes, session, slot)),
         _ => Err(Problem::from_agent(
-            "failed",
+            AgentErrorCode::Failed,
             "unexpected response from the agent (expected files)".into(),
         )
         .into()),
@@ -156,7 +157,7 @@ pub(super) async fn write_files(
     let mut session = open(&context, id, query.path, task, FilesAction::Write).await?;
     let Frame::Opened(_) = next(&mut session).await? else {
         return Err(Problem::from_agent(
-            "failed",
+            AgentErrorCode::Failed,
             "unexpected response from the agent (expected opened)".into(),
         )
         .into());
@@ -198,7 +199,7 @@ pub(super) async fn upload(
     };
     match last.and_then(|frame| frame.frame) {
         Some(Frame::Exit(_)) => Ok(()),
-        Some(Frame::Error(error)) => Err(Problem::from_agent(&error.code, error.message)),
+        Some(Frame::Error(error)) => Err(Problem::from_agent(error.code(), error.message)),
         _ => Err(interrupted_problem()),
     }
 }

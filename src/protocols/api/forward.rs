@@ -12,6 +12,7 @@ use crate::http::extract::{Params, PathParam};
 use crate::http::reply::ProblemResponse;
 use crate::http::routes::{Route, route};
 use crate::model::name::{AllocId, PortName};
+use crate::rpc::AgentErrorCode;
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::session_request::Kind;
 use crate::rpc::v1::{ForwardRequest, SessionRequest};
@@ -66,9 +67,9 @@ pub(super) async fn forward(
     let mut session = context.agents.open_session(request).await?;
     match session.from.recv().await.and_then(|frame| frame.frame) {
         Some(Frame::Opened(_)) => Ok(socket::serve(&context, upgrade, session, slot)),
-        Some(Frame::Error(error)) => Err(Problem::from_agent(&error.code, error.message).into()),
+        Some(Frame::Error(error)) => Err(Problem::from_agent(error.code(), error.message).into()),
         _ => Err(Problem::from_agent(
-            "failed",
+            AgentErrorCode::Failed,
             "unexpected response from the agent (expected opened)".into(),
         )
         .into()),

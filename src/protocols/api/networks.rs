@@ -22,6 +22,7 @@ use crate::model::cluster_network::{
 };
 use crate::model::name::NodeName;
 use crate::model::node::{Node, NodeState};
+use crate::rpc::AgentErrorCode;
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::session_request::Kind;
 use crate::rpc::v1::{NetworkCheckRequest, SessionRequest};
@@ -187,8 +188,12 @@ pub(super) async fn check_paths(
     let mut items = Vec::new();
     loop {
         let frame = tokio::time::timeout_at(deadline, files::next(&mut session)).await;
-        let timed_out =
-            |_| Problem::from_agent("unreachable", format!("timed out waiting for node {name}"));
+        let timed_out = |_| {
+            Problem::from_agent(
+                AgentErrorCode::Unreachable,
+                format!("timed out waiting for node {name}"),
+            )
+        };
         let result = match frame.map_err(timed_out)?? {
             Frame::Exit(_) => return Ok(Json(Page { items, next_cursor: None })),
             Frame::Stdout(bytes) if items.len() < NETWORK_NODES_MAX => {
@@ -198,7 +203,7 @@ pub(super) async fn check_paths(
         };
         let Some(PathResult { to, round_trip_micros, problem }) = result else {
             return Err(Problem::from_agent(
-                "failed",
+                AgentErrorCode::Failed,
                 "unexpected response from the agent".to_owned(),
             )
             .into());

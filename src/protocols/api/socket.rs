@@ -17,6 +17,7 @@ use super::view::allocation::{ExecControl, ExecExit, exec_channel};
 use crate::auth::session::PROTOCOL;
 use crate::control::{Context, Problem, StreamSlot};
 use crate::limits::{EXEC_MESSAGE_BYTES_MAX, SOCKET_WAITING_BYTES_MAX};
+use crate::rpc::AgentErrorCode;
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::{Resize, SessionError, SessionFrame, StdinEnd};
 use crate::server::SessionChannels;
@@ -97,9 +98,9 @@ async fn relay_output(
         let frame = tokio::select! {
             biased;
             () = stop.cancelled() => {
-                let code = "stopping".to_owned();
                 let message = "this server is stopping; start the session again on another one";
-                Some(Frame::Error(SessionError { code, message: message.to_owned() }))
+                let error = SessionError::new(AgentErrorCode::Unreachable, message.to_owned());
+                Some(Frame::Error(error))
             }
             frame = from.recv() => frame.and_then(|frame| frame.frame),
             () = tokio::time::sleep(PING_INTERVAL) => {

@@ -12,11 +12,13 @@ pub mod v1 {
     tonic::include_proto!("orch.v1");
 }
 
+mod agent_error;
 pub mod backup;
 pub mod digest;
 pub mod limits;
 mod logs;
 
+pub use self::agent_error::AgentErrorCode;
 use crate::model::name::NameError;
 use crate::model::server::Server;
 

@@ -10,6 +10,7 @@ use crate::control::Problem;
 use crate::model::capability::Capability;
 use crate::model::name::NodeName;
 use crate::model::node::{Node, NodeSpec};
+use crate::rpc::AgentErrorCode;
 use crate::rpc::v1::SessionRequest;
 use crate::server::{AgentUsage, ServerHandle, SessionChannels, SessionError};
 
@@ -54,7 +55,7 @@ pub fn require_capability(node: &Node, needed: Capability, what: &str) -> Result
     if !node.can(needed) {
         let NodeSpec { name, version, .. } = &node.spec;
         let why = format!("the agent of {name} ({version}) does not support {what}; upgrade it");
-        return Err(Problem::from_agent("refused", why));
+        return Err(Problem::from_agent(AgentErrorCode::Refused, why));
     }
     Ok(())
 }

@@ -6,6 +6,7 @@ use http::StatusCode;
 
 use crate::consensus::{ProposeError, ReadError};
 use crate::model::topic::{TopicError, TopicErrorKind};
+use crate::rpc::AgentErrorCode;
 use crate::server::MetricsQueryError;
 use crate::server::secrets::vault::VaultError;
 use crate::state::{Rejected, RejectedCode};
@@ -83,12 +84,14 @@ impl Problem {
     }
 
     /// The error reported by an agent's session.
-    pub fn from_agent(code: &str, message: String) -> Self {
+    pub fn from_agent(code: AgentErrorCode, message: String) -> Self {
         match code {
-            "not_found" => Self::new(StatusCode::NOT_FOUND, "not_found", message),
-            "refused" => Self::new(StatusCode::CONFLICT, "agent_refused", message),
-            "unreachable" => Self::unavailable("agent_unreachable", message),
-            _ => Self::new(StatusCode::BAD_GATEWAY, "agent_failed", message),
+            AgentErrorCode::NotFound => Self::new(StatusCode::NOT_FOUND, "not_found", message),
+            AgentErrorCode::Refused => Self::new(StatusCode::CONFLICT, "agent_refused", message),
+            AgentErrorCode::Unreachable => Self::unavailable("agent_unreachable", message),
+            AgentErrorCode::Failed | AgentErrorCode::Other(_) => {
+                Self::new(StatusCode::BAD_GATEWAY, "agent_failed", message)
+            }
         }
     }
 

@@ -40,7 +40,7 @@ impl PendingWorker {
 }
 
 fn failed(why: impl ToString) -> SessionFailure {
-    SessionFailure("failed", why.to_string())
+    SessionFailure::failed(why.to_string())
 }
 
 /// A repository is a host path like that of a job. It may not exist yet. Blocks.

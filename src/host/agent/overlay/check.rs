@@ -101,9 +101,9 @@ impl AgentSession {
         let path = self.network.path.borrow().clone();
         let (overlay, topology) = match path {
             DataPath::Running(overlay, topology) => (overlay, topology),
-            DataPath::Failed(why) => return Err(SessionFailure("refused", why)),
+            DataPath::Failed(why) => return Err(SessionFailure::refused(why)),
             DataPath::Unused => {
-                return Err(SessionFailure("refused", "the node has no tunnel".to_owned()));
+                return Err(SessionFailure::refused("the node has no tunnel".to_owned()));
             }
         };
         let deadline = Instant::now() + Duration::from_millis(NETWORK_CHECK_MS);
@@ -124,7 +124,7 @@ impl AgentSession {
         let paths = futures::stream::iter(tests).buffered(CONCURRENT_TESTS);
         let mut results = futures::stream::iter(own).chain(paths);
         while let Some(result) = results.next().await {
-            let bytes = rpc::pack(&result).map_err(|error| SessionFailure("failed", error.0))?;
+            let bytes = rpc::pack(&result).map_err(|error| SessionFailure::failed(error.0))?;
             self.send(Frame::Stdout(bytes.into())).await?;
         }
         Ok(())

@@ -265,7 +265,7 @@ impl SimulatedAgent {
 /// Answers a request for logs, a command or files, which would otherwise time out.
 async fn refuse_session(mut client: AgentsClient<Channel>, session: u64) {
     let message = "the node is simulated and runs no tasks".to_owned();
-    let error = v1::SessionError { code: "refused".to_owned(), message };
+    let error = v1::SessionError::new(rpc::AgentErrorCode::Refused, message);
     let (frames, queue) = mpsc::channel(2);
     for frame in [Frame::Session(session), Frame::Error(error)] {
         let _ = frames.try_send(v1::SessionFrame { frame: Some(frame) });

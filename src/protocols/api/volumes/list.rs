@@ -19,6 +19,7 @@ use crate::limits::NODE_VOLUMES_MAX;
 use crate::model::capability::Capability;
 use crate::model::name::{NodeName, ProjectName};
 use crate::model::node::{Node, NodeState};
+use crate::rpc::AgentErrorCode;
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::session_request::Kind;
 use crate::rpc::v1::{EngineVolume, SessionRequest, VolumeRequest};
@@ -79,7 +80,7 @@ pub(super) async fn open(
 }
 
 pub(super) fn unexpected() -> Problem {
-    Problem::from_agent("failed", "unexpected response from the agent".to_owned())
+    Problem::from_agent(AgentErrorCode::Failed, "unexpected response from the agent".to_owned())
 }
 
 /// The volumes of a node with this name; all if it is empty.
@@ -94,8 +95,12 @@ pub(super) async fn on_node(
     let request =
         VolumeRequest { name: name.to_owned(), sizes, process, ..VolumeRequest::default() };
     let answer = tokio::time::timeout(RESPONSE_TIMEOUT, open(context, node, request)).await;
-    let timed_out =
-        |_| Problem::from_agent("unreachable", format!("timed out waiting for node {}", node.name));
+    let timed_out = |_| {
+        Problem::from_agent(
+            AgentErrorCode::Unreachable,
+            format!("timed out waiting for node {}", node.name),
+        )
+    };
     match answer.map_err(timed_out)?? {
         (_, Frame::Volumes(mut list)) => {
             list.volumes.retain(|one| name.is_empty() || one.name == name);

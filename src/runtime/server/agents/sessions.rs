@@ -17,6 +17,7 @@ use crate::limits::{RPC_MESSAGE_BYTES_MAX, SERVER_SESSIONS_MAX, SESSION_QUEUE_MA
 use crate::model::name::{AllocId, NodeName};
 use crate::model::server::Server;
 use crate::net::{KeepAlive, MemberClient};
+use crate::rpc::AgentErrorCode;
 use crate::rpc::v1;
 use crate::rpc::v1::agents_client::AgentsClient;
 use crate::rpc::v1::session_frame::Frame;
@@ -72,12 +73,12 @@ pub enum SessionError {
 
 impl SessionError {
     /// The error code in a session's error frame.
-    pub fn code(&self) -> &'static str {
+    pub fn code(&self) -> AgentErrorCode {
         match self {
-            Self::NotFound(_) => "not_found",
-            Self::Invalid(_) | Self::TooMany { .. } | Self::Busy => "refused",
+            Self::NotFound(_) => AgentErrorCode::NotFound,
+            Self::Invalid(_) | Self::TooMany { .. } | Self::Busy => AgentErrorCode::Refused,
             Self::NotConnected { .. } | Self::TooSlow { .. } | Self::Unavailable(_) => {
-                "unreachable"
+                AgentErrorCode::Unreachable
             }
         }
     }
@@ -299,9 +300,8 @@ impl Inner {
                 () = from.closed() => {}
                 () = stop.cancelled() => {
                     let message = "this server is stopping; try another".to_owned();
-                    let code = "unreachable".to_owned();
                     // If the queue is full, the error is lost.
-                    let _ = from.try_send(error_frame(code, message));
+                    let _ = from.try_send(unreachable_frame(message));
                 }
             }
             drop(held);
@@ -310,13 +310,14 @@ impl Inner {
     }
 }
 
-fn error_frame(code: String, message: String) -> v1::SessionFrame {
-    v1::SessionFrame { frame: Some(Frame::Error(v1::SessionError { code, message })) }
+fn unreachable_frame(message: String) -> v1::SessionFrame {
+    let error = v1::SessionError::new(AgentErrorCode::Unreachable, message);
+    v1::SessionFrame { frame: Some(Frame::Error(error)) }
 }
 
 fn broken(node: &NodeName, why: &str) -> v1::SessionFrame {
     let message = format!("lost the session with node {node}: {why}");
-    error_frame("unreachable".to_owned(), message)
+    unreachable_frame(message)
 }
 
 /// The leader's part of a relayed session: forwards frames of the other server to the agent, and

@@ -13,6 +13,7 @@ use crate::model::capability::Capability;
 use crate::model::name::NodeName;
 use crate::model::node::NodeState;
 use crate::rpc;
+use crate::rpc::AgentErrorCode;
 use crate::rpc::backup::{
     AgentBackupJob, RepositoryCredentials, RepositoryLocation, VolumeStep, WORKER_REPLY_BYTES_MAX,
     WorkerJob, WorkerReply, WorkerTask, run_worker,
@@ -47,7 +48,8 @@ impl SessionOpener for BackupRepository<'_> {
                 self.check_node(&request.node).map_err(SessionError::Unavailable)?;
                 match self.agents.open(request.clone()).await {
                     Err(error)
-                        if error.code() == "unreachable" && began.elapsed() < CONNECT_TIMEOUT =>
+                        if error.code() == AgentErrorCode::Unreachable
+                            && began.elapsed() < CONNECT_TIMEOUT =>
                     {
                         sleep(RETRY_DELAY).await;
                     }

@@ -13,6 +13,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::model::name::NodeName;
 use crate::model::volume::{VolumeId, VolumeIdentity};
+use crate::rpc::AgentErrorCode;
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::session_request::Kind;
 use crate::rpc::v1::{SessionFrame, SessionRequest, TransferAction, TransferRequest, VolumeFacts};
@@ -104,7 +105,7 @@ impl TransferSession {
         let about = |why: &str| format!("{}: {why}", self.subject);
         match frame.and_then(|frame| frame.frame) {
             None => Err(MoveError::Interrupted(about("no response from its agent"))),
-            Some(Frame::Error(error)) if error.code == "unreachable" => {
+            Some(Frame::Error(error)) if error.code() == AgentErrorCode::Unreachable => {
                 Err(MoveError::Interrupted(about(&error.message)))
             }
             Some(Frame::Error(error)) => Err(MoveError::Failed(about(&error.message))),

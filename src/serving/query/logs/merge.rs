@@ -9,6 +9,7 @@ use crate::model::allocation::Allocation;
 use crate::model::log_fields::LogLevel;
 use crate::model::name::{AllocId, JobId};
 use crate::query::logs::fallback::{LogFallback, LogsUnavailable};
+use crate::rpc::AgentErrorCode;
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::{LogCursor, LogLine as Line};
 use crate::server::{SessionChannels, SessionError};
@@ -234,7 +235,9 @@ impl ReplicaLogSource {
                 );
                 return self.fail(why);
             }
-            Some(Frame::Error(error)) if error.code == "not_found" && self.may_be_missing => {
+            Some(Frame::Error(error))
+                if error.code() == AgentErrorCode::NotFound && self.may_be_missing =>
+            {
                 self.state = SourceState::Ended;
                 let note = Some(self.origin.gone(&error.message));
                 return self.append(LogLine { note, gone: true, ..LogLine::default() });
@@ -250,8 +253,12 @@ impl ReplicaLogSource {
                 self.state = SourceState::Ended;
                 return;
             }
-            Some(Frame::Error(error)) if error.code == "unreachable" => error.message,
-            Some(Frame::Error(error)) if error.code == "not_found" && self.fallback.is_some() => {
+            Some(Frame::Error(error)) if error.code() == AgentErrorCode::Unreachable => {
+                error.message
+            }
+            Some(Frame::Error(error))
+                if error.code() == AgentErrorCode::NotFound && self.fallback.is_some() =>
+            {
                 return self.end_with_fallback(&LogsUnavailable::Permanent(error.message));
             }
             None => "the agent closed the log stream without giving a reason".to_owned(),
