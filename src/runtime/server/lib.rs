@@ -49,6 +49,7 @@ mod traces;
 mod volumes;
 
 pub use self::access::admission::AdmissionService;
+pub use self::agents::call_error::AgentCallError;
 pub use self::agents::images::look_up_image;
 pub use self::agents::service::AgentService;
 pub use self::agents::sessions::{SessionChannels, SessionError};

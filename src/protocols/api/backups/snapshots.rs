@@ -18,7 +18,7 @@ use crate::model::project::ISOLATED_VOLUME;
 use crate::model::volume::VolumeId;
 use crate::query::backup::{RestoreChoice, choose_restore, snapshot_rows};
 use crate::rpc::backup::{DAMAGED_DATA, VolumeStep, WorkerReply, WorkerTask};
-use crate::server::backups::BackupRepository;
+use crate::server::backups::{BackupRepository, BackupRepositoryError};
 use crate::state::State as ClusterState;
 use crate::state::backups::BackupAction;
 use crate::view::backup::{
@@ -37,7 +37,8 @@ async fn open<'r>(
     context: &'r Context,
     plan: &'r BackupPlan,
 ) -> Result<(BackupRepository<'r>, WorkerReply), Problem> {
-    let failed = |why| Problem::conflict(format!("{}: {why}", plan.spec.target));
+    let failed =
+        |why: BackupRepositoryError| Problem::conflict(format!("{}: {why}", plan.spec.target));
     let repository = BackupRepository::of(plan, context, &context.vault).await.map_err(failed)?;
 
     let mut listed = repository.read(WorkerTask::List).await.map_err(failed)?;
@@ -101,7 +102,7 @@ pub(crate) async fn remove_backup_snapshot(
     repository
         .run(WorkerTask::Forget(snapshot.id.clone()), None)
         .await
-        .map_err(Problem::conflict)?;
+        .map_err(|why| Problem::conflict(why.to_string()))?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -246,7 +247,7 @@ pub(crate) async fn restore_backup(
     };
     let step = VolumeStep::Restore { name: name.clone(), project, may_replace: request.replace };
     let done = repository.run(task, Some((node, step))).await;
-    if done.as_ref().is_err_and(|why| why.starts_with(DAMAGED_DATA)) {
+    if done.as_ref().is_err_and(|why| why.to_string().starts_with(DAMAGED_DATA)) {
         // The error of the restore matters more than that of this.
         let _ = context.consensus.propose(BackupAction::Damaged.on(&plan.id).into()).await;
     }

@@ -11,7 +11,7 @@ use crate::planner::NodeImages;
 use crate::rpc::v1::SessionRequest;
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::session_request::Kind;
-use crate::{ServerHandle, SessionChannels, SessionError, rpc};
+use crate::{AgentCallError, ServerHandle, SessionChannels, SessionError, rpc};
 
 /// An unanswered request for images is repeated after this time.
 const FETCH_INTERVAL: Duration = Duration::from_secs(10);
@@ -57,18 +57,18 @@ pub async fn look_up_image<F: Future<Output = Result<SessionChannels, SessionErr
     node: &NodeName,
     alloc: Option<AllocId>,
     query: &ImageQuery,
-) -> Result<ImageLookup, String> {
-    let query = rpc::pack(query).map_err(|error| error.to_string())?;
+) -> Result<ImageLookup, AgentCallError> {
+    let query = rpc::pack(query)?;
     let request = SessionRequest {
         node: node.to_string(),
         alloc: alloc.map_or(0, |alloc| alloc.0),
         task: String::new(),
         kind: Some(Kind::Image(query.into())),
     };
-    let mut session = open_session(request).await.map_err(|error| error.to_string())?;
+    let mut session = open_session(request).await?;
     match session.from.recv().await.and_then(|frame| frame.frame) {
-        Some(Frame::Stdout(bytes)) => rpc::unpack(&bytes).map_err(|error| error.to_string()),
-        Some(Frame::Error(error)) => Err(error.message),
-        _ => Err("no response from its agent".to_owned()),
+        Some(Frame::Stdout(bytes)) => Ok(rpc::unpack(&bytes)?),
+        Some(Frame::Error(error)) => Err(AgentCallError::Reported(error.message)),
+        _ => Err(AgentCallError::NoResponse),
     }
 }

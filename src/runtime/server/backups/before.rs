@@ -1,12 +1,12 @@
 //! Runs the command that precedes a backup in the replicas of a job.
 
-use crate::SessionOpener;
 use crate::model::allocation::AllocStatus;
 use crate::model::name::JobId;
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::session_request::Kind;
 use crate::rpc::v1::{ExecRequest, SessionRequest};
 use crate::state::State;
+use crate::{AgentCallError, SessionOpener};
 
 /// So that `pg_dump | gzip` fails with its first part. Debian's `sh` may lack that option.
 const STRICT_SHELL: &str = r#"
@@ -17,13 +17,29 @@ exec sh -ec "$1""#;
 /// The end of the error output that is reported.
 const OUTPUT_BYTES: usize = 300;
 
+/// Why the command has not succeeded in every replica.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum BeforeCommandError {
+    #[error("a replica is not running; see: orch status {0}")]
+    NotRunning(JobId),
+    #[error("{}", exit_message(*code, node, output))]
+    Exited { code: i32, node: String, output: String },
+    #[error(transparent)]
+    Agent(#[from] AgentCallError),
+}
+
+fn exit_message(code: i32, node: &str, output: &str) -> String {
+    let message = format!("exit code {code} on {node}: {output}");
+    message.trim_end_matches([':', ' ', '\n']).to_owned()
+}
+
 /// One for the first task with a volume of each replica. Without the command, its last dump would be
 /// saved as if it were new.
 pub(super) fn requests(
     state: &State,
     job: &JobId,
     command: &str,
-) -> Result<Vec<SessionRequest>, String> {
+) -> Result<Vec<SessionRequest>, BeforeCommandError> {
     let running = state.live_of(job).filter(|alloc| alloc.status == AllocStatus::Running);
     let all = Vec::from_iter(running.filter_map(|alloc| {
         let task = state.spec_of(alloc)?.tasks.iter().min_by_key(|task| task.volumes.is_empty())?;
@@ -36,14 +52,17 @@ pub(super) fn requests(
         })
     }));
     if all.len() < state.job(job).map_or(1, |job| job.replicas().max(1)) as usize {
-        return Err(format!("a replica is not running; see: orch status {job}"));
+        return Err(BeforeCommandError::NotRunning(job.clone()));
     }
     Ok(all)
 }
 
-pub(super) async fn run(agents: &dyn SessionOpener, request: SessionRequest) -> Result<(), String> {
+pub(super) async fn run(
+    agents: &dyn SessionOpener,
+    request: SessionRequest,
+) -> Result<(), BeforeCommandError> {
     let node = request.node.clone();
-    let mut session = agents.open(request).await.map_err(|error| error.to_string())?;
+    let mut session = agents.open(request).await.map_err(AgentCallError::Session)?;
     let mut output = Vec::new();
     loop {
         match session.from.recv().await.and_then(|frame| frame.frame) {
@@ -53,15 +72,11 @@ pub(super) async fn run(agents: &dyn SessionOpener, request: SessionRequest) -> 
             }
             Some(Frame::Exit(exit)) if exit.code == 0 => return Ok(()),
             Some(Frame::Exit(exit)) => {
-                let why = format!(
-                    "exit code {} on {node}: {}",
-                    exit.code,
-                    String::from_utf8_lossy(&output)
-                );
-                return Err(why.trim_end_matches([':', ' ', '\n']).to_owned());
+                let output = String::from_utf8_lossy(&output).into_owned();
+                return Err(BeforeCommandError::Exited { code: exit.code, node, output });
             }
-            Some(Frame::Error(error)) => return Err(error.message),
-            None => return Err(format!("the connection to {node} was lost")),
+            Some(Frame::Error(error)) => return Err(AgentCallError::Reported(error.message).into()),
+            None => return Err(AgentCallError::Disconnected { node }.into()),
             Some(_) => {}
         }
     }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 
-pub use self::repository::BackupRepository;
+pub use self::repository::{BackupRepository, BackupRepositoryError};
 use crate::ServerHandle;
 use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope};
 use crate::model::backup::{BackupId, BackupPlan};

@@ -21,13 +21,42 @@ use crate::rpc::backup::{
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::session_request::Kind;
 use crate::rpc::v1::{SessionFrame, SessionRequest};
-use crate::secrets::vault::Vault;
-use crate::{SessionChannels, SessionError, SessionOpener};
+use crate::secrets::vault::{Vault, VaultError};
+use crate::{AgentCallError, SessionChannels, SessionError, SessionOpener};
 
 /// Time for an agent to connect to a new leader.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(60);
 const READ_TIMEOUT: Duration = Duration::from_secs(180);
 const RETRY_DELAY: Duration = Duration::from_millis(500);
+
+/// Why a task on a backup's repository has failed.
+#[derive(Debug, thiserror::Error)]
+pub enum BackupRepositoryError {
+    /// The keyring can't open the credentials.
+    #[error("can't open its credentials: {0}; put the backup again with its password")]
+    SealedCredentials(VaultError),
+    /// The opened credentials can't be decoded.
+    #[error("can't open its credentials: {0}; put the backup again with its password")]
+    MalformedCredentials(rpc::Malformed),
+    /// A short task has not ended in time.
+    #[error("timed out after {READ_TIMEOUT:?}; check the target")]
+    Timeout,
+    /// The worker on this server has failed with this message.
+    #[error("{0}")]
+    Worker(String),
+    /// The worker on a node has failed, or can't be reached.
+    #[error(transparent)]
+    Agent(#[from] AgentCallError),
+    /// The worker that serves the target's directory has failed.
+    #[error("the target on {node}: {error}")]
+    TargetFailed { node: NodeName, error: Box<BackupRepositoryError> },
+    /// The worker that serves the target's directory has ended before the task.
+    #[error("the target on {node}: has closed")]
+    TargetClosed { node: NodeName },
+    /// The input of a worker on a node has ended.
+    #[error("cancelled")]
+    Cancelled,
+}
 
 pub struct BackupRepository<'r> {
     pub agents: &'r dyn SessionOpener,
@@ -45,7 +74,7 @@ impl SessionOpener for BackupRepository<'_> {
         Box::pin(async move {
             let began = Instant::now();
             loop {
-                self.check_node(&request.node).map_err(SessionError::Unavailable)?;
+                self.check_node(&request.node)?;
                 match self.agents.open(request.clone()).await {
                     Err(error)
                         if error.code() == AgentErrorCode::Unreachable
@@ -65,19 +94,18 @@ impl<'r> BackupRepository<'r> {
         plan: &'r BackupPlan,
         agents: &'r dyn SessionOpener,
         vault: &'r Vault,
-    ) -> Result<Self, String> {
-        let lost = |why: String| {
-            format!("can't open its credentials: {why}; put the backup again with its password")
-        };
+    ) -> Result<Self, BackupRepositoryError> {
         let keyring = vault.keyring_with(&[plan.sealed_by()]).await;
-        let keyring = keyring.map_err(|error| lost(error.to_string()))?;
+        let keyring = keyring.map_err(BackupRepositoryError::SealedCredentials)?;
         let plain = keyring.open(&plan.id.purpose(), &plan.sealed.0);
-        let plain = plain.map_err(|error| lost(error.to_string()))?;
-        let credentials = rpc::unpack(&plain).map_err(|error| lost(error.to_string()))?;
+        let plain =
+            plain.map_err(|error| BackupRepositoryError::SealedCredentials(error.into()))?;
+        let credentials =
+            rpc::unpack(&plain).map_err(BackupRepositoryError::MalformedCredentials)?;
         Ok(Self { agents, vault, target: &plan.spec.target, credentials })
     }
 
-    fn check_node(&self, name: &str) -> Result<(), String> {
+    fn check_node(&self, name: &str) -> Result<(), SessionError> {
         let state = self.vault.consensus().views().borrow().state.clone();
         let why = match name.parse().ok().and_then(|name| state.node(&name)) {
             None => "not found",
@@ -85,13 +113,13 @@ impl<'r> BackupRepository<'r> {
             Some(node) if !node.can(Capability::ChecksVolumes) => "needs a newer agent for backups",
             Some(_) => return Ok(()),
         };
-        Err(format!("node {name} {why}; see: orch node ls"))
+        Err(SessionError::Unavailable(format!("node {name} {why}; see: orch node ls")))
     }
 
     /// Runs a short task here, for a request.
-    pub async fn read(&self, task: WorkerTask) -> Result<WorkerReply, String> {
+    pub async fn read(&self, task: WorkerTask) -> Result<WorkerReply, BackupRepositoryError> {
         let done = tokio::time::timeout(READ_TIMEOUT, self.run(task, None)).await;
-        done.map_err(|_| format!("timed out after {READ_TIMEOUT:?}; check the target"))?
+        done.map_err(|_| BackupRepositoryError::Timeout)?
     }
 
     /// Runs a task on a node, or else here. Dropping the future ends it.
@@ -99,7 +127,7 @@ impl<'r> BackupRepository<'r> {
         &self,
         task: WorkerTask,
         on: Option<(&NodeName, VolumeStep)>,
-    ) -> Result<WorkerReply, String> {
+    ) -> Result<WorkerReply, BackupRepositoryError> {
         let (location, remote) = match self.target {
             BackupTarget::S3(location) => (RepositoryLocation::S3(location.clone()), None),
             BackupTarget::Directory { node, path } => {
@@ -124,7 +152,11 @@ impl<'r> BackupRepository<'r> {
             };
             let job = AgentBackupJob { job, volumes: VolumeStep::None };
             let ended = self.on_node(node, job, requests.1, replies.0).await;
-            format!("the target on {node}: {}", ended.err().as_deref().unwrap_or("has closed"))
+            let node = node.clone();
+            match ended {
+                Ok(_) => BackupRepositoryError::TargetClosed { node },
+                Err(error) => BackupRepositoryError::TargetFailed { node, error: Box::new(error) },
+            }
         };
         let job = WorkerJob { location, credentials: self.credentials.clone(), task };
         let work = async {
@@ -132,7 +164,9 @@ impl<'r> BackupRepository<'r> {
                 Some((node, volumes)) => {
                     self.on_node(node, AgentBackupJob { job, volumes }, replies.1, requests.0).await
                 }
-                None => run_worker(job, replies.1, requests.0).await,
+                None => run_worker(job, replies.1, requests.0)
+                    .await
+                    .map_err(BackupRepositoryError::Worker),
             }
         };
         tokio::select! {
@@ -147,17 +181,17 @@ impl<'r> BackupRepository<'r> {
         job: AgentBackupJob,
         mut input: mpsc::Receiver<Bytes>,
         output: mpsc::Sender<Bytes>,
-    ) -> Result<WorkerReply, String> {
-        let kind = Some(Kind::Backup(rpc::pack(&job).map_err(|error| error.to_string())?.into()));
+    ) -> Result<WorkerReply, BackupRepositoryError> {
+        let kind = Some(Kind::Backup(rpc::pack(&job).map_err(AgentCallError::Malformed)?.into()));
         let request = SessionRequest { node: node.to_string(), kind, ..SessionRequest::default() };
         let SessionChannels { to, mut from } =
-            self.open(request).await.map_err(|error| error.to_string())?;
+            self.open(request).await.map_err(AgentCallError::Session)?;
         let send = async {
             while let Some(chunk) = input.recv().await {
                 // If it has ended, its own frames say why.
                 let _ = to.send(SessionFrame { frame: Some(Frame::Stdin(chunk)) }).await;
             }
-            Err("cancelled".to_owned())
+            Err(BackupRepositoryError::Cancelled)
         };
         let receive = async {
             let mut reply = Vec::new();
@@ -168,16 +202,18 @@ impl<'r> BackupRepository<'r> {
                         reply.extend(chunk)
                     }
                     Some(Frame::Exit(_)) => {
-                        return rpc::unpack(&reply).map_err(|error| error.to_string());
+                        return rpc::unpack(&reply).map_err(AgentCallError::Malformed);
                     }
-                    Some(Frame::Error(error)) => return Err(error.message),
-                    _ => return Err(format!("the connection to {node} was lost")),
+                    Some(Frame::Error(error)) => {
+                        return Err(AgentCallError::Reported(error.message));
+                    }
+                    _ => return Err(AgentCallError::Disconnected { node: node.to_string() }),
                 }
             }
         };
         tokio::select! {
             ended = send => ended,
-            ended = receive => ended,
+            ended = receive => ended.map_err(BackupRepositoryError::Agent),
         }
     }
 }

@@ -5,21 +5,61 @@ use std::collections::BTreeSet;
 
 use futures::StreamExt as _;
 
-use super::{BackupController, BackupRepository, before};
+use super::before::{self, BeforeCommandError};
+use super::{BackupController, BackupRepository, BackupRepositoryError};
+use crate::AgentCallError;
+use crate::consensus::ProposeError;
 use crate::limits::{BACKUP_ERRORS_KEPT, BACKUP_TEXT_BYTES_MAX};
 use crate::model::backup::{
     BackupItem, BackupItemKind, BackupPlan, BackupReport, BackupScope, BackupSnapshot,
     BackupTarget, CopyBackup,
 };
-use crate::model::name::{JobId, NodeName};
+use crate::model::name::{JobId, NodeName, ProjectName};
 use crate::model::ownership::{ClusterName, NameKind};
 use crate::rpc::backup::{VolumeStep, WorkerReply, WorkerTask};
 use crate::rpc::v1::VolumeRequest;
+use crate::secrets::vault::VaultError;
 use crate::state::backups::{BackupAction, BackupSource, SavedCopy, consistency_groups};
 use crate::volumes::{found_volume, list};
 
 /// Groups of volumes that a run saves at a time.
 const GROUPS_IN_FLIGHT: usize = 2;
+
+/// Why a run has failed, or has not saved a group of volumes.
+#[derive(Debug, thiserror::Error)]
+enum BackupRunError {
+    #[error(transparent)]
+    Repository(#[from] BackupRepositoryError),
+    #[error(transparent)]
+    Keyring(#[from] VaultError),
+    #[error(transparent)]
+    Snapshot(#[from] orch_backup::SnapshotFileError),
+    #[error(transparent)]
+    Offload(#[from] std::io::Error),
+    #[error(transparent)]
+    Listing(#[from] AgentCallError),
+    #[error("node {0} has not listed its volumes; start its agent, or remove it")]
+    NotListed(NodeName),
+    #[error("project {0} has no volume to save; see: orch volume ls")]
+    NoVolumes(ProjectName),
+    /// `restore` is the command that restores from this backup.
+    #[error(
+        "its node was removed; restore it: {restore} {volume} --node NODE; or give it up: \
+         orch volume rm {volume}"
+    )]
+    NodeRemoved { restore: String, volume: String },
+    #[error("missing or replaced; see: orch volume status {volume}")]
+    CopyLost { volume: String },
+    #[error("it was not made for project {0}; see: orch project claim --help")]
+    OtherOwner(ProjectName),
+    #[error("can't record its progress: {0}")]
+    Record(ProposeError),
+    #[error("saved, but can't remove old snapshots: {0}")]
+    Expire(BackupRepositoryError),
+    /// The backup was removed during the run.
+    #[error("cancelled")]
+    Cancelled,
+}
 
 struct BackupAttempt<'a> {
     controller: &'a BackupController,
@@ -63,14 +103,14 @@ pub(super) async fn run(
     };
     match tokio::time::timeout(limit.as_duration(), work).await {
         Ok(Ok(())) => {}
-        Ok(Err(error)) => add_error(&mut report, &error),
+        Ok(Err(error)) => add_error(&mut report, &error.to_string()),
         Err(_) => add_error(&mut report, &format!("timed out after {limit}; raise --timeout")),
     }
     report
 }
 
 impl BackupAttempt<'_> {
-    async fn run(&self, report: &mut BackupReport) -> Result<(), String> {
+    async fn run(&self, report: &mut BackupReport) -> Result<(), BackupRunError> {
         let spec = &self.plan.spec;
         let now = self.controller.vault.consensus().state_time();
         // No job is paused for a target that does not work.
@@ -91,10 +131,10 @@ impl BackupAttempt<'_> {
         let retention =
             self.controller.state().backup_plans().get(&self.plan.id).map(|it| it.spec.retention);
         let backup = self.plan.id.to_string();
-        let retention = retention.ok_or("cancelled")?;
+        let retention = retention.ok_or(BackupRunError::Cancelled)?;
         let task = WorkerTask::Expire { backup, retention, current, now };
         let reply = self.repository.run(task, node.as_ref().map(|it| (it, VolumeStep::None))).await;
-        let reply = reply.map_err(|why| format!("saved, but can't remove old snapshots: {why}"))?;
+        let reply = reply.map_err(BackupRunError::Expire)?;
         report.warning = reply.warning.as_deref().map(one_line);
         Ok(())
     }
@@ -105,12 +145,11 @@ impl BackupAttempt<'_> {
         BackupSnapshot { backup, at, host: host.to_owned(), ..BackupSnapshot::default() }
     }
 
-    async fn save_cluster(&self, report: &mut BackupReport) -> Result<SavedSeries, String> {
+    async fn save_cluster(&self, report: &mut BackupReport) -> Result<SavedSeries, BackupRunError> {
         let vault = &self.controller.vault;
         let mut snapshot = self.new_snapshot(vault.consensus().me().name.as_str());
         let state = self.controller.state();
-        let keyring =
-            vault.keyring_with(state.secrets().keys()).await.map_err(|error| error.to_string())?;
+        let keyring = vault.keyring_with(state.secrets().keys()).await?;
         let series = state.cluster_series();
         snapshot.items.push(BackupItem {
             kind: BackupItemKind::Cluster,
@@ -120,9 +159,9 @@ impl BackupAttempt<'_> {
         });
         let file = vault.consensus().env().offload.run(move || {
             let mut file = Vec::new();
-            orch_backup::write(&state, &mut file).map(|_| file).map_err(|error| error.to_string())
+            orch_backup::write(&state, &mut file).map(|_| file)
         });
-        let file = file.await.map_err(|error| error.to_string())??;
+        let file = file.await??;
         let files = [file.into(), keyring.to_text().to_string().into()];
         add_snapshot(
             report,
@@ -140,7 +179,7 @@ impl BackupAttempt<'_> {
                 for request in requests? {
                     before::run(&self.repository, request).await?;
                 }
-                Ok::<_, String>(())
+                Ok::<_, BeforeCommandError>(())
             };
             if let Err(why) = run.await {
                 add_error(
@@ -153,7 +192,7 @@ impl BackupAttempt<'_> {
         failed
     }
 
-    async fn save_volumes(&self, report: &mut BackupReport) -> Result<SavedSeries, String> {
+    async fn save_volumes(&self, report: &mut BackupReport) -> Result<SavedSeries, BackupRunError> {
         let failed = self.run_commands(report).await;
         let mut tried = BTreeSet::new();
         let mut series = SavedSeries::default();
@@ -196,25 +235,26 @@ impl BackupAttempt<'_> {
             }
         }
         if let Some(node) = self.controller.state().volumes().awaited().get_min() {
-            return Err(format!(
-                "node {node} has not listed its volumes; start its agent, or remove it"
-            ));
+            return Err(BackupRunError::NotListed(node.clone()));
         }
         if series.0.is_empty()
             && report.errors.is_empty()
             && self.plan.spec.scope == BackupScope::Project
         {
-            let project = &self.plan.id.project;
-            return Err(format!("project {project} has no volume to save; see: orch volume ls"));
+            return Err(BackupRunError::NoVolumes(self.plan.id.project.clone()));
         }
         Ok(series)
     }
 
-    async fn record(&self, report: BackupReport, saved: Vec<SavedCopy>) -> Result<(), String> {
+    async fn record(
+        &self,
+        report: BackupReport,
+        saved: Vec<SavedCopy>,
+    ) -> Result<(), BackupRunError> {
         let command = BackupAction::Report { run: self.run, report, saved, has_ended: false }
             .on(&self.plan.id);
         let proposed = self.controller.vault.consensus().propose(command.into()).await;
-        proposed.map(drop).map_err(|error| format!("can't record its progress: {error}"))
+        proposed.map(drop).map_err(BackupRunError::Record)
     }
 
     /// The copy as its node has it now; none if it has moved, or was removed.
@@ -222,7 +262,7 @@ impl BackupAttempt<'_> {
         &self,
         source: &BackupSource,
         snapshot: &BackupSnapshot,
-    ) -> Result<Option<SavedCopy>, String> {
+    ) -> Result<Option<SavedCopy>, BackupRunError> {
         let BackupSource { volume, copy, project, .. } = source;
         let name = source.name();
         let state = self.controller.state();
@@ -230,10 +270,7 @@ impl BackupAttempt<'_> {
         let Some(record) = record else { return Ok(None) };
         if state.node(&copy.node).is_none() {
             let restore = self.plan.id.command("restore");
-            return Err(format!(
-                "its node was removed; restore it: {restore} {name} --node NODE; or give it up: \
-                 orch volume rm {name}"
-            ));
+            return Err(BackupRunError::NodeRemoved { restore, volume: name });
         }
         let request = VolumeRequest {
             name: name.clone(),
@@ -241,7 +278,7 @@ impl BackupAttempt<'_> {
             ..VolumeRequest::default()
         };
         let listed = list(&self.repository, &copy.node, request).await?;
-        let missing = || format!("missing or replaced; see: orch volume status {name}");
+        let missing = || BackupRunError::CopyLost { volume: name.clone() };
         let found =
             listed.into_iter().find(|one| one.process == volume.is_process).ok_or_else(missing)?;
         // As for tasks, owning a name gives no access to a volume that was made for others.
@@ -252,9 +289,7 @@ impl BackupAttempt<'_> {
                 !claim.includes_existing && claim.owner.as_str() != found.owner
             })
         {
-            return Err(format!(
-                "it was not made for project {project}; see: orch project claim --help"
-            ));
+            return Err(BackupRunError::OtherOwner(project.clone()));
         }
         let identity = found_volume(found, project.clone()).identity;
         if record.is_replaced_by(&identity) {
@@ -273,7 +308,7 @@ impl BackupAttempt<'_> {
     async fn save_group(
         &self,
         group: &[BackupSource],
-    ) -> Result<Option<(WorkerReply, Vec<SavedCopy>)>, String> {
+    ) -> Result<Option<(WorkerReply, Vec<SavedCopy>)>, BackupRunError> {
         let node = &group[0].copy.node;
         let mut snapshot = self.new_snapshot(node.as_str());
         let mut saved = Vec::new();

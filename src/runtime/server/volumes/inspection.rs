@@ -62,7 +62,7 @@ pub async fn inspect_move(
         members.volumes.contains(&id_of(one)) || is_anonymous_member(state, members, from, one)
     });
     sources.sort_by_key(id_of);
-    check_sources(state, from, members, &sources).map_err(MoveError::Failed)?;
+    check_sources(state, from, members, &sources)?;
     let existing = volumes_on(agents, state, to).await?;
     let inspect = async |node: &NodeName, id: &VolumeId, host_paths: Vec<String>| {
         let request = request(TransferAction::Inspect, id, &VolumeIdentity::default());
@@ -107,12 +107,12 @@ fn check_sources(
     node: &NodeName,
     members: &MoveMembers,
     sources: &[EngineVolume],
-) -> Result<(), String> {
+) -> Result<(), MoveError> {
     let max = crate::limits::MOVE_VOLUMES_MAX;
     if sources.len() > max {
-        return Err(format!(
+        return Err(MoveError::Failed(format!(
             "more than {max} volumes would have to move together, with anonymous ones"
-        ));
+        )));
     }
     let lost = members.volumes.iter().find(|named| {
         let (id, copy) = CopyId::parse(named, node);
@@ -123,7 +123,9 @@ fn check_sources(
         })
     });
     lost.map_or(Ok(()), |VolumeId { name, .. }| {
-        Err(format!("volume {name} on {node} has lost its data; see: orch volume status {name}"))
+        Err(MoveError::Failed(format!(
+            "volume {name} on {node} has lost its data; see: orch volume status {name}"
+        )))
     })
 }
 

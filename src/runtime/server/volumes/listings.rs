@@ -13,9 +13,8 @@ use futures::stream::FuturesUnordered;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::SessionOpener;
-use crate::ServerHandle;
-use crate::consensus::Consensus;
 use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope};
+use crate::consensus::{Consensus, ProposeError};
 use crate::model::allocation::ReportKind;
 use crate::model::capability::Capability;
 use crate::model::name::{NodeName, ProjectName};
@@ -28,6 +27,7 @@ use crate::rpc::v1::session_request::Kind;
 use crate::rpc::v1::{EngineVolume, SessionRequest, VolumeRequest};
 use crate::state::volumes::{CopyId, FoundVolume, VolumeChange, VolumeListing};
 use crate::state::{AllocChange, Command, Event, State};
+use crate::{AgentCallError, ServerHandle};
 
 /// Time between two listings of a node with copies, and of one that misses a copy.
 const INTERVAL: Duration = Duration::from_secs(300);
@@ -39,6 +39,15 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
 const NODES_IN_FLIGHT: usize = 16;
 /// Bytes of an identity. Internal.
 const IDENTITY_BYTES_MAX: usize = 64;
+
+/// Why the volumes of a node were not recorded.
+#[derive(Debug, thiserror::Error)]
+enum VolumeListingError {
+    #[error(transparent)]
+    Agent(#[from] AgentCallError),
+    #[error(transparent)]
+    Propose(#[from] ProposeError),
+}
 
 /// The leader's loop.
 pub(crate) struct VolumeListings {
@@ -138,21 +147,22 @@ impl Controller for VolumeListings {
                     changed
                 };
                 tokio::select! {
-                    biased;
-                    Some((node, outcome)) = answers.next() => {
-                        asked.remove(&node);
-                        match outcome {
-                            Ok(Some(delay)) => schedule.add(&node, delay),
-                            Ok(None) => {}
-                            Err(error) => {
-                                tracing::debug!(%node, error, "can't list its volumes");
-                                schedule.add(&node, RETRY_DELAY);
-                            }
-                        }
-                    }
-                    () = sleep_until(next.unwrap_or(now)), if next.is_some() => {}
-                    changed = changed => if changed.is_err() { return Ok(()) },
-                }
+                                    biased;
+                                    Some((node, outcome)) = answers.next() => {
+                                        asked.remove(&node);
+                                        match outcome {
+                                            Ok(Some(delay)) => schedule.add(&node, delay),
+                                            Ok(None) => {}
+                                            Err(error) => {
+                                                let error = error.to_string();
+                tracing::debug!(%node, error, "can't list its volumes");
+                                                schedule.add(&node, RETRY_DELAY);
+                                            }
+                                        }
+                                    }
+                                    () = sleep_until(next.unwrap_or(now)), if next.is_some() => {}
+                                    changed = changed => if changed.is_err() { return Ok(()) },
+                                }
             }
         })
     }
@@ -164,7 +174,7 @@ impl VolumeListings {
     }
 
     /// Returns the time until the node's next listing; none if it has no copy.
-    async fn record(&self, node: &Node) -> Result<Option<Duration>, String> {
+    async fn record(&self, node: &Node) -> Result<Option<Duration>, VolumeListingError> {
         let state = self.state();
         let since = state.stamp().index;
         let sizes = state.volumes().on(&node.name).any(|(_, volume)| {
@@ -193,7 +203,7 @@ impl VolumeListings {
         };
         if state.is_changed_by(&listing) {
             let command = Command::from(VolumeChange::Listed(listing));
-            self.consensus.propose(command.into()).await.map_err(|error| error.to_string())?;
+            self.consensus.propose(command.into()).await?;
         }
         let state = self.state();
         let copies = state.volumes().on(&node.name).flat_map(|(_, volume)| volume.on(&node.name));
@@ -205,15 +215,15 @@ pub(crate) async fn list(
     agents: &dyn SessionOpener,
     node: &NodeName,
     request: VolumeRequest,
-) -> Result<Vec<EngineVolume>, String> {
+) -> Result<Vec<EngineVolume>, AgentCallError> {
     let kind = Some(Kind::Volume(request));
     let request = SessionRequest { node: node.to_string(), kind, ..SessionRequest::default() };
-    let mut session = agents.open(request).await.map_err(|error| error.to_string())?;
+    let mut session = agents.open(request).await?;
     let first = timeout(RESPONSE_TIMEOUT, session.from.recv()).await;
     match first.ok().flatten().and_then(|frame| frame.frame) {
         Some(Frame::Volumes(list)) => Ok(list.volumes),
-        Some(Frame::Error(error)) => Err(error.message),
-        _ => Err("no response from its agent".to_owned()),
+        Some(Frame::Error(error)) => Err(AgentCallError::Reported(error.message)),
+        _ => Err(AgentCallError::NoResponse),
     }
 }
 
