@@ -221,7 +221,10 @@ fn check(
         ),
     ] {
         // Without tasks, the file has another problem.
-        if let Some(item) = fields.get(key).filter(|_| is_wrong && !spec.tasks.is_empty()) {
+        if let Some(item) = fields.get(key)
+            && is_wrong
+            && !spec.tasks.is_empty()
+        {
             item.invalid(report, why);
         }
     }

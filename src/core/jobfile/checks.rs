@@ -29,7 +29,9 @@ pub(super) fn read(
         None => Vec::new(),
     };
     let has_check = steps.iter().any(|step| matches!(step, UpdateStep::Check(_)));
-    if let Some(item) = fields.get("checks").filter(|_| !has_check) {
+    if let Some(item) = fields.get("checks")
+        && !has_check
+    {
         item.invalid(report, "has no effect without a check; add { check: 5m } to steps");
     }
     let item = fields.get("steps")?;

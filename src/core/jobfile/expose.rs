@@ -102,7 +102,9 @@ fn read_exposed_port(
     let said = fields.get("mode").and_then(|item| read_enum(&item, Mode::NAMES, report));
     let usual = if by_name { Mode::Http } else { Mode::Tcp };
     let mode = said.unwrap_or(if is_udp { Mode::Udp } else { usual });
-    if let Some(item) = fields.get("mode").filter(|_| is_udp != (mode == Mode::Udp)) {
+    if let Some(item) = fields.get("mode")
+        && is_udp != (mode == Mode::Udp)
+    {
         item.invalid(
             report,
             "does not fit the port; use udp for a UDP port such as 53/udp, and only there",
@@ -127,7 +129,8 @@ fn read_exposed_port(
     exposed.share = fields.get("share").and_then(|item| item.parsed(report, "a name"));
     exposed.port = match fields.get("port") {
         Some(item) => port(&item, mode, report),
-        None => Some(ServicePort::Chosen(0)).filter(|_| matches!(mode, Mode::Tcp | Mode::Udp)),
+        None if matches!(mode, Mode::Tcp | Mode::Udp) => Some(ServicePort::Chosen(0)),
+        None => None,
     };
     if let Some(balance) = fields.get("balance") {
         exposed.balance = read_enum(&balance, Balance::NAMES, report).unwrap_or_default();

@@ -67,8 +67,10 @@ fn read_long_form(fields: &Fields<'_>, report: &mut Diagnostics) -> Option<Fetch
     });
     let secret = fields.get("secret").and_then(|_| secrets::required(fields, "secret", report));
     let fetch = Fetch { url: url(&given, report)?, sha256, extract, executable, to, secret, cache };
-    for key in ["secret", "cache"].iter().filter(|_| fetch.local_path().is_some()) {
-        if let Some(item) = fields.get(key) {
+    for key in ["secret", "cache"] {
+        if fetch.local_path().is_some()
+            && let Some(item) = fields.get(key)
+        {
             item.invalid_as_written(report, "has no effect on a file of the node; remove it");
         }
     }

@@ -132,7 +132,9 @@ pub(super) fn read_item(
         let max = Millis(spec.update.deadline.0 / 2);
         spec.update.min_healthy = spec.min_healthy_default().min(max);
     }
-    if let Some(item) = fields.get("update").filter(|_| shares_data(&spec)) {
+    if let Some(item) = fields.get("update")
+        && shares_data(&spec)
+    {
         let message = "a canary or blue-green deployment runs two versions on the same volumes at \
                        the same time; use strategy: rolling, or order: start-first to allow it";
         item.invalid(report, message);
@@ -191,7 +193,9 @@ const IGNORED_IN_WORKFLOWS: [&str; 3] = ["disconnect", "shutdown_delay", "publis
 /// Whether it has steps, or is a batch job with a trigger.
 fn is_workflow(fields: &Fields<'_>, report: &mut Diagnostics) -> bool {
     let steps = fields.get("steps").is_some();
-    if let Some(item) = fields.get("cleanup_timeout").filter(|_| !steps) {
+    if let Some(item) = fields.get("cleanup_timeout")
+        && !steps
+    {
         item.invalid(report, "applies to jobs with steps only; remove it");
     }
     if !steps && fields.get("trigger").is_none() {

@@ -281,7 +281,8 @@ fn limits(
         item.as_ref().map_or(Some(CountOrPercent::Count(0)), |item| portion(item, report))
     });
     let limits = UpdateLimits { max_unavailable: max_unavailable?, max_surge: max_surge? };
-    match surge.as_ref().filter(|_| !limits.max_surge.is_zero()) {
+    let surge = if limits.max_surge.is_zero() { None } else { surge.as_ref() };
+    match surge {
         Some(item) if kind == Some(JobKind::System) => item.invalid(
             report,
             "is not possible with per: node, which runs one replica on each node; use \

@@ -181,9 +181,10 @@ fn add(
     variables: &mut BTreeMap<String, String>,
     report: &mut Diagnostics,
 ) {
-    let Some(loader) = report.loader.as_ref().filter(|_| !report.budget.is_exceeded()) else {
+    if report.budget.is_exceeded() {
         return;
-    };
+    }
+    let Some(loader) = report.loader.as_ref() else { return };
     let path = &file.path;
     let text = match loader.file(path) {
         Ok(Some(text)) => text,

@@ -45,7 +45,7 @@ pub(super) fn read(fields: &Fields<'_>, report: &mut Diagnostics) -> ParsedNetwo
             );
         }
     }
-    let mode = mode.filter(|_| of_task.is_none());
+    let mode = if of_task.is_some() { None } else { mode };
     let networks = ParsedNetworks {
         of_task,
         mode: mode.and_then(|item| self::mode(&item, report)).unwrap_or_default(),
@@ -57,7 +57,9 @@ pub(super) fn read(fields: &Fields<'_>, report: &mut Diagnostics) -> ParsedNetwo
     {
         item.invalid(report, "is not possible with scope: cluster; use the network's aliases");
     }
-    if let Some(ports) = fields.get("ports").filter(|_| networks.mode == NetworkMode::None) {
+    if let Some(ports) = fields.get("ports")
+        && networks.mode == NetworkMode::None
+    {
         ports.invalid(report, "can't be reached with network_mode: none; remove one of them");
     }
     networks
@@ -141,7 +143,9 @@ fn network(item: &Item<'_>, report: &mut Diagnostics) -> SharedNetwork {
     let external = name("external");
     let name = name("name");
     for key in ["name", "internal", "subnets", "ipv6", "driver_opts"] {
-        if let Some(item) = fields.get(key).filter(|_| external.is_some()) {
+        if let Some(item) = fields.get(key)
+            && external.is_some()
+        {
             item.invalid(report, "has no effect on a network that exists already; remove it");
         }
     }
@@ -177,11 +181,15 @@ fn is_cluster(fields: &Fields<'_>, report: &mut Diagnostics) -> bool {
         }
     }
     for key in ["name", "external", "address", "internal", "subnets", "ipv6", "driver_opts"] {
-        if let Some(item) = fields.get(key).filter(|_| cluster) {
+        if let Some(item) = fields.get(key)
+            && cluster
+        {
             item.invalid(report, "is not possible with scope: cluster; remove one of them");
         }
     }
-    if let Some(item) = fields.get("allow").filter(|_| !cluster) {
+    if let Some(item) = fields.get("allow")
+        && !cluster
+    {
         item.invalid(report, "has no effect on a network of one node; add scope: cluster");
     }
     cluster

@@ -182,9 +182,12 @@ fn largest(item: &Item<'_>, report: &mut Diagnostics) -> Option<Quota> {
     let fields = item.fields(report, "a map, for example { cpu: 8, memory: 16Gi }")?;
     let mut quota = Quota::default();
     for (name, _, item) in fields.each() {
-        let Some(measure) = name.parse::<Measure>().ok().filter(|_| KNOWN.contains(&name)) else {
-            report_unknown_value(&item, report, name, &KNOWN);
-            continue;
+        let measure = match name.parse::<Measure>() {
+            Ok(measure) if KNOWN.contains(&name) => measure,
+            _ => {
+                report_unknown_value(&item, report, name, &KNOWN);
+                continue;
+            }
         };
         match item.text(report, "an amount").map(|text| measure.read(&text)) {
             Some(Ok(amount)) => drop(quota.0.insert(measure, amount)),

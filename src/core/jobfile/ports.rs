@@ -48,7 +48,7 @@ pub(super) fn read(
             for (name, port) in from_list(&item, report).unwrap_or_default() {
                 // One port may be published more than once.
                 let is_taken = !names.insert(name.clone());
-                let own = port.host.filter(|_| is_taken && !is_named(&item));
+                let own = if is_taken && !is_named(&item) { port.host } else { None };
                 let name =
                     own.and_then(|host| format!("{name}-{host}").parse().ok()).unwrap_or(name);
                 add(&mut ports, &item, name, port, listener, report);
@@ -75,7 +75,7 @@ pub(super) fn read(
             let (Ok(name), Some(found)) = (name, found) else { continue };
             let several = found.len() > 1;
             for port in found {
-                let number = port.container.or(port.host).filter(|_| several);
+                let number = if several { port.container.or(port.host) } else { None };
                 match number.map_or(Ok(name.clone()), |number| format!("{name}-{number}").parse()) {
                     Ok(name) => add(&mut ports, &item, name, port, listener, report),
                     Err(error) => report.add(at, &item.path, error.to_string()),
@@ -116,7 +116,9 @@ fn add(
         );
         return item.invalid(report, message);
     }
-    if let Some(listener) = listener.filter(|_| container.is_some()) {
+    if let Some(listener) = listener
+        && container.is_some()
+    {
         if host != container {
             let number = host.or(container).unwrap_or_default();
             return item.invalid(

@@ -104,7 +104,9 @@ impl Diagnostics {
         for index in &self.syntax_errors {
             let Some(problem) = self.problems.get_mut(*index) else { continue };
             let last = lines[..lines.partition_point(|line| *line <= problem.line)].last();
-            if let Some(line) = last.filter(|_| problem.file == file) {
+            if let Some(line) = last
+                && problem.file == file
+            {
                 problem.message.push_str(&format!(
                     "; line {line} has a no-break space, as in text from a web page: replace it"
                 ));
@@ -259,7 +261,9 @@ impl<'n> Item<'n> {
     }
 
     pub(super) fn boolean(&self, report: &mut Diagnostics) -> Option<bool> {
-        if let Some(is) = self.node.compose_boolean().filter(|_| report.is_interpolated) {
+        if let Some(is) = self.node.compose_boolean()
+            && report.is_interpolated
+        {
             return Some(is);
         }
         match &self.node.value {

@@ -52,7 +52,7 @@ pub(super) fn read(fields: &Fields<'_>, report: &mut Diagnostics) -> Option<Sche
         zone: zone?,
         splay: splay.unwrap_or_default(),
         missed: missed.unwrap_or_default(),
-        from: start.filter(|_| is_cron),
+        from: if is_cron { start } else { None },
         until: until.map(|until| until.at),
     };
     let mut wrong = |key: &str, why: &str| fields.get(key).map(|item| item.invalid(report, why));

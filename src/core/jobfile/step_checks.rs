@@ -120,13 +120,18 @@ pub(super) fn check(
     let mut needs = workflow.steps.iter().flat_map(|step| &step.needs);
     let has_cleanup =
         needs.any(|need| matches!(need.until, RequiredOutcome::Ended | RequiredOutcome::Failed));
-    if let Some(item) = fields.get("cleanup_timeout").filter(|_| steps.is_some() && !has_cleanup) {
+    if let Some(item) = fields.get("cleanup_timeout")
+        && steps.is_some()
+        && !has_cleanup
+    {
         item.invalid(
             report,
             "has no effect without a step that needs another one ended; remove it",
         );
     }
-    if let Some(item) = fields.get("placement").filter(|_| steps.is_some()) {
+    if let Some(item) = fields.get("placement")
+        && steps.is_some()
+    {
         refuse_expressions(item.node, &item.path, report);
     }
 }

@@ -128,7 +128,9 @@ fn service(
         for item in NETWORK_KEYS.iter().filter_map(|key| fields.get(key)) {
             item.invalid(report, "is the same for a step and its services; move it to the step");
         }
-    } else if let Some(item) = fields.get("networks").filter(|_| task.has_cluster_network()) {
+    } else if let Some(item) = fields.get("networks")
+        && task.has_cluster_network()
+    {
         // A process finds its services by their host ports, which members don't have.
         item.invalid(report, "scope: cluster needs a step with an image; set both on the step");
     }

@@ -145,7 +145,8 @@ fn step(
     if gate.is_some() {
         let kind = "steps that run a task or start a job";
         only(&["matrix", "max_parallel", "retry", "allow_failure"], kind, report);
-    } else if let Some(item) = fields.get("max_parallel").filter(|_| fields.get("matrix").is_none())
+    } else if let Some(item) = fields.get("max_parallel")
+        && fields.get("matrix").is_none()
     {
         item.ignored(report, "without a matrix");
     }
@@ -170,7 +171,7 @@ fn step(
         },
     };
     // A gate has its own.
-    let timeout = fields.get("timeout").filter(|_| !matches!(action, StepAction::Gate(_)));
+    let timeout = if matches!(action, StepAction::Gate(_)) { None } else { fields.get("timeout") };
     Some(Step {
         name: name.to_owned(),
         needs: fields.get("needs").map(|item| needs(&item, names, report)).unwrap_or_default(),

@@ -170,7 +170,9 @@ pub(super) fn read(
             let path = item.text(report, "an absolute path")?;
             // With an expression at its beginning, it is checked when that is filled in.
             let is_filled = path.starts_with("${{") && fields.is_step();
-            if let Some(problem) = path_problem(&path).filter(|_| !is_filled) {
+            if let Some(problem) = path_problem(&path)
+                && !is_filled
+            {
                 item.invalid(report, problem);
             }
             Some(path)
@@ -205,7 +207,9 @@ pub(super) fn read(
         }),
         options,
     };
-    if let Some(item) = fields.get("fetch").filter(|_| task.hides_sandbox()) {
+    if let Some(item) = fields.get("fetch")
+        && task.hides_sandbox()
+    {
         let path = task.sandbox_path();
         item.invalid_as_written(
             report,
@@ -235,7 +239,9 @@ fn image_keys(fields: &Fields<'_>, report: &mut Diagnostics) {
 fn docker(item: &Item<'_>, fields: &Fields<'_>, report: &mut Diagnostics) -> Option<TaskRuntime> {
     let image = item.text(report, "an image, for example nginx:1.27")?;
     // With an expression, it is checked when that is filled in.
-    if let Some(problem) = image_problem(&image).filter(|_| !has_expression(&image)) {
+    if let Some(problem) = image_problem(&image)
+        && !has_expression(&image)
+    {
         item.invalid(report, problem);
     }
     let mut pull = PullPolicy::Missing;
@@ -340,8 +346,10 @@ fn split(text: &str) -> Option<Vec<String>> {
         ('\\', '\u{e003}'),
         ('\t', '\u{e004}'),
     ];
-    let pieces = pieces(text).ok().filter(|_| has_expression(text));
-    let Some(pieces) = pieces else { return shlex::split(text) };
+    if !has_expression(text) {
+        return shlex::split(text);
+    }
+    let Ok(pieces) = pieces(text) else { return shlex::split(text) };
     let hide = |text: &str| -> String {
         let hidden =
             |c| HIDDEN.iter().find(|(shown, _)| *shown == c).map_or(c, |(_, hidden)| *hidden);

@@ -173,7 +173,9 @@ fn mount_options(
     let is_path = matches!(source, VolumeSource::Path(_));
     let is_volume = matches!(source, VolumeSource::Named(_) | VolumeSource::Own);
     for (key, kind, fits) in [("bind", "bind", is_path), ("volume", "volume", is_volume)] {
-        if let Some(item) = fields.get(key).filter(|_| !fits) {
+        if let Some(item) = fields.get(key)
+            && !fits
+        {
             item.invalid(report, format!("applies to type: {kind} only; remove it"));
         }
     }
@@ -239,8 +241,9 @@ fn mount_options(
             item.invalid(report, "applies to named volumes without a driver only; remove it");
         }
     }
-    if let Some(item) =
-        fields.get("per_replica").filter(|_| options.per_replica && options.external)
+    if let Some(item) = fields.get("per_replica")
+        && options.per_replica
+        && options.external
     {
         item.invalid(
             report,

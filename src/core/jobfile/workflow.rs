@@ -275,12 +275,16 @@ fn trigger(
     };
     let is_schedule = fields.get("cron").or(fields.get("every")).is_some();
     for key in schedule::KEYS {
-        if let Some(item) = fields.get(key).filter(|_| !is_schedule) {
+        if let Some(item) = fields.get(key)
+            && !is_schedule
+        {
             item.invalid(report, "applies to schedules only; remove it, or set cron or every");
         }
     }
     for key in ["job", "all_of"] {
-        if let Some(item) = fields.get(key).filter(|_| fields.get("event").is_none()) {
+        if let Some(item) = fields.get(key)
+            && fields.get("event").is_none()
+        {
             item.invalid(report, "applies to event only; remove it, or set event");
         }
     }

@@ -268,7 +268,10 @@ impl<'t> YamlTreeBuilder<'t, '_> {
     }
 
     fn merge_by(&self, tag: Option<&Tag>) -> MergeMode {
-        match tag.filter(|_| self.merges).map(Tag::original).as_deref() {
+        if !self.merges {
+            return MergeMode::Both;
+        }
+        match tag.map(Tag::original).as_deref() {
             Some("!reset") => MergeMode::Remove,
             Some("!override") => MergeMode::Replace,
             _ => MergeMode::Both,

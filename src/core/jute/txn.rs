@@ -296,8 +296,11 @@ fn path_of(op: Op, record: &[u8]) -> Option<String> {
             | Op::SetAcl
             | Op::Check
     );
+    if !has_one {
+        return None;
+    }
     let path: Result<&str, _> = Reader::new(record).field();
-    path.ok().filter(|_| has_one).map(str::to_owned)
+    path.ok().map(str::to_owned)
 }
 
 /// The path of the first malformed change, otherwise the first path found.

@@ -230,7 +230,10 @@ impl JobSpec {
     /// Whether a port is only reached at the allocation's address, and not published on the host:
     /// its task is on a cluster network, and it names no port or address of the host.
     pub fn is_cluster_port(&self, port: &PortSpec) -> bool {
-        let Some(owner) = self.cluster_task().filter(|_| port.host.is_none()) else { return false };
+        if port.host.is_some() {
+            return false;
+        }
+        let Some(owner) = self.cluster_task() else { return false };
         self.tasks.iter().any(|task| {
             (task.name == owner.name || task.options.network_of.as_ref() == Some(&owner.name))
                 && task.ports.contains(port)
@@ -240,7 +243,10 @@ impl JobSpec {
 
     /// Where such a port of an allocation is reached; none if the port is published on the host.
     pub fn cluster_endpoint(&self, port: &PortSpec, grant: &Grant) -> Option<SocketAddrV4> {
-        let address = grant.address.filter(|_| self.is_cluster_port(port))?;
+        let address = grant.address?;
+        if !self.is_cluster_port(port) {
+            return None;
+        }
         let number = port.container.or_else(|| grant.ports.get(&port.name).copied())?;
         Some(SocketAddrV4::new(address, number))
     }

@@ -202,7 +202,7 @@ impl Scope for ConfigTree {
     }
 
     fn field(&self, name: &str, field: &str) -> Option<&Value> {
-        self.top.get(field).filter(|_| name == ROOT)
+        if name == ROOT { self.top.get(field) } else { None }
     }
 
     /// Templates convert no text: another result would deploy their jobs again.

@@ -81,7 +81,7 @@ impl Deployment {
     /// Its steps, unless it is paused, promoted or finished.
     pub fn running_steps(&self) -> Option<&StepProgress> {
         let is_running = self.status == DeploymentStatus::Running && self.promoted_at.is_none();
-        self.steps.as_deref().filter(|_| is_running)
+        if is_running { self.steps.as_deref() } else { None }
     }
 
     /// Its steps, if a check has paused it for lack of data. That check can still fail.

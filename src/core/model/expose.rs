@@ -122,8 +122,11 @@ impl ExposeSpec {
     }
 
     /// The host names for which certificates are ordered.
-    pub fn acme_hosts(&self) -> impl Iterator<Item = &HostPattern> {
-        self.all_hosts().filter(|_| self.mode == Mode::Http && !self.rules.without_acme)
+    pub fn acme_hosts(&self) -> Vec<&HostPattern> {
+        if self.mode != Mode::Http || self.rules.without_acme {
+            return Vec::new();
+        }
+        self.all_hosts().collect()
     }
 
     pub fn needs_format_3(&self) -> bool {

@@ -74,7 +74,7 @@ impl ExitLog {
         let count = self.count - before.count;
         let survived = self.survived_kills().saturating_sub(before.survived_kills());
         Self {
-            survived: self.survived.filter(|_| survived > 0).map(|(_, at)| (survived, at)),
+            survived: if survived > 0 { self.survived.map(|(_, at)| (survived, at)) } else { None },
             count,
             failures: self.failures.saturating_sub(before.failures),
             oom_kills: self.oom_kills.saturating_sub(before.oom_kills),

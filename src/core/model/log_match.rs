@@ -61,10 +61,13 @@ pub struct FieldConditionError(String, String);
 
 impl Operand {
     fn of(name: &str, value: &str) -> Self {
-        let level = LogLevel::from_name(value).filter(|_| name.eq_ignore_ascii_case("level"));
-        level
-            .map(Self::Level)
-            .or_else(|| number(value).map(Self::Number))
+        if name.eq_ignore_ascii_case("level")
+            && let Some(level) = LogLevel::from_name(value)
+        {
+            return Self::Level(level);
+        }
+        number(value)
+            .map(Self::Number)
             .or_else(|| nanoseconds(value).map(Self::Nanoseconds))
             .unwrap_or(Self::Text)
     }
@@ -201,12 +204,17 @@ impl FromStr for FieldCondition {
         let is_name = !name.is_empty()
             && !name.contains(['"', '{', '('])
             && !name.ends_with([':', '^', '*', '$']);
+        if !is_name {
+            return Err(refuse(USAGE));
+        }
         let operator = OPERATORS.into_iter().find(|operator| rest.starts_with(*operator));
-        let operator = operator.filter(|_| is_name).ok_or_else(|| refuse(USAGE))?;
+        let operator = operator.ok_or_else(|| refuse(USAGE))?;
         let value = rest[operator.len()..].trim();
         let quoted = value.strip_prefix('"').and_then(|value| value.strip_suffix('"'));
         let quoted = quoted.filter(|inner| !inner.contains('"'));
-        if let Some(remedy) = foreign_syntax(name, value).filter(|_| quoted.is_none()) {
+        if let Some(remedy) = foreign_syntax(name, value)
+            && quoted.is_none()
+        {
             return Err(refuse(remedy));
         }
         let condition = Self { operator, ..Self::equals(name, quoted.unwrap_or(value)) };

@@ -243,9 +243,11 @@ impl Node {
 
     /// The reason for its state, or else its fault.
     pub fn shown_reason(&self) -> Reason {
-        match self.blocking_fault().filter(|_| self.state == NodeState::Ready) {
-            Some(fault) => Reason::NodeFault { detail: fault.into() },
-            None => self.reason.clone(),
+        match self.blocking_fault() {
+            Some(fault) if self.state == NodeState::Ready => {
+                Reason::NodeFault { detail: fault.into() }
+            }
+            _ => self.reason.clone(),
         }
     }
 

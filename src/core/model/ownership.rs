@@ -107,9 +107,10 @@ impl ClusterName {
         if self.kind == NameKind::Job {
             return self.text.split_once('/')?.0.parse().ok();
         }
-        let rest =
-            self.text.strip_prefix(NETWORK_PREFIX).filter(|_| self.kind == NameKind::Network);
-        rest?.split_once('_')?.0.parse().ok()
+        if self.kind != NameKind::Network {
+            return None;
+        }
+        self.text.strip_prefix(NETWORK_PREFIX)?.split_once('_')?.0.parse().ok()
     }
 
     /// Whether it is a built-in network, or could be the ID of any. No project can own it.
@@ -120,7 +121,7 @@ impl ClusterName {
 
     /// The first label of a host name, and its domain.
     pub fn label_and_domain(&self) -> Option<(&str, &str)> {
-        self.text.split_once('.').filter(|_| self.kind == NameKind::Host)
+        if self.kind == NameKind::Host { self.text.split_once('.') } else { None }
     }
 
     /// Whether every request for `other` matches this name too.
@@ -152,7 +153,7 @@ impl ClusterName {
     /// The flag of `orch project share` with this name.
     pub fn flag(&self) -> String {
         let quote = if self.text.contains('*') { "'" } else { "" };
-        let job = self.text.split_once('/').filter(|_| self.kind == NameKind::Job);
+        let job = if self.kind == NameKind::Job { self.text.split_once('/') } else { None };
         format!("--{} {quote}{}{quote}", self.kind, job.map_or(&*self.text, |(_, name)| name))
     }
 }

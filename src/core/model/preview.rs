@@ -146,7 +146,7 @@ pub fn separate_routes(job: &mut JobSpec, domain: &str) -> Result<(), HostError>
             exposed.hosts.push(renamed("")?);
         }
         exposed.rules.redirect_from.clear();
-        exposed.rules.without_acme |= domain == DEFAULT_DOMAIN && exposed.acme_hosts().count() > 0;
+        exposed.rules.without_acme |= domain == DEFAULT_DOMAIN && !exposed.acme_hosts().is_empty();
     }
     for port in job.tasks.iter_mut().flat_map(|task| &mut task.ports) {
         if port.container.is_some() {

@@ -76,7 +76,7 @@ impl Project {
 
     /// The user of its new replicas, if it is isolated.
     pub fn isolated_as(&self) -> Option<u32> {
-        self.user.filter(|_| self.settings.isolate)
+        if self.settings.isolate { self.user } else { None }
     }
 }
 

@@ -150,14 +150,16 @@ impl ResourceRequest {
     #[must_use]
     pub fn with_cpu(self, reserved: Option<u64>, limit: Option<u64>) -> Self {
         let reserved = reserved.or(limit.map(|_| Self::CPU_MILLI_DEFAULT));
-        Self { cpu_milli: limit, cpu_reserved: reserved.filter(|_| reserved != limit), ..self }
+        let cpu_reserved = if reserved == limit { None } else { reserved };
+        Self { cpu_milli: limit, cpu_reserved, ..self }
     }
 
     /// A request for memory with `reserved` and `limit` in bytes. A limit alone is reserved too,
     /// since memory can't be shared.
     #[must_use]
     pub fn with_memory(self, reserved: Option<u64>, limit: Option<u64>) -> Self {
-        Self { memory: limit, memory_reserved: reserved.filter(|_| reserved != limit), ..self }
+        let memory_reserved = if reserved == limit { None } else { reserved };
+        Self { memory: limit, memory_reserved, ..self }
     }
 
     /// Whether it neither reserves nor limits memory.

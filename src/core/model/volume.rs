@@ -204,9 +204,9 @@ impl TaskSpec {
     ) -> Option<VolumeId> {
         let VolumeSource::Named(name) = &mount.source else { return None };
         let is_external = self.options.mounts.get(&mount.target).is_some_and(|how| how.external);
-        let name = match isolated.filter(|_| !is_external) {
-            Some(project) => format!("{ISOLATED_VOLUME}{project}.{name}"),
-            None => name.clone(),
+        let name = match isolated {
+            Some(project) if !is_external => format!("{ISOLATED_VOLUME}{project}.{name}"),
+            _ => name.clone(),
         };
         Some(VolumeId { name, is_process: self.runtime == TaskRuntime::Process })
     }

@@ -131,8 +131,10 @@ impl VolumeMove {
 
     /// The copy whose record shows whether another is there: that one, unless it is anonymous.
     pub fn recorded<'m>(&'m self, copy: &'m MovedVolume) -> &'m MovedVolume {
-        let root = self.copies.iter().find(|other| other.source == self.order.volume);
-        root.filter(|_| copy.replica.is_some()).unwrap_or(copy)
+        if copy.replica.is_none() {
+            return copy;
+        }
+        self.copies.iter().find(|other| other.source == self.order.volume).unwrap_or(copy)
     }
 
     /// Whether it is open, and reads this volume of a node.

@@ -76,7 +76,7 @@ pub fn steps(deployment: &Deployment) -> Option<DeploymentSteps> {
     Some(DeploymentSteps {
         all: steps.spec.steps.iter().map(ToString::to_string).collect(),
         done: steps.done,
-        traffic: steps.share().filter(|_| has_canaries).map(percent),
+        traffic: if has_canaries { steps.share().map(percent) } else { None },
         needs_resume: deployment.running_steps().is_some_and(StepProgress::awaits_operator)
             && steps.done + 1 < steps.spec.steps.len(),
         check: steps.report.as_ref().map(|report| check(report, &steps.spec.checks)),

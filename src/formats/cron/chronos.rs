@@ -114,7 +114,9 @@ pub(super) fn job_file_keys(
     for key in IGNORED_FIELDS {
         job.shift_remove(key);
     }
-    let trigger = trigger(&mut job, names, now, notes).filter(|_| !is_disabled);
+    // The trigger of a disabled job is read too, for its findings and to consume its fields.
+    let trigger = trigger(&mut job, names, now, notes);
+    let trigger = if is_disabled { None } else { trigger };
     let is_scheduled = trigger.as_ref().is_some_and(|trigger| !trigger.contains_key("event"));
     let mut file = task(&mut job, is_scheduled, notes);
     let retries = job.shift_remove("retries").filter(|retries| !retries.is_null());
@@ -151,7 +153,9 @@ pub(super) fn job_file_keys(
         notes.add(Weight::Lost, key, value.to_string(), "unknown field", remedy);
     }
     escape_expressions(&mut file);
-    if let Some(Value::Object(environment)) = file.get_mut("environment").filter(|_| is_scheduled) {
+    if let Some(Value::Object(environment)) = file.get_mut("environment")
+        && is_scheduled
+    {
         environment.insert(RUN_TIME.into(), json!(SCHEDULED_TIME));
     }
     file.insert("trigger".into(), trigger.map_or_else(|| json!([]), Value::Object));

@@ -47,8 +47,10 @@ fn defaults() -> Fields {
 
 /// The parents of a job; none if it has a schedule.
 pub(super) fn parents(job: &Fields) -> BTreeSet<String> {
-    let parents = job.get("parents").filter(|_| job.get("schedule").is_none_or(is_unset));
-    let parents = parents.and_then(Value::as_array).into_iter().flatten();
+    if job.get("schedule").is_some_and(|schedule| !is_unset(schedule)) {
+        return BTreeSet::new();
+    }
+    let parents = job.get("parents").and_then(Value::as_array).into_iter().flatten();
     parents.filter_map(Value::as_str).map(str::to_owned).collect()
 }
 
@@ -87,8 +89,9 @@ impl ChronosDefinition {
         let mut job = Self(defaults());
         for (key, mut value) in given.into_iter().filter(|(_, value)| !value.is_null()) {
             if let Some(example) = job.0.get(&key).or(optional.get(&key)) {
-                let text = value.as_str().filter(|_| example.is_number() || example.is_boolean());
-                value = text.and_then(|text| text.parse().ok()).unwrap_or(value);
+                if example.is_number() || example.is_boolean() {
+                    value = value.as_str().and_then(|text| text.parse().ok()).unwrap_or(value);
+                }
                 if std::mem::discriminant(example) != std::mem::discriminant(&value) {
                     return Err(format!("{key} has the wrong type; use for example {example}"));
                 }

@@ -202,7 +202,10 @@ fn times(
             }
         }
     }
-    if let Some(zone) = zone.filter(|_| total >= 3600 && start.is_some()) {
+    if let Some(zone) = zone
+        && total >= 3600
+        && start.is_some()
+    {
         let why = "the period is a number of hours, so that the clock's time changes with summer time, \
                    as in Chronos";
         let remedy = format!("for always the same time, use cron with zone: {zone}");

@@ -155,7 +155,7 @@ impl CronField {
         let named = self.names.iter().position(|name| name.eq_ignore_ascii_case(text));
         let named = named.and_then(|index| u32::try_from(index).ok()).map(|i| i + self.min);
         let digits = text.len() <= 3 && text.bytes().all(|byte| byte.is_ascii_digit());
-        let number = named.or_else(|| text.parse().ok().filter(|_| digits));
+        let number = if digits { named.or_else(|| text.parse().ok()) } else { named };
         number.filter(|number| (self.min..=self.max).contains(number)).ok_or_else(|| {
             let names = match self.names {
                 [first, .., last] => format!(", or a name from {first} to {last}"),

@@ -248,7 +248,7 @@ fn translate_entry(
     trigger.insert("missed".into(), json!("none"));
     trigger.insert("overlap".into(), json!("allow"));
 
-    let file_name = options.file_name.as_ref().filter(|_| user.is_some());
+    let file_name = if user.is_some() { options.file_name.as_ref() } else { None };
     let user = user.or_else(|| options.user.clone());
     let id = id_of(line);
     let name = match options.names.get(&id) {
@@ -265,7 +265,7 @@ fn translate_entry(
     let is_plain = |user: &&String| {
         user.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '_' | '-' | '.'))
     };
-    let at_home = user.as_ref().filter(is_plain).filter(|_| home.is_none());
+    let at_home = if home.is_none() { user.as_ref().filter(is_plain) } else { None };
     let shell = variables.get("SHELL").map_or("/bin/sh", String::as_str);
     file.insert("command".into(), script.argv(shell, at_home.map(String::as_str)));
     // Variables that cron sets by itself, and those that configure its mail.

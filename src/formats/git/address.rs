@@ -55,7 +55,10 @@ impl GitAddress {
             url.set_username("").map_err(|()| INVALID)?;
             return Ok(Self::Http { url, user });
         }
-        let host = url.host_str().filter(|_| url.scheme() == "ssh").ok_or(INVALID)?;
+        if url.scheme() != "ssh" {
+            return Err(INVALID);
+        }
+        let host = url.host_str().ok_or(INVALID)?;
         let path = decode(url.path());
         let in_home = path.strip_prefix('/').filter(|rest| rest.starts_with('~'));
         Self::ssh(&user, host, url.port().unwrap_or(22), in_home.unwrap_or(&path))

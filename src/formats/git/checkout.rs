@@ -317,9 +317,11 @@ impl TreeReader {
             let is_executable = mode & 0o100 != 0;
             let entry = match mode >> 12 {
                 0o04 => TreeEntry::Directory(self.tree(id, depth + 1, prefix + name.len() + 1)?),
-                0o10 => match self.filter.filter(|_| !self.objects.contains_key(&id)) {
-                    Some(bytes_max) => TreeEntry::LargeFile { bytes_max, is_executable },
-                    None => {
+                0o10 => match self.filter {
+                    Some(bytes_max) if !self.objects.contains_key(&id) => {
+                        TreeEntry::LargeFile { bytes_max, is_executable }
+                    }
+                    _ => {
                         TreeEntry::File { data: self.object(id, ObjectKind::Blob)?, is_executable }
                     }
                 },

@@ -122,7 +122,7 @@ impl ServerCapabilities {
             let why = "the Git server lacks the capability shallow or side-band-64k; upgrade it";
             return Err(GitError::Settings(why.to_owned()));
         }
-        let max = wanted.file_bytes_max.filter(|_| offered.contains(&"filter"));
+        let max = if offered.contains(&"filter") { wanted.file_bytes_max } else { None };
         wanted.is_filtered = max.is_some();
         // The limit is the smallest size that is left out.
         let filter = max.map(|max| packet(&format!("filter blob:limit={}", max + 1)));

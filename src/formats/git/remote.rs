@@ -121,7 +121,7 @@ impl Remote {
             GitTransport::Ssh(ssh) => within(GIT_FETCH_TIMEOUT_MS, ssh.fetch(wanted)).await?,
         };
         let id = wanted.id;
-        let filter = wanted.file_bytes_max.filter(|_| wanted.is_filtered);
+        let filter = if wanted.is_filtered { wanted.file_bytes_max } else { None };
         let unpacked = self.offload.run(move || {
             let mut memory = MemoryReservation::default();
             memory.grow(response.len())?;

@@ -90,7 +90,7 @@ fn split_signature(commit: &[u8]) -> (Vec<u8>, Vec<u8>) {
     for line in commit.split_inclusive(|byte| *byte == b'\n') {
         in_message |= line == b"\n";
         let prefix = if in_signature { " " } else { "gpgsig " };
-        let part = line.strip_prefix(prefix.as_bytes()).filter(|_| !in_message);
+        let part = if in_message { None } else { line.strip_prefix(prefix.as_bytes()) };
         in_signature = part.is_some();
         match part {
             Some(part) => signature.extend_from_slice(part.trim_ascii()),

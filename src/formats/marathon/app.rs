@@ -70,7 +70,7 @@ pub(super) fn draft(
     let mut variables = environment::marathon_variables(&env_values, &draft.labels);
     draft.labels.insert(LABEL_ID.into(), json!(id));
 
-    let mappings = mappings.filter(|_| mapped);
+    let mappings = if mapped { mappings } else { None };
     let (ports, on_host) = app_ports(&mut fields, mappings, process, &mut cluster, notes);
     cluster.write(&mut task);
     if on_host && !process {

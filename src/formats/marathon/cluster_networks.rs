@@ -74,11 +74,11 @@ impl ClusterNetworks {
         number: u16,
         notes: &mut FindingCollector,
     ) {
-        let path = port.at("labels");
-        let Some(Value::Object(labels)) = port.peek_mut("labels").filter(|_| self.is_enabled)
-        else {
+        if !self.is_enabled {
             return;
-        };
+        }
+        let path = port.at("labels");
+        let Some(Value::Object(labels)) = port.peek_mut("labels") else { return };
         labels.retain(|key, value| {
             let is_vip = key.starts_with("VIP") || key.starts_with("vip");
             if is_vip

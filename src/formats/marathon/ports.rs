@@ -135,7 +135,8 @@ pub(super) fn mappings(
         ports.service.push(fields.integer("servicePort", notes).unwrap_or(0));
         let name = fields.text("name", notes).filter(|name| !name.is_empty());
         let transports = transports(&mut fields, notes);
-        cluster.take_vips(&mut fields, host.filter(|_| inside == 0).unwrap_or(inside), notes);
+        let number = if inside == 0 { host.unwrap_or(0) } else { inside };
+        cluster.take_vips(&mut fields, number, notes);
         labels(&mut fields, notes);
         fields.report_lost(
             "networkNames",

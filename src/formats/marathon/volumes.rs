@@ -72,7 +72,7 @@ pub(super) fn of_app(
         if let Some(name) = secret.and_then(|key| secrets.named(&at, &key, notes)) {
             volumes.secrets.push(file(&at, &name, &target, process, notes));
         }
-        let store = |path: &str| stores.get(in_sandbox(path)).filter(|_| !process);
+        let store = |path: &str| if process { None } else { stores.get(in_sandbox(path)) };
         if let Some(persistent) = persistent {
             if let Some(store) = persist(persistent, &path, &inside, &stores, notes) {
                 volumes.local = true;

@@ -176,8 +176,10 @@ fn read_network(
         keys.insert("network_mode".into(), mode.as_str().into());
     }
     // Only a declared port is reserved, and so left out of later offers.
-    for host in unmapped.into_iter().filter(|_| mode != NetworkMode::None) {
-        push(keys, "ports", json!({ "name": format!("host-{host}"), "host": host }));
+    if mode != NetworkMode::None {
+        for host in unmapped {
+            push(keys, "ports", json!({ "name": format!("host-{host}"), "host": host }));
+        }
     }
     Ok(())
 }

@@ -92,7 +92,7 @@ impl<R: Read> SnappyReader<R> {
     fn next_block(&mut self) -> io::Result<bool> {
         let mut head = Vec::new();
         self.input.by_ref().take(4).read_to_end(&mut head)?;
-        let Some(head) = head.first_chunk::<4>().filter(|_| head.len() == 4) else {
+        let Some(head) = head.first_chunk::<4>() else {
             return if head.is_empty() { Ok(false) } else { Err(ErrorKind::UnexpectedEof.into()) };
         };
         if SNAPPY_MAGIC.starts_with(head) {

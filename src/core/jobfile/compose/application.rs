@@ -54,7 +54,10 @@ impl<'w> ComposeModel<'w> {
         name: &str,
         report: &Diagnostics,
     ) -> Option<&'w Node> {
-        let section = self.tree.get(section).filter(|_| !report.budget.is_exceeded())?;
+        if report.budget.is_exceeded() {
+            return None;
+        }
+        let section = self.tree.get(section)?;
         section.get(name).filter(|node| report.budget.spend(node.cost()))
     }
 
@@ -112,7 +115,7 @@ pub(super) fn application(
     let item = Item { node: tree, path: String::new() };
     let fields = item.fields(report, "a map that starts with services")?;
     check(&fields, keys::TOP, "", &mut notes, report);
-    let shared_project = choice.project.clone().filter(|_| choice.separate);
+    let shared_project = if choice.separate { choice.project.clone() } else { None };
     let project = match shared_project
         .clone()
         .map_or_else(|| normalize_name(&compose_project).parse::<ProjectName>(), Ok)

@@ -81,9 +81,9 @@ pub(super) fn write(
         }
     };
     let mut builder = PlacementBuilder { map: MapBuilder::at(job.position()), require: Vec::new() };
-    let group = whole.groups.get(*name).filter(|_| kind != DeployMode::Global);
+    let group = if kind == DeployMode::Global { None } else { whole.groups.get(*name) };
     let replicas = part("replicas").or_else(|| fields.get("scale"));
-    let count = replicas.as_ref().filter(|_| kind == DeployMode::Service);
+    let count = if kind == DeployMode::Service { replicas.as_ref() } else { None };
     let count = count.and_then(|item| item.scalar_text().parse().ok()).unwrap_or(1);
     let autoscale = extension::get(service, "autoscale");
     let max = |policy: &Node| policy.get("max")?.as_str()?.parse().ok();
@@ -109,7 +109,9 @@ pub(super) fn write(
         _ => restart::write(policy, mode_word == "global-job", job),
     }
     let mut how = MapBuilder::at(job.position());
-    if let Some(item) = part("update_config").filter(|_| kind != DeployMode::Batch) {
+    if let Some(item) = part("update_config")
+        && kind != DeployMode::Batch
+    {
         update(name, &item, has_port, &mut how, notes, report);
     }
     let has_strategy = extension::get(service, "update").is_some_and(|update| {
@@ -300,11 +302,11 @@ fn platform(item: &Item<'_>, builder: &mut PlacementBuilder, report: &mut Diagno
     let (os, rest) = text.split_once('/').unwrap_or(("linux", &text));
     let machine = rest.split('/').next().unwrap_or_default();
     let known = KNOWN.iter().find(|(name, _)| *name == machine);
-    match known.filter(|_| os == "linux") {
-        Some((_, arch)) => {
+    match known {
+        Some((_, arch)) if os == "linux" => {
             builder.require.push(Node::text(item.at(), format!("attr.arch == {arch}")))
         }
-        None => {
+        _ => {
             let names: Vec<String> =
                 KNOWN.iter().map(|(name, _)| format!("linux/{name}")).collect();
             let names: Vec<&str> = names.iter().map(String::as_str).collect();
@@ -340,9 +342,11 @@ fn resources(item: Option<Item<'_>>, job: &mut MapBuilder, report: &mut Diagnost
             let Some(map) = spec.fields(report, "{ kind: gpu, value: 1 }") else { continue };
             let is_gpu =
                 map.get("kind").is_some_and(|kind| kind.scalar_text().to_lowercase() == "gpu");
-            match map.get("value").filter(|_| is_gpu) {
-                Some(value) => count += value.number_u32(report, 0..=NODE_GPUS_MAX).unwrap_or(0),
-                None => spec.invalid(report, "is not supported; of such resources, orch knows gpu"),
+            match map.get("value") {
+                Some(value) if is_gpu => {
+                    count += value.number_u32(report, 0..=NODE_GPUS_MAX).unwrap_or(0)
+                }
+                _ => spec.invalid(report, "is not supported; of such resources, orch knows gpu"),
             }
         }
     }

@@ -399,8 +399,10 @@ impl<'r> ComposeLoader<'r> {
         scope: &FileScope,
         above: &mut Vec<(String, String)>,
     ) -> Option<Node> {
-        let known = services.get(name).or_else(|| before?.get(name));
-        let known = known.filter(|_| !self.report.budget.is_exceeded())?;
+        if self.report.budget.is_exceeded() {
+            return None;
+        }
+        let known = services.get(name).or_else(|| before?.get(name))?;
         if !above.is_empty() {
             self.report.spend(known.at, "extends", known.cost())?;
         }
@@ -559,8 +561,11 @@ fn relocate(whole: &mut Node, directory: &str) {
 }
 
 fn relocate_service(service: &mut Node, directory: &str) {
+    if directory.is_empty() {
+        return;
+    }
     let Value::Map(entries) = &mut service.value else { return };
-    for entry in entries.iter_mut().filter(|_| !directory.is_empty()) {
+    for entry in entries {
         match entry.key.as_str() {
             "env_file" => prefix(&mut entry.value, directory),
             "build" => {

@@ -82,12 +82,13 @@ pub(super) fn groups(
     let mut of = BTreeMap::new();
     for (members, shared) in groups {
         let has_volume = shared.iter().any(|what| what.starts_with("volume "));
+        if members.len() <= 1 && !has_volume {
+            continue;
+        }
         // A network says more than a volume.
         let first =
             shared.into_iter().min_by_key(|what| (what.starts_with("volume "), what.clone()));
-        let Some(first) = first.filter(|_| members.len() > 1 || has_volume) else {
-            continue;
-        };
+        let Some(first) = first else { continue };
         if members.len() > 1 {
             let names: Vec<&str> = members.iter().map(String::as_str).collect();
             let what = if first.starts_with("volume ") {
@@ -193,7 +194,9 @@ pub(super) fn write(
             has_cluster = true;
             network.text("scope", at, "cluster");
             // An alias alone would not do: some programs name their data after the host.
-            if let Some(item) = fields.get("hostname").filter(|_| job.has("hostname")) {
+            if let Some(item) = fields.get("hostname")
+                && job.has("hostname")
+            {
                 item.invalid(report, "is not possible with spread; use the network's aliases");
                 job.remove("hostname");
             }

@@ -24,7 +24,8 @@ pub(super) fn name(
         let directory = loader.directory();
         directory.rsplit('/').next().unwrap_or_default().to_owned()
     };
-    let chosen = choice.project.as_ref().filter(|_| !choice.separate).map(ToString::to_string);
+    let chosen =
+        if choice.separate { None } else { choice.project.as_ref().map(ToString::to_string) };
     let of_machine = || loader.variable("COMPOSE_PROJECT_NAME").filter(|name| !name.is_empty());
     let name = chosen.or_else(of_machine);
     let name = name.or_else(|| given.iter().rev().find_map(of_file)).unwrap_or_else(directory);

@@ -56,8 +56,10 @@ pub(super) fn selected<'e>(
     let mut pending: Vec<String> = named.map(|service| service.key.clone()).collect();
     let mut found = BTreeSet::new();
     while let Some(name) = pending.pop() {
-        let service = active.iter().find(|service| service.key == name);
-        let Some(service) = service.filter(|_| found.insert(name)) else { continue };
+        let Some(service) = active.iter().find(|service| service.key == name) else { continue };
+        if !found.insert(name) {
+            continue;
+        }
         let needed = service.value.get("depends_on").map(Node::entries).unwrap_or_default();
         pending.extend(needed.iter().map(|needed| needed.key.clone()));
         let links = service.value.get("links").map(texts).unwrap_or_default();

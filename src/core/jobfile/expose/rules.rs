@@ -86,7 +86,9 @@ fn check_combinations(
     report: &mut Diagnostics,
 ) {
     let mut refuse = |key, is_wrong: bool, why: &str| {
-        if let Some(item) = fields.get(key).filter(|_| is_wrong) {
+        if let Some(item) = fields.get(key)
+            && is_wrong
+        {
             item.invalid(report, why);
         }
     };

@@ -18,7 +18,9 @@ pub(super) fn read(job: &Fields<'_>, report: &mut Diagnostics) -> Option<Box<Wor
     for (name, _, item) in steps.iter().flat_map(|steps| steps.each()) {
         let Some(step) = item.fields(ignored, "") else { continue };
         let is_gate = step.get("gate").is_some();
-        if let Some(item) = step.get("budget").filter(|_| is_gate) {
+        if let Some(item) = step.get("budget")
+            && is_gate
+        {
             item.invalid(report, "does not apply to a gate; remove it");
         }
         found.steps.extend(budget(&step, report).map(|budget| (name.to_owned(), budget)));

@@ -153,7 +153,8 @@ impl NodeTopology {
         if delta.from != 0 && known != Some(delta.from) {
             return false;
         }
-        let old = self.networks.remove(&delta.network).filter(|_| delta.from != 0);
+        let removed = self.networks.remove(&delta.network);
+        let old = if delta.from == 0 { None } else { removed };
         if delta.to != 0 {
             let mut contents = Arc::unwrap_or_clone(old.unwrap_or_default());
             contents.digest = delta.to;
@@ -233,17 +234,22 @@ impl NodeTopology {
                 .collect()
         };
         let mut stable = BTreeMap::new();
-        for (_, contents) in visible.clone().filter(|_| with_services) {
-            for (address, service) in &contents.services {
-                if service.names.iter().any(|known| known == name) {
-                    let is_own = contents.members[&from].job == service.job && service.is_single;
-                    stable.insert(&service.job, if is_own { from } else { *address });
+        if with_services {
+            for (_, contents) in visible.clone() {
+                for (address, service) in &contents.services {
+                    if service.names.iter().any(|known| known == name) {
+                        let is_own =
+                            contents.members[&from].job == service.job && service.is_single;
+                        stable.insert(&service.job, if is_own { from } else { *address });
+                    }
                 }
             }
         }
         let mut all = named(name);
         // Swarm's name for the replicas of a service.
-        if let Some(service) = name.strip_prefix("tasks.").filter(|_| all.is_empty()) {
+        if let Some(service) = name.strip_prefix("tasks.")
+            && all.is_empty()
+        {
             all = named(service);
         }
         if !all.is_empty() || !stable.is_empty() {

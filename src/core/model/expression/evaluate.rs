@@ -222,8 +222,8 @@ impl<'s> Evaluator<'s> {
         if let Some((list, None)) = self.list(of) {
             self.meter.add_each(list.count(), ITEM_WORK);
             let item = |index| {
-                let item = list.get(index, Some(key)).filter(|_| !self.meter.is_exceeded());
-                item.map(|item| self.owned(item))
+                let item = list.get(index, Some(key))?;
+                if self.meter.is_exceeded() { None } else { Some(self.owned(item)) }
             };
             if let Some(items) = (0..list.count()).map(item).collect() {
                 return check_size(Value::List(items)).map(Cow::Owned);

@@ -73,7 +73,9 @@ impl TaskStep {
                     _ => Ok(()),
                 }
             })?;
-            if let Some(run) = self.run.as_ref().filter(|_| !task.options.step.service) {
+            if let Some(run) = self.run.as_ref()
+                && !task.options.step.service
+            {
                 let filled = script::fill(run, scope).map_err(|error| format!("run {error}"))?;
                 task.entrypoint = Some(Self::SHELL.map(str::to_owned).to_vec());
                 task.command = vec![filled.0];

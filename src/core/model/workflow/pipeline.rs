@@ -64,7 +64,7 @@ impl DeployedValues {
         let has_image = sets("image") || self.image == image;
         let has_command = sets("command") || self.command.as_ref() == Some(&task.command);
         let command = has_command.then(|| task.command.clone());
-        let new = Self { image: image.filter(|_| has_image), command, environment };
+        let new = Self { image: if has_image { image } else { None }, command, environment };
         (new != Self::default()).then_some(new)
     }
 
@@ -73,11 +73,14 @@ impl DeployedValues {
         let Some(index) = spec.settable_task() else { return };
         let task = &mut spec.tasks[index];
         if let TaskRuntime::Docker { image, .. } = &mut task.runtime
-            && let Some(deployed) = self.image.as_ref().filter(|_| step.set.contains_key("image"))
+            && let Some(deployed) = self.image.as_ref()
+            && step.set.contains_key("image")
         {
             image.clone_from(deployed);
         }
-        if let Some(command) = self.command.as_ref().filter(|_| step.set.contains_key("command")) {
+        if let Some(command) = self.command.as_ref()
+            && step.set.contains_key("command")
+        {
             task.command.clone_from(command);
         }
         for (name, value) in &self.environment {

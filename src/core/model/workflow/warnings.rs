@@ -169,8 +169,11 @@ impl Workflow {
 
     /// Files of the same name from two needed steps, neither of which needs the other.
     fn same_artifacts(&self, step: &Step, order: &StepAncestors) -> Option<String> {
+        if !matches!(step.action, StepAction::Task(_)) {
+            return None;
+        }
         let mut kept: BTreeMap<&str, u16> = BTreeMap::new();
-        for need in step.needs.iter().filter(|_| matches!(step.action, StepAction::Task(_))) {
+        for need in &step.needs {
             let needed = &self.steps[usize::from(need.step)];
             let StepAction::Task(task) = &needed.action else { continue };
             // Directories are merged, and each cell of a matrix has its own.
@@ -282,14 +285,16 @@ fn matrix_warning(step: &Step) -> Option<String> {
     {
         return Some(format!("matrix.{name} is empty, so that the step succeeds without running"));
     }
+    if step.matrix.len() <= 1 {
+        return None;
+    }
     let has_maps = |name: &&str| match step.matrix.get(*name) {
         Some(MatrixAxis::Values(values)) => {
             values.iter().any(|value| matches!(value, Value::Map(_)))
         }
         _ => false,
     };
-    let name =
-        ["exclude", "include"].into_iter().filter(|_| step.matrix.len() > 1).find(has_maps)?;
+    let name = ["exclude", "include"].into_iter().find(has_maps)?;
     Some(format!(
         "matrix.{name} is a dimension like the others, and neither adds nor removes cells; list the \
          wanted combinations as maps in one dimension"

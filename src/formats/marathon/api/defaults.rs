@@ -132,7 +132,9 @@ fn ports(app: &mut Value) {
     for list in ["/container/portMappings", "/container/docker/portMappings"] {
         for one in items(app, list) {
             add(Some(one), json!({ "containerPort": 0, "servicePort": 0, "protocol": "tcp" }));
-            add(Some(one).filter(|_| is_bridge), json!({ "hostPort": 0 }));
+            if is_bridge {
+                add(Some(one), json!({ "hostPort": 0 }));
+            }
         }
     }
 }

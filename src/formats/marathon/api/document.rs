@@ -85,7 +85,10 @@ impl AppDocument {
     ) -> Self {
         sent.retain(|key, _| key != "version" && !STATUS_FIELDS.contains(&key.as_str()));
         let Some(before) = before else { return Self::new(id, kind, sent) };
-        let mut fields = before.json.as_object().filter(|_| partial).cloned().unwrap_or_default();
+        let mut fields = match before.json.as_object() {
+            Some(fields) if partial => fields.clone(),
+            _ => Map::new(),
+        };
         for (key, value) in &sent {
             if !value.is_null() || !fields.contains_key(key) {
                 fields.insert(key.clone(), value.clone());

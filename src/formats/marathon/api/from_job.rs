@@ -113,10 +113,11 @@ fn app(spec: &JobSpec, task: &TaskSpec) -> Map<String, Value> {
     let cmd = shell(task);
     let checks = task.healthcheck.iter().chain(&task.options.healthchecks);
     let readiness = task.readiness.iter().filter_map(readiness_check);
+    let user = if task.runtime == TaskRuntime::Process { task.user.as_ref() } else { None };
     let mut app = object(json!({
         "cmd": cmd,
         "args": Some(&task.command).filter(|words| cmd.is_none() && !words.is_empty()),
-        "user": task.user.as_ref().filter(|_| task.runtime == TaskRuntime::Process),
+        "user": user,
         "env": environment(task),
         "fetch": Some(fetch_entries(task)).filter(|list| !list.is_empty()),
         "healthChecks": checks.map(|check| health_check(check, task)).collect::<Vec<_>>(),
@@ -138,7 +139,7 @@ fn app(spec: &JobSpec, task: &TaskSpec) -> Map<String, Value> {
     if task.is_on_host_network() {
         let is_fixed = !task.ports.is_empty() && task.ports.iter().all(|port| port.host.is_some());
         let definition = |(port, service): (&PortSpec, u16)| {
-            let number = port.host.filter(|_| is_fixed).unwrap_or(service);
+            let number = if is_fixed { port.host.unwrap_or(service) } else { service };
             json!({ "port": number, "name": port.name, "protocol": port.protocol })
         };
         app.insert("portDefinitions".to_owned(), ports.map(definition).collect());
@@ -188,7 +189,7 @@ fn health_check(check: &HealthCheck, task: &TaskSpec) -> Value {
     let index = |checked: &CheckPort| {
         task.ports.iter().position(|port| *checked == CheckPort::Named(port.name.clone()))
     };
-    let number = check.probe.port().filter(|_| check.has_unpublished_port());
+    let number = if check.has_unpublished_port() { check.probe.port() } else { None };
     let mut json = object(match &check.probe {
         Probe::Http { path, port } => {
             json!({ "protocol": "MESOS_HTTP", "path": path, "portIndex": index(port) })

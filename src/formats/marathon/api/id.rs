@@ -18,7 +18,10 @@ pub fn absolute(id: &str, base: &str) -> String {
 
 /// The group of an id; none for the root.
 pub fn parent(id: &str) -> Option<&str> {
-    let (parent, _) = id.rsplit_once('/').filter(|_| id != ROOT)?;
+    if id == ROOT {
+        return None;
+    }
+    let (parent, _) = id.rsplit_once('/')?;
     Some(if parent.is_empty() { ROOT } else { parent })
 }
 
@@ -38,7 +41,10 @@ pub fn is_within(id: &str, group: &str) -> bool {
 /// # Errors
 /// Why the id is invalid.
 pub fn check_group(id: &str) -> Result<(), InvalidDefinition> {
-    let segments = || id.split('/').skip(1).filter(|_| id != ROOT);
+    if id == ROOT {
+        return Ok(());
+    }
+    let segments = || id.split('/').skip(1);
     let is_label = |label: &str| {
         let is_plain =
             |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';

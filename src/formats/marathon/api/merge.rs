@@ -49,9 +49,11 @@ pub fn merge(
         merged.kind = new.kind;
     }
     merged.depends_on = dependencies(base, &old, &new, is_app);
-    for (port, exposed) in new.expose.iter().filter(|_| is_app) {
-        // Another job may have had its place on the proxies until now.
-        merged.expose.entry(port.clone()).or_insert_with(|| exposed.clone());
+    if is_app {
+        for (port, exposed) in &new.expose {
+            // Another job may have had its place on the proxies until now.
+            merged.expose.entry(port.clone()).or_insert_with(|| exposed.clone());
+        }
     }
     let named = |spec: &JobSpec, task: &TaskSpec| {
         spec.tasks.iter().find(|one| one.name == task.name).cloned()
@@ -93,7 +95,9 @@ pub fn backfill(job: &JobSpec, translated: &JobSpec, form: &AppDocument) -> JobS
     before.translate_for_format_2();
     for (port, exposed) in &mut job.expose {
         exposed.share = exposed.share.take().or_else(|| translated.expose.get(port)?.share.clone());
-        if let Some(now) = translated.expose.get(port).filter(|_| exposed.rules.is_empty()) {
+        if let Some(now) = translated.expose.get(port)
+            && exposed.rules.is_empty()
+        {
             exposed.rules.clone_from(&now.rules);
         }
     }
@@ -204,7 +208,7 @@ fn resources(
     }
     if (old.memory, old.memory_reserved) != (new.memory, new.memory_reserved) {
         let is_said = old.memory_reserved.or(new.memory_reserved).is_some();
-        let own = follow(base.memory, had.memory, now.memory).filter(|_| !is_said);
+        let own = if is_said { None } else { follow(base.memory, had.memory, now.memory) };
         merged = merged.with_memory(Some(now.memory), own.or(new.memory));
     }
     merged.disk = if old.disk == new.disk { base.disk } else { new.disk };

@@ -146,11 +146,8 @@ impl<'t> MarathonTaskView<'t> {
     /// None for a port that is only reached on cluster networks.
     fn host_port(&self, port: &PortSpec) -> Option<u16> {
         let grant = &self.alloc.grant;
-        grant
-            .ports
-            .get(&port.name)
-            .copied()
-            .filter(|_| self.spec.cluster_endpoint(port, grant).is_none())
+        let host = *grant.ports.get(&port.name)?;
+        if self.spec.cluster_endpoint(port, grant).is_some() { None } else { Some(host) }
     }
 
     fn ports_of(&self, task: &TaskSpec) -> Vec<u16> {
@@ -242,7 +239,8 @@ impl<'t> MarathonTaskView<'t> {
         put(out, r#","servicePorts":"#, self.service_ports);
         put(out, r#","ipAddresses":"#, &self.addresses());
         put(out, r#","stagedAt":"#, &Time(alloc.created_at));
-        put(out, r#","startedAt":"#, &alloc.started_at().filter(|_| !self.is_staged()).map(Time));
+        let started_at = if self.is_staged() { None } else { alloc.started_at() };
+        put(out, r#","startedAt":"#, &started_at.map(Time));
         put(out, r#","version":"#, &Time(self.version));
         for (name, key) in [("region", r#","region":"#), ("zone", r#","zone":"#)] {
             if let Some(value) = self.node.and_then(|node| node.attributes.get(name)) {
@@ -267,9 +265,12 @@ impl<'t> MarathonTaskView<'t> {
 
     /// Appends `localVolumes`, if it has persistent volumes.
     fn write_local_volumes(&self, out: &mut Vec<u8>, instance: &str) {
+        if !self.spec.is_from_marathon() {
+            return;
+        }
         let mounts = self.spec.tasks.iter().take(1).flat_map(|task| &task.volumes);
         let mut volumes: Vec<Value> = Vec::new();
-        for mount in mounts.filter(|_| self.spec.is_from_marathon()) {
+        for mount in mounts {
             let VolumeSource::Named(name) = &mount.source else { continue };
             let path = mount.target.trim_start_matches(MESOS_SANDBOX).trim_start_matches('/');
             if volumes.iter().all(|known| known["persistenceId"] != **name) {

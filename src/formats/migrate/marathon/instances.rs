@@ -66,7 +66,10 @@ pub(super) fn of_task(task: &MarathonTask) -> Option<MesosTask> {
         Some(_) => may_run(task.marathon_task_status().as_str_name()),
         None => task.started_at.is_some(),
     };
-    let id = app_of(&task.id).filter(|_| runs)?;
+    if !runs {
+        return None;
+    }
+    let id = app_of(&task.id)?;
     let ports = task.ports.iter().filter_map(|port| u16::try_from(*port).ok()).collect();
     Some(MesosTask {
         task_id: task.id.clone(),
@@ -85,7 +88,10 @@ pub(super) fn of_api_task(json: &Value) -> Option<MesosTask> {
         // Marathon before 1.3 reports no state.
         None => text("startedAt").is_some(),
     };
-    let task_id = text("id").filter(|_| runs)?;
+    if !runs {
+        return None;
+    }
+    let task_id = text("id")?;
     let id = text("appId").map(str::to_owned).or_else(|| app_of(task_id))?;
     Some(MesosTask {
         task_id: task_id.to_owned(),

@@ -131,8 +131,9 @@ impl DataDirSource {
             let print = fingerprint(&file.path)?;
             Ok::<_, FilesError>(format!("{} ({name}, {print})", place.display()))
         };
-        for file in directory.snapshots().iter().filter(|_| begun.is_some()) {
-            if begun == Some(name(file)?.as_str())
+        for file in directory.snapshots() {
+            if let Some(begun) = begun
+                && begun == name(file)?
                 && let Ok(contents) = verify(open(&file.path)?)
             {
                 let identity = name(file)?;

@@ -83,7 +83,8 @@ impl ScriptReader<'_> {
         let prefixes = words.iter().take_while(is_prefix).count();
         let discards_arguments = words.first().is_some_and(|name| name.is_any(&[":"]));
         let arrays = assignments.iter().filter(|word| word.is_array);
-        for word in words.iter().filter(|_| !discards_arguments).chain(arrays) {
+        let used: &[ShellWord] = if discards_arguments { &[] } else { words };
+        for word in used.iter().chain(arrays) {
             for value in word.values.iter().filter(|value| value.is_split) {
                 self.restrict(value, AllowedValues::Plain);
             }
