@@ -75,8 +75,9 @@ impl Caller {
     pub fn new(from: SocketAddr, identity: CallerIdentity, state: &State) -> Self {
         let mut caller = Self::without_roles(from, identity);
         if let CallerIdentity::Token(token) = &caller.identity {
-            let memberships = state.projects().memberships(&token.name);
-            caller.roles = memberships.filter(|_| token.holder.is_none()).cloned();
+            if token.holder.is_none() {
+                caller.roles = state.projects().memberships(&token.name).cloned();
+            }
             caller.granted = state.roles().of(token);
             caller.has_finer_permissions = state.has(Rule::FinerPermissions);
         }
@@ -206,7 +207,7 @@ impl Caller {
     pub fn roles_in(&self, project: &ProjectName) -> Vec<&str> {
         let Ok(Some(token)) = self.token() else { return Vec::new() };
         let counts = |own: &Option<ProjectName>| own.as_ref().is_none_or(|own| own == project);
-        let own = token.role.filter(|_| counts(&token.project));
+        let own = if counts(&token.project) { token.role } else { None };
         let member = self.roles.as_ref().and_then(|all| all.get(project).copied());
         let bound = self.granted.iter().map(|one| &one.binding).filter(|one| counts(&one.project));
         let built_in = own.into_iter().chain(member).map(|role| role.as_str());
@@ -236,8 +237,11 @@ impl Caller {
         let is_member =
             |one: &&ProjectName| self.roles.as_ref().is_some_and(|all| all.contains_key(*one));
         let mut members = own.iter().filter(is_member);
-        let member = members.next().filter(|_| members.next().is_none());
-        let only = own.first().filter(|_| own.len() == 1);
+        let member = match (members.next(), members.next()) {
+            (Some(member), None) => Some(member),
+            _ => None,
+        };
+        let only = if own.len() == 1 { own.first() } else { None };
         own.iter().find(|one| self.is_token_of(one)).or(member).or(only)
     }
 
@@ -320,8 +324,10 @@ impl Caller {
         let mut place =
             elsewhere.map(|project| format!(" in project {project}")).unwrap_or_default();
         // Without it, the advice would grant the permission in all projects.
-        let flag = project.filter(|_| permission.is_in_project());
-        let flag = flag.map(|project| format!(" --project {project}")).unwrap_or_default();
+        let flag = match project {
+            Some(project) if permission.is_in_project() => format!(" --project {project}"),
+            _ => String::new(),
+        };
         if self.may_some(permission, project) {
             let name = name.map_or("all names", |name| &name[..name.floor_char_boundary(200)]);
             place = format!(" for {name}{place}");

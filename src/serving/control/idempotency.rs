@@ -10,8 +10,8 @@ use crate::state::{Command, KeyOwner};
 
 pub(crate) fn key_owner(caller: &Caller, command: &Command) -> KeyOwner {
     let named = project_of(command);
-    let token = caller.token().ok().flatten();
-    let Some(token) = token.filter(|_| caller.name() != ANONYMOUS_TOKEN) else {
+    let token = if caller.name() == ANONYMOUS_TOKEN { None } else { caller.token().ok().flatten() };
+    let Some(token) = token else {
         // Callers without a token, such as webhooks, only differ by the project that they change.
         let caller = format!("{ANONYMOUS_TOKEN} in {}", named.cloned().unwrap_or_default());
         return KeyOwner { caller, project: named.cloned() };
@@ -19,7 +19,7 @@ pub(crate) fn key_owner(caller: &Caller, command: &Command) -> KeyOwner {
     // Deleting or creating a project is not a part of it.
     let is_in_project = !matches!(command, Command::ChangeProject { .. });
     let own = token.project.as_ref().or_else(|| caller.projects().pop_first());
-    let project = named.or(own.filter(|_| is_in_project)).cloned();
+    let project = if is_in_project { named.or(own).cloned() } else { named.cloned() };
     KeyOwner { caller: caller.name().to_owned(), project }
 }
 

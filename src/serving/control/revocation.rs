@@ -130,9 +130,9 @@ impl TrackedConnection {
         used_tokens.iter().all(|UsedToken { token, roles, granted }| {
             let has = state.projects().memberships(&token.name);
             let is_kept = |(project, role)| has.and_then(|has| has.get(project)) == Some(role);
-            let exists = match token.holder.as_ref().filter(|_| is_federated(token)) {
-                Some(holder) => is_still_trusted(state, holder, token),
-                None => state.access().token(&token.name).is_some_and(|now| now == token),
+            let exists = match &token.holder {
+                Some(holder) if is_federated(token) => is_still_trusted(state, holder, token),
+                _ => state.access().token(&token.name).is_some_and(|now| now == token),
             };
             let bound = if granted.is_empty() { Vec::new() } else { state.roles().of(token) };
             !token.has_expired(now)

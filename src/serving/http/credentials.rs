@@ -47,8 +47,11 @@ pub async fn identify_marathon_client(
     mut request: Request,
     next: Next,
 ) -> Response {
-    let header =
-        request.headers().get(header::AUTHORIZATION).filter(|_| context.security.is_some());
+    let header = if context.security.is_some() {
+        request.headers().get(header::AUTHORIZATION)
+    } else {
+        None
+    };
     let credential = match (header, anonymous) {
         (Some(header), _) => {
             PresentedCredential::Secret(marathon_secret(header.as_bytes()).unwrap_or_default())
@@ -83,8 +86,10 @@ fn marathon_secret(header: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
         return Some(secret.to_vec().into());
     }
     let (scheme, encoded) = header.split_at_checked(b"Basic ".len())?;
-    let pair = BASE64_STANDARD.decode(encoded.trim_ascii()).ok().map(Zeroizing::new);
-    let pair = pair.filter(|_| scheme.eq_ignore_ascii_case(b"Basic "))?;
+    if !scheme.eq_ignore_ascii_case(b"Basic ") {
+        return None;
+    }
+    let pair = Zeroizing::new(BASE64_STANDARD.decode(encoded.trim_ascii()).ok()?);
     let secret = pair.splitn(2, |byte| *byte == b':').filter(|part| !part.is_empty()).last()?;
     Some(secret.to_vec().into())
 }

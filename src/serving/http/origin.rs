@@ -57,7 +57,9 @@ impl Origins {
         let host = headers.get(header::HOST).map(|host| host.to_str().unwrap_or_default());
         let host = host.or_else(|| uri.authority().map(Authority::as_str));
         let own = host.is_some_and(|host| self.is_own(host, tls));
-        if let Some(host) = host.filter(|_| !own) {
+        if let Some(host) = host
+            && !own
+        {
             self.refuse(host, headers, tls)?;
         }
         let Some(origin) = headers.get(header::ORIGIN) else { return Ok(()) };

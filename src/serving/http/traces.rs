@@ -66,8 +66,11 @@ pub fn with_spans(router: axum::Router, context: &Context) -> axum::Router {
 
 async fn trace(State(context): State<Context>, mut request: Request, next: Next) -> Response {
     let method = request.method().clone();
+    if method.is_safe() {
+        return next.run(request).await;
+    }
     let route = request.extensions().get::<MatchedPath>().cloned();
-    let Some(route) = route.filter(|_| !method.is_safe()) else { return next.run(request).await };
+    let Some(route) = route else { return next.run(request).await };
     let parent = request
         .headers()
         .get("traceparent")

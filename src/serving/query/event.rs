@@ -107,7 +107,7 @@ impl EventFilter {
         let project = row.project.as_deref().unwrap_or_default();
         let failed = if row.failure { "failed" } else { "" };
         let mut text = format!("{project}/{subject} {kind} {change} {failed} {message}");
-        let health = row.health.clone().filter(|_| change == "health");
+        let health = if change == "health" { row.health.clone() } else { None };
         for more in [&row.node, &row.state, &health, &row.allocation, &row.deployment, &row.step] {
             text.extend([" ", more.as_deref().unwrap_or_default()]);
         }

@@ -313,10 +313,26 @@ pub fn status(state: &State, now: Timestamp, id: &JobId, job: &Job) -> JobStatus
     let counts = count(state, id, job);
     let subject = SummaryInput { state, now, id, job, counts: &counts, missing: &missing };
     let is_workflow = job.spec().kind == JobKind::Workflow;
-    let runs = state.runs().of(id).rev().filter(|_| is_workflow).take(RUNS_SHOWN);
+    let runs = if is_workflow {
+        state.runs().of(id).rev().take(RUNS_SHOWN).map(|one| run::row(state, now, one)).collect()
+    } else {
+        Vec::new()
+    };
+    // The runs of a workflow say what has failed.
+    let failures = if is_workflow {
+        Vec::new()
+    } else {
+        failing(state, id, job)
+            .chain(restarting(state, id).filter(|a| !allocation::is_steady(state, job, a)))
+            .chain(of_failed_batch(state, id, job))
+            .flat_map(|alloc| failures_of(state, alloc))
+            .take(API_FAILURES_SHOWN_MAX)
+            .collect()
+    };
     let anomalies = state.anomalies().of(id).iter().filter(|one| one.is_ongoing());
-    let scaling = job.spec().autoscale.as_ref().zip(job.scaling.as_ref());
-    let autoscale = scaling.filter(|_| job.active()).map(|(policy, scaling)| {
+    let scaling =
+        if job.active() { job.spec().autoscale.as_ref().zip(job.scaling.as_ref()) } else { None };
+    let autoscale = scaling.map(|(policy, scaling)| {
         let blocked = unplaced.as_ref().and_then(Option::as_ref);
         crate::view::autoscale::status(policy, scaling, blocked.map(|why| why.message.as_str()))
     });
@@ -324,9 +340,11 @@ pub fn status(state: &State, now: Timestamp, id: &JobId, job: &Job) -> JobStatus
     JobStatus {
         volumes,
         row: row_of(now, id, job, &counts),
-        sentence: match state.topic_problem(job.spec()).filter(|_| job.active()) {
-            Some(why) => format!("{}; {why}", subject.sentence().trim_end_matches('.')),
-            None => subject.sentence(),
+        sentence: match state.topic_problem(job.spec()) {
+            Some(why) if job.active() => {
+                format!("{}; {why}", subject.sentence().trim_end_matches('.'))
+            }
+            _ => subject.sentence(),
         },
         source: super::source::of_job(state, now, id),
         deployments: deployment::latest(state, now, job),
@@ -338,20 +356,13 @@ pub fn status(state: &State, now: Timestamp, id: &JobId, job: &Job) -> JobStatus
             .take(API_PAGE_ROWS_MAX)
             .collect(),
         unplaced: unplaced.flatten(),
-        failures: failing(state, id, job)
-            .chain(restarting(state, id).filter(|a| !allocation::is_steady(state, job, a)))
-            .chain(of_failed_batch(state, id, job))
-            // The runs say what has failed.
-            .filter(|_| !is_workflow)
-            .flat_map(|alloc| failures_of(state, alloc))
-            .take(API_FAILURES_SHOWN_MAX)
-            .collect(),
+        failures,
         incidents: job.incidents().map(|one| incident::row(now, id, job, one)).collect(),
         anomalies: anomalies.map(|one| crate::view::anomaly::row(one)).collect(),
         autoscale,
         can_roll_back: job.rollback_target(None).is_some(),
         exposed: exposed(state, job),
-        runs: runs.map(|one| run::row(state, now, one)).collect(),
+        runs,
         schedules: run::schedules(state, now, id, job),
         unmet: job.current().marathon.as_ref().map(|known| known.unmet.clone()).unwrap_or_default(),
         images: image::pinned(job, job.current().version),
@@ -373,7 +384,10 @@ pub fn status(state: &State, now: Timestamp, id: &JobId, job: &Job) -> JobStatus
 }
 
 fn blocking_job(state: &State, job: &Job) -> Option<BlockingJob> {
-    let (id, blocker) = blocked_by(state, job).filter(|_| job.active())?;
+    if !job.active() {
+        return None;
+    }
+    let (id, blocker) = blocked_by(state, job)?;
     let name = id.relative_to(&job.spec().project);
     let message = match blocker {
         Blocker::Missing => format!("there is no job {name}; submit it with: orch run FILE"),
@@ -391,7 +405,10 @@ fn blocking_job(state: &State, job: &Job) -> Option<BlockingJob> {
 
 /// Where proxies expose the ports of a job.
 fn exposed(state: &State, job: &Job) -> Vec<ExposedPort> {
-    let ports = job.spec().expose.iter().filter(|_| job.active());
+    if !job.active() {
+        return Vec::new();
+    }
+    let ports = job.spec().expose.iter();
     ports.map(|(name, exposed)| super::expose::port(state, job.spec(), name, exposed)).collect()
 }
 
@@ -489,7 +506,7 @@ fn failures_of(state: &State, alloc: &Allocation) -> Vec<Failure> {
         } else {
             state.error.clone()
         },
-        exit_code: state.exit_code.filter(|_| !asked(state)),
+        exit_code: if asked(state) { None } else { state.exit_code },
         oom_killed: state.oom_killed,
         restarts: state.restarts,
         finished_at: state.finished_at.map(Into::into),
@@ -534,8 +551,11 @@ pub fn why_unplaced(state: &State, spec: &JobSpec) -> (Option<u32>, PlacementExp
 
 /// The first replica that can't run on the node with its data.
 fn blocked_by_data(state: &State, spec: &JobSpec) -> Option<(u32, PlacementExplanation)> {
+    if !spec.has_local_data() {
+        return None;
+    }
     let id = spec.id();
-    let job = state.job(&id).filter(|_| spec.has_local_data())?;
+    let job = state.job(&id)?;
     let live: BTreeSet<u32> =
         state.allocs_of(&id).filter(|alloc| !alloc.ended()).map(|alloc| alloc.index).collect();
     let missing =

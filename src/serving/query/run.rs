@@ -98,15 +98,15 @@ fn cleanup(now: Timestamp, run: &Run) -> String {
     let steps = (0..).zip(run.workflow.steps.iter().zip(&run.steps));
     let open = steps.filter(|(index, (_, known))| !known.status.ended() && !run.stops(*index));
     let names: Vec<&str> = open.take(3).map(|(_, (step, _))| step.name.as_str()).collect();
-    match run.cleanup_until().filter(|_| !names.is_empty()) {
-        Some(until) => format!(
+    match run.cleanup_until() {
+        Some(until) if !names.is_empty() => format!(
             "{}; waiting for the cleanup ({}) until {}; stop it with: orch runs cancel {} --now",
             run.reason.sentence(),
             names.join(", "),
             format_time(now, until),
             run.id
         ),
-        None => run.reason.sentence(),
+        _ => run.reason.sentence(),
     }
 }
 
@@ -319,14 +319,18 @@ fn step_row(
                 node: alloc
                     .and_then(|alloc| state.alloc(alloc))
                     .map(|alloc| alloc.node.to_string()),
-                job: (cell.child.as_ref().filter(|_| cell.status == StepStatus::Running))
-                    .map(|(child, number)| state.child_name(child, *number)),
+                job: match &cell.child {
+                    Some((child, number)) if cell.status == StepStatus::Running => {
+                        Some(state.child_name(child, *number))
+                    }
+                    _ => None,
+                },
                 outputs: json(&cell.outputs),
             }
         })
         .collect();
     // A step without a matrix is its only cell.
-    let only = shown.first().filter(|_| step.matrix.is_empty() && !known.status.ended());
+    let only = if step.matrix.is_empty() && !known.status.ended() { shown.first() } else { None };
     let needs = step.needs.iter().filter_map(|need| run.workflow.steps.get(usize::from(need.step)));
     let message = match only.and_then(|row| known.cells.get(&row.cell)) {
         Some(cell) => cell_message(state, now, run, index, cell),
@@ -413,10 +417,12 @@ pub fn backfill(state: &State, id: &JobId) -> Option<BackfillStatus> {
 
 /// The schedules of a job.
 pub fn schedules(state: &State, now: Timestamp, id: &JobId, job: &Job) -> Vec<ScheduleRow> {
+    if !job.active() {
+        return Vec::new();
+    }
     let of_job = state.runs().workflow_state(id);
     let last = state.runs().of(id).next_back();
-    let workflow = job.spec().workflow.iter().filter(|_| job.active());
-    let schedules = workflow.flat_map(|workflow| workflow.schedules());
+    let schedules = job.spec().workflow.iter().flat_map(|workflow| workflow.schedules());
     let line = |(index, trigger, schedule): (u16, _, &crate::model::schedule::Schedule)| {
         let planned = of_job.and_then(|of_job| of_job.planned.get(&index));
         // Just submitted, it has no plan yet.

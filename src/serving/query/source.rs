@@ -36,7 +36,7 @@ pub fn condition(
     let is_waiting = waiting.is_some();
     let syncing = ("syncing", waiting.unwrap_or_else(|| format!("applying commit {target}")));
     let work = progress(state, id, source);
-    let suspension = source.suspension.as_ref().filter(|_| source.is_suspended(now));
+    let suspension = if source.is_suspended(now) { source.suspension.as_ref() } else { None };
     let problem = source.failure.as_ref().and_then(|failure| failure.problems.first());
     let reverted = source.items.iter().find(|(_, item)| item.reverted.is_some());
     let drift = source.items.iter().find_map(|(key, item)| Some((key, &item.drift.as_ref()?.0)));
@@ -168,7 +168,7 @@ pub fn status(state: &State, now: Timestamp, id: &SourceId, source: &Source) -> 
         }
     };
     let roles = state.roles().of_subject(&Subject::Source(id.clone()));
-    let suspension = source.suspension.as_ref().filter(|_| source.is_suspended(now));
+    let suspension = if source.is_suspended(now) { source.suspension.as_ref() } else { None };
     SourceStatus {
         row: row(state, now, id, source),
         settings: settings(&source.spec),

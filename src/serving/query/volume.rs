@@ -64,7 +64,10 @@ pub fn record(
 fn from_backup(state: &State, id: &VolumeId, copy: &CopyId) -> Option<String> {
     let known = state.volumes().get(id)?.copies.get(copy)?;
     let has_node = state.node(&copy.node).is_some();
-    let last = known.backup.as_ref().filter(|_| known.is_gone() || !has_node)?;
+    if has_node && !known.is_gone() {
+        return None;
+    }
+    let last = known.backup.as_ref()?;
     let name = &id.name;
     let at = last.at.to_rfc3339();
     let command = last.backup.command("restore");
@@ -188,7 +191,10 @@ fn shared_copy(
              database; set per_replica: true for a copy each, or writers: many if that is safe"
         ));
     }
-    let (other, _) = others.first().filter(|_| matches!(spec.kind, JobKind::Service { .. }))?;
+    if !matches!(spec.kind, JobKind::Service { .. }) {
+        return None;
+    }
+    let (other, _) = others.first()?;
     let other = job_in_words(other, &spec.project);
     Some(format!(
         "{other} writes to volume {name} too, which can corrupt a database; stop it first, or set \
@@ -198,7 +204,10 @@ fn shared_copy(
 
 /// Replicas that shared a copy before their job had `per_replica`, and have not restarted since.
 fn still_shared(id: &JobId, mount: &VolumeUse, volume: &Volume) -> Option<String> {
-    let replicas = &volume.users.get(id).filter(|_| mount.is_per_replica)?.replicas;
+    if !mount.is_per_replica {
+        return None;
+    }
+    let replicas = &volume.users.get(id)?.replicas;
     (BTreeSet::from_iter(replicas.values()).len() < replicas.len()).then(|| {
         format!(
             "replicas still share a copy of volume {}; all but the first get a new, empty one when \

@@ -101,7 +101,8 @@ fn message(state: &State, one: &VolumeMove) -> String {
             state.move_turn_wait(one).or(Some("earlier moves".to_owned()))
         }
         _ if one.progress.pass == 0 => Some("its size, and the images of its jobs".to_owned()),
-        _ => state.move_stop_wait(one).filter(|_| one.progress.compared >= one.progress.size),
+        _ if one.progress.compared >= one.progress.size => state.move_stop_wait(one),
+        _ => None,
     };
     text.extend(awaited.map(|what| format!("; waiting for {what}")));
     text

@@ -18,7 +18,10 @@ pub fn warnings(state: &State, spec: &JobSpec) -> Vec<String> {
 
 /// Compose's projects `a_b` and `a-b` are one project here, but have different volumes.
 fn respelled_volume(state: &State, spec: &JobSpec) -> Option<String> {
-    let stored = state.job(&spec.id()).filter(|_| spec.is_compose())?.spec();
+    if !spec.is_compose() {
+        return None;
+    }
+    let stored = state.job(&spec.id())?.spec();
     let mut dropped =
         stored.named_volumes().filter(|old| spec.named_volumes().all(|new| new != *old));
     dropped.find_map(|old| {

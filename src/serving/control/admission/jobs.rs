@@ -90,7 +90,8 @@ pub fn fill_hidden(caller: &Caller, state: &State, jobs: &mut [JobSpec]) -> Resu
             Some(&job.project),
             Some(job.name.as_str()),
         );
-        let stored = state.job(&job.id()).filter(|_| may_read).map(|known| &**known.spec());
+        let stored =
+            if may_read { state.job(&job.id()).map(|known| &**known.spec()) } else { None };
         crate::jobfile::writer::fill_hidden(job, stored).map_err(Problem::invalid)?;
     }
     Ok(())

@@ -58,10 +58,12 @@ pub fn check_jobs(
             let checked = caller.needs_on(Permission::new(verb, Job), project, Some(name.as_str()));
             checked.map_err(with_cause(starts))?;
             let other = state.job(&JobId { project: job.project.clone(), name: name.clone() });
-            let changed = other.filter(|_| set.keys().any(|key| key != "replicas"));
-            let checked = changed
-                .map_or(Ok(()), |other| check_secrets_and_identity(caller, state, other.spec()));
-            checked.map_err(with_cause(starts))?;
+            if let Some(other) = other
+                && set.keys().any(|key| key != "replicas")
+            {
+                check_secrets_and_identity(caller, state, other.spec())
+                    .map_err(with_cause(starts))?;
+            }
         }
         if let Some(name) = job.update.check_job() {
             let starts = || format!("job {id} starts job {name}");

@@ -163,9 +163,12 @@ fn check_complexity(
     depth: usize,
     budget: &mut usize,
 ) -> Result<(), String> {
-    *budget = budget.checked_sub(1).filter(|_| depth < SCHEMA_DEPTH_MAX).ok_or_else(|| {
-        format!("with its references, it has no end or more than {SCHEMA_VALUES_MAX} values")
-    })?;
+    if *budget == 0 || depth >= SCHEMA_DEPTH_MAX {
+        return Err(format!(
+            "with its references, it has no end or more than {SCHEMA_VALUES_MAX} values"
+        ));
+    }
+    *budget -= 1;
     let inner: Vec<&Value> = match part {
         Value::Array(items) => items.iter().collect(),
         Value::Object(map) => map.values().collect(),

@@ -85,7 +85,7 @@ impl LogScope {
     ) -> Result<Vec<ExpiredAllocation>, Problem> {
         let mut matchers = Vec::new();
         matchers.extend(self.project.as_ref().map(|name| Matcher::is(PROJECT, name.as_str())));
-        let only = self.jobs.first().filter(|_| self.jobs.len() == 1);
+        let only = if self.jobs.len() == 1 { self.jobs.first() } else { None };
         matchers.extend(only.map(|job| Matcher::is(JOB, job.name.as_str())));
         matchers.extend(self.allocation.map(|id| Matcher::is("allocation", &id.to_string())));
         let mut found = expired::find(context, matchers, times, true).await?;

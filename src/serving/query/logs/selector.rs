@@ -120,7 +120,10 @@ impl LogSelector {
         let run = self.index.map(|number| RunId { job: id.clone(), number });
         let known = run.as_ref().and_then(|run| state.runs().get(run));
         let has_ended = known.is_some_and(|run| !run.active());
-        if let Some(run) = run.filter(|_| known.is_none() && job.spec().kind == JobKind::Workflow) {
+        if let Some(run) = run
+            && known.is_none()
+            && job.spec().kind == JobKind::Workflow
+        {
             let last = state.runs().workflow_state(id).map_or(0, |of_job| of_job.last);
             return if (1..=last).contains(&run.number) {
                 format!(
