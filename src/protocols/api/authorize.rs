@@ -68,7 +68,9 @@ async fn admit(guard: &Guard, request: &mut Request) -> Result<(), Problem> {
     let caller = request.extensions().get::<Caller>().cloned();
     let caller = caller.ok_or_else(|| Problem::internal("a request without a caller (bug)"))?;
 
-    if let Some(problem) = caller.limited.as_ref().filter(|_| needs != Requirement::Nothing) {
+    if let Some(problem) = caller.limited.as_ref()
+        && needs != Requirement::Nothing
+    {
         return Err(problem.clone());
     }
     // Probes use any host name; and the first thing that a client of http:// has to know is https://.
@@ -190,7 +192,10 @@ async fn name(
         Some(segment(request).await?)
     } else if of == ProjectSource::List && LISTS_OF_A_JOB.contains(&route) {
         let mut jobs = pairs_of(request.uri())?.into_iter().filter(|(key, _)| key == "job");
-        let job = jobs.next().filter(|_| jobs.next().is_none()).map(|(_, job)| job);
+        let job = match (jobs.next(), jobs.next()) {
+            (Some((_, job)), None) => Some(job),
+            _ => None,
+        };
         match route {
             // There it has a project, and only events that also pass `project` are shown.
             "/v1/events" => job.and_then(|job| Some(job.parse::<JobId>().ok()?.name.to_string())),

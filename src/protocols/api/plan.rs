@@ -249,7 +249,7 @@ impl DryRun {
             self.cancellation.check()?;
             let plan = plan(&self.state, &self.inputs(), &scope);
             outcome.unplaced = plan.unplaced.get(&id).map_or(0, |unplaced| unplaced.count);
-            let next = plan.replan_at.filter(|_| self.waits_for_promotion(&id));
+            let next = if self.waits_for_promotion(&id) { plan.replan_at } else { None };
             let mut busy = false;
             for command in plan.commands {
                 busy |= self.apply_placement(command, &id, &mut outcome)?;

@@ -152,12 +152,16 @@ pub(super) async fn write_secret(
     let mut restarted = Vec::new();
     let mut signalled = Vec::new();
     let state = context.consensus.views().borrow().state.clone();
-    for (job, spec) in state.users_of(&id).filter(|_| written.changed) {
-        let runs_on = matches!(spec.kind, JobKind::Service { .. } | JobKind::System);
-        match spec.on_change_of(&id.name).filter(|_| runs_on) {
-            Some(OnChange::Restart) => restarted.push(job.name.to_string()),
-            Some(OnChange::Signal(_)) => signalled.push(job.name.to_string()),
-            Some(OnChange::None) | None => {}
+    if written.changed {
+        for (job, spec) in state.users_of(&id) {
+            if !matches!(spec.kind, JobKind::Service { .. } | JobKind::System) {
+                continue;
+            }
+            match spec.on_change_of(&id.name) {
+                Some(OnChange::Restart) => restarted.push(job.name.to_string()),
+                Some(OnChange::Signal(_)) => signalled.push(job.name.to_string()),
+                Some(OnChange::None) | None => {}
+            }
         }
     }
     let version = written.version;

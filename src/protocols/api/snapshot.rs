@@ -340,7 +340,8 @@ impl SnapshotUpload {
         let index = committed.index;
         // Another tree begins another epoch.
         let is_newer = |after: &View| epoch_start(after.state.zk().zxid()) > before.zk().zxid();
-        let after = self.context.newest().await.ok().filter(|_| is_whole);
+        let newest = self.context.newest().await.ok();
+        let after = if is_whole { newest } else { None };
         let is_unchanged = after.as_ref().is_some_and(|after| !is_newer(after));
         let replaced = after.filter(is_newer);
         let revoked = |after: &View| after.state.zk().revoked().sessions().count() as u64;

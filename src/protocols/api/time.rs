@@ -84,7 +84,7 @@ pub(super) fn warnings(
             Some(warning("clocks", sentence, why, "orch server ls"))
         }
     };
-    let signer = state.access().signer().filter(|_| context.security.is_some());
+    let signer = if context.security.is_some() { state.access().signer() } else { None };
     let authority = signer.and_then(|one| authority_warning(&one.certificate, context.clock.now()));
     let why = "if the clocks are right, replace it, and give clients the new ca.pem";
     let authority = authority.map(|sentence| warning("authority", sentence, why, "orch ca rotate"));

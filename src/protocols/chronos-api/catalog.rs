@@ -74,7 +74,7 @@ impl<'s> ChronosCatalog<'s> {
     /// The caller's own project, or the default one.
     pub(super) fn project(&self, permission: Permission) -> ProjectName {
         let own = self.caller.own_projects(permission);
-        let first = own.first().filter(|_| !own.contains(&ProjectName::default()));
+        let first = if own.contains(&ProjectName::default()) { None } else { own.first() };
         self.caller.default_project(&own).or(first).cloned().unwrap_or_default()
     }
 

@@ -102,7 +102,9 @@ fn draft(
     let project = all.project(WRITE);
     let state = all.state;
     let elsewhere = all.find(name, WRITE).ok().filter(|known| known.id.project != project);
-    if let Some(known) = elsewhere.filter(|_| !all.caller.is_token_of(&project)) {
+    if let Some(known) = elsewhere
+        && !all.caller.is_token_of(&project)
+    {
         let other = &known.id.project;
         let detail = format!("job {name:?} is in project {other}; use a token of that project");
         return Err(Problem::conflict(detail));
@@ -121,8 +123,9 @@ fn draft(
     let (spec, mut findings) = job.to_spec(&id, stored, &names.collect(), now);
     findings.retain(|finding| finding.id != "*" || finding.weight > Weight::Adapted);
     let refusals = sentences(findings.iter().filter(|finding| finding.weight >= Weight::Essential));
-    let Some(spec) = spec.filter(|_| refusals.is_empty()) else {
-        return Err(Problem::bad_request(refusals.join("\n")));
+    let spec = match spec {
+        Some(spec) if refusals.is_empty() => spec,
+        _ => return Err(Problem::bad_request(refusals.join("\n"))),
     };
     let is_due = job.starts_now(&spec, now);
     let mut warnings =

@@ -126,7 +126,9 @@ fn put(
 ) -> Result<bool, MarathonError> {
     let is_bare =
         |(key, value): (&String, &Value)| key == "id" || key == "version" || value.is_null();
-    if let Some(version) = text(&sent, "version")?.filter(|_| sent.iter().all(is_bare)) {
+    if let Some(version) = text(&sent, "version")?
+        && sent.iter().all(is_bare)
+    {
         let former = draft.catalog.get(id, App)?.at(version)?;
         return draft.edit(id, AppEdit::Rollback(former)).map(|()| false);
     }

@@ -229,7 +229,9 @@ impl MarathonCall {
                 };
             let admitted = self.admit(&mut deploy).await?;
             // Other changes don't wait for a scanner.
-            let _turn = Some(turn).filter(|_| !scans);
+            if scans {
+                drop(turn);
+            }
             let targets: Vec<_> =
                 deploy.writes.iter().filter_map(|write| write.after.clone()).collect();
             for target in

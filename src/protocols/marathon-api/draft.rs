@@ -125,7 +125,7 @@ impl<'c> DeploymentDraft<'c> {
     fn project(&self) -> ProjectName {
         let caller = &self.catalog.caller;
         let own = caller.own_projects(job_permission(Verb::Write));
-        let first = own.first().filter(|_| !own.contains(&ProjectName::default()));
+        let first = if own.contains(&ProjectName::default()) { None } else { own.first() };
         caller.default_project(&own).or(first).cloned().unwrap_or_default()
     }
 
@@ -151,8 +151,8 @@ impl<'c> DeploymentDraft<'c> {
         if self.edits.is_empty() && groups.is_empty() {
             catalog.caller.needs(job_permission(Verb::Write), Some(&project))?;
         }
-        let only =
-            self.edits.keys().next().filter(|_| self.edits.len() == 1 && self.group.is_none());
+        let is_single = self.edits.len() == 1 && self.group.is_none();
+        let only = if is_single { self.edits.keys().next() } else { None };
         let plan = DeploymentPlan {
             number: last + 1,
             version,
@@ -167,7 +167,7 @@ impl<'c> DeploymentDraft<'c> {
             client: catalog.caller.from.ip().to_canonical().to_string(),
             steps: plans::steps(catalog.state, &mut writes)?,
         };
-        let stays = only.filter(|_| writes.is_empty()).and_then(|id| catalog.any(id));
+        let stays = if writes.is_empty() { only.and_then(|id| catalog.any(id)) } else { None };
         let mut targets = writes.iter().filter_map(|write| write.after.as_ref());
         let scans = targets.any(|target| !catalog.state.scans_for(&target.spec).is_empty());
         Ok(FinishedDraft {
@@ -261,8 +261,10 @@ impl<'c> DeploymentDraft<'c> {
             let owner = table.group(id).map(|known| &known.project).or(root.as_ref());
             caller.needs(job_permission(Verb::Write), Some(owner.unwrap_or(project)))?;
             // Its dependencies are those of all its apps.
-            for member in self.catalog.below(id).filter(|_| json.is_some() && root.is_none()) {
-                member.needs(Verb::Write)?;
+            if json.is_some() && root.is_none() {
+                for member in self.catalog.below(id) {
+                    member.needs(Verb::Write)?;
+                }
             }
             rows.insert(id.clone(), row(id, json.as_deref()));
         }
@@ -274,7 +276,9 @@ impl<'c> DeploymentDraft<'c> {
                 let is_new = table.group(id).is_none() || (is_gone && depth == 0);
                 if is_new && !rows.contains_key(id) {
                     let mut group = row(id, self.fields(id).or(Some("{}")));
-                    if let Some(root) = group.as_mut().filter(|_| id == id::ROOT) {
+                    if let Some(root) = group.as_mut()
+                        && id == id::ROOT
+                    {
                         root.project = ProjectName::default();
                     }
                     rows.insert(id.to_owned(), group);
@@ -384,7 +388,9 @@ impl<'d, 'c> WriteBuilder<'d, 'c> {
             self.warn_of_volumes(id, before.as_ref().map(|one| &*one.spec), &target.spec);
             self.add_warnings(id, &target.declaration.unmet);
         }
-        if let Some(hidden) = catalog.any(id).filter(|_| entry.is_none()) {
+        if let Some(hidden) = catalog.any(id)
+            && entry.is_none()
+        {
             self.warnings
                 .push(format!("{id}: job {} had this id, and is no longer listed", hidden.job_id));
         }
@@ -592,7 +598,8 @@ impl<'d, 'c> WriteBuilder<'d, 'c> {
         let change =
             if is_same && instances.is_some() { JobChange::Scaled } else { JobChange::Updated };
         let mut declaration = self.next(&before.declaration, change);
-        let spec = match instances.filter(|_| is_same) {
+        let scaled_to = if is_same { instances } else { None };
+        let spec = match scaled_to {
             Some(replicas) if !entry.is_app() => {
                 JobSpec { kind: JobKind::Service { replicas }, ..(*before.spec).clone() }
             }
@@ -611,7 +618,8 @@ impl<'d, 'c> WriteBuilder<'d, 'c> {
                 }
                 let new = self.translate(&form, job, version, true)?;
                 // The policies of a job that is no app don't follow its number of replicas.
-                let old = old.with_instances(instances.filter(|_| !entry.is_app()).unwrap_or(had));
+                let count = if entry.is_app() { had } else { instances.unwrap_or(had) };
+                let old = old.with_instances(count);
                 let old = self.translate(&old, job, before.declaration.configured_at, false)?;
                 let is_new = |one: &String| {
                     entry.is_app()

@@ -173,15 +173,19 @@ impl MarathonEventReader {
     }
 
     fn terminated(&mut self, job: &JobId) {
-        if let Some(id) = self.ids.get(job).cloned().filter(|_| self.ended.insert(job.clone())) {
+        if let Some(id) = self.ids.get(job).cloned()
+            && self.ended.insert(job.clone())
+        {
             self.emit("app_terminated_event", || json!({ "appId": id }));
         }
     }
 
     /// The app or pod after an action; none if the action removed it.
     fn target(&self, plan: &DeploymentPlan, action: &PlanAction) -> Option<Value> {
-        let job =
-            self.state.job(&action.job).filter(|_| action.verb != marathon::ActionKind::Stop)?;
+        if action.verb == marathon::ActionKind::Stop {
+            return None;
+        }
+        let job = self.state.job(&action.job)?;
         let known =
             job.versions.iter().rev().find(|known| super::catalog::name_of(known) == plan.version);
         let known = known.unwrap_or(job.current());
@@ -235,10 +239,12 @@ impl MarathonEventReader {
             PlanEvent::Successful => &["deployment_success"],
             PlanEvent::Failed => &["deployment_step_failure", "deployment_failed"],
         };
-        let done = plan.steps.get(step).filter(|_| change == PlanEvent::StepDone);
-        for gone in done.into_iter().flatten().filter(|one| one.verb == marathon::ActionKind::Stop)
+        if change == PlanEvent::StepDone
+            && let Some(done) = plan.steps.get(step)
         {
-            self.terminated(&gone.job);
+            for gone in done.iter().filter(|one| one.verb == marathon::ActionKind::Stop) {
+                self.terminated(&gone.job);
+            }
         }
         let shown = self.plan(id, record);
         for kind in kinds {

@@ -179,7 +179,8 @@ impl Embed {
 /// The numbers of staged, running, healthy and unhealthy tasks.
 fn counts<'a, 't: 'a>(tasks: impl Iterator<Item = &'a MarathonTaskView<'t>>) -> [usize; 4] {
     tasks.fold([0; 4], |[staged, running, healthy, unhealthy], task| {
-        let alive = task.alive().filter(|_| task.is_running() && check_count(task.spec) > 0);
+        let is_checked = task.is_running() && check_count(task.spec) > 0;
+        let alive = if is_checked { task.alive() } else { None };
         [
             staged + usize::from(task.is_staged()),
             running + usize::from(task.is_running()),

@@ -196,7 +196,8 @@ pub(super) async fn stop(
     }
     let stays = "wipe (adapted): the replacement may run on any node, but the volume stays where it \
                  is; remove it there with docker volume rm";
-    Ok(with_warnings(Some(stays.to_owned()).filter(|_| wipe && has_data).as_slice(), response))
+    let warnings = if wipe && has_data { vec![stays.to_owned()] } else { Vec::new() };
+    Ok(with_warnings(&warnings, response))
 }
 
 async fn kill_and_scale(call: MarathonCall, victims: KillTargets) -> MarathonResult {

@@ -169,11 +169,9 @@ impl<'c> GroupTree<'c> {
         ] {
             let Some(embed) = embed else { continue };
             out.raw(&format!(",\"{}s\":", kind.as_str()));
-            out.list(of(kind), |out, (id, one)| {
-                match self.catalog.any(id).filter(|_| self.is_current) {
-                    Some(entry) => out.entry(self.catalog, &entry, embed),
-                    None => out.definition(id, &one.declaration, instances_of(one.spec.kind)),
-                }
+            out.list(of(kind), |out, (id, one)| match self.catalog.any(id) {
+                Some(entry) if self.is_current => out.entry(self.catalog, &entry, embed),
+                _ => out.definition(id, &one.declaration, instances_of(one.spec.kind)),
             });
         }
         let versions = members.iter().map(|(_, one)| one.declaration.version);

@@ -127,9 +127,9 @@ impl<'s> FrameworkCatalog<'s> {
 
     /// One of [`TASK_STATES`], as the task's framework knows it.
     pub(super) fn state_of(&self, alloc: &Allocation) -> &'static str {
-        match self.view(alloc).filter(|_| alloc.framework_task().is_none()) {
-            Some(view) => view.state().0,
-            None => TaskStatus::of(alloc, None).state.as_str(),
+        match self.view(alloc) {
+            Some(view) if alloc.framework_task().is_none() => view.state().0,
+            _ => TaskStatus::of(alloc, None).state.as_str(),
         }
     }
 

@@ -113,7 +113,7 @@ impl Controller for MesosDiscovery {
             loop {
                 let now = leadership.borrow_and_update().clone();
                 let state = self.0.views().borrow().state.clone();
-                let path = self.zk_path().filter(|_| now.ready);
+                let path = if now.ready { self.zk_path() } else { None };
                 let conflict = path.and_then(|path| state.master_znode_conflict(path));
                 if std::mem::replace(&mut logged, conflict) != conflict && conflict.is_some() {
                     tracing::warn!(

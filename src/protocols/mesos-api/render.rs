@@ -94,7 +94,10 @@ fn task(framework: &str, state: &str, view: &MarathonTaskView<'_>) -> Value {
         let number = alloc.grant.ports.get(&port.name)?;
         Some(json!({ "name": port.name, "number": number, "protocol": port.protocol }))
     });
-    let at = alloc.started_at().filter(|_| state == "TASK_RUNNING").unwrap_or(alloc.changed_at);
+    let at = match alloc.started_at() {
+        Some(started_at) if state == "TASK_RUNNING" => started_at,
+        _ => alloc.changed_at,
+    };
     let mut status = json!({ "state": state, "timestamp": seconds(at) });
     if let Some(healthy) = view.alive() {
         status["healthy"] = healthy.into();

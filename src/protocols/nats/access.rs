@@ -24,7 +24,10 @@ pub(crate) const INBOX: &str = "_INBOX.";
 /// The topic that has every subject of a qualified pattern. Inboxes belong to none.
 fn topic_of(state: &State, qualified: &str) -> Option<TopicId> {
     let (owner, pattern) = subject::split(qualified);
-    let owner: ProjectName = owner.parse().ok().filter(|_| !pattern.starts_with(INBOX))?;
+    if pattern.starts_with(INBOX) {
+        return None;
+    }
+    let owner: ProjectName = owner.parse().ok()?;
     let covers = |own: &String| subject::matches(own, pattern);
     let topic = state.topics().of(&owner).find(|topic| topic.spec.subjects.iter().any(covers));
     topic.map(|topic| topic.id.clone())
@@ -53,8 +56,8 @@ fn check(client: &Client, written: &str, right: TopicRight) -> Result<(), String
     let (owner, rest) = subject::split(&qualified);
     if owner == project.as_str() {
         // A leading wildcard would also match the inboxes of others.
-        let topic =
-            topic_of(&state, &qualified).filter(|_| !subject::literal_prefix(rest).is_empty());
+        let has_prefix = !subject::literal_prefix(rest).is_empty();
+        let topic = if has_prefix { topic_of(&state, &qualified) } else { None };
         return login.needs(permission, project, topic.as_ref().map(|id| &*id.name));
     }
     login.needs(permission, project, None)?;

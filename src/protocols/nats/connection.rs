@@ -192,7 +192,11 @@ impl ClientSession {
                 subject: subject::qualify(client.project.as_str(), &message.subject),
                 project: client.project.to_string(),
                 // Otherwise two projects could answer each other for good, without a grant.
-                reply: message.reply.clone().filter(|_| !is_reply).unwrap_or_default(),
+                reply: if is_reply {
+                    String::new()
+                } else {
+                    message.reply.clone().unwrap_or_default()
+                },
                 headers: message.headers.clone(),
                 body: message.body.clone(),
                 ..NatsMessage::default()
@@ -209,7 +213,10 @@ impl ClientSession {
             }
         }
         let wants_status = self.options.no_responders && self.options.headers;
-        if let Some(subject) = message.reply.filter(|_| wants_status && !has_receiver) {
+        if let Some(subject) = message.reply
+            && wants_status
+            && !has_receiver
+        {
             client.send_status(&subject, "503");
         }
         Ok(())

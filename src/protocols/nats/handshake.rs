@@ -118,8 +118,9 @@ async fn log_in(
         Some(user) => Some(user.parse().map_err(|_| {
             violation("user not valid; use a project's name, and the token as password")
         })?),
+        None if is_tls => None,
         // Clients send the `shop` of `nats://shop@host` as a token.
-        None => token.as_ref().filter(|_| !is_tls).and_then(|text| text.parse().ok()),
+        None => token.as_ref().and_then(|text| text.parse().ok()),
     };
     let secret = take(&mut options.pass).or(token);
     let (login, project) = Login::open(&context, (from, is_tls), secret, project, PERMISSIONS)

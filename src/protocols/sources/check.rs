@@ -238,7 +238,8 @@ impl CommitTrial {
         let (kind, name) = subject(&write.key);
         let permission = Permission::new(Verb::Write, kind);
         let project = Some(&self.id.project);
-        self.caller.needs_on(permission, project.filter(|_| permission != WRITE_POLICY), name)?;
+        let scope = if permission == WRITE_POLICY { None } else { project };
+        self.caller.needs_on(permission, scope, name)?;
         if kind == Kind::Alert {
             self.caller.needs(Permission::new(Verb::Read, Kind::Metrics), project)?;
         }
@@ -365,7 +366,7 @@ impl CommitTrial {
         let may_read = |reader: &Caller| {
             reader.may_on(Permission::new(Verb::Read, kind), Some(&id.project), name)
         };
-        let new = new.filter(|_| self.reader.as_ref().is_some_and(may_read));
+        let new = if self.reader.as_ref().is_some_and(may_read) { new } else { None };
         let compare = |new| diff::changes(&old.map_or(json!({}), fields), &fields(new));
         Some(SourceDiffRow {
             kind: key.kind().to_owned(),

@@ -24,7 +24,10 @@ fn default_names(spec: &JobSpec) -> Vec<String> {
         for mount in &task.volumes {
             let is_external =
                 task.options.mounts.get(&mount.target).is_some_and(|how| how.external);
-            let volume = task.volume_of(mount, None).filter(|_| !is_external);
+            if is_external {
+                continue;
+            }
+            let volume = task.volume_of(mount, None);
             names.extend(
                 volume.and_then(|id| Some(format!("volume {}", id.name.strip_prefix(&prefix)?))),
             );

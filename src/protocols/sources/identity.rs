@@ -67,7 +67,8 @@ pub(super) fn maker_loss(
             None if maker.has_expired(now) => maker,
             None => return Some(format!("token {by}, which has put it, was revoked; {remedy}")),
         },
-        None => match state.access().token(&by.parse().ok().filter(|_| by != ANONYMOUS_TOKEN)?) {
+        None if by == ANONYMOUS_TOKEN => return None,
+        None => match state.access().token(&by.parse().ok()?) {
             Some(token) => token,
             None => {
                 return Some(format!("token {by}, which has put it, no longer exists; {remedy}"));

@@ -137,7 +137,8 @@ pub(super) fn restrict(
         }
     }
     for job in &mut files.jobs {
-        if let Some(workflow) = job.value.workflow.as_mut().filter(|_| !origin.schedules)
+        if let Some(workflow) = job.value.workflow.as_mut()
+            && !origin.schedules
             && workflow.schedules().next().is_some()
         {
             let triggers = &mut std::sync::Arc::make_mut(workflow).triggers;
@@ -170,7 +171,9 @@ pub(super) async fn run(mut worker: SourceWorker) {
         let cause = Some((source.epoch, source.polls));
         let is_due = (seen != cause || due <= Instant::now())
             && !state.previews_are_suspended(&worker.id, now);
-        let step = if let Some(previews) = spec.previews.as_ref().filter(|_| is_due) {
+        let step = if let Some(previews) = spec.previews.as_ref()
+            && is_due
+        {
             let list = list_refs(&mut repository, &state, &source, &previews.branches);
             let Some(listed) = worker.in_epoch(&source, Box::pin(list)).await else { continue };
             (due, seen) = (Instant::now() + spec.every.as_duration(), cause);

@@ -62,9 +62,10 @@ pub(super) async fn read_source(
     let source = find(&view.state, &id)?;
     Ok(blocking(&context, move || {
         let mut status = status(&view.state, now, &id, &source);
-        let loss = super::identity::maker_loss(&view.state, &id, &source.spec, now);
-        status.put_by_warning =
-            loss.filter(|_| source.spec.maker.is_none() && view.state.access().signer().is_some());
+        if source.spec.maker.is_none() && view.state.access().signer().is_some() {
+            status.put_by_warning =
+                super::identity::maker_loss(&view.state, &id, &source.spec, now);
+        }
         Indexed(view.applied_index, status)
     })
     .await?)

@@ -65,7 +65,7 @@ pub(crate) async fn finish_device_login(
     JsonBody(ask): JsonBody<DevicePoll>,
 ) -> Result<Response, ProblemResponse> {
     context.rates.device_poll(caller.from.ip(), context.clock.uptime())?;
-    let parts = ask.ticket.split_once(' ').filter(|_| ask.ticket.len() <= JWT_BYTES_MAX);
+    let parts = if ask.ticket.len() <= JWT_BYTES_MAX { ask.ticket.split_once(' ') } else { None };
     let (own, device_code) = parts
         .ok_or_else(|| Problem::invalid("ticket: not valid; use that of POST /v1/login/device"))?;
     let attempt = LoginAttempt::for_issuer(&context, &caller, &ask.issuer).await?;

@@ -103,12 +103,13 @@ pub(crate) async fn remove_issuer(
 
 /// The certificates in a text, without anything else.
 fn certificates(field: &str, text: &str) -> Result<String, Problem> {
-    let parsed =
-        Authorities::parse(text.as_bytes()).ok().filter(|_| text.len() <= ISSUER_ANSWER_BYTES_MAX);
-    parsed.map(|found| found.to_text()).ok_or_else(|| {
-        let max = ISSUER_ANSWER_BYTES_MAX;
-        Problem::invalid(format!("{field}: no valid certificate; use PEM, at most {max} bytes"))
-    })
+    if text.len() <= ISSUER_ANSWER_BYTES_MAX
+        && let Ok(found) = Authorities::parse(text.as_bytes())
+    {
+        return Ok(found.to_text());
+    }
+    let max = ISSUER_ANSWER_BYTES_MAX;
+    Err(Problem::invalid(format!("{field}: no valid certificate; use PEM, at most {max} bytes")))
 }
 
 fn proof(ask: &IssuerSettings) -> Result<AuthMethod, Problem> {

@@ -64,8 +64,11 @@ pub(crate) async fn list_logins(
 ) -> Json<LoginChoices> {
     let state = context.consensus.views().borrow().state.clone();
     let issuers = state.roles().issuers().filter(|issuer| login_provider(issuer).is_some());
-    let issuers = issuers.filter(|_| context.security.is_some());
-    let issuers = issuers.map(|issuer| issuer.name.to_string()).collect();
+    let issuers = if context.security.is_some() {
+        issuers.map(|issuer| issuer.name.to_string()).collect()
+    } else {
+        Vec::new()
+    };
     Json(LoginChoices { issuers, device_flow: true })
 }
 
@@ -136,14 +139,20 @@ fn authorization_code(
     ticket: LoginTicket<'_>,
     provider: &OidcProvider,
 ) -> Result<String, String> {
-    let uri = format!("/?{answer}").parse::<Uri>().ok();
-    let pairs = uri.filter(|_| answer.len() <= JWT_BYTES_MAX).and_then(|uri| pairs_of(&uri).ok());
-    let pairs = pairs.unwrap_or_default();
+    let uri = if answer.len() <= JWT_BYTES_MAX {
+        format!("/?{answer}").parse::<Uri>().ok()
+    } else {
+        None
+    };
+    let pairs = uri.and_then(|uri| pairs_of(&uri).ok()).unwrap_or_default();
     let said = |name: &str| pairs.iter().find(|(key, _)| key == name).map(|(_, text)| text.clone());
-    let error = said("error").filter(|_| said("code").is_none()).map(|code| {
-        let description = said("error_description").unwrap_or_default();
-        OauthError { code, description, interval: None }
-    });
+    let error = match (said("error"), said("code")) {
+        (Some(code), None) => {
+            let description = said("error_description").unwrap_or_default();
+            Some(OauthError { code, description, interval: None })
+        }
+        _ => None,
+    };
     // Some providers leave the state out of an error.
     let is_own = said("state").map_or(error.is_some(), |state| state == ticket.state());
     if !is_own || said("iss").is_some_and(|iss| iss != provider.url) {
@@ -176,7 +185,7 @@ impl<'c> LoginAttempt<'c> {
         }
         let state = context.newest().await?.state;
         let issuer = name.parse().ok().and_then(|name| state.roles().issuer(&name));
-        let found = issuer.filter(|_| context.security.is_some());
+        let found = if context.security.is_some() { issuer } else { None };
         let found =
             found.and_then(|issuer| Some((issuer.clone(), login_provider(issuer)?.clone())));
         let (issuer, provider) = found

@@ -133,7 +133,8 @@ pub(crate) async fn revoke_token(
 }
 
 pub(super) fn row(token: &ApiToken, state: &ClusterState, now: Timestamp) -> TokenRow {
-    let memberships = state.projects().memberships(&token.name).filter(|_| token.holder.is_none());
+    let memberships =
+        if token.holder.is_none() { state.projects().memberships(&token.name) } else { None };
     let memberships = memberships.into_iter().flatten();
     let binding = |GrantedRole { binding, .. }| TokenBinding {
         role: binding.role.to_string(),

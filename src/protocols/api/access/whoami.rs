@@ -52,7 +52,7 @@ pub(crate) async fn whoami(
         .or(projects.first().copied())
         .filter(|first| projects.iter().all(|one| one == first));
     Ok(Json(Whoami {
-        default_project: only.filter(|_| lacks_default).map(ToString::to_string),
+        default_project: if lacks_default { only.map(ToString::to_string) } else { None },
         name: caller.name().to_owned(),
         role: token.map_or(Some(Role::Admin), |token| token.role).map(|role| role.to_string()),
         project: project.map(ToString::to_string),
@@ -79,7 +79,7 @@ pub(crate) async fn can(
         .parse()
         .map_err(|error| Problem::invalid(format!("?verb=&kind=: {error}")))?;
     let project = project(query.project.as_deref())?;
-    let project = Some(&project).filter(|_| permission.is_in_project());
+    let project = if permission.is_in_project() { Some(&project) } else { None };
     let checked = caller.needs_on(permission, project, query.name.as_deref());
     let allowed = checked.is_ok();
     let reason = match (checked, caller.token()?) {

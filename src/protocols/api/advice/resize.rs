@@ -88,8 +88,12 @@ fn prepare(
 ) -> Result<(Arc<JobSpec>, Command), Problem> {
     let job = state.job(id).ok_or_else(|| Problem::not_found("job", id))?;
     let is_same = request.if_created_at.as_ref().is_none_or(|at| at.0 == job.created_at);
-    let Some(base) = job.version(request.if_version).filter(|_| is_same) else {
-        return Err(Problem::conflict(format!("job {id} has changed meanwhile; get new advice")));
+    let base = match job.version(request.if_version) {
+        Some(base) if is_same => base,
+        _ => {
+            let why = format!("job {id} has changed meanwhile; get new advice");
+            return Err(Problem::conflict(why));
+        }
     };
     let mut spec = (*base.spec).clone();
     for new in &request.tasks {

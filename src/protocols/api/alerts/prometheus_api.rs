@@ -57,11 +57,11 @@ fn groups(state: &ClusterState, scope: &ProjectScope, filters: &[(String, String
             value["duration"] = json!(seconds(rule.hold));
             value["keepFiringFor"] = json!(seconds(rule.keep_firing_for));
             value["annotations"] = json!(rule.annotations);
-            value["alerts"] = alerts
-                .into_iter()
-                .filter(|_| wants("exclude_alerts", "false"))
-                .map(alert)
-                .collect();
+            value["alerts"] = if wants("exclude_alerts", "false") {
+                alerts.into_iter().map(alert).collect()
+            } else {
+                json!([])
+            };
         }
         Some(value)
     };

@@ -132,17 +132,20 @@ fn spec_of(
         require(is_allowed, format!("before: job {job} is not in project {}", id.project))?;
         Ok((job, parse("before", command)?))
     });
+    let volumes = volumes.collect::<Result<_, Problem>>()?;
+    let target = target_of(caller, id, settings)?;
+    let keep = duration("keep", &settings.keep, "14d", 0)?;
+    let before = before.collect::<Result<_, Problem>>()?;
+    let max_pause = duration("max_pause", max_pause, "30s", 1)?;
+    let pauses = !live && !cluster;
     Ok(BackupSpec {
         scope,
-        volumes: volumes.collect::<Result<_, Problem>>()?,
-        target: target_of(caller, id, settings)?,
+        volumes,
+        target,
         schedule: Schedule { zone, ..Schedule::new(times) },
-        retention: BackupRetention {
-            keep: duration("keep", &settings.keep, "14d", 0)?,
-            keep_last: settings.keep_last.unwrap_or(3),
-        },
-        before: before.collect::<Result<_, Problem>>()?,
-        max_pause: Some(duration("max_pause", max_pause, "30s", 1)?).filter(|_| !live && !cluster),
+        retention: BackupRetention { keep, keep_last: settings.keep_last.unwrap_or(3) },
+        before,
+        max_pause: if pauses { Some(max_pause) } else { None },
         timeout: duration("timeout", &settings.timeout, "24h", PERIOD_MS_MIN)?,
     })
 }

@@ -122,12 +122,12 @@ fn destination(
         Problem::conflict(format!("node {home} is gone; name another with --node"))
     })?;
     let name = match (&request.name, own) {
-        (Some(name), _) => {
-            match isolated_parts(&id.name).filter(|_| isolated_parts(name).is_none()) {
-                Some((project, _)) => format!("{ISOLATED_VOLUME}{project}.{name}"),
-                None => name.clone(),
+        (Some(name), _) => match isolated_parts(&id.name) {
+            Some((project, _)) if isolated_parts(name).is_none() => {
+                format!("{ISOLATED_VOLUME}{project}.{name}")
             }
-        }
+            _ => name.clone(),
+        },
         (None, None) if node == home => choice.item.name.clone(),
         (None, Some(own)) if node == home => own.name(),
         (None, Some(own)) if !state.lost_copies(&own.volume).contains(&own.copy) => {

@@ -358,7 +358,7 @@ fn map(state: &State, now: Timestamp, key: &ViewKey, sources: &ViewInputs, max: 
         let used = stats.allocs.iter().find(|used| used.alloc == alloc.id.0)?;
         Some(rounded(used.cpu, used.memory))
     };
-    let nodes = state.nodes().filter(|_| key.sees_nodes).map(|known| {
+    let nodes = state.nodes().map(|known| {
         let row = node::row(state, known);
         let host = MapHost {
             state: row.state,
@@ -400,7 +400,7 @@ fn map(state: &State, now: Timestamp, key: &ViewKey, sources: &ViewInputs, max: 
         state.jobs().filter(|(id, job)| key.shows(id) && job.ongoing_incident(now).is_some());
     let unstable = unstable.map(|(id, _)| format!("{}/{}", id.project, id.name)).collect();
     MapView {
-        nodes: nodes.collect(),
+        nodes: if key.sees_nodes { nodes.collect() } else { BTreeMap::new() },
         jobs,
         truncated: allocs.next().is_some(),
         unstable,

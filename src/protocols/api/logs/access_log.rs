@@ -115,7 +115,9 @@ impl ProxyLogSource {
     }
 
     fn report(&mut self, problem: Option<String>, follow: bool) {
-        if let Some(text) = problem.as_ref().filter(|_| problem != self.problem) {
+        if let Some(text) = problem.as_ref()
+            && problem != self.problem
+        {
             let note = follow.then(|| format!("{text}; retrying"));
             let error = (!follow).then(|| format!("{text}; lines are missing"));
             self.lines.push_back(AccessLogLine { note, error, ..self.blank_line() });

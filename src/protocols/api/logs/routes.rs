@@ -123,7 +123,7 @@ impl LogOptions {
         let grep = grep.unwrap_or_default();
         let pattern = Pattern::new(&grep, ignore_case)
             .map_err(|error| Problem::bad_request(format!("?grep=: {error}")))?;
-        let pattern = Some(pattern).filter(|_| !grep.is_empty());
+        let pattern = if grep.is_empty() { None } else { Some(pattern) };
         let since = since.map_or(0, |at| at.0);
         let until = until.map_or(0, |at| at.0);
         let around = (before.unwrap_or(0), after.unwrap_or(0));

@@ -313,7 +313,7 @@ impl JobsSearch {
         options.follow = false;
         // Lines beyond the window are only needed as matches with context, and to resume after them.
         let boundary = window.lock().await.boundary();
-        let boundary = boundary.filter(|_| !follow && !options.has_context());
+        let boundary = if follow || options.has_context() { None } else { boundary };
         match limit {
             LineLimit::First(_) => options.until_nanos = boundary.or(options.until_nanos),
             LineLimit::Last(lines) => {

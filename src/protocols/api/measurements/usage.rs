@@ -218,8 +218,9 @@ async fn allocations(
         // Otherwise the latest values are those of its replacement.
         let is_live = !has_ended(labels)
             && lifetime.is_none_or(|existed| existed.iter().rev().take(2).any(Option::is_some));
-        let number =
-            |of: &ValuesByKey| of.get(&key).copied().filter(|_| is_live).unwrap_or_default();
+        let number = |of: &ValuesByKey| {
+            if is_live { of.get(&key).copied().unwrap_or_default() } else { 0.0 }
+        };
         AllocationUse {
             project: labels.get(PROJECT).to_owned(),
             job: labels.get(JOB).to_owned(),

@@ -55,7 +55,10 @@ struct ArtifactSource {
 
 impl ArtifactSource {
     fn new(key: (usize, u32), step: &Step, cell: &Cell) -> Option<Self> {
-        let alloc = cell.artifacts_id().filter(|_| cell.status != StepStatus::Running)?;
+        if cell.status == StepStatus::Running {
+            return None;
+        }
+        let alloc = cell.artifacts_id()?;
         let number = (!step.matrix.is_empty()).then_some(key.1);
         Some(Self {
             key,

@@ -41,8 +41,11 @@ impl TopicAccess {
         let by = project.unwrap_or_else(|| {
             let is_owner =
                 verb == Verb::Write || caller.may_on(permission, Some(&owner), Some(name));
+            if is_owner {
+                return owner.clone();
+            }
             let own = caller.own_projects(permission);
-            caller.default_project(&own).filter(|_| !is_owner).unwrap_or(&owner).clone()
+            caller.default_project(&own).unwrap_or(&owner).clone()
         });
         if verb == Verb::Write && by != owner {
             return Err(Problem::invalid(format!(

@@ -167,7 +167,7 @@ impl VolumeCatalog {
 
     /// The project of a volume; none if it is not the cluster's, or hidden from the caller.
     pub(super) fn project_of(&self, volume: &EngineVolume, caller: &Caller) -> Option<ProjectName> {
-        let label = |text: &str| text.parse().ok().filter(|_| volume.of_cluster);
+        let label = |text: &str| if volume.of_cluster { text.parse().ok() } else { None };
         if !volume.job.is_empty() {
             return label(&volume.owner);
         }
@@ -182,7 +182,7 @@ impl VolumeCatalog {
                     || claim.owner.as_str() == maker
                     || (volume.process && self.jobs(name).any(|job| job.project == claim.owner))
             });
-        let owner = self.owner(name).filter(|_| is_included);
+        let owner = if is_included { self.owner(name) } else { None };
         if owner.is_some() || (ownership.is_active() && !may_claim(caller)) {
             return owner;
         }
@@ -240,15 +240,19 @@ impl VolumeCatalog {
         let mut nodes = BTreeSet::new();
         for (id, job) in self.state.jobs() {
             // Anonymous volumes have no name in the state.
-            nodes.extend(job.volume_nodes.values().filter(|_| wanted("", &id.project)));
+            if wanted("", &id.project) {
+                nodes.extend(job.volume_nodes.values());
+            }
             for (node, spec) in framework_tasks(&self.state, id) {
                 if volumes_of(&self.state, spec).any(|(one, _)| wanted(&one.name, &id.project)) {
                     nodes.insert(node);
                 }
             }
             if volumes_of(&self.state, job.spec()).any(|(one, _)| wanted(&one.name, &id.project)) {
-                let homes = job.homes.values().filter(|_| self.state.keeps_homes(job.spec()));
-                nodes.extend(homes.chain(self.state.live_of(id).map(|one| &one.node)));
+                if self.state.keeps_homes(job.spec()) {
+                    nodes.extend(job.homes.values());
+                }
+                nodes.extend(self.state.live_of(id).map(|one| &one.node));
             }
         }
         for (id, volume) in self.state.volumes().all() {

@@ -121,7 +121,9 @@ pub(crate) async fn move_volume(
             && (&one.order.project, &one.order.to) == (&order.project, &order.to)
             && (bandwidth.is_none() || bandwidth == one.order.bandwidth)
     });
-    if let Some(one) = same.filter(|_| !request.dry_run) {
+    if let Some(one) = same
+        && !request.dry_run
+    {
         return Ok(Json(MovePlan {
             id: Some(one.id),
             ..plan_of(state, (&order, &one.members), None)

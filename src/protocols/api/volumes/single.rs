@@ -167,9 +167,11 @@ impl VolumeTarget {
         let state = &self.catalog.state;
         let (id, _) = copy_of(&self.volume, &self.node.name);
         let nodes = self.catalog.nodes_with(|name, _| name == self.volume.name);
-        let other = nodes.iter().find(|other| ***other != self.node.name);
+        let other = nodes.iter().find(|other| ***other != self.node.name)?;
         let is_used = !self.catalog.users(&self.volume, &self.node.name).is_empty();
-        let other = other.filter(|_| !is_used && state.lost_copies(&id).is_empty())?;
+        if is_used || !state.lost_copies(&id).is_empty() {
+            return None;
+        }
         let until = if state.has(Rule::VolumeRecords) {
             "their constraints say otherwise"
         } else {
@@ -370,11 +372,11 @@ pub(crate) async fn reset_volume(
     let only = query.node.as_ref().map(|node| known_node(state, node)).transpose()?;
     let mut copies = Vec::new();
     for node in catalog.nodes_with(|other, _| other == name) {
+        if only.as_ref().is_some_and(|only| only != node) {
+            continue;
+        }
         let own = own_records(&catalog, &caller, &project, node, &name);
-        copies.extend(
-            own.map(|volume| copy_of(&volume, node))
-                .filter(|_| only.as_ref().is_none_or(|only| only == node)),
-        );
+        copies.extend(own.map(|volume| copy_of(&volume, node)));
     }
     let is_lost = |(id, copy): &(VolumeId, CopyId)| state.lost_copies(id).contains(copy);
     if copies.iter().any(is_lost) {

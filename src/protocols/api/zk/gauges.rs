@@ -45,8 +45,9 @@ fn of_migration(metrics: &Metrics, row: &ZkImportRow) {
     match (row.phase.as_str(), &row.clients) {
         ("copying" | "catching_up" | "following" | "stopped", _) => {
             let is_known = row.heard > 0 && row.phase != "stopped";
+            let lag = if is_known { row.lag_transactions } else { None };
             for (gauges, value) in [
-                (&metrics.zk_migration_lag, row.lag_transactions.filter(|_| is_known)),
+                (&metrics.zk_migration_lag, lag),
                 (&metrics.zk_migration_last_contact, row.heard_ms_ago.map(|ms| ms / 1000)),
                 (&metrics.zk_migration_mismatches, Some(row.mismatches)),
             ] {

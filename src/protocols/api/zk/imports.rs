@@ -184,7 +184,7 @@ async fn apply_step(
     step: ZkImportStep,
 ) -> Result<Json<ZkImportRow>, Problem> {
     // A restarted copy has another generation than the one that the step names.
-    let of = step.generation().filter(|_| !matches!(step, ZkImportStep::Anew { .. }));
+    let of = if matches!(step, ZkImportStep::Anew { .. }) { None } else { step.generation() };
     let command = Command::ImportZk { name: name.to_owned(), step: Box::new(step) };
     context.propose(caller, key, command).await?;
     row(context, name, of).await

@@ -135,7 +135,7 @@ pub(super) fn summary(tree: &ZnodeTree) -> ZkSummary {
 
 /// A session; `now` is cluster time.
 pub(super) fn session(tree: &ZnodeTree, id: i64, session: &Session, now: Timestamp) -> ZkSession {
-    let origin = tree.origin().filter(|_| session.is_waiting());
+    let origin = if session.is_waiting() { tree.origin() } else { None };
     let row = ZkSession {
         id: hex(id),
         state: if session.is_waiting() { "waiting" } else { "active" }.to_owned(),

@@ -112,9 +112,11 @@ impl Scheduler {
         if let CallKind::Subscribe { info, roles, secret } = call.kind {
             // A server without tokens tracks no connections, and ignores the secret.
             let connection = parts.extensions.get::<Arc<TrackedConnection>>().cloned();
-            let caller = match secret.filter(|_| own.is_none()).zip(connection.as_deref()) {
-                Some((secret, connection)) => listener.identify(&caller, connection, secret).await,
-                None => caller,
+            let caller = match secret.zip(connection.as_deref()) {
+                Some((secret, connection)) if own.is_none() => {
+                    listener.identify(&caller, connection, secret).await
+                }
+                _ => caller,
             };
             let known = call
                 .framework_id
@@ -203,9 +205,9 @@ impl Scheduler {
             Ok(Reply::Subscribed { job, epoch }) => {
                 let mut all = self.lock();
                 let state = self.state();
-                let framework = state.active_framework(&job).filter(|one| one.epoch == epoch);
-                let framework =
-                    framework.filter(|_| all.term == Some(term)).ok_or_else(no_leader)?;
+                let is_same_term = all.term == Some(term);
+                let framework = if is_same_term { state.active_framework(&job) } else { None };
+                let framework = framework.filter(|one| one.epoch == epoch).ok_or_else(no_leader)?;
                 events.send(event::subscribed(
                     &framework.id,
                     HEARTBEAT_INTERVAL,

@@ -138,11 +138,11 @@ impl Scheduler {
         let changes = absent.filter_map(|framework| {
             let job = framework.job.clone();
             let epoch = framework.epoch;
-            match framework.disconnected.filter(|_| recorded.get(&job) == Some(&epoch)) {
-                Some(times) => {
+            match framework.disconnected {
+                Some(times) if recorded.get(&job) == Some(&epoch) => {
                     (times.deadline <= now).then_some(FrameworkChange::Teardown { job, epoch })
                 }
-                None => {
+                _ => {
                     let has_left = all.left.get(&job) == Some(&epoch);
                     let grace = Millis(if has_left { 0 } else { MESOS_RESUBSCRIBE_MS });
                     Some(FrameworkChange::Disconnect { job, epoch, grace })

@@ -28,9 +28,11 @@ fn project_of(caller: &Caller, role: &str) -> Result<ProjectName, Problem> {
             Problem::bad_request(format!("role: {role:?} gives no valid name of a project: {why}"))
         })?,
     };
+    if caller.may(RUN_JOBS, Some(&project)) {
+        return Ok(project);
+    }
     let own = caller.own_projects(RUN_JOBS);
-    let own = caller.default_project(&own).filter(|_| !caller.may(RUN_JOBS, Some(&project)));
-    Ok(own.cloned().unwrap_or(project))
+    Ok(caller.default_project(&own).cloned().unwrap_or(project))
 }
 
 /// The project of a framework, if the caller may run jobs of any name in it.

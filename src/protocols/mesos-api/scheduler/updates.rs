@@ -104,9 +104,11 @@ impl UpdateQueue {
         let open = |id| state.alloc(id).filter(|alloc| state.frameworks().is_open(alloc));
         while self.retries.first().is_some_and(|(due, _)| *due <= now) {
             let (_, id) = self.retries.pop_first()?;
-            match self.in_flight.remove(&id).filter(|_| open(id).is_some()) {
-                Some(last) => return Some(self.send(id, last.status, last.delay, now)),
-                None => self.remove(id),
+            match self.in_flight.remove(&id) {
+                Some(last) if open(id).is_some() => {
+                    return Some(self.send(id, last.status, last.delay, now));
+                }
+                _ => self.remove(id),
             }
         }
         while !self.is_full()

@@ -266,6 +266,7 @@ pub(super) fn write_consumer(name: &str, prefix: &str, spec: &SubscriptionSpec) 
         (None, StartAt::Sequence(seq)) => ("by_start_sequence", Some(seq), None),
     };
     let filters = prefixed(prefix, &spec.filters);
+    let only_filter = if filters.len() == 1 { filters.first() } else { None };
     let backoff: Vec<u64> = spec.backoff.iter().copied().map(to_nanos).collect();
     let pending = (spec.max_ack_pending != u32::MAX).then_some(u64::from(spec.max_ack_pending));
     let mut config = json!({
@@ -274,7 +275,7 @@ pub(super) fn write_consumer(name: &str, prefix: &str, spec: &SubscriptionSpec) 
         "deliver_policy": policy,
         "opt_start_seq": seq,
         "opt_start_time": time,
-        "filter_subject": filters.first().filter(|_| filters.len() == 1),
+        "filter_subject": only_filter,
         "filter_subjects": (filters.len() > 1).then_some(&filters),
         "ack_policy": if spec.auto_ack { "none" } else if spec.ack_all { "all" } else { "explicit" },
         "ack_wait": to_nanos(spec.ack_wait),

@@ -110,7 +110,7 @@ impl JetStream {
             let Some((topic, subject, no_ack)) = topic_of(&client, &message.subject) else {
                 return false;
             };
-            let inbox = inbox.filter(|_| !no_ack);
+            let inbox = if no_ack { None } else { inbox };
             let stream = wire::stream_name(&client.project, &topic);
             let queued = store(&client, &topic, &stream, subject, message).await;
             self.enqueue(Box::pin(async move {

@@ -118,7 +118,7 @@ impl FileLoader for CheckoutLoader {
 
     fn committed_files(&self, path: &str) -> Result<Vec<(String, bool)>, String> {
         let path = self.path_of(&format!("{path}/"));
-        let real = self.checkout.real_path(&path).filter(|_| !path.starts_with('/'));
+        let real = if path.starts_with('/') { None } else { self.checkout.real_path(&path) };
         let real = real.ok_or("it is not in the commit")?;
         let path = path.trim_end_matches('/');
         let listed = match self.checkout.read(path) {

@@ -122,8 +122,9 @@ impl Hub {
     /// None while the server can't serve clients: it has no leader, or has not joined its cluster.
     fn role(&self) -> Option<ZkRole> {
         let leader = self.context.leadership.borrow().leader.clone();
-        let Some(leader) = leader.filter(|_| self.has_leader()) else {
-            return self.context.config.read_only.then_some(ZkRole::ReadOnly);
+        let leader = match leader {
+            Some(leader) if self.has_leader() => leader,
+            _ => return self.context.config.read_only.then_some(ZkRole::ReadOnly),
         };
         Some(match self.context.consensus.server_addrs().len() {
             0 | 1 => ZkRole::Standalone,

@@ -49,9 +49,12 @@ impl Hub {
             }
         });
         let Some(conn) = self.conns.get_mut(&id) else { return };
-        let Some(proven) = proven.filter(|_| !has_too_many_ids(conn, body.len())) else {
-            self.refuse_login(id, xid, ErrorCode::AuthFailed, &[]);
-            return;
+        let proven = match proven {
+            Some(proven) if !has_too_many_ids(conn, body.len()) => proven,
+            _ => {
+                self.refuse_login(id, xid, ErrorCode::AuthFailed, &[]);
+                return;
+            }
         };
         if let Some(proven) = proven {
             if Some(&proven.id) == config.super_digest.as_ref() {

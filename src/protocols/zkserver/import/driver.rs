@@ -448,8 +448,8 @@ impl MigrationDriver<'_> {
     async fn record_source_position(&self, flow: &mut FollowState) -> Result<(), FollowError> {
         let lately =
             flow.source_zxid_recorded_at.is_some_and(|at| at.elapsed() < SOURCE_POSITION_INTERVAL);
-        let Some(zxid) = flow.source_zxid.filter(|_| !lately) else { return Ok(()) };
-        if flow.after == 0 {
+        let Some(zxid) = flow.source_zxid else { return Ok(()) };
+        if lately || flow.after == 0 {
             return Ok(());
         }
         self.step(ZkImportStep::Heard { generation: flow.generation, zxid }).await?;
