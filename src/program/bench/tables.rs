@@ -112,7 +112,7 @@ pub(crate) fn zk_text(report: &zk::ZkBenchReport, context: &BenchContext<'_>) ->
     let first = report.rows.first().map(|row| row.target.as_str());
     let rows = report.rows.iter().map(|row| {
         let ratio = report.ratios.iter().find(|ratio| ratio.workload == row.workload);
-        let ratio = ratio.filter(|_| first == Some(row.target.as_str()));
+        let ratio = if first == Some(row.target.as_str()) { ratio } else { None };
         vec![
             row.workload.to_string(),
             row.target.clone(),

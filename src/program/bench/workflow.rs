@@ -255,7 +255,11 @@ async fn rate(
         ahead: rates[0],
         in_turn: rates[1],
         most: workers as f64 / options.length.as_secs_f64(),
-        windmill: published.filter(|_| options.length == Duration::from_millis(100)).map(|of| of.1),
+        windmill: if options.length == Duration::from_millis(100) {
+            published.map(|of| of.1)
+        } else {
+            None
+        },
     })
 }
 

@@ -83,7 +83,9 @@ pub(super) fn run(args: &HelpArgs, command: Command, context: &Context) -> Outco
     if topic.is_empty() {
         return list(output);
     }
-    if let Some(page) = manual::page(topic[0]).filter(|_| topic.len() == 1) {
+    if let Some(page) = manual::page(topic[0])
+        && topic.len() == 1
+    {
         let whole = PageContent { page: page.name, title: page.title(), text: page.plain() };
         if output.is_text() {
             read(&whole.text, output)?;

@@ -47,8 +47,11 @@ pub(crate) async fn has_alert_owner(
 
 /// If a job was not found, names those of the same name that the caller can see.
 pub(crate) async fn with_other_jobs(mut failure: Failure, context: &Context) -> Failure {
+    if failure.exit != Exit::NOT_FOUND {
+        return failure;
+    }
     let id = failure.message.strip_prefix("there is no job ").and_then(|id| id.parse().ok());
-    let Some(id) = id.filter(|_| failure.exit == Exit::NOT_FOUND) else { return failure };
+    let Some(id) = id else { return failure };
     let mut found = BTreeSet::new();
     // What is found by then is named.
     let _ = tokio::time::timeout(LOOKUP_TIMEOUT, search(&id, &mut found, context)).await;

@@ -33,7 +33,7 @@ impl FromStr for Since {
         let ago = text.strip_suffix("ago").map_or(text, str::trim_end);
         let span = || ago.parse::<Span>().ok().filter(|span| !span.is_negative());
         // 14:20:30 could also be a span.
-        let clock = || text.parse::<civil::Time>().ok().filter(|_| text.contains(':'));
+        let clock = || if text.contains(':') { text.parse::<civil::Time>().ok() } else { None };
         if let Ok(ago) = ago.parse() {
             Ok(Self::Ago(ago))
         } else if let Ok(at) = text.parse() {

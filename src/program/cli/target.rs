@@ -54,7 +54,8 @@ impl ProjectFlag {
 
     /// The project of the flag alone.
     pub(super) fn explicit(&self) -> Option<&ProjectName> {
-        self.project.as_ref().filter(|_| SOURCE.get() == Some(&Some(ValueSource::CommandLine)))
+        let is_from_flag = SOURCE.get() == Some(&Some(ValueSource::CommandLine));
+        if is_from_flag { self.project.as_ref() } else { None }
     }
 
     pub(super) fn name(&self) -> Option<String> {

@@ -191,7 +191,7 @@ impl Server {
             leadership: handle.leadership(),
         });
         supervisor.spawn(zkserver::import::LiveMigration(consensus.clone()));
-        let acme = part.acme.filter(|_| signer.is_some());
+        let acme = if signer.is_some() { part.acme } else { None };
         if let Some((config, signer)) = acme.clone().zip(signer.clone()) {
             supervisor.spawn(AcmeClient { consensus: consensus.clone(), signer, config });
         }

@@ -99,7 +99,9 @@ impl SimulatedFleet {
             }
             if status.term != 0 {
                 connected += 1;
-            } else if let Some(why) = status.problem.as_ref().filter(|_| !self.has_logged_problem) {
+            } else if let Some(why) = status.problem.as_ref()
+                && !self.has_logged_problem
+            {
                 tracing::warn!("a simulated node is not connected: {why}");
                 self.has_logged_problem = true;
             }

@@ -74,9 +74,12 @@ pub(super) fn replay(demand: &[f64], contender: Contender, pace: [PaceLimit; 2])
         if contender == Contender::Predicting && now.is_multiple_of(STEP) {
             history.push(mean(&totals[now - STEP..now]));
             let recent = &history[history.len().saturating_sub(FORECAST_STEPS.1)..];
-            predicted = Forecast::fit(recent, FORECAST_STEP_MS)
-                .filter(|_| recent.len() >= FORECAST_STEPS.0)
-                .map_or(0, |forecast| predicted_replicas(|ahead| forecast.at(ahead)));
+            predicted = match Forecast::fit(recent, FORECAST_STEP_MS) {
+                Some(forecast) if recent.len() >= FORECAST_STEPS.0 => {
+                    predicted_replicas(|ahead| forecast.at(ahead))
+                }
+                _ => 0,
+            };
         }
         let next = if contender != Contender::Hpa {
             // A sample of 2 s, which waits 2 s for its heartbeat.

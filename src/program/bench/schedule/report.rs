@@ -113,7 +113,10 @@ impl PlacementCurve {
 
     /// The rate of the last tenth relative to that of the first; none with under ten points.
     pub(super) fn last_tenth_ratio(&self) -> Option<(&'static str, f64)> {
-        let (all, end) = *self.0.last().filter(|_| self.0.len() >= 10)?;
+        if self.0.len() < 10 {
+            return None;
+        }
+        let (all, end) = *self.0.last()?;
         let (first, until) = *self.0.iter().find(|point| point.0 * 10 >= all)?;
         let (before, since) = *self.0.iter().rfind(|point| point.0 * 10 <= all * 9)?;
         let rate = |placed: u64, time: Duration| placed as f64 / time.as_secs_f64();

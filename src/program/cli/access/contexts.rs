@@ -120,7 +120,9 @@ pub(crate) async fn run(args: ContextArgs, globals: &Globals) -> Outcome {
                 return Err(missing(&name));
             }
             let was_selected = file.selected.as_ref() == Some(&name);
-            file.selected = file.selected.filter(|_| !was_selected);
+            if was_selected {
+                file.selected = None;
+            }
             file.write(&path)?;
             let output = Context::offline(globals)?.output;
             output.value(&json!({ "removed": name }), || {

@@ -90,7 +90,8 @@ pub(crate) async fn can(args: CanArgs, context: &Context) -> Outcome {
             let id = job.id(&args.project)?;
             (Some(id.project.to_string()), Some(id.name.to_string()))
         }
-        name => (args.project.name().filter(|_| permission.is_in_project()), name.clone()),
+        name if permission.is_in_project() => (args.project.name(), name.clone()),
+        name => (None, name.clone()),
     };
     let query = CanQuery {
         verb: permission.verb.to_string(),

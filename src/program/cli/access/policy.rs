@@ -169,12 +169,12 @@ async fn test(file: &PolicyFile, context: &Context) -> Outcome {
             return format!("nothing would be refused of {all}");
         }
         let lines = test.refusals.iter().map(|one| {
-            let mut versions: Vec<_> = one.versions.iter().map(ToString::to_string).collect();
-            versions
-                .first_mut()
-                .filter(|_| one.current)
-                .into_iter()
-                .for_each(|first| first.push_str(" (current)"));
+            let mut versions: Vec<String> = one.versions.iter().map(ToString::to_string).collect();
+            if one.current
+                && let Some(first) = versions.first_mut()
+            {
+                first.push_str(" (current)");
+            }
             vec![
                 job_name(&one.project, &one.job).into(),
                 versions.join(", ").into(),

@@ -205,9 +205,9 @@ impl ClusterConnection {
             (proven && url.scheme() == "https")
                 || theirs.iter().any(|known| known.origin() == url.origin())
         };
-        let project = project.filter(|_| asked.iter().all(is_theirs));
+        let project = if asked.iter().all(is_theirs) { project } else { None };
         let server = |url: Url| {
-            let saved = saved.as_ref().filter(|_| is_theirs(&url));
+            let saved = if is_theirs(&url) { saved.as_ref() } else { None };
             ApiServer::new(url, token.as_ref().or(saved))
         };
         let servers = asked.iter().cloned().map(server).collect();
@@ -219,7 +219,7 @@ impl ApiServer {
     /// The token is only sent over TLS, or to this host.
     fn new(url: Url, secret: Option<&TokenSecret>) -> Self {
         let private = url.scheme() == "https" || url.host_str().is_some_and(is_loopback);
-        let bearer = secret.filter(|_| private).and_then(TokenSecret::header);
+        let bearer = if private { secret.and_then(TokenSecret::header) } else { None };
         Self { url, bearer, withheld: secret.is_some() && !private }
     }
 }

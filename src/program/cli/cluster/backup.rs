@@ -165,8 +165,9 @@ async fn finish(
     detach: bool,
     context: &Context,
 ) -> Result<(), Failure> {
-    let Some(id) = written.run.filter(|_| !detach) else {
-        return show::status(&backup.fetch(context).await?, context);
+    let id = match written.run {
+        Some(id) if !detach => id,
+        _ => return show::status(&backup.fetch(context).await?, context),
     };
     let ended = tokio::select! {
         row = follow(backup, id, context) => row,

@@ -144,7 +144,10 @@ impl SetupResult {
         let Self { unit, settings, join } = self;
         let settings = settings.display();
         let text = format!("{unit} is running. Settings: {settings}. Log: journalctl -u {unit}");
-        let Some(local) = store::local(data_dir).filter(|_| !join.is_empty()) else { return text };
+        if join.is_empty() {
+            return text;
+        }
+        let Some(local) = store::local(data_dir) else { return text };
         let port = local.address.rsplit(':').next().unwrap_or_default();
         format!(
             "{text}\n\nWithin 24 hours, other hosts join with (as root):\n\n  {}\n\n\
@@ -342,7 +345,7 @@ fn entry(flag: &Arg, flags: &ArgMatches) -> Option<(String, toml::Value)> {
     flags.value_source(id).filter(|source| *source != ValueSource::DefaultValue)?;
     let is_path = matches!(flags.try_get_many::<PathBuf>(id), Ok(Some(_)));
     let mut values = flags.get_raw(id)?.filter(|raw| !raw.is_empty()).map(|raw| {
-        let whole = std::path::absolute(raw).ok().filter(|_| is_path);
+        let whole = if is_path { std::path::absolute(raw).ok() } else { None };
         let text = whole.as_ref().map_or(raw, |path| path.as_os_str()).to_string_lossy();
         let number = text.parse::<i64>().ok().filter(|number| number.to_string() == text);
         let truth = text.parse::<bool>().ok().map(toml::Value::from);

@@ -136,9 +136,11 @@ pub(crate) fn run(
         _ => std::time::Duration::from_secs(1),
     });
     let is_signalled = ended.map_err(|ended| Failure::failed(ended.message))?;
-    match programs.filter(|_| stop.for_upgrade.is_cancelled() && !is_signalled) {
-        Some(programs) => Err(exec_program(&programs.next(), &programs)),
-        None => Ok(Exit::DONE),
+    match programs {
+        Some(programs) if stop.for_upgrade.is_cancelled() && !is_signalled => {
+            Err(exec_program(&programs.next(), &programs))
+        }
+        _ => Ok(Exit::DONE),
     }
 }
 

@@ -222,7 +222,8 @@ fn read(path: &Path, project: &ProjectName) -> Result<InputFile, Failure> {
     if format != Format::Toml && is_compose(&text) {
         return Ok(InputFile::Compose(ComposeFile { name, text }));
     }
-    let directory = path.parent().filter(|_| !stdin).map(Path::to_owned).unwrap_or_default();
+    let parent = if stdin { None } else { path.parent() };
+    let directory = parent.map(Path::to_owned).unwrap_or_default();
     match jobfile::read_with_warnings(
         Some(Box::new(LocalFiles { directory })),
         &text,

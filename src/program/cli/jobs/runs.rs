@@ -496,8 +496,10 @@ async fn control(
         }
         _ => format!("{word} {}", count(u64::from(reply.changed), "run", "runs")),
     })?;
-    if let Some((job, run)) =
-        id.zip(run).filter(|_| action == "cancel" && !now && context.output.is_text())
+    if let Some((job, run)) = id.zip(run)
+        && action == "cancel"
+        && !now
+        && context.output.is_text()
     {
         // It names the cleanup steps that still run. The run is cancelled, also if this fails.
         let status = read(&job, run, context).await.ok();

@@ -52,7 +52,9 @@ pub(crate) fn evaluate(goal: &WaitTarget, status: &JobStatus, context: &Context)
     });
     let given_up = deployment.filter(|known| known.status == "failed");
     let counted = goal.scaled && given_up.is_some_and(|known| known.reverted_by.is_none());
-    if let Some(failed) = given_up.filter(|_| !counted) {
+    if let Some(failed) = given_up
+        && !counted
+    {
         return evaluate_failed(failed, status, context);
     }
     let version = deployment.map_or(goal.version, |known| known.version);
@@ -84,7 +86,9 @@ pub(crate) fn evaluate(goal: &WaitTarget, status: &JobStatus, context: &Context)
     if counted && is_failing(status) {
         return JobVerdict::Failed(reasons(status, context));
     }
-    if let Some(deployment) = deployment.filter(|_| !counted) {
+    if let Some(deployment) = deployment
+        && !counted
+    {
         return evaluate_active(goal, deployment, status, context);
     }
     if let Some(unplaced) = status.unplaced.as_ref().filter(|unplaced| unplaced.never_fits) {
@@ -140,7 +144,8 @@ fn evaluate_active(
     // Without an earlier version to revert to, the job needs intervention. A patient goal waits for
     // the deployment's own deadline instead.
     let first = deployment.from.is_none() && !goal.wait_for_promotion;
-    if let Some(unplaced) = status.unplaced.as_ref().filter(|_| first)
+    if let Some(unplaced) = status.unplaced.as_ref()
+        && first
         && unplaced.never_fits
     {
         return JobVerdict::Failed(why_unplaced(unplaced));
@@ -166,7 +171,10 @@ fn evaluate_active(
         ));
     }
     let pause = deployment.steps.as_ref().filter(|steps| steps.needs_resume);
-    if let Some(steps) = pause.filter(|_| deployment.needs_promotion && !goal.wait_for_promotion) {
+    if let Some(steps) = pause
+        && deployment.needs_promotion
+        && !goal.wait_for_promotion
+    {
         return JobVerdict::NeedsPromotion(format!(
             "waiting at step {} of {}; continue with the next step: orch deploy resume {}",
             steps.done + 1,

@@ -28,9 +28,9 @@ pub(super) async fn run(
             if let Some(text) = &line.note {
                 note(&printable(text));
             } else if let Some(text) = &line.line {
-                context.output.item(&line, || match line.at.filter(|_| timestamps) {
-                    Some(at) => format!("{at} {}", printable(text)),
-                    None => printable(text),
+                context.output.item(&line, || match line.at {
+                    Some(at) if timestamps => format!("{at} {}", printable(text)),
+                    _ => printable(text),
                 })?;
             }
             Ok(line.error)

@@ -113,7 +113,7 @@ pub(crate) async fn run(args: EventsArgs, context: &Context) -> Outcome {
 async fn print_stored(query: EventsQuery, context: &Context) -> Outcome {
     let mut since = query.since;
     loop {
-        let since_time = query.since_time.clone().filter(|_| since.is_none());
+        let since_time = if since.is_none() { query.since_time.clone() } else { None };
         let limit = Some(API_PAGE_ROWS_MAX);
         let query = EventsQuery { since, since_time, limit, ..query.clone() };
         let page = read_page(&query, context).await?;
@@ -165,7 +165,7 @@ async fn read_before(
 async fn follow(query: EventsQuery, context: &Context) -> Outcome {
     let mut since = query.since;
     loop {
-        let since_time = query.since_time.clone().filter(|_| since.is_none());
+        let since_time = if since.is_none() { query.since_time.clone() } else { None };
         let query = EventsQuery { since, since_time, ..query.clone() };
         let call = ApiCall::get(["events"]).query(&query).streaming("text/event-stream");
         let mut lines = ResponseLines::of(context.client.send(call).await?);

@@ -22,7 +22,8 @@ pub(super) async fn open(
     context: &Context,
 ) -> Result<ResponseLines, Failure> {
     let response = context.client.send(call.streaming("application/x-ndjson")).await?;
-    if let Some(text) = conditions.filter(|_| !response.headers().contains_key(COMPARISONS_HEADER))
+    if let Some(text) = conditions
+        && !response.headers().contains_key(COMPARISONS_HEADER)
     {
         check_for_older_server(text)
             .map_err(|why| Failure::new(Exit::REFUSED, format!("--where {why}")))?;

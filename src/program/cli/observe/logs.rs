@@ -180,7 +180,7 @@ pub(crate) async fn run(args: LogsArgs, context: &Context) -> Outcome {
     let since = time("since", args.since)?;
     let until = time("until", args.until)?;
     let (before, after) = lines_around(&args)?;
-    let single = args.targets.first().filter(|_| args.targets.len() == 1);
+    let single = if args.targets.len() == 1 { args.targets.first() } else { None };
     if args.proxy {
         let target =
             single.ok_or_else(|| Failure::usage("--proxy reads one job; name exactly one"))?;
@@ -299,7 +299,8 @@ async fn find(
 ) -> Result<(LogsTarget, LinePrefix), Failure> {
     let id = target.job.id(&args.project)?;
     let one_task = args.task.is_some();
-    let alloc = id.name.as_str().parse::<AllocId>().ok().filter(|_| target.index.is_none());
+    let alloc =
+        if target.index.is_none() { id.name.as_str().parse::<AllocId>().ok() } else { None };
     let missing = match (status::fetch(&id, context).await, alloc) {
         (Ok(status), _) => {
             let tasks = status.spec.get("tasks").and_then(|tasks| tasks.as_object());

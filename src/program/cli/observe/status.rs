@@ -345,9 +345,11 @@ const INCIDENTS_SHOWN_FOR: Millis = Millis::from_secs(24 * 3600);
 /// The recent incidents, with the output that the current failures don't show.
 fn incidents(status: &JobStatus, output: &Output) -> String {
     let mut text = String::new();
-    let failures = status.deployments.iter().flat_map(|one| &one.failures);
-    let reverted = failures.filter(|_| !relevant_deployments(&status.deployments).is_empty());
-    let shown: Vec<_> = status.failures.iter().chain(reverted).map(|one| &one.id).collect();
+    let mut shown: Vec<_> = status.failures.iter().map(|one| &one.id).collect();
+    if !relevant_deployments(&status.deployments).is_empty() {
+        let reverted = status.deployments.iter().flat_map(|one| &one.failures);
+        shown.extend(reverted.map(|one| &one.id));
+    }
     for one in &status.incidents {
         let is_shown = shown.contains(&&one.allocation);
         let is_old = !one.ongoing && output.now.since(one.last_at.0) > INCIDENTS_SHOWN_FOR;

@@ -36,7 +36,9 @@ pub(super) struct LayerFlags {
 
 impl LayerFlags {
     pub(super) fn query(&self, context: &Context) -> Result<ReadVariable, Failure> {
-        if let Some(project) = self.project.explicit().filter(|_| self.cluster) {
+        if let Some(project) = self.project.explicit()
+            && self.cluster
+        {
             return Err(Failure::usage(format!(
                 "--cluster conflicts with --project {project}; remove one"
             )));
@@ -89,7 +91,7 @@ pub(super) async fn history(
 /// A value in lines: JSON with one for each key.
 fn lines(revision: &Revision) -> String {
     let Some(text) = revision.value.as_deref() else { return String::new() };
-    let json = serde_json::from_str::<Value>(text).ok().filter(|_| revision.json);
+    let json = if revision.json { serde_json::from_str::<Value>(text).ok() } else { None };
     let text = json.map_or_else(|| text.to_owned(), |json| format!("{json:#}"));
     let lock = if revision.locked { "(locked)\n" } else { "" };
     format!("{lock}{}\n", text.strip_suffix('\n').unwrap_or(&text))

@@ -123,11 +123,10 @@ pub(super) async fn run(args: PutBackupArgs, context: &Context) -> Result<(), Fa
         old.volumes = args.volume.into_iter().filter(|name| !name.is_empty()).collect();
     }
     let is_s3 = args.to.as_ref().is_some_and(|to| to.starts_with("s3:"));
-    let [access_key_id, secret_access_key] = s3_key().map(|text| text.filter(|_| is_s3));
+    let [access_key_id, secret_access_key] = if is_s3 { s3_key() } else { [None, None] };
+    let is_same_target = args.to.as_ref().is_none_or(|to| *to == old.to);
     let settings = BackupSettings {
-        region: args
-            .region
-            .or(old.region.filter(|_| args.to.as_ref().is_none_or(|to| *to == old.to))),
+        region: if is_same_target { args.region.or(old.region) } else { args.region },
         to: args.to.unwrap_or(old.to),
         cluster: args.cluster || old.cluster,
         all_projects: args.all_projects || old.all_projects,

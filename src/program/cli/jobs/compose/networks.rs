@@ -62,7 +62,9 @@ pub(super) async fn changed(
             }
             let Some((key, network)) = wanted.get(&name) else { continue };
             let scope = (network.cluster != has.cluster).then_some("scope");
-            if let Some(setting) = scope.or(network.changed_setting(has)).filter(|_| declares) {
+            if let Some(setting) = scope.or(network.changed_setting(has))
+                && declares
+            {
                 changes.insert(name.clone(), format!("network {key} has a new value of {setting}"));
             }
             members.entry(name).or_default().insert(id.clone());

@@ -78,7 +78,10 @@ pub(super) async fn run(
         let count = set.files.len();
         warn(&format!("only {count} files of {} are listed; --to downloads all", dir.display()));
     }
-    if let Some(to) = to.filter(|_| !rows.is_empty() && context.output.is_text()) {
+    if let Some(to) = to
+        && !rows.is_empty()
+        && context.output.is_text()
+    {
         note(&format!("downloaded to {}, with a directory for each step and cell", to.display()));
     }
     match errors.split_first() {

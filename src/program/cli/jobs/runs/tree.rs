@@ -68,7 +68,8 @@ const DEPTH_SHOWN: usize = 6;
 fn lines(step: &StepRow, status: &RunStatus, output: &Output) -> Vec<Vec<Cell>> {
     let indent = "  ".repeat(depth(step, &status.tree, DEPTH_SHOWN));
     let took = step.started_at.map(|from| age(step.ended_at.map_or(output.now, |at| at.0), from));
-    let took = or_dash(took.filter(|_| step.state != "pending").unwrap_or_default());
+    let took = if step.state == "pending" { None } else { took };
+    let took = or_dash(took.unwrap_or_default());
     let only = step.shown.first().filter(|cell| cell.matrix.is_empty());
     let mut message = step.message.clone();
     if let Some(cell) = only.filter(|cell| message.is_empty() && !cell.outputs.is_empty()) {

@@ -134,8 +134,10 @@ fn describe(status: &SourceStatus, output: &Output) -> String {
     let put_by = printable(&status.put_by);
     text.push_str(&format!("roles: {roles}, within the permissions of {put_by}\n"));
     if let Some(commit) = &row.commit {
-        let since = status.healthy_since.filter(|_| row.health == "healthy");
-        let since = since.map(|at| format!(" for {}", age(output.now, at))).unwrap_or_default();
+        let since = match status.healthy_since {
+            Some(at) if row.health == "healthy" => format!(" for {}", age(output.now, at)),
+            _ => String::new(),
+        };
         let health = output.state(&row.health);
         text.push_str(&format!("applied: {}\njobs: {health}{since}\n", commit_line(commit)));
     }

@@ -75,7 +75,9 @@ impl SyncWait {
             Self::Settings { .. } => state == "failed" && problems.is_empty(),
             Self::Request => state == "applied",
         };
-        if let Some(why) = row.work_error.as_ref().filter(|_| is_applied) {
+        if let Some(why) = row.work_error.as_ref()
+            && is_applied
+        {
             return failed(&format!("source {id} failed: {why}"));
         }
         match state.as_str() {

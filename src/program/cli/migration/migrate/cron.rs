@@ -91,7 +91,7 @@ impl CronArgs {
         // What the path says: a directory of the system, or of cron itself.
         let in_system = self.file.starts_with("/etc");
         let spool = self.file.starts_with("/var/spool/cron");
-        let of_spool = self.file.file_name().filter(|_| spool && !self.system);
+        let of_spool = if spool && !self.system { self.file.file_name() } else { None };
         let user = self.user.clone().or_else(|| Some(of_spool?.to_str()?.to_owned()));
         let form = match user {
             Some(_) => Some(SourceFormat::User),
@@ -115,8 +115,10 @@ impl CronArgs {
 
     /// None for the standard input, and for a pipe such as `/dev/fd/63`.
     fn file_name(&self) -> Option<String> {
-        let is_named = self.file != Path::new("-") && !self.file.starts_with("/dev");
-        Some(self.file.file_name().filter(|_| is_named)?.to_str()?.to_owned())
+        if self.file == Path::new("-") || self.file.starts_with("/dev") {
+            return None;
+        }
+        Some(self.file.file_name()?.to_str()?.to_owned())
     }
 }
 

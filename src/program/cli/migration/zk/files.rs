@@ -120,7 +120,8 @@ async fn verify(
             count(row.mismatches, "mismatch", "mismatches")
         )));
     }
-    match (copied.digest.filter(|_| row.proven > 0), copied.snapshot_digest) {
+    let proven = if row.proven > 0 { copied.digest } else { None };
+    match (proven, copied.snapshot_digest) {
         (Some(digest), _) => Ok(CopyVerification::Digest(digest)),
         (None, Some(digest)) if is_digest_of(row, digest) => Ok(CopyVerification::Digest(digest)),
         (None, Some(digest)) => Ok(CopyVerification::Unverified(format!(

@@ -223,8 +223,10 @@ pub(super) async fn run(
     let whole = args.at == "/"
         && only == "/"
         && matches!(args.existing, ExistingPolicy::Refuse | ExistingPolicy::Replace);
-    let losses: Vec<String> =
-        copy.losses.iter().cloned().chain(omissions(&copy).filter(|_| !whole)).collect();
+    let mut losses: Vec<String> = copy.losses.clone();
+    if !whole {
+        losses.extend(omissions(&copy));
+    }
     for remark in copy.inventory.remarks() {
         note(&format!("note: {remark}"));
     }

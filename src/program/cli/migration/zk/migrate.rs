@@ -201,7 +201,9 @@ async fn compare(what: &str, file: Option<Settings>, context: &Context) -> Outco
         }
         check::check(Some(&row), &check::client_ports(&row), file, context).await?
     };
-    if let Some(why) = checked.unknown.filter(|_| !checked.report.has_losses()) {
+    if let Some(why) = checked.unknown
+        && !checked.report.has_losses()
+    {
         return Err(Failure::failed(format!("the ensemble's settings can't be checked: {why}"))
             .hint("name its client ports with zk://HOST:2181,…, or add --zoo-cfg FILE"));
     }
@@ -307,8 +309,11 @@ async fn list(check: bool, context: &Context) -> Outcome {
             row.source.as_str().into(),
         ]
     })?;
+    if !check {
+        return Ok(Exit::DONE);
+    }
     let mut exit = Exit::DONE;
-    for row in rows.into_iter().filter(|_| check) {
+    for row in rows {
         let status = MigrationStatus::of(row, context).await?;
         if let Some(problem) = &status.problem {
             warn(&format!("{}: {problem}", status.row.name));

@@ -105,10 +105,10 @@ impl WatchedPorts {
 
     /// When the last port closed, if all are known to be closed.
     pub(super) fn closed_since(&self, now: Instant) -> Option<Instant> {
-        let since = self
-            .each
-            .iter()
-            .map(|port| port.closed_streak.map(|(since, _)| since).filter(|_| port.is_closed(now)));
+        if !self.each.iter().all(|port| port.is_closed(now)) {
+            return None;
+        }
+        let since = self.each.iter().map(|port| port.closed_streak.map(|(since, _)| since));
         since.collect::<Option<Vec<Instant>>>()?.into_iter().max()
     }
 

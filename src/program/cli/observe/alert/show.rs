@@ -58,13 +58,14 @@ pub(crate) async fn print_firing(
     let (loud, quiet): (Vec<_>, Vec<_>) = rows.iter().partition(|row| row.suppressed.is_empty());
     for row in loud.into_iter().chain(quiet).take(LEADING_ALERTS) {
         // The summaries of built-in rules name their subject.
-        let project = row.project.as_ref().filter(|_| !row.file.is_empty());
+        let project = if row.file.is_empty() { None } else { row.project.as_ref() };
         let place = project.map(|project| format!(" in {project}")).unwrap_or_default();
         let line = format!("{}{place} for {}: {}", row.name, since(row, output), summary(row));
         text.push_str(&format!("  {}\n", printable(&line)));
         // Commands in the annotations of users' rules are not orch's advice.
-        if let Some(command) =
-            row.annotations.get("command").filter(|_| row.file.is_empty() && job.is_none())
+        if let Some(command) = row.annotations.get("command")
+            && row.file.is_empty()
+            && job.is_none()
         {
             text.push_str(&format!("    try: {}\n", printable(command)));
         }

@@ -92,8 +92,9 @@ pub(super) async fn run(args: MoveArgs, context: &Context) -> Result<(), Failure
     let call = ApiCall::new(Method::POST, ["volumes", &volume.name, "move"]).query(&query);
     let plan: MovePlan = context.client.json(call.json(&request)?.without_timeout()).await?;
     plan.warnings.iter().for_each(|text| warn(text));
-    let Some(id) = plan.id.filter(|_| !args.detach) else {
-        return context.output.value(&plan, || describe_plan(&plan));
+    let id = match plan.id {
+        Some(id) if !args.detach => id,
+        _ => return context.output.value(&plan, || describe_plan(&plan)),
     };
     note(&describe_plan(&plan));
     let row = tokio::select! {

@@ -39,8 +39,11 @@ pub(super) async fn one(
     live: bool,
     context: &Context,
 ) -> Result<(), Failure> {
-    let record = volume.record.as_ref().filter(|_| volume.is_inactive());
-    record.iter().for_each(|it| warn(&format!("the copy on {} is {}", volume.node, it.status)));
+    if volume.is_inactive()
+        && let Some(record) = &volume.record
+    {
+        warn(&format!("the copy on {} is {}", volume.node, record.status));
+    }
     if file != Path::new("-") {
         let saved = interruptible(to_file(volume, file, live, context)).await?;
         return context.output.value(&saved, || saved.line());

@@ -156,13 +156,15 @@ impl CheckReport {
         servers.extend(is_assumed.then_some(("", &defaults)));
         let mut findings: Vec<SettingFinding> =
             RULES.iter().filter_map(|rule| apply(rule, &versions, &servers)).collect();
-        for finding in findings.iter_mut().filter(|_| is_assumed && may_have_them) {
-            finding.verdict = match finding.verdict {
-                SettingVerdict::Loss if finding.flag.is_none() => continue,
-                SettingVerdict::Loss | SettingVerdict::Differs => SettingVerdict::Differs,
-                SettingVerdict::Ok | SettingVerdict::Unchecked => SettingVerdict::Unchecked,
-            };
-            finding.message.insert_str(0, "if orch has its defaults: ");
+        if is_assumed && may_have_them {
+            for finding in &mut findings {
+                finding.verdict = match finding.verdict {
+                    SettingVerdict::Loss if finding.flag.is_none() => continue,
+                    SettingVerdict::Loss | SettingVerdict::Differs => SettingVerdict::Differs,
+                    SettingVerdict::Ok | SettingVerdict::Unchecked => SettingVerdict::Unchecked,
+                };
+                finding.message.insert_str(0, "if orch has its defaults: ");
+            }
         }
         findings.extend(facts.others());
         let flags = |verdict| {
