@@ -24,7 +24,7 @@ use tokio::time::timeout;
 use tonic::{Code, Request, Response, Status, Streaming};
 
 use crate::agents::validate;
-use crate::alerts::alert_series;
+use crate::alerts::{RuleError, alert_series};
 use crate::auth::members::GrpcCaller;
 use crate::consensus::Consensus;
 use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope, Supervisor};
@@ -189,23 +189,23 @@ impl MetricsStore {
         &self,
         batches: Vec<SampleBatch>,
         skipped: &[ServerName],
-    ) -> Result<(), String> {
+    ) -> Result<(), RuleError> {
         let consensus = &self.0.consensus;
         let store = self.0.store.clone();
         let now = millis(consensus);
         let me = consensus.me().id;
-        let stored = consensus.env().offload.run(move || -> Result<Vec<Vec<u8>>, String> {
+        let stored = consensus.env().offload.run(move || -> Result<Vec<Vec<u8>>, RuleError> {
             let mut all = Vec::new();
             for batch in batches {
-                let packed = batch.pack().map_err(|error| error.to_string())?;
+                let packed = batch.pack()?;
                 if let Some(store) = &store {
-                    store.append(&batch, &packed, now).map_err(|error| error.to_string())?;
+                    store.append(&batch, &packed, now)?;
                 }
                 all.push(packed);
             }
             Ok(all)
         });
-        let packed = stored.await.map_err(|error| error.to_string())??;
+        let packed = stored.await??;
         let mut copies = usize::from(self.is_enabled());
         for server in consensus.members() {
             if copies < 2 && server.id != me && !skipped.contains(&server.name) {
@@ -214,7 +214,7 @@ impl MetricsStore {
             }
         }
         if copies == 0 {
-            return Err("no server stores series; set --history-size".to_owned());
+            return Err(RuleError::NoStore);
         }
         Ok(())
     }

@@ -6,6 +6,7 @@ use crate::alerts::RuleSource;
 use crate::model::job::JobKind;
 use crate::model::name::{JobId, ProjectName};
 use crate::model::node::NodeState;
+use crate::queries::MetricsQueryError;
 use crate::series::names::{ALLOCATION, INSTANCE, JOB, NODE, PROJECT};
 use crate::series::promql::{Query, QuerySteps};
 use crate::series::{Labels, SeriesSelection, job_label};
@@ -34,7 +35,7 @@ pub(crate) async fn lost_reporters(
     source: &mut dyn RuleSource,
     (state, project): (&State, Option<&ProjectName>),
     selections: &[SeriesSelection],
-) -> Result<BTreeMap<String, String>, String> {
+) -> Result<BTreeMap<String, String>, MetricsQueryError> {
     let nodes = state.nodes().filter(|node| node.state == NodeState::Lost);
     let losses =
         nodes.map(|node| node.state_since).chain(state.proxies().lost().map(|one| one.state_since));

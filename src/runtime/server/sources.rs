@@ -14,9 +14,9 @@ use crate::model::secret::SecretId;
 use crate::model::source::{SourceId, SourceReport, SourceSpec};
 use crate::model::url::is_http;
 use crate::outbox::{self, Outbox, OutboxSender};
-use crate::secrets::vault::Vault;
+use crate::secrets::vault::{Vault, VaultError};
 use crate::state::sources::{Source, SourceAction};
-use crate::state::{Command, State};
+use crate::state::{Command, Rejected, State};
 
 /// Attempts after the first.
 const RETRIES: u32 = 4;
@@ -41,6 +41,19 @@ impl Controller for SourceReports {
     }
 }
 
+/// Why a result was not delivered.
+#[derive(Debug, thiserror::Error)]
+enum SourceReportError {
+    #[error(transparent)]
+    NoSecret(#[from] Rejected),
+    #[error(transparent)]
+    Vault(#[from] VaultError),
+    #[error("secret {0} is not a valid URL; start it with https://")]
+    InvalidUrl(SecretId),
+    #[error(transparent)]
+    Webhook(EgressError),
+}
+
 struct ReportCalls {
     vault: Vault,
     sender: OutboxSender,
@@ -62,7 +75,8 @@ impl Outbox for ReportCalls {
 
     async fn call(&self, id: &SourceId, source: Arc<Source>) -> Option<Command> {
         let report = source.reports.first()?;
-        let error = self.deliver(id, &source.spec, report).await.err();
+        let error =
+            self.deliver(id, &source.spec, report).await.err().map(|error| error.to_string());
         let exists = self.vault.consensus().views().borrow().state.sources().get(id).is_some();
         exists.then(|| SourceAction::Reported(report.index, error).on(id))
     }
@@ -74,16 +88,15 @@ impl ReportCalls {
         id: &SourceId,
         spec: &SourceSpec,
         report: &SourceReport,
-    ) -> Result<(), String> {
+    ) -> Result<(), SourceReportError> {
         let Some(name) = spec.notify.clone() else { return Ok(()) };
         let secret = SecretId { project: spec.secrets_project(id), name };
         let version =
-            self.vault.consensus().views().borrow().state.secrets().newest(&secret).cloned();
-        let version = version.map_err(|why| why.message)?;
-        let value = self.vault.open(&secret, &version).await.map_err(|why| why.to_string())?;
+            self.vault.consensus().views().borrow().state.secrets().newest(&secret).cloned()?;
+        let value = self.vault.open(&secret, &version).await?;
         let url = str::from_utf8(&value).unwrap_or_default().trim();
         if !is_http(url) {
-            return Err(format!("secret {secret} is not a valid URL; start it with https://"));
+            return Err(SourceReportError::InvalidUrl(secret));
         }
         let state = <&str>::from(report.event);
         let commit = &report.commit;
@@ -100,7 +113,7 @@ impl ReportCalls {
             match self.sender.post(url, spec.local, body.to_string()).await {
                 Ok(_) => return Ok(()),
                 Err(error) if retries == 0 || matches!(error, EgressError::Forbidden) => {
-                    return Err(error.to_string());
+                    return Err(SourceReportError::Webhook(error));
                 }
                 Err(_) => retries -= 1,
             }

@@ -12,6 +12,7 @@ use orch::series::recorded::{RecordedSeries, batches};
 use orch::series::{
     Labels, Matcher, QueryBudget, SampleBatch, SeriesSelection, SeriesSet, SeriesStore,
 };
+use orch::server::MetricsQueryError;
 use orch::server::alerts::{RuleEvaluator, RuleSource, read_rule_file};
 use orch::state::alerts::AlertChange;
 use orch::state::{Command, Stamp, State};
@@ -31,7 +32,7 @@ impl RuleSource for StoreSource {
         &mut self,
         mut selection: SeriesSelection,
         project: Option<ProjectName>,
-    ) -> BoxFuture<'_, Result<SeriesSet, String>> {
+    ) -> BoxFuture<'_, Result<SeriesSet, MetricsQueryError>> {
         selection.matchers.extend(project.map(|name| Matcher::is("orch_project", name.as_str())));
         let mut found = self.store.select(&selection).unwrap().with_job_labels();
         found.gaps.extend(self.gap.clone());

@@ -157,7 +157,9 @@ async fn seal(
     }
     if let Some(known) = state.notifications().queue(id)
         && state.secrets().keys().contains(&known.receiver.sealed_by())
-        && open_destination(&context.vault, &known.receiver).await.as_ref() == Ok(destination)
+        && open_destination(&context.vault, &known.receiver)
+            .await
+            .is_ok_and(|to| to == *destination)
     {
         return Ok(known.receiver.sealed.clone());
     }

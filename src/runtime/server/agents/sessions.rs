@@ -163,7 +163,8 @@ impl Inner {
         self: &Arc<Self>,
         request: v1::SessionRequest,
     ) -> Result<SessionChannels, SessionError> {
-        let node = validate::session_request(&request).map_err(SessionError::Invalid)?;
+        let node = validate::session_request(&request)
+            .map_err(|error| SessionError::Invalid(error.to_string()))?;
         let deadline = Instant::now() + self.config.session_open.as_duration();
         let mut leadership = self.leadership.clone();
         let mut why = "none is known".to_owned();
@@ -199,7 +200,8 @@ impl Inner {
         self: &Arc<Self>,
         request: v1::SessionRequest,
     ) -> Result<SessionChannels, SessionError> {
-        let node = validate::session_request(&request).map_err(SessionError::Invalid)?;
+        let node = validate::session_request(&request)
+            .map_err(|error| SessionError::Invalid(error.to_string()))?;
         let id = AllocId(request.alloc);
         // The request concerns the node itself, and the hub knows whether that is connected.
         let of_node = match &request.kind {

@@ -12,7 +12,7 @@ use crate::limits::{
     REPORTS_PER_MESSAGE_MAX, TASKS_MAX,
 };
 use crate::model::allocation::{AllocReport, AllocStatus, Allocation};
-use crate::model::name::NodeName;
+use crate::model::name::{NameError, NodeName};
 use crate::model::node::{NodeSpec, NodeState};
 use crate::model::ownership::{ClusterName, NameKind};
 use crate::rpc::v1;
@@ -189,12 +189,56 @@ pub(crate) fn reports(message: &v1::Reports) -> Result<Vec<(AllocReport, usize)>
     message.reports.iter().map(read).collect()
 }
 
+/// Why a request for a session is not valid.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum SessionRequestError {
+    #[error("node {name:?}: {error}")]
+    Node { name: String, error: NameError },
+    #[error("missing allocation ID (only requests about a node have none)")]
+    NoAllocation,
+    #[error(
+        "must look up 1 to {ADOPT_TASKS_MAX} Mesos tasks, with IDs of 1 to \
+         {MESOS_TASK_ID_CHARS_MAX} bytes"
+    )]
+    MesosTasks,
+    #[error("the task name exceeds {NAME_CHARS_MAX} characters")]
+    TaskName,
+    #[error("missing session type (logs, exec, files or forward)")]
+    NoKind,
+    #[error("{0} lines requested; the limit is {LOG_TAIL_LINES_MAX}")]
+    TooManyLines(u32),
+    #[error("the pattern exceeds {PATTERN_BYTES_MAX} bytes")]
+    Pattern,
+    #[error("more than {TASKS_MAX} tasks to resume reading")]
+    TooManyTasks,
+    #[error("the command is empty")]
+    EmptyCommand,
+    #[error(
+        "the command is too long; the limits are {COMMAND_WORDS_MAX} words and \
+         {JOB_FILE_BYTES_MAX} bytes"
+    )]
+    CommandTooLong,
+    #[error("env, user and workdir exceed {JOB_FILE_BYTES_MAX} bytes")]
+    Environment,
+    #[error("{0}")]
+    VolumeName(String),
+    #[error("the path must have 1 to {FILE_PATH_BYTES_MAX} bytes")]
+    Path,
+    #[error("the port must be a number from 1 to 65535 or a port name of the job")]
+    Port,
+}
+
 /// Checks a session request and returns its node.
 ///
 /// # Errors
-/// A message if the request is not valid or exceeds a limit.
-pub(crate) fn session_request(request: &v1::SessionRequest) -> Result<NodeName, String> {
-    let node = request.node.parse().map_err(|error| format!("node {:?}: {error}", request.node))?;
+/// The request is not valid or exceeds a limit.
+pub(crate) fn session_request(
+    request: &v1::SessionRequest,
+) -> Result<NodeName, SessionRequestError> {
+    let node = request
+        .node
+        .parse()
+        .map_err(|error| SessionRequestError::Node { name: request.node.clone(), error })?;
     if let Some(v1::session_request::Kind::Image(_)) = &request.kind {
         return Ok(node);
     }
@@ -203,7 +247,7 @@ pub(crate) fn session_request(request: &v1::SessionRequest) -> Result<NodeName, 
         _ => None,
     };
     if (request.alloc == 0) != concerns_node(request) {
-        return Err("missing allocation ID (only requests about a node have none)".into());
+        return Err(SessionRequestError::NoAllocation);
     }
     if let Some(find) = find {
         let good = |id: &String| !id.is_empty() && id.len() <= MESOS_TASK_ID_CHARS_MAX;
@@ -211,34 +255,28 @@ pub(crate) fn session_request(request: &v1::SessionRequest) -> Result<NodeName, 
         return if bounded && find.mesos_tasks.iter().all(good) {
             Ok(node)
         } else {
-            Err(format!(
-                "must look up 1 to {ADOPT_TASKS_MAX} Mesos tasks, with IDs of 1 to \
-                 {MESOS_TASK_ID_CHARS_MAX} bytes"
-            ))
+            Err(SessionRequestError::MesosTasks)
         };
     }
     if request.task.len() > NAME_CHARS_MAX {
-        return Err(format!("the task name exceeds {NAME_CHARS_MAX} characters"));
+        return Err(SessionRequestError::TaskName);
     }
     match &request.kind {
         Some(v1::session_request::Kind::Find(_) | v1::session_request::Kind::Image(_)) => Ok(node),
-        None => Err("missing session type (logs, exec, files or forward)".into()),
+        None => Err(SessionRequestError::NoKind),
         Some(v1::session_request::Kind::Logs(logs)) => match logs.tail {
             Some(lines) if lines > LOG_TAIL_LINES_MAX => {
-                Err(format!("{lines} lines requested; the limit is {LOG_TAIL_LINES_MAX}"))
+                Err(SessionRequestError::TooManyLines(lines))
             }
-            _ if logs.grep.len() > PATTERN_BYTES_MAX => {
-                Err(format!("the pattern exceeds {PATTERN_BYTES_MAX} bytes"))
-            }
-            _ if logs.after.len() > TASKS_MAX => {
-                Err(format!("more than {TASKS_MAX} tasks to resume reading"))
-            }
+            _ if logs.grep.len() > PATTERN_BYTES_MAX => Err(SessionRequestError::Pattern),
+            _ if logs.after.len() > TASKS_MAX => Err(SessionRequestError::TooManyTasks),
             _ => Ok(node),
         },
         Some(v1::session_request::Kind::Exec(exec)) => command(&exec.command).map(|()| node),
         Some(v1::session_request::Kind::CustomExec(exec)) => custom_exec(exec).map(|()| node),
         Some(v1::session_request::Kind::OneOff(one_off)) => {
-            custom_exec(one_off.command.as_ref().ok_or("the command is empty")?).map(|()| node)
+            custom_exec(one_off.command.as_ref().ok_or(SessionRequestError::EmptyCommand)?)
+                .map(|()| node)
         }
         Some(v1::session_request::Kind::NetworkCheck(_) | v1::session_request::Kind::Backup(_)) => {
             Ok(node)
@@ -247,14 +285,18 @@ pub(crate) fn session_request(request: &v1::SessionRequest) -> Result<NodeName, 
             if volume.name.is_empty() && volume.action() == v1::VolumeAction::List {
                 return Ok(node);
             }
-            ClusterName::parse(NameKind::Volume, &volume.name).map(|_| node)
+            ClusterName::parse(NameKind::Volume, &volume.name)
+                .map(|_| node)
+                .map_err(SessionRequestError::VolumeName)
         }
         Some(v1::session_request::Kind::Transfer(transfer)) => {
-            ClusterName::parse(NameKind::Volume, &transfer.name).map(|_| node)
+            ClusterName::parse(NameKind::Volume, &transfer.name)
+                .map(|_| node)
+                .map_err(SessionRequestError::VolumeName)
         }
         Some(v1::session_request::Kind::Files(files)) => {
             if files.path.is_empty() || files.path.len() > FILE_PATH_BYTES_MAX {
-                Err(format!("the path must have 1 to {FILE_PATH_BYTES_MAX} bytes"))
+                Err(SessionRequestError::Path)
             } else {
                 Ok(node)
             }
@@ -264,7 +306,7 @@ pub(crate) fn session_request(request: &v1::SessionRequest) -> Result<NodeName, 
             if by_name || (1..=u32::from(u16::MAX)).contains(&forward.port) {
                 Ok(node)
             } else {
-                Err("the port must be a number from 1 to 65535 or a port name of the job".into())
+                Err(SessionRequestError::Port)
             }
         }
     }
@@ -286,24 +328,21 @@ fn concerns_node(request: &v1::SessionRequest) -> bool {
     )
 }
 
-fn command(words: &[String]) -> Result<(), String> {
+fn command(words: &[String]) -> Result<(), SessionRequestError> {
     let bytes: usize = words.iter().map(String::len).sum();
     if words.is_empty() {
-        Err("the command is empty".into())
+        Err(SessionRequestError::EmptyCommand)
     } else if words.len() > COMMAND_WORDS_MAX || bytes > JOB_FILE_BYTES_MAX {
-        Err(format!(
-            "the command is too long; the limits are {COMMAND_WORDS_MAX} words and \
-             {JOB_FILE_BYTES_MAX} bytes"
-        ))
+        Err(SessionRequestError::CommandTooLong)
     } else {
         Ok(())
     }
 }
 
-fn custom_exec(request: &v1::CustomExecRequest) -> Result<(), String> {
+fn custom_exec(request: &v1::CustomExecRequest) -> Result<(), SessionRequestError> {
     let texts = request.environment.iter().chain(&request.user).chain(&request.working_dir);
     if texts.map(|text| text.len() + 1).sum::<usize>() > JOB_FILE_BYTES_MAX {
-        return Err(format!("env, user and workdir exceed {JOB_FILE_BYTES_MAX} bytes"));
+        return Err(SessionRequestError::Environment);
     }
     command(request.exec.as_ref().map_or(&[], |exec| &exec.command))
 }

@@ -9,6 +9,7 @@ use super::template::{Template, TemplateQueries};
 use crate::model::alert::{RuleFile, RuleFileId};
 use crate::model::name::ProjectName;
 use crate::model::problem::Problem;
+use crate::queries::MetricsQueryError;
 use crate::series::names::{ALERTS, INSTANCE, MEASURED, NAME, PROJECT, TASK, UP};
 use crate::series::promql::{Query, QueryData, QueryError, QueryResult, QuerySteps};
 use crate::series::{Labels, Matcher, QueryBudget, SeriesSelection, SeriesSet, job_label};
@@ -120,7 +121,7 @@ pub async fn missing_metrics(
     source: &mut dyn RuleSource,
     file: &RuleFile,
     now: i64,
-) -> Result<Vec<String>, String> {
+) -> Result<Vec<String>, MetricsQueryError> {
     let recorded: BTreeSet<String> =
         file.rules().filter(|rule| rule.is_recording).map(|rule| rule.name.clone()).collect();
     let place =
@@ -144,7 +145,7 @@ pub async fn missing_metrics(
                     SeriesSelection { matchers, from: now - HOUR_MS, to: now, labels_only: true };
                 let found = source.read(selection, file.project.clone()).await?;
                 source.query_budget().release(found.bytes());
-                Ok::<_, String>(found)
+                Ok::<_, MetricsQueryError>(found)
             };
             let mut found = read(conditions.clone()).await?;
             let is_empty = found.is_empty();

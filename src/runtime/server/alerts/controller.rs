@@ -9,6 +9,7 @@ use tokio::time::sleep;
 
 use super::LatestAnnotations;
 use super::builtin::{BuiltinEvaluator, BuiltinRule, Condition, RULES};
+use super::error::RuleError;
 use super::groups::run_files;
 use super::transition::{Transitions, while_true};
 use crate::consensus::Consensus;
@@ -65,11 +66,15 @@ impl AlertController {
     }
 
     /// What fails is proposed again after the next evaluation, which starts from the state.
-    pub(super) async fn propose(&self, term: u64, changes: Vec<AlertChange>) -> Result<(), String> {
+    pub(super) async fn propose(
+        &self,
+        term: u64,
+        changes: Vec<AlertChange>,
+    ) -> Result<(), RuleError> {
         for change in changes {
             let proposed =
                 self.consensus.propose_one_in_term(term, Command::from(change).into()).await;
-            proposed.map_err(|error| format!("alerts can't be stored: {error}"))?;
+            proposed.map_err(RuleError::Propose)?;
         }
         Ok(())
     }
@@ -102,6 +107,7 @@ impl AlertController {
                 changes.push(AlertChange::Health(RuleFileId::default(), vec![(id, error)]));
             }
             if let Err(error) = self.propose(term, changes).await {
+                let error = error.to_string();
                 tracing::debug!(rule = rule.name, error, "evaluation not committed");
             }
         }

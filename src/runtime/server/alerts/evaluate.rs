@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::error::RuleError;
 use super::source::RuleSource;
 use super::template::{ExpandError, Template, TemplateQueries};
 use super::transition::{Transitions, while_true};
@@ -59,31 +60,15 @@ pub struct RuleEvaluator<'a> {
     has_receivers: bool,
 }
 
-fn text(error: impl ToString) -> String {
-    error.to_string()
-}
-
-fn check_limit(count: usize, group: &RuleGroup, max: usize) -> Result<(), String> {
+fn check_limit(count: usize, group: &RuleGroup, max: usize) -> Result<(), RuleError> {
     let limit = if group.limit == 0 { max } else { max.min(group.limit as usize) };
     if count > limit {
-        return Err(format!(
-            "{count} series exceed the limit of {limit}; aggregate the expression"
-        ));
+        return Err(RuleError::TooManySeries { count, limit });
     }
     Ok(())
 }
 
-fn duplicate(labels: &str) -> String {
-    format!(
-        "several series have the labels {labels} once the rule's are applied; keep a label that tells them apart"
-    )
-}
-
-fn too_long() -> String {
-    format!("the labels of a series exceed {ALERT_BYTES_MAX} bytes; drop some with sum without")
-}
-
-fn templates(texts: &LabelSet) -> Result<Vec<(String, Template)>, String> {
+fn templates(texts: &LabelSet) -> Result<Vec<(String, Template)>, RuleError> {
     texts.iter().map(|(name, text)| Ok((name.clone(), Template::parse(text)?))).collect()
 }
 
@@ -138,18 +123,23 @@ impl<'a> RuleEvaluator<'a> {
             let done = if rule.is_recording {
                 self.recording_rule(rule, group, previous).await
             } else {
-                self.alerting_rule(rule, group, &known, (state, now)).await.and_then(|mut changed| {
-                    let new = changed.active.iter().filter(|one| !known.contains_key(&one.id.fingerprint));
-                    free = (free + changed.resolved.len()).checked_sub(new.count()).ok_or_else(|| {
-                        format!("more than {ALERTS_MAX} alerts, the limit for a project; aggregate the expression")
-                    })?;
-                    all.active.append(&mut changed.active);
-                    all.resolved.append(&mut changed.resolved);
-                    all.refreshed.append(&mut changed.refreshed);
-                    Ok(())
-                })
+                self.alerting_rule(rule, group, &known, (state, now)).await.and_then(
+                    |mut changed| {
+                        let new = changed
+                            .active
+                            .iter()
+                            .filter(|one| !known.contains_key(&one.id.fingerprint));
+                        free = (free + changed.resolved.len())
+                            .checked_sub(new.count())
+                            .ok_or(RuleError::TooManyAlerts)?;
+                        all.active.append(&mut changed.active);
+                        all.resolved.append(&mut changed.resolved);
+                        all.refreshed.append(&mut changed.refreshed);
+                        Ok(())
+                    },
+                )
             };
-            let error = done.err().or(self.gap.take());
+            let error = done.err().map(|error| error.to_string()).or(self.gap.take());
             if rule.is_recording && error.is_some() {
                 self.failed.insert(rule.name.clone());
             }
@@ -169,18 +159,18 @@ impl<'a> RuleEvaluator<'a> {
         &mut self,
         expr: &str,
         steps: Option<QuerySteps>,
-    ) -> Result<Vec<(Labels, Values)>, String> {
+    ) -> Result<Vec<(Labels, Values)>, RuleError> {
         let budget = self.source.query_budget();
         let before = budget.used();
         let result = self.fetch_and_evaluate(expr, steps).await;
-        budget.settle(before).map_err(text)?;
+        budget.settle(before)?;
         Ok(match result? {
             QueryResult::Scalar(values) => vec![(Labels::default(), values)],
             QueryResult::Vector(all) => {
                 all.into_iter().map(|(labels, at, value)| (labels, vec![(at, value)])).collect()
             }
             QueryResult::Matrix(all) if steps.is_some() => all,
-            _ => return Err("the query returns a range or a string".to_owned()),
+            _ => return Err(RuleError::NotAVector),
         })
     }
 
@@ -188,30 +178,28 @@ impl<'a> RuleEvaluator<'a> {
         &mut self,
         expr: &str,
         steps: Option<QuerySteps>,
-    ) -> Result<QueryResult, String> {
+    ) -> Result<QueryResult, RuleError> {
         let budget = self.source.query_budget();
-        let query = Query::parse_within(expr, &budget).map_err(text)?;
+        let query = Query::parse_within(expr, &budget)?;
         let mut data = QueryData::within(budget.clone());
-        for (key, selection) in
-            query.selections(steps.unwrap_or(QuerySteps::once(self.at))).map_err(text)?
-        {
+        for (key, selection) in query.selections(steps.unwrap_or(QuerySteps::once(self.at)))? {
             let mut found = self.source.read(selection.clone(), self.file.project.clone()).await?;
             let failed = selection.name().filter(|name| self.failed.contains(*name));
             let failed = failed.map(|name| format!("the rule that records {name} fails"));
             if let Some(why) = found.gaps.pop().or(failed) {
                 self.gap = Some(format!("incomplete data: {why}"));
             }
-            self.recorded.add_to(&mut found, &selection, self.at, &budget).map_err(text)?;
+            self.recorded.add_to(&mut found, &selection, self.at, &budget)?;
             data.put(key, found);
             self.selections.push(selection);
         }
         match steps {
-            Some(steps) => query.evaluate_range(steps, &data).map_err(text),
-            None => query.evaluate_instant(self.at, &data).map_err(text),
+            Some(steps) => Ok(query.evaluate_range(steps, &data)?),
+            None => Ok(query.evaluate_instant(self.at, &data)?),
         }
     }
 
-    async fn samples(&mut self, expr: &str) -> Result<Vec<(Labels, f64)>, String> {
+    async fn samples(&mut self, expr: &str) -> Result<Vec<(Labels, f64)>, RuleError> {
         let series = self.query(expr, None).await?;
         Ok(series
             .into_iter()
@@ -224,7 +212,7 @@ impl<'a> RuleEvaluator<'a> {
         rule: &Rule,
         group: &RuleGroup,
         previous: &RecordedSeries,
-    ) -> Result<(), String> {
+    ) -> Result<(), RuleError> {
         // It may read its own results.
         self.failed.remove(&rule.name);
         let series = self.query(&rule.expr, None).await?;
@@ -242,7 +230,7 @@ impl<'a> RuleEvaluator<'a> {
         &mut self,
         rule: &Rule,
         series: Vec<(Labels, Values)>,
-    ) -> Result<(), String> {
+    ) -> Result<(), RuleError> {
         let budget = self.source.query_budget();
         let mut named = BTreeMap::new();
         let project = self.file.project.as_ref().map(|project| (PROJECT, project.as_str()));
@@ -251,12 +239,12 @@ impl<'a> RuleEvaluator<'a> {
             let others = labels.iter().filter(|(name, _)| !rule.labels.contains_key(*name));
             let labels = Labels::new(&rule.name, project.into_iter().chain(own).chain(others));
             if labels.bytes() > ALERT_BYTES_MAX {
-                return Err(too_long());
+                return Err(RuleError::LabelsTooLong);
             }
             if named.contains_key(&labels) {
-                return Err(duplicate(&labels.to_string()));
+                return Err(RuleError::DuplicateLabels { labels: labels.to_string() });
             }
-            budget.reserve(128 + labels.bytes() + size_of_val(values.as_slice())).map_err(text)?;
+            budget.reserve(128 + labels.bytes() + size_of_val(values.as_slice()))?;
             named.insert(labels, values);
         }
         self.recorded.0.extend(named);
@@ -269,7 +257,7 @@ impl<'a> RuleEvaluator<'a> {
         group: &RuleGroup,
         known: &RuleAlerts,
         (state, now): (&State, Timestamp),
-    ) -> Result<Transitions, String> {
+    ) -> Result<Transitions, RuleError> {
         let samples = self.samples(&rule.expr).await?;
         let selections = std::mem::take(&mut self.selections);
         let (mut changed, ended) = self.activate(rule, group, samples, known, now).await?;
@@ -281,7 +269,7 @@ impl<'a> RuleEvaluator<'a> {
         let lost =
             lost_reporters(self.source, (state, self.file.project.as_ref()), &selections).await;
         let late = self.late_instances(state, selections).await;
-        budget.settle(before).map_err(text)?;
+        budget.settle(before)?;
         let lost = lost?;
         let late = late?;
         for alert in ended.values() {
@@ -311,7 +299,7 @@ impl<'a> RuleEvaluator<'a> {
         &mut self,
         state: &State,
         selections: Vec<SeriesSelection>,
-    ) -> Result<BTreeSet<String>, String> {
+    ) -> Result<BTreeSet<String>, RuleError> {
         let from = self.at - LATE_MS;
         let to = self.at;
         if self.late_nodes.is_none() && !selections.is_empty() {
@@ -354,7 +342,7 @@ impl<'a> RuleEvaluator<'a> {
         samples: Vec<(Labels, f64)>,
         known: &RuleAlerts,
         now: Timestamp,
-    ) -> Result<(Transitions, RuleAlerts), String> {
+    ) -> Result<(Transitions, RuleAlerts), RuleError> {
         check_limit(samples.len(), group, ALERTS_MAX)?;
         let mut changed = Transitions::default();
         let mut ended = known.clone();
@@ -378,7 +366,7 @@ impl<'a> RuleEvaluator<'a> {
             }
             let fingerprint = fingerprint(rule.id, &labels);
             if !seen.insert(fingerprint) {
-                return Err(duplicate(&format_labels(&labels)));
+                return Err(RuleError::DuplicateLabels { labels: format_labels(&labels) });
             }
             let known = ended.remove(&fingerprint);
             let Some(times) = while_true(known.as_ref(), rule.hold, now) else {
@@ -399,7 +387,7 @@ impl<'a> RuleEvaluator<'a> {
                 ..times
             };
             if alert.bytes() > ALERT_BYTES_MAX {
-                return Err(too_long());
+                return Err(RuleError::LabelsTooLong);
             }
             alert.annotations = self.expand(&annotations, &series, value).await?;
             changed.activate(alert);
@@ -413,29 +401,29 @@ impl<'a> RuleEvaluator<'a> {
         templates: &[(String, Template)],
         series: &Labels,
         value: f64,
-    ) -> Result<LabelSet, String> {
+    ) -> Result<LabelSet, RuleError> {
         let mut texts = LabelSet::new();
         for (name, template) in templates {
             let expanded = loop {
-                self.source.query_budget().check().map_err(text)?;
+                self.source.query_budget().check()?;
                 let expr = match template.expand(series, value, &self.queries) {
                     Ok(expanded) => break Ok(expanded),
-                    Err(ExpandError::Failed(why)) => break Err(why),
                     Err(ExpandError::NeedsQuery(expr)) => expr,
+                    Err(error) => break Err(error),
                 };
                 if self.queries.len() == TEMPLATE_QUERIES_MAX {
-                    break Err(format!("more than {TEMPLATE_QUERIES_MAX} queries"));
+                    break Err(ExpandError::TooManyQueries);
                 }
                 let result = self.samples(&expr).await.and_then(|all| {
                     let bytes: usize = all.iter().map(|one| one.0.bytes()).sum();
                     if bytes > 16 * ALERT_BYTES_MAX {
-                        Err("the query has too many series".to_owned())
+                        Err(RuleError::TemplateQueryTooLarge)
                     } else {
                         Ok(all)
                     }
                 });
                 self.selections.clear();
-                self.queries.insert(expr, result);
+                self.queries.insert(expr, result.map_err(Arc::new));
             };
             texts.insert(
                 name.clone(),

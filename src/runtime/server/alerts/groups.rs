@@ -14,6 +14,7 @@ use tonic::Status;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::controller::{AlertController, shortened};
+use super::error::RuleError;
 use super::evaluate::{GroupOutcome, RuleEvaluator};
 use crate::consensus::controller::ControllerResult;
 use crate::env::work::{Cancellation, WorkQueue};
@@ -167,7 +168,9 @@ impl GroupTask {
             }
             let errors = match self.round(at, offset).await {
                 Ok(errors) => errors,
-                Err(why) => self.group().rules.iter().map(|rule| (rule.id, why.clone())).collect(),
+                Err(why) => {
+                    self.group().rules.iter().map(|rule| (rule.id, why.to_string())).collect()
+                }
             };
             let refresh = refreshed.elapsed() >= ERROR_REFRESH;
             if refresh {
@@ -177,6 +180,7 @@ impl GroupTask {
             for repeat in repeats(at, interval).skip(1) {
                 self.wait_for(repeat).await;
                 if let Err(error) = self.store(repeat - offset).await {
+                    let error = error.to_string();
                     tracing::debug!(file = self.file.name, error, "recorded series not repeated");
                 }
             }
@@ -186,7 +190,7 @@ impl GroupTask {
     }
 
     /// Evaluates the group, stores the results, and returns the error of each rule.
-    async fn round(&mut self, at: i64, offset: i64) -> Result<Vec<(u64, String)>, String> {
+    async fn round(&mut self, at: i64, offset: i64) -> Result<Vec<(u64, String)>, RuleError> {
         let scheduler = self.scheduler.clone();
         let allowance = self.allowance.clone();
         let task = self.clone();
@@ -201,11 +205,8 @@ impl GroupTask {
         let done = timeout(limit.as_duration(), work).await;
         drop(turn);
         self.is_slow = began.elapsed() > SLOW;
-        let done = done.map_err(|_| {
-            format!("the group timed out after {limit}; split it, or select fewer series")
-        })?;
-        let GroupOutcome { changes, mut errors, recorded, refreshed } =
-            done.map_err(|error| error.to_string())?;
+        let done = done.map_err(|_| RuleError::Timeout(limit))?;
+        let GroupOutcome { changes, mut errors, recorded, refreshed } = done?;
         self.recorded = Arc::new(recorded);
         if !refreshed.is_empty() {
             scheduler.controller.annotations.update(&scheduler.controller.state(), refreshed);
@@ -220,7 +221,7 @@ impl GroupTask {
             if let Err(why) = result
                 && error.is_empty()
             {
-                error.clone_from(why);
+                *error = why.to_string();
             }
         }
         Ok(errors)
@@ -254,7 +255,7 @@ impl GroupTask {
     }
 
     /// Stores the last results for `at`, within the project's limit.
-    async fn store(&self, at: i64) -> Result<(), String> {
+    async fn store(&self, at: i64) -> Result<(), RuleError> {
         if self.recorded.0.is_empty() {
             return Ok(());
         }
@@ -267,7 +268,7 @@ impl GroupTask {
                 .map(|labels| xxh3_64(std::borrow::Borrow::<str>::borrow(labels).as_bytes()));
             (hashes.collect::<Vec<_>>(), recorded.batches(at))
         });
-        let (mut new, batches) = prepared.await.map_err(|error| error.to_string())?;
+        let (mut new, batches) = prepared.await?;
         let mut known = self.allowance.recorded.lock().await;
         let hour = self.latest() / HOUR_MS;
         if known.0 != hour {
@@ -275,9 +276,7 @@ impl GroupTask {
         }
         new.retain(|hash| !known.1.contains(hash));
         if known.1.len() + new.len() > RECORDED_SERIES_MAX {
-            return Err(format!(
-                "more than {RECORDED_SERIES_MAX} recorded series in this hour; aggregate the expressions"
-            ));
+            return Err(RuleError::TooManyRecorded);
         }
         known.1.extend(new);
         drop(known);
@@ -301,6 +300,7 @@ impl GroupTask {
             .map(|some| AlertChange::Health(self.file.id(), some.to_vec()))
             .collect();
         if let Err(error) = controller.propose(*term, changes).await {
+            let error = error.to_string();
             tracing::debug!(file = self.file.name, error, "health of rules not committed");
         }
     }

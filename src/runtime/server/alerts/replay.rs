@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use super::error::RuleError;
 use super::evaluate::{RuleAlerts, RuleEvaluator};
 use super::groups::repeats;
 use super::source::RuleSource;
@@ -62,7 +63,9 @@ pub async fn replay(
                 }
                 let done =
                     replay_rule(&mut evaluator, rule, group, (from, to, step), &mut outcome).await;
-                if let Some(why) = done.err().or(evaluator.gap.take()) {
+                if let Some(why) =
+                    done.err().map(|error| error.to_string()).or(evaluator.gap.take())
+                {
                     outcome.errors.push(format!("{}: {why}", rule.name));
                 }
             }
@@ -77,15 +80,14 @@ async fn replay_rule(
     group: &RuleGroup,
     (from, to, step): (i64, i64, i64),
     outcome: &mut ReplayOutcome,
-) -> Result<(), String> {
+) -> Result<(), RuleError> {
     let offset = group.query_offset.0.cast_signed();
-    let steps =
-        QuerySteps::new(from - offset, to - offset, step).map_err(|error| error.to_string())?;
+    let steps = QuerySteps::new(from - offset, to - offset, step)?;
     let mut series = evaluator.query(&rule.expr, Some(steps)).await?;
     if rule.is_recording {
         let results: usize = series.iter().map(|(_, values)| values.len()).sum();
         if results * repeats(0, step).count() > QUERY_NUMBERS_MAX {
-            return Err(BudgetError::Memory.to_string());
+            return Err(BudgetError::Memory.into());
         }
         for (_, values) in &mut series {
             *values = values

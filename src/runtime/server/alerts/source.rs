@@ -3,7 +3,7 @@
 use futures::future::BoxFuture;
 
 use crate::model::name::ProjectName;
-use crate::queries::MetricsReader;
+use crate::queries::{MetricsQueryError, MetricsReader};
 use crate::series::names::{ALERTS, PROJECT};
 use crate::series::{Labels, QueryBudget, SampleBatch, SeriesSelection, SeriesSet, recorded};
 use crate::state::State;
@@ -15,7 +15,7 @@ pub trait RuleSource: Send {
         &mut self,
         selection: SeriesSelection,
         project: Option<ProjectName>,
-    ) -> BoxFuture<'_, Result<SeriesSet, String>>;
+    ) -> BoxFuture<'_, Result<SeriesSet, MetricsQueryError>>;
 
     /// The budget in which they are reserved.
     fn query_budget(&self) -> QueryBudget;
@@ -29,10 +29,10 @@ impl RuleSource for MetricsReader {
         &mut self,
         selection: SeriesSelection,
         project: Option<ProjectName>,
-    ) -> BoxFuture<'_, Result<SeriesSet, String>> {
+    ) -> BoxFuture<'_, Result<SeriesSet, MetricsQueryError>> {
         Box::pin(async move {
             self.projects = project.map(|project| [project].into());
-            let mut found = self.select(selection).await.map_err(|error| error.to_string())?;
+            let mut found = self.select(selection).await?;
             found.gaps = self.take_gaps();
             Ok(found)
         })

@@ -41,8 +41,17 @@ const SLICE_STEPS: i64 = 288;
 /// How long the series of a task whose metrics can't be read are missed.
 const UNREAD_MS: i64 = 3_600_000;
 
+/// Why a query of autoscaling has no result.
+#[derive(Debug, thiserror::Error)]
+enum ScalingQueryError {
+    #[error(transparent)]
+    Query(#[from] MetricsQueryError),
+    #[error("timeout after {QUERY_TIMEOUT:?}; select fewer series")]
+    Timeout,
+}
+
 /// A value, none for an empty result, or why the query failed.
-type QueryOutcome = Result<Option<Measured<f64>>, String>;
+type QueryOutcome = Result<Option<Measured<f64>>, ScalingQueryError>;
 
 /// The latest result for each job, with its time.
 #[derive(Default)]
@@ -161,7 +170,7 @@ impl SeriesInputs {
         job: &JobId,
         expr: &str,
         (steps, once): (QuerySteps, Option<i64>),
-    ) -> io::Result<Result<(BTreeMap<i64, f64>, Option<String>), String>> {
+    ) -> io::Result<Result<(BTreeMap<i64, f64>, Option<String>), ScalingQueryError>> {
         let state = self.consensus.views().borrow().state.clone();
         let history = self.history.clone();
         let before = kept.take();
@@ -171,17 +180,18 @@ impl SeriesInputs {
             let mut reader = before.unwrap_or_else(|| history.reader(cancellation.clone()));
             reader.series.renew_budget(cancellation);
             let found = async {
-                let all = sums(&mut reader, &job, &expr, steps)
-                    .await
-                    .map_err(|error| error.to_string())?;
+                let all = sums(&mut reader, &job, &expr, steps).await?;
                 let Some(at) = once else { return Ok((all, None)) };
-                Ok((all, gap(&mut reader, (&state, &job.project), &expr, at).await?))
+                Ok::<_, ScalingQueryError>((
+                    all,
+                    gap(&mut reader, (&state, &job.project), &expr, at).await?,
+                ))
             };
             let found = found.await;
             (reader, found)
         });
         let Ok(done) = timeout(QUERY_TIMEOUT, work).await else {
-            return Ok(Err(format!("timeout after {QUERY_TIMEOUT:?}; select fewer series")));
+            return Ok(Err(ScalingQueryError::Timeout));
         };
         let (reader, found) = done?;
         *kept = Some(reader);
@@ -280,7 +290,7 @@ async fn gap(
     (state, project): (&State, &ProjectName),
     expr: &str,
     at: i64,
-) -> Result<Option<String>, String> {
+) -> Result<Option<String>, MetricsQueryError> {
     if let Some(gap) = reader.take_gaps().pop() {
         return Ok(Some(gap));
     }
@@ -290,7 +300,7 @@ async fn gap(
     {
         return Ok(Some(gap));
     }
-    let down = reader.at(&format!("{UP} == 0"), at).await.map_err(|error| error.to_string())?;
+    let down = reader.at(&format!("{UP} == 0"), at).await?;
     let down: BTreeSet<_> = down
         .iter()
         .filter_map(|(labels, _)| job_of(labels).zip(job_label::replica_of(labels)))

@@ -149,7 +149,10 @@ impl CheckController {
             let evaluation = queue.enter().await.run_async(move |cancellation| async move {
                 query::evaluate(&mut history.reader(cancellation), (&state, &id), &text, at).await
             });
-            evaluation.await.unwrap_or_else(|error| Err(error.to_string()))
+            match evaluation.await {
+                Ok(found) => found.map_err(|error| error.to_string()),
+                Err(error) => Err(error.to_string()),
+            }
         };
         AbortOnDropHandle::new(tokio::spawn(async move {
             let found =

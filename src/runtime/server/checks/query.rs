@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use crate::MetricsReader;
 use crate::alerts::RuleSource as _;
 use crate::model::capability::Capability;
 use crate::model::measured::Measured;
@@ -12,6 +11,7 @@ use crate::series::promql::{QueryResult, QuerySteps};
 use crate::series::{Matcher, SeriesSelection, job_label};
 use crate::silent::{job_of, lost_reporters, selections_of};
 use crate::state::State;
+use crate::{MetricsQueryError, MetricsReader};
 
 /// How far back the job's series are looked for.
 const WINDOW_MS: i64 = 5 * 60_000;
@@ -24,10 +24,10 @@ pub(super) async fn evaluate(
     (state, id): (&State, &JobId),
     expr: &str,
     at: i64,
-) -> Result<Measured<Vec<f64>>, String> {
+) -> Result<Measured<Vec<f64>>, MetricsQueryError> {
     reader.projects = Some([id.project.clone()].into());
     let result = reader.evaluate(expr, (QuerySteps::once(at), Some(at))).await;
-    let values = match result.map_err(|error| error.to_string())? {
+    let values = match result? {
         QueryResult::Vector(series) => series.iter().map(|one| one.2).collect(),
         QueryResult::Scalar(values) => values.iter().map(|one| one.1).collect(),
         _ => Vec::new(),
@@ -51,7 +51,7 @@ async fn missing_canary(
     (state, id): (&State, &JobId),
     selections: Vec<SeriesSelection>,
     at: i64,
-) -> Result<Option<String>, String> {
+) -> Result<Option<String>, MetricsQueryError> {
     let Some(job) = state.job(id) else { return Ok(None) };
     let has_metrics = job.spec().tasks.iter().any(|task| task.options.metrics.is_some());
     let mut read = async |matchers| {

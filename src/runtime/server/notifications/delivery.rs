@@ -103,7 +103,8 @@ impl NotificationCalls {
             text.truncate(text.floor_char_boundary(MESSAGE_BYTES_MAX));
             text
         };
-        let to = open_destination(&self.vault, receiver).await?;
+        let to =
+            open_destination(&self.vault, receiver).await.map_err(|error| error.to_string())?;
         let origin = &self.origin(&to);
         let is_local = receiver.local;
         if receiver.kind == ReceiverKind::Email {

@@ -8,7 +8,7 @@ use crate::model::notification::{Receiver, ReceiverKind};
 use crate::model::time::Timestamp;
 use crate::model::url::names_loopback;
 use crate::model::workflow::WebhookTarget;
-use crate::secrets::vault::Vault;
+use crate::secrets::vault::{Vault, VaultError};
 use crate::state::notifications::Notification;
 use crate::view::notification::ReceiverDestination;
 
@@ -123,7 +123,10 @@ pub(super) fn expand(
     data: &serde_json::Value,
 ) -> Result<(String, Option<String>), String> {
     let expanded = |field: &str, text: &str| {
-        let found = Template::parse(text).and_then(|template| template.expand_message(data));
+        let found = match Template::parse(text) {
+            Ok(template) => template.expand_message(data).map_err(|error| error.to_string()),
+            Err(error) => Err(error.to_string()),
+        };
         // The error of a URL could repeat a part of it.
         found.map_err(|why| match field {
             "template" => format!("template: {why}"),
@@ -201,6 +204,17 @@ pub(super) fn empty_mail(to: &ReceiverDestination) -> Result<Mail, &'static str>
     })
 }
 
+/// Why the destination of a receiver can't be opened.
+#[derive(Debug, thiserror::Error)]
+pub enum SealedDestinationError {
+    /// No server that answers has its key.
+    #[error(transparent)]
+    Vault(#[from] VaultError),
+    /// It can't be decrypted or decoded.
+    #[error("the sealed destination is damaged; put the receiver again")]
+    Damaged,
+}
+
 /// The destination in clear text.
 ///
 /// # Errors
@@ -208,12 +222,11 @@ pub(super) fn empty_mail(to: &ReceiverDestination) -> Result<Mail, &'static str>
 pub async fn open_destination(
     vault: &Vault,
     receiver: &Receiver,
-) -> Result<ReceiverDestination, String> {
-    let keyring = vault.keyring_with(&[receiver.sealed_by()]).await;
-    let keyring = keyring.map_err(|error| error.to_string())?;
+) -> Result<ReceiverDestination, SealedDestinationError> {
+    let keyring = vault.keyring_with(&[receiver.sealed_by()]).await?;
     let plain = keyring.open(&receiver.id.purpose(), &receiver.sealed.0).ok();
     let opened = plain.and_then(|plain| serde_json::from_slice(&plain).ok());
-    opened.ok_or_else(|| "the sealed destination is damaged; put the receiver again".to_owned())
+    opened.ok_or(SealedDestinationError::Damaged)
 }
 
 #[cfg(test)]

@@ -12,6 +12,7 @@ use crate::env::egress::{
 use crate::limits::SCAN_ANSWER_BYTES_MAX;
 use crate::model::name::ProjectName;
 use crate::model::policy::{ImageScanner, ScanVerdict};
+use crate::model::time::Millis;
 use crate::model::validate::image_problem;
 use crate::outbox::{self, Outbox};
 use crate::state::policies::{PolicyChange, Scan};
@@ -23,6 +24,21 @@ struct ScanResponse {
     allowed: bool,
     digest: Option<String>,
     message: Option<String>,
+}
+
+/// Why a scanner gave no verdict.
+#[derive(Debug, thiserror::Error)]
+enum ImageScanError {
+    #[error(transparent)]
+    Request(#[from] EgressError),
+    #[error("timed out after {0}")]
+    Timeout(Millis),
+    #[error("it answered {0}")]
+    Status(u16),
+    #[error("its answer has more than {0} bytes")]
+    TooLarge(usize),
+    #[error("its answer is not valid: {0}")]
+    Invalid(serde_json::Error),
 }
 
 pub(crate) struct ImageScans(pub(crate) Consensus);
@@ -64,7 +80,7 @@ impl Outbox for ScanCalls {
     async fn call(&self, scan: &Scan, scanner: ImageScanner) -> Option<Command> {
         let request = request_scan(&self.0, &scanner, scan);
         let answer = tokio::time::timeout(scanner.timeout.as_duration(), request).await;
-        let answer = answer.unwrap_or_else(|_| Err(format!("timed out after {}", scanner.timeout)));
+        let answer = answer.unwrap_or(Err(ImageScanError::Timeout(scanner.timeout)));
         let judged = PolicyChange::Judge(scan.clone(), verdict(&scanner, &scan.1, answer));
         Some(Command::ChangeRules(Box::new(judged)))
     }
@@ -74,25 +90,25 @@ async fn request_scan(
     client: &EgressClient,
     scanner: &ImageScanner,
     scan: &Scan,
-) -> Result<ScanResponse, String> {
+) -> Result<ScanResponse, ImageScanError> {
     let ((project, policy), image) = scan;
     let body = json!({ "image": image, "policy": policy, "project": project });
     let request = EgressRequest::post(&scanner.url).body("application/json", body.to_string());
-    let mut response = client.send(request).await.map_err(|error| error.to_string())?;
+    let mut response = client.send(request).await?;
     if !response.status().is_success() {
-        return Err(format!("it answered {}", response.status().as_u16()));
+        return Err(ImageScanError::Status(response.status().as_u16()));
     }
     let bytes = response.body(SCAN_ANSWER_BYTES_MAX).await.map_err(|error| match error {
-        EgressError::TooLarge(max) => format!("its answer has more than {max} bytes"),
-        error => error.to_string(),
+        EgressError::TooLarge(max) => ImageScanError::TooLarge(max),
+        error => ImageScanError::Request(error),
     })?;
-    serde_json::from_slice(&bytes).map_err(|error| format!("its answer is not valid: {error}"))
+    serde_json::from_slice(&bytes).map_err(ImageScanError::Invalid)
 }
 
 fn verdict(
     scanner: &ImageScanner,
     image: &str,
-    answer: Result<ScanResponse, String>,
+    answer: Result<ScanResponse, ImageScanError>,
 ) -> ScanVerdict {
     let said =
         |allowed, digest, message| ScanVerdict { allowed, digest, message, at: Default::default() };
@@ -124,7 +140,6 @@ fn verdict(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::time::Millis;
 
     #[test]
     fn a_verdict_is_on_the_digest_that_runs() {

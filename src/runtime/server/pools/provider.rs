@@ -8,18 +8,42 @@ use serde_json::json;
 use tokio::time::{sleep, timeout};
 
 use super::controller::current_state;
+use crate::consensus::ProposeError;
+use crate::env::egress::EgressError;
 use crate::limits::{MESSAGE_BYTES_MAX, POOLS_MAX};
 use crate::model::job::{JobKind, JobSpec};
 use crate::model::name::{JobId, PoolName};
 use crate::model::pool::{Pool, PoolProvider};
+use crate::model::time::Millis;
 use crate::outbox::{Outbox, OutboxSender};
-use crate::secrets::vault::Vault;
+use crate::secrets::vault::{Vault, VaultError};
 use crate::state::pools::PoolChange;
 use crate::state::{Command, Job, JobOutcome, Reply, State};
 
 /// The environment variable in which a job gets the request.
 const REQUEST_VARIABLE: &str = "ORCH_POOL";
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Why a call to a pool's provider has failed.
+#[derive(Debug, thiserror::Error)]
+enum ProviderCallError {
+    #[error(transparent)]
+    Vault(#[from] VaultError),
+    #[error("the sealed URL is damaged; put the pool again")]
+    DamagedUrl,
+    #[error(transparent)]
+    Webhook(EgressError),
+    #[error("batch job {0} is stopped or does not exist")]
+    NoJob(JobId),
+    #[error("job {job} can't start: {error}")]
+    Submit { job: JobId, error: ProposeError },
+    #[error("job {0} did not start")]
+    NotStarted(JobId),
+    #[error("job {job} did not end within {limit}")]
+    Timeout { job: JobId, limit: Millis },
+    #[error("job {0} failed or was superseded; see: orch logs {0}")]
+    JobFailed(JobId),
+}
 
 pub(super) struct ProviderCalls {
     vault: Vault,
@@ -32,7 +56,7 @@ impl ProviderCalls {
         Self { vault: vault.clone(), sender: OutboxSender::new(vault.consensus()), term }
     }
 
-    async fn send(&self, pool: &Pool) -> Result<(), String> {
+    async fn send(&self, pool: &Pool) -> Result<(), ProviderCallError> {
         let Pool { spec, status, .. } = pool;
         let body = json!({
             "pool": spec.name,
@@ -46,28 +70,27 @@ impl ProviderCalls {
         match &spec.provider {
             PoolProvider::Webhook { sealed, local } => {
                 let keyring =
-                    self.vault.keyring_with(&[spec.sealed_by().unwrap_or_default()]).await;
-                let keyring = keyring.map_err(|error| error.to_string())?;
+                    self.vault.keyring_with(&[spec.sealed_by().unwrap_or_default()]).await?;
                 let plain = keyring.open(&spec.name.purpose(), &sealed.0).ok();
-                let plain = plain.ok_or("the sealed URL is damaged; put the pool again")?;
+                let plain = plain.ok_or(ProviderCallError::DamagedUrl)?;
                 let sent = self.sender.post(&String::from_utf8_lossy(&plain), *local, body).await;
-                sent.map(drop).map_err(|error| error.to_string())
+                sent.map(drop).map_err(ProviderCallError::Webhook)
             }
             PoolProvider::Job(id) => {
                 let limit = spec.boot_timeout;
                 let ran = timeout(Duration::from_millis(limit.0), self.run_job(id, body)).await;
-                ran.map_err(|_| format!("job {id} did not end within {limit}"))?
+                ran.map_err(|_| ProviderCallError::Timeout { job: id.clone(), limit })?
             }
         }
     }
 
     /// A batch job, once this version or a later one has ended.
-    async fn ended_job(&self, id: &JobId, version: u64) -> Result<Arc<Job>, String> {
+    async fn ended_job(&self, id: &JobId, version: u64) -> Result<Arc<Job>, ProviderCallError> {
         loop {
             let job = current_state(self.vault.consensus()).job(id).cloned();
             let job =
                 job.filter(|job| !job.stopped && matches!(job.spec().kind, JobKind::Batch { .. }));
-            let job = job.ok_or_else(|| format!("batch job {id} is stopped or does not exist"))?;
+            let job = job.ok_or_else(|| ProviderCallError::NoJob(id.clone()))?;
             if job.outcome.is_some() && job.current().version >= version {
                 return Ok(job);
             }
@@ -76,7 +99,7 @@ impl ProviderCalls {
     }
 
     /// Never interrupts an execution, such as one that the last leader has started.
-    async fn run_job(&self, id: &JobId, body: String) -> Result<(), String> {
+    async fn run_job(&self, id: &JobId, body: String) -> Result<(), ProviderCallError> {
         let job = self.ended_job(id, 0).await?;
         let mut spec = JobSpec::clone(job.spec());
         for task in &mut spec.tasks {
@@ -85,15 +108,16 @@ impl ProviderCalls {
         let submit =
             Command::SubmitJob { spec: Arc::new(spec), if_version: Some(job.current().version) };
         let proposed = self.vault.consensus().propose_one_in_term(self.term, submit.into()).await;
-        let (reply, _) = proposed.map_err(|error| format!("job {id} can't start: {error}"))?;
+        let (reply, _) =
+            proposed.map_err(|error| ProviderCallError::Submit { job: id.clone(), error })?;
         let Reply::Job { version, .. } = reply else {
-            return Err(format!("job {id} did not start"));
+            return Err(ProviderCallError::NotStarted(id.clone()));
         };
         let job = self.ended_job(id, version).await?;
         if job.runs_current(version) && job.outcome == Some(JobOutcome::Complete) {
             return Ok(());
         }
-        Err(format!("job {id} failed or was superseded; see: orch logs {id}"))
+        Err(ProviderCallError::JobFailed(id.clone()))
     }
 }
 
@@ -116,7 +140,7 @@ impl Outbox for ProviderCalls {
         let current = || current_state(self.vault.consensus()).pools().get(name).cloned();
         sleep(Duration::from_secs((1 << failures.min(5)) - 1)).await;
         let pool = current().filter(|pool| pool.is_call_pending())?;
-        let error = self.send(&pool).await.err();
+        let error = self.send(&pool).await.err().map(|error| error.to_string());
         let error =
             error.map(|text| text[..text.floor_char_boundary(MESSAGE_BYTES_MAX)].to_owned());
         // Another provider has not had the request.

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use crate::model::htpasswd::PasswordFile;
 use crate::model::secret::SecretId;
 use crate::rpc::v1;
-use crate::secrets::vault::Vault;
+use crate::secrets::vault::{Vault, VaultError};
 use crate::state::{Event, State};
 
 /// Whether an event makes what was sent incomplete or outdated.
@@ -38,9 +38,9 @@ pub(super) async fn message(
     vault: &Vault,
     state: &State,
     id: &SecretId,
-) -> Result<Option<v1::CertificateList>, String> {
+) -> Result<Option<v1::CertificateList>, VaultError> {
     let Ok(version) = state.secrets().newest(id) else { return Ok(None) };
-    let value = vault.open(id, version).await.map_err(|error| error.to_string())?;
+    let value = vault.open(id, version).await?;
     let file =
         (format!("{}/{}", id.project, id.name), String::from_utf8_lossy(&value).into_owned());
     Ok(PasswordFile::parse(&value).is_ok().then(|| v1::CertificateList {

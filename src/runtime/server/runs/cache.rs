@@ -31,12 +31,25 @@ use crate::state::runs::cache::{
     CacheCandidate, CacheLookup, CacheQuery, IncomingFiles, ResultCheck,
 };
 use crate::state::{Command, Reply, State};
-use crate::{ArtifactReader, ArtifactStore, ServerHandle, look_up_image};
+use crate::{AgentCallError, ArtifactReader, ArtifactStore, ServerHandle, look_up_image};
 
 const CHUNKS_IN_FLIGHT: usize = 4;
 
+/// Why an image name can't be resolved.
+#[derive(Debug, thiserror::Error)]
+enum ImageResolutionError {
+    #[error("no node can run it")]
+    NoNode,
+    #[error("no node has it")]
+    NotFound,
+    #[error("node {node}: {error}")]
+    Agent { node: NodeName, error: AgentCallError },
+    #[error("node {0}: timed out")]
+    Timeout(NodeName),
+}
+
 /// The images that a name resolves to, at least one.
-type ResolvedImages = Result<Vec<ImageRef>, String>;
+type ResolvedImages = Result<Vec<ImageRef>, ImageResolutionError>;
 
 /// Makes the lookups of cached steps.
 #[derive(Debug)]
@@ -169,7 +182,7 @@ impl CacheLookups {
     /// else that of the registry.
     async fn resolve(&self, state: &State, spec: &JobSpec, task: &TaskSpec) -> ResolvedImages {
         let nodes = possible_nodes(state, spec);
-        let first = nodes.first().ok_or("no node can run it")?;
+        let first = nodes.first().ok_or(ImageResolutionError::NoNode)?;
         let (name, pull) = task.image().unwrap_or_default();
         let runtime = TaskRuntime::Docker { image: name.to_owned(), pull, registry: None };
         let mut query =
@@ -189,7 +202,8 @@ impl CacheLookups {
         if found.is_empty() {
             query.task.runtime.clone_from(&task.runtime);
             query.options = Some(ResolveOptions { pull: true, ..ResolveOptions::default() });
-            found.push(self.query_node(first, &query).await?.ok_or("no node has it")?);
+            found
+                .push(self.query_node(first, &query).await?.ok_or(ImageResolutionError::NotFound)?);
         }
         Ok(found)
     }
@@ -198,15 +212,15 @@ impl CacheLookups {
         &self,
         node: &NodeName,
         query: &ImageQuery,
-    ) -> Result<Option<ImageRef>, String> {
+    ) -> Result<Option<ImageRef>, ImageResolutionError> {
         let limit = Duration::from_millis(IMAGE_QUERY_TIMEOUT_MS);
         let open = |request| self.agents.open_session(request);
         match timeout(limit, look_up_image(open, node, None, query)).await {
             Ok(Ok(ImageLookup::Unknown)) => Ok(None),
             Ok(Ok(ImageLookup::Local(image))) => Ok(Some(image.reference)),
             Ok(Ok(ImageLookup::Remote(reference))) => Ok(Some(reference)),
-            Ok(Err(error)) => Err(format!("node {node}: {error}")),
-            Err(_) => Err(format!("node {node}: timed out")),
+            Ok(Err(error)) => Err(ImageResolutionError::Agent { node: node.clone(), error }),
+            Err(_) => Err(ImageResolutionError::Timeout(node.clone())),
         }
     }
 }

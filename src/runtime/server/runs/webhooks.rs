@@ -15,9 +15,9 @@ use crate::model::run::RunId;
 use crate::model::secret::SecretId;
 use crate::model::workflow::WebhookTarget;
 use crate::outbox::{self, Outbox, OutboxSender};
-use crate::secrets::vault::Vault;
+use crate::secrets::vault::{Vault, VaultError};
 use crate::state::runs::{Run, RunChange};
-use crate::state::{Command, State};
+use crate::state::{Command, Rejected, State};
 use crate::view::reason::Render;
 
 /// Attempts to call a webhook that does not answer.
@@ -77,18 +77,33 @@ impl Outbox for WebhookCalls {
     }
 }
 
+/// Why the address of a run's webhook is not known.
+#[derive(Debug, thiserror::Error)]
+enum WebhookAddressError {
+    #[error("the workflow has no webhook")]
+    NoWebhook,
+    #[error(transparent)]
+    NoSecret(#[from] Rejected),
+    #[error("secret {secret}: {error}")]
+    Vault { secret: SecretId, error: Box<VaultError> },
+    #[error("secret {0} is not a valid address; start it with https://")]
+    Invalid(SecretId),
+}
+
 /// The address of a run's webhook. It is a credential: no text that leaves this module has it.
-async fn address(vault: &Vault, run: &Run) -> Result<String, String> {
-    let notice = run.workflow.on_failure.as_ref().ok_or("the workflow has no webhook")?;
+async fn address(vault: &Vault, run: &Run) -> Result<String, WebhookAddressError> {
+    let notice = run.workflow.on_failure.as_ref().ok_or(WebhookAddressError::NoWebhook)?;
     let Some(name) = &notice.secret else { return Ok(notice.webhook.clone()) };
     let id = SecretId { project: run.id.job.project.clone(), name: name.clone() };
-    let version = vault.consensus().views().borrow().state.secrets().newest(&id).cloned();
-    let version = version.map_err(|why| why.message)?;
-    let value = vault.open(&id, &version).await.map_err(|why| format!("secret {id}: {why}"))?;
+    let version = vault.consensus().views().borrow().state.secrets().newest(&id).cloned()?;
+    let value = vault.open(&id, &version).await;
+    let value = value.map_err(|error| WebhookAddressError::Vault {
+        secret: id.clone(),
+        error: Box::new(error),
+    })?;
     let text =
         str::from_utf8(&value).ok().map(str::trim).filter(|text| WebhookTarget::is_address(text));
-    let invalid = || format!("secret {id} is not a valid address; start it with https://");
-    text.map(str::to_owned).ok_or_else(invalid)
+    text.map(str::to_owned).ok_or(WebhookAddressError::Invalid(id))
 }
 
 /// Calls the webhook of a run; returns a description of the result.

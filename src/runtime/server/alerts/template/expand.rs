@@ -2,29 +2,44 @@
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use serde_json::Value;
 
 use super::format::print;
 use super::functions::call;
 use super::parse::{Operand, Pipeline, Template, TemplateNode, VARIABLES};
-use crate::limits::{ALERT_BYTES_MAX, ALERT_TEMPLATE_STEPS_MAX, NOTIFICATION_BODY_BYTES_MAX};
+use crate::alerts::RuleError;
+use crate::limits::{
+    ALERT_BYTES_MAX, ALERT_TEMPLATE_STEPS_MAX, NOTIFICATION_BODY_BYTES_MAX, TEMPLATE_QUERIES_MAX,
+};
 use crate::series::Labels;
 
 /// The results of the function `query` by their expression.
-pub(crate) type TemplateQueries = BTreeMap<String, Result<Vec<(Labels, f64)>, String>>;
+pub(crate) type TemplateQueries = BTreeMap<String, Result<Vec<(Labels, f64)>, Arc<RuleError>>>;
 
 /// Why an expansion has no result.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, thiserror::Error)]
 pub(crate) enum ExpandError {
+    /// The result of this expression is missing. A rule evaluates it, and expands again.
+    #[error("query only works in rules")]
     NeedsQuery(String),
-    Failed(String),
-}
-
-impl From<String> for ExpandError {
-    fn from(why: String) -> Self {
-        Self::Failed(why)
-    }
+    #[error("{0}")]
+    Query(Arc<RuleError>),
+    #[error("more than {TEMPLATE_QUERIES_MAX} queries")]
+    TooManyQueries,
+    #[error("more than {steps_max} steps or {bytes_max} bytes")]
+    TooLarge { steps_max: usize, bytes_max: usize },
+    #[error("can't evaluate field {name}")]
+    UnknownField { name: String },
+    #[error("undefined variable {name}")]
+    UndefinedVariable { name: String },
+    #[error("range needs labels or the result of a query")]
+    NotIterable,
+    #[error("can't give an argument to a non-function")]
+    NotAFunction,
+    #[error("invalid arguments for {function}")]
+    InvalidArguments { function: String },
 }
 
 #[derive(Clone)]
@@ -76,7 +91,7 @@ impl TemplateValue<'_> {
         }
     }
 
-    pub(super) fn field(&self, name: &str) -> Result<Self, String> {
+    pub(super) fn field(&self, name: &str) -> Result<Self, ExpandError> {
         Ok(match (self, name) {
             (Map(labels), _) => Text(labels.map_or("", |labels| labels.get(name)).to_owned()),
             // Alertmanager's fields begin with a capital in templates, and not in its JSON.
@@ -89,7 +104,7 @@ impl TemplateValue<'_> {
             (Sample(_, value), "Value") => Float(*value),
             (Sample(..), "ExternalLabels") => Map(None),
             (Sample(..), "ExternalURL") => Text(String::new()),
-            _ => return Err(format!("can't evaluate field {name}")),
+            _ => return Err(ExpandError::UnknownField { name: name.to_owned() }),
         })
     }
 }
@@ -117,17 +132,14 @@ impl Template {
     }
 
     /// Expands it for the message of a notification.
-    pub(crate) fn expand_message(&self, message: &Value) -> Result<String, String> {
+    pub(crate) fn expand_message(&self, message: &Value) -> Result<String, ExpandError> {
         let queries = &TemplateQueries::new();
         let variables = vec![("$", Json(message))];
         let max = (20 * ALERT_TEMPLATE_STEPS_MAX, NOTIFICATION_BODY_BYTES_MAX);
         let mut expansion =
             TemplateExpansion { queries, variables, text: String::new(), steps: 0, max };
-        match expansion.nodes(&self.0, &Json(message)) {
-            Ok(()) => Ok(expansion.text),
-            Err(ExpandError::Failed(why)) => Err(why),
-            Err(ExpandError::NeedsQuery(_)) => Err("query only works in rules".to_owned()),
-        }
+        expansion.nodes(&self.0, &Json(message))?;
+        Ok(expansion.text)
     }
 }
 
@@ -143,11 +155,11 @@ struct TemplateExpansion<'a> {
 type Evaluated<'a> = Result<TemplateValue<'a>, ExpandError>;
 
 impl<'a> TemplateExpansion<'a> {
-    fn spend(&mut self, steps: usize, bytes: usize) -> Result<(), String> {
+    fn spend(&mut self, steps: usize, bytes: usize) -> Result<(), ExpandError> {
         self.steps += steps;
         let (steps_max, bytes_max) = self.max;
         if self.steps > steps_max || bytes > bytes_max {
-            return Err(format!("more than {steps_max} steps or {bytes_max} bytes"));
+            return Err(ExpandError::TooLarge { steps_max, bytes_max });
         }
         Ok(())
     }
@@ -206,7 +218,7 @@ impl<'a> TemplateExpansion<'a> {
             Json(Value::Object(all)) => {
                 all.iter().map(|(name, one)| [one.into(), Text(name.clone())]).collect()
             }
-            _ => return Err("range needs labels or the result of a query".to_owned().into()),
+            _ => return Err(ExpandError::NotIterable),
         };
         let outer = self.variables.len();
         for item in items {
@@ -218,9 +230,11 @@ impl<'a> TemplateExpansion<'a> {
         Ok(())
     }
 
-    fn variable(&mut self, name: &str) -> Result<&mut TemplateValue<'a>, String> {
+    fn variable(&mut self, name: &str) -> Result<&mut TemplateValue<'a>, ExpandError> {
         let found = self.variables.iter_mut().rfind(|(known, _)| *known == name);
-        found.map(|(_, value)| value).ok_or_else(|| format!("undefined variable {name}"))
+        found
+            .map(|(_, value)| value)
+            .ok_or_else(|| ExpandError::UndefinedVariable { name: name.to_owned() })
     }
 
     fn pipeline(&mut self, pipeline: &'a Pipeline, dot: &TemplateValue<'a>) -> Evaluated<'a> {
@@ -229,7 +243,7 @@ impl<'a> TemplateExpansion<'a> {
             last = Some(match command.as_slice() {
                 [Operand::Function(name), operands @ ..] => self.call(name, operands, last, dot)?,
                 [only] if last.is_none() => self.operand(only, dot)?,
-                _ => return Err("can't give an argument to a non-function".to_owned().into()),
+                _ => return Err(ExpandError::NotAFunction),
             });
         }
         let value = last.unwrap_or(Bool(false));
@@ -263,10 +277,11 @@ impl<'a> TemplateExpansion<'a> {
         let value = match (name, arguments.as_slice()) {
             ("query", [Text(expr)]) => match queries.get(expr) {
                 Some(Ok(samples)) => Samples(samples.iter().collect()),
-                Some(Err(why)) => return Err(why.clone().into()),
+                Some(Err(why)) => return Err(ExpandError::Query(why.clone())),
                 None => return Err(ExpandError::NeedsQuery(expr.clone())),
             },
-            _ => call(name, &arguments).ok_or_else(|| format!("invalid arguments for {name}"))?,
+            _ => call(name, &arguments)
+                .ok_or_else(|| ExpandError::InvalidArguments { function: name.to_owned() })?,
         };
         let size = value.size().unwrap_or_default();
         let steps = if matches!(name, "match" | "reReplaceAll") { 100 } else { 1 };
@@ -287,6 +302,6 @@ impl<'a> TemplateExpansion<'a> {
             Operand::Nested(inner, fields) => (self.pipeline(inner, dot)?, fields.as_slice()),
         };
         self.spend(1 + value.size().unwrap_or_default() / 64, 0)?;
-        Ok(fields.iter().try_fold(value, |value, name| value.field(name))?)
+        fields.iter().try_fold(value, |value, name| value.field(name))
     }
 }

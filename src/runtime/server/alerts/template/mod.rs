@@ -12,4 +12,4 @@ mod parse;
 mod tests;
 
 pub(super) use self::expand::{ExpandError, TemplateQueries};
-pub(crate) use self::parse::Template;
+pub(crate) use self::parse::{Template, TemplateSyntaxError};

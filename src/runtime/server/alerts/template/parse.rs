@@ -11,6 +11,27 @@ pub(super) const VARIABLES: [(&str, &str); 4] = [
     ("$externalURL", "ExternalURL"),
 ];
 
+/// Why a text is not a valid template.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum TemplateSyntaxError {
+    #[error("unexpected end; add {0}")]
+    UnexpectedEnd(&'static str),
+    #[error("unexpected {found:?}; write {expected} there")]
+    Unexpected { found: String, expected: &'static str },
+    #[error("{0} without if, with or range; remove it")]
+    Unopened(&'static str),
+    #[error("{0} is not closed; add {{{{ end }}}}")]
+    Unclosed(&'static str),
+    #[error("undefined variable {name}; use $labels or $value, or define it with :=")]
+    UndefinedVariable { name: String },
+    #[error("nested deeper than {ALERT_TEMPLATE_DEPTH_MAX} levels; simplify it")]
+    TooDeep,
+    #[error("{text} is not a valid number; use for example 1.5")]
+    InvalidNumber { text: String },
+    #[error("{word} is not supported; use if, with, range or a function of: orch help alerts")]
+    Unsupported { word: String },
+}
+
 /// A parsed template.
 pub(crate) struct Template(pub(super) Vec<TemplateNode>);
 
@@ -41,11 +62,11 @@ pub(super) enum Operand {
 }
 
 impl Template {
-    pub(crate) fn parse(text: &str) -> Result<Self, String> {
+    pub(crate) fn parse(text: &str) -> Result<Self, TemplateSyntaxError> {
         let variables = VARIABLES.iter().map(|(name, _)| *name).chain(["$"]).collect();
         match (TemplateParser { rest: text, variables }).nodes(0)? {
             (nodes, "") => Ok(Self(nodes)),
-            (_, word) => Err(format!("{word} without if, with or range; remove it")),
+            (_, word) => Err(TemplateSyntaxError::Unopened(word)),
         }
     }
 }
@@ -75,21 +96,23 @@ impl<'t> TemplateParser<'t> {
         taken
     }
 
-    fn expected(&self, what: &str) -> String {
-        match self.rest.trim_start().chars().take(20).collect::<String>().as_str() {
-            "" => format!("unexpected end; add {what}"),
-            next => format!("unexpected {next:?}; write {what} there"),
+    fn expected(&self, what: &'static str) -> TemplateSyntaxError {
+        let found: String = self.rest.trim_start().chars().take(20).collect();
+        if found.is_empty() {
+            TemplateSyntaxError::UnexpectedEnd(what)
+        } else {
+            TemplateSyntaxError::Unexpected { found, expected: what }
         }
     }
 
-    fn until(&mut self, end: &str) -> Result<&'t str, String> {
+    fn until(&mut self, end: &'static str) -> Result<&'t str, TemplateSyntaxError> {
         let (text, rest) =
-            self.rest.split_once(end).ok_or_else(|| format!("unexpected end; add {end}"))?;
+            self.rest.split_once(end).ok_or(TemplateSyntaxError::UnexpectedEnd(end))?;
         self.rest = rest;
         Ok(text)
     }
 
-    fn close(&mut self) -> Result<(), String> {
+    fn close(&mut self) -> Result<(), TemplateSyntaxError> {
         if self.eat("-}}") {
             self.rest = self.rest.trim_start();
         } else if !self.eat("}}") {
@@ -103,7 +126,10 @@ impl<'t> TemplateParser<'t> {
     }
 
     /// Up to the end of the text, or the returned word `end` or `else`.
-    fn nodes(&mut self, depth: usize) -> Result<(Vec<TemplateNode>, &'static str), String> {
+    fn nodes(
+        &mut self,
+        depth: usize,
+    ) -> Result<(Vec<TemplateNode>, &'static str), TemplateSyntaxError> {
         let mut nodes = Vec::new();
         while let Some((text, rest)) = self.rest.split_once("{{") {
             let trimmed =
@@ -126,7 +152,11 @@ impl<'t> TemplateParser<'t> {
     }
 
     /// Up to and including the word `end`.
-    fn block(&mut self, word: &'static str, depth: usize) -> Result<TemplateNode, String> {
+    fn block(
+        &mut self,
+        word: &'static str,
+        depth: usize,
+    ) -> Result<TemplateNode, TemplateSyntaxError> {
         let outer = self.variables.len();
         let pipeline = self.pipeline(depth)?;
         self.close()?;
@@ -140,7 +170,7 @@ impl<'t> TemplateParser<'t> {
             self.nodes(depth)?
         };
         if last != "end" {
-            return Err(format!("{word} is not closed; add {{{{ end }}}}"));
+            return Err(TemplateSyntaxError::Unclosed(word));
         }
         self.variables.truncate(outer);
         Ok(TemplateNode::Block(word, pipeline, body, otherwise))
@@ -151,18 +181,16 @@ impl<'t> TemplateParser<'t> {
         self.rest.starts_with('$').then(|| self.take(|c| c == '$' || is_word(c)))
     }
 
-    fn check_defined(&self, name: &str) -> Result<(), String> {
+    fn check_defined(&self, name: &str) -> Result<(), TemplateSyntaxError> {
         if self.variables.contains(&name) {
             return Ok(());
         }
-        Err(format!("undefined variable {name}; use $labels or $value, or define it with :="))
+        Err(TemplateSyntaxError::UndefinedVariable { name: name.to_owned() })
     }
 
-    fn pipeline(&mut self, depth: usize) -> Result<Pipeline, String> {
+    fn pipeline(&mut self, depth: usize) -> Result<Pipeline, TemplateSyntaxError> {
         if depth > ALERT_TEMPLATE_DEPTH_MAX {
-            return Err(format!(
-                "nested deeper than {ALERT_TEMPLATE_DEPTH_MAX} levels; simplify it"
-            ));
+            return Err(TemplateSyntaxError::TooDeep);
         }
         let start = self.rest;
         let mut names: Vec<&str> = self.variable().into_iter().collect();
@@ -200,7 +228,7 @@ impl<'t> TemplateParser<'t> {
         path.split('.').filter(|field| !field.is_empty()).map(str::to_owned).collect()
     }
 
-    fn operand(&mut self, depth: usize) -> Result<Operand, String> {
+    fn operand(&mut self, depth: usize) -> Result<Operand, TemplateSyntaxError> {
         if let Some(name) = self.variable() {
             self.check_defined(name)?;
             return Ok(Operand::Path(name.to_owned(), self.fields()));
@@ -210,7 +238,7 @@ impl<'t> TemplateParser<'t> {
             let number =
                 text.parse().map(Operand::Integer).or_else(|_| text.parse().map(Operand::Float));
             return number
-                .map_err(|_| format!("{text} is not a valid number; use for example 1.5"));
+                .map_err(|_| TemplateSyntaxError::InvalidNumber { text: text.to_owned() });
         }
         if self.rest.starts_with('.') {
             return Ok(Operand::Path(String::new(), self.fields()));
@@ -237,9 +265,11 @@ impl<'t> TemplateParser<'t> {
         match self.take(is_word) {
             "" => Err(self.expected("a value")),
             word @ ("true" | "false") => Ok(Operand::Bool(word == "true")),
-            word => FUNCTIONS.split(' ').find(|known| *known == word).map(Operand::Function).ok_or_else(|| {
-                format!("{word} is not supported; use if, with, range or a function of: orch help alerts")
-            }),
+            word => FUNCTIONS
+                .split(' ')
+                .find(|known| *known == word)
+                .map(Operand::Function)
+                .ok_or_else(|| TemplateSyntaxError::Unsupported { word: word.to_owned() }),
         }
     }
 }

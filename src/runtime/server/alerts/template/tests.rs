@@ -1,6 +1,6 @@
 //! Refusals and bounds. `tests/it/alert_rules` compares expansions with Prometheus'.
 
-use super::{ExpandError, Template, TemplateQueries};
+use super::{Template, TemplateQueries};
 use crate::series::Labels;
 
 #[test]
@@ -15,7 +15,7 @@ fn invalid_templates_are_refused_with_a_remedy() {
         ("{{ $value", "add }}"),
         (deep.as_str(), "nested deeper"),
     ] {
-        let why = Template::parse(text).err().unwrap();
+        let why = Template::parse(text).err().unwrap().to_string();
         assert!(why.contains(said), "{text}: {why}");
     }
 }
@@ -28,6 +28,6 @@ fn an_expansion_is_bounded() {
     for text in [loops, doubling] {
         let expanded =
             Template::parse(&text).unwrap().expand(&labels, 1.0, &TemplateQueries::new());
-        assert!(matches!(expanded, Err(ExpandError::Failed(why)) if why.contains("steps")));
+        assert!(expanded.unwrap_err().to_string().contains("steps"));
     }
 }
