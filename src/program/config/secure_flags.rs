@@ -76,7 +76,7 @@ fn secret_file(
 }
 
 fn checked(config: Config) -> Result<Option<Config>, SettingsError> {
-    config.check_secret_files().map_err(SettingsError::SecretFile)?;
+    config.check_secret_files().map_err(|error| SettingsError::SecretFile(error.to_string()))?;
     Ok(Some(config))
 }
 

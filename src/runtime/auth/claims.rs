@@ -35,6 +35,42 @@ const STANDARD_CLAIMS: [&str; 14] = [
     "sid",
 ];
 
+/// Why claims are refused. Except for `OtherSubject`, the text is the end of a sentence about the
+/// token. `received` describes the claims that came.
+#[derive(Debug, thiserror::Error)]
+pub enum ClaimsError {
+    /// The token names another issuer.
+    #[error("is not of {expected}: claim iss is {}", quoted(found))]
+    OtherIssuer { expected: String, found: String },
+    /// The token is for other audiences.
+    #[error("is not for the audience {expected}: claim aud has {received}")]
+    OtherAudience { expected: String, received: String },
+    /// The token would never expire.
+    #[error("has no claim exp")]
+    NoExpiry,
+    /// The token's validity has ended.
+    #[error("has expired, {seconds}s ago by this server's clock")]
+    Expired { seconds: u64 },
+    /// The token's validity has not begun.
+    #[error("is not valid yet, for {seconds}s by this server's clock")]
+    NotYetValid { seconds: u64 },
+    /// A claim lacks the value that the issuer's settings require.
+    #[error("lacks the value of claim {claim} that is required: {received}")]
+    Required { claim: String, received: String },
+    /// The claim that names the user has no single valid name.
+    #[error(
+        "has no name in claim {claim}: {received}; an administrator can change --user-claim or \
+         --scopes of the issuer"
+    )]
+    NoName { claim: String, received: String },
+    /// The user's name is an email address that the provider has not verified.
+    #[error("has an email address that is not verified: {}", quoted(address))]
+    UnverifiedEmail { address: String },
+    /// UserInfo describes another user than the token.
+    #[error("its claim sub is not that of the ID token")]
+    OtherSubject,
+}
+
 /// An issuer's claims about a user.
 #[derive(Debug, Clone)]
 pub struct Claims {
@@ -159,10 +195,10 @@ impl Claims {
     ///
     /// # Errors
     /// They are of another user (OpenID Connect Core, 5.3.2).
-    pub fn add(&mut self, user_info: Self) -> Result<(), String> {
+    pub fn add(&mut self, user_info: Self) -> Result<(), ClaimsError> {
         let [own, other] = [&*self, &user_info].map(|one| one.token.get("sub").and_then(name_of));
         if own.is_none() || own != other {
-            return Err("its claim sub is not that of the ID token".to_owned());
+            return Err(ClaimsError::OtherSubject);
         }
         self.user_info = user_info.token;
         Ok(())
@@ -209,12 +245,11 @@ impl Claims {
     ///
     /// # Errors
     /// What is wrong, as the end of a sentence about the token.
-    pub fn user(&self, issuer: &IssuerName, provider: &OidcProvider) -> Result<User, String> {
+    pub fn user(&self, issuer: &IssuerName, provider: &OidcProvider) -> Result<User, ClaimsError> {
         let came = |claim| format!("{}; {}", self.describe(claim), self.names());
         for (claim, pattern) in &provider.require {
             if !self.texts(claim).iter().any(|value| matches(pattern, value)) {
-                let came = came(claim);
-                return Err(format!("lacks the value of claim {claim} that is required: {came}"));
+                return Err(ClaimsError::Required { claim: claim.clone(), received: came(claim) });
             }
         }
         let claim = &provider.user_claim;
@@ -222,15 +257,13 @@ impl Claims {
             [only] => name_of(only),
             _ => None,
         };
-        let name = name.ok_or_else(|| {
-            let remedy = "an administrator can change --user-claim or --scopes of the issuer";
-            format!("has no name in claim {claim}: {}; {remedy}", came(claim))
-        })?;
+        let name = name
+            .ok_or_else(|| ClaimsError::NoName { claim: claim.clone(), received: came(claim) })?;
         let is_denied = |claims: &Value| is_false(&claims["email_verified"]);
         if ["email", "/email"].contains(&claim.as_str())
             && (is_denied(&self.token) || is_denied(&self.user_info))
         {
-            return Err(format!("has an email address that is not verified: {}", quoted(&name)));
+            return Err(ClaimsError::UnverifiedEmail { address: name });
         }
         let mut groups = self.texts(&provider.groups_claim);
         if let Some(separator) = &provider.groups_separator {

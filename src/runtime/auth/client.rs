@@ -200,17 +200,31 @@ pub fn is_loopback(host: &str) -> bool {
     host == "localhost" || address.is_ok_and(|address| address.is_loopback())
 }
 
+/// Why credentials may not be sent to an address.
+#[derive(Debug, Clone, thiserror::Error)]
+pub enum PrivateUrlError {
+    /// It can't be parsed; `why` is the parser's message.
+    #[error("{url:?} is not a valid URL: {why}")]
+    Invalid { url: String, why: String },
+    /// They would leave this host in clear text.
+    #[error("{url} has no TLS; use https://, or a loopback address")]
+    NoTls { url: String },
+}
+
 /// Reads an address to which credentials may be sent: with TLS, or on this host.
 ///
 /// # Errors
 /// What is wrong with it.
-pub fn private_url(text: &str) -> Result<Url, String> {
+pub fn private_url(text: &str) -> Result<Url, PrivateUrlError> {
     let shown = &text[..text.floor_char_boundary(200)];
-    let url = Url::parse(text).map_err(|error| format!("{shown:?} is not a valid URL: {error}"))?;
+    let url = Url::parse(text).map_err(|error| PrivateUrlError::Invalid {
+        url: shown.to_owned(),
+        why: error.to_string(),
+    })?;
     match url.scheme() {
         "https" => Ok(url),
         "http" if url.host_str().is_some_and(is_loopback) => Ok(url),
-        _ => Err(format!("{shown} has no TLS; use https://, or a loopback address")),
+        _ => Err(PrivateUrlError::NoTls { url: shown.to_owned() }),
     }
 }
 

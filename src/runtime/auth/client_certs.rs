@@ -22,6 +22,23 @@ use crate::model::time::Timestamp;
 /// The certificates that a client has presented, its own first.
 pub type Chain = Arc<[CertificateDer<'static>]>;
 
+/// Why a client certificate is refused, as the end of a sentence about it.
+#[derive(Debug, thiserror::Error)]
+pub enum ClientCertError {
+    /// Its verification fails.
+    #[error("can't be used: {0}")]
+    Unusable(webpki::Error),
+    /// Its validity has ended.
+    #[error("has expired")]
+    Expired,
+    /// Its fields can't be parsed.
+    #[error("can't be read")]
+    Unreadable,
+    /// It names no user.
+    #[error("has no common name")]
+    NoName,
+}
+
 /// The user of a chain, and the expiry of its certificate: the common name is the user's name, the
 /// organizations are the groups. None if no issuer has signed it.
 ///
@@ -31,10 +48,9 @@ pub fn user<'i>(
     chain: &[CertificateDer<'_>],
     issuers: impl Iterator<Item = &'i Arc<Issuer>>,
     now: Timestamp,
-) -> Result<Option<(User, Timestamp)>, String> {
+) -> Result<Option<(User, Timestamp)>, ClientCertError> {
     let Some((own, between)) = chain.split_first() else { return Ok(None) };
-    let unusable = |error: webpki::Error| format!("can't be used: {error}");
-    let certificate = EndEntityCert::try_from(own).map_err(unusable)?;
+    let certificate = EndEntityCert::try_from(own).map_err(ClientCertError::Unusable)?;
     let algorithms = provider().signature_verification_algorithms.all;
     let now = UnixTime::since_unix_epoch(Duration::from_millis(now.0));
     for issuer in issuers {
@@ -47,13 +63,14 @@ pub fn user<'i>(
             Err(webpki::Error::UnknownIssuer | webpki::Error::InvalidSignatureForPublicKey) => {
                 continue;
             }
-            Err(webpki::Error::CertExpired { .. }) => return Err("has expired".to_owned()),
-            Err(error) => return Err(unusable(error)),
+            Err(webpki::Error::CertExpired { .. }) => return Err(ClientCertError::Expired),
+            Err(error) => return Err(ClientCertError::Unusable(error)),
         }
-        let (_, parsed) = X509Certificate::from_der(own).map_err(|_| "can't be read")?;
+        let (_, parsed) =
+            X509Certificate::from_der(own).map_err(|_| ClientCertError::Unreadable)?;
         let subject = parsed.subject();
         let name = subject.iter_common_name().next().and_then(|name| name.as_str().ok());
-        let name = name.filter(|name| is_plain(name)).ok_or("has no common name")?.to_owned();
+        let name = name.filter(|name| is_plain(name)).ok_or(ClientCertError::NoName)?.to_owned();
         let groups = subject.iter_organization().filter_map(|group| group.as_str().ok());
         let groups = groups.filter(|group| is_plain(group)).map(str::to_owned).collect();
         let end = u64::try_from(parsed.validity().not_after.timestamp()).unwrap_or_default();

@@ -12,7 +12,7 @@ use ring::signature::{self as ring_signature, RsaPublicKeyComponents, UnparsedPu
 use serde::{Deserialize, Deserializer};
 use serde_json::{Map, Value};
 
-use super::claims::{Claims, format_list, quoted};
+use super::claims::{Claims, ClaimsError, format_list, quoted};
 use crate::limits::{ISSUER_CLAIMS_BYTES_MAX, JWT_BYTES_MAX};
 use crate::model::issuer::OidcProvider;
 use crate::model::time::Timestamp;
@@ -187,23 +187,26 @@ impl<'t> Jwt<'t> {
         provider: &OidcProvider,
         audience: &str,
         now: Timestamp,
-    ) -> Result<Timestamp, String> {
+    ) -> Result<Timestamp, ClaimsError> {
         let issuer = self.text("iss").unwrap_or_default();
         if issuer != provider.url {
-            return Err(format!("is not of {}: claim iss is {}", provider.url, quoted(issuer)));
+            return Err(ClaimsError::OtherIssuer {
+                expected: provider.url.clone(),
+                found: issuer.to_owned(),
+            });
         }
         if !self.is_for(audience) {
-            let came = format_list(self.audiences().iter().map(|one| quoted(one)));
-            return Err(format!("is not for the audience {audience}: claim aud has {came}"));
+            let received = format_list(self.audiences().iter().map(|one| quoted(one)));
+            return Err(ClaimsError::OtherAudience { expected: audience.to_owned(), received });
         }
-        let end = self.time("exp").ok_or("has no claim exp")?;
+        let end = self.time("exp").ok_or(ClaimsError::NoExpiry)?;
         if end.saturating_add(LEEWAY) <= now.0 {
             let seconds = (now.0 - end) / 1000;
-            return Err(format!("has expired, {seconds}s ago by this server's clock"));
+            return Err(ClaimsError::Expired { seconds });
         }
         if let Some(begin) = self.time("nbf").filter(|begin| *begin > now.0 + LEEWAY) {
             let seconds = (begin - now.0) / 1000;
-            return Err(format!("is not valid yet, for {seconds}s by this server's clock"));
+            return Err(ClaimsError::NotYetValid { seconds });
         }
         Ok(Timestamp(end.saturating_add(LEEWAY)))
     }
@@ -282,7 +285,7 @@ mod tests {
             ("email", json!("a\nb"), "no name"),
             ("email_verified", json!(false), "not verified"),
         ] {
-            assert!(user(key, value).unwrap_err().contains(why), "{key}");
+            assert!(user(key, value).unwrap_err().to_string().contains(why), "{key}");
         }
     }
 }

@@ -19,7 +19,7 @@ use super::credentials::Credentials;
 use super::join::{
     JoinAttemptError, JoinError, RETRY_DELAY_MAX, RETRY_DELAY_MIN, TokenNet, certificates, client,
 };
-use super::keyring::random;
+use super::keyring::{KeyringError, random};
 use super::secret::digest;
 use super::shared_secret::{SecretFile, SharedSecret};
 use super::store::{joined_with, write_member};
@@ -75,10 +75,43 @@ fn verify_reply(secret: &SharedSecret, nonce: &[u8], reply: &AuthoritiesReply) -
     secret.verify(REPLY, &reply_parts(nonce, &reply.certificates), &reply.proof)
 }
 
+/// Why an attempt to join with a shared secret has failed.
+#[derive(Debug, thiserror::Error)]
+pub enum SecretJoinError {
+    /// The secret's file is invalid.
+    #[error(transparent)]
+    Secret(#[from] JoinError),
+    /// No nonce can be created.
+    #[error(transparent)]
+    Nonce(#[from] KeyringError),
+    /// The connection has failed, or the server has refused, with this message.
+    #[error("{0}")]
+    Call(String),
+    /// The server's reply has no valid proof.
+    #[error("the server did not prove the secret; check --join")]
+    NotProved,
+    /// The server has none of the authorities that this host trusts.
+    #[error(
+        "the server belongs to another cluster, or its authority was replaced; for another \
+         cluster, see Majority lost in orch help backup; for a new authority, remove \
+         member.pem from the data directory and restart"
+    )]
+    OtherCluster,
+    /// The server's reply has no certificate.
+    #[error("the server has no authority")]
+    NoAuthority,
+    /// There is no address to try.
+    #[error("no server is known")]
+    NoServer,
+    /// All servers have failed; this is the last one.
+    #[error("{server}: {error}")]
+    AtServer { server: String, error: Box<SecretJoinError> },
+}
+
 /// No failure is permanent: the secrets' files may change, and a name may become free.
-fn reason(error: impl Into<JoinAttemptError>) -> String {
+fn reason(error: impl Into<JoinAttemptError>) -> SecretJoinError {
     let (JoinAttemptError::Transient(why) | JoinAttemptError::Permanent(why)) = error.into();
-    why
+    SecretJoinError::Call(why)
 }
 
 /// A host that has a shared secret.
@@ -96,12 +129,12 @@ impl SecretClient<'_> {
     ///
     /// # Errors
     /// Why the last server did not.
-    pub async fn authorities(&self) -> Result<Chain, String> {
-        let mut why = "no server is known".to_owned();
+    pub async fn authorities(&self) -> Result<Chain, SecretJoinError> {
+        let mut why = SecretJoinError::NoServer;
         for server in all_addresses(self.net, self.servers).await {
             match self.authorities_of(&server, MemberRole::Agent).await {
                 Ok((authorities, _)) => return Ok(authorities),
-                Err(error) => why = format!("{server}: {error}"),
+                Err(error) => why = SecretJoinError::AtServer { server, error: Box::new(error) },
             }
         }
         Err(why)
@@ -111,9 +144,9 @@ impl SecretClient<'_> {
         &self,
         server: &str,
         role: MemberRole,
-    ) -> Result<(Chain, SharedSecret), String> {
-        let secret = self.secret.read().map_err(|error| error.to_string())?;
-        let nonce = random::<32>().map_err(|error| error.to_string())?;
+    ) -> Result<(Chain, SharedSecret), SecretJoinError> {
+        let secret = self.secret.read()?;
+        let nonce = random::<32>()?;
         let request = AuthoritiesRequest {
             role: role.to_string(),
             nonce: nonce.to_vec().into(),
@@ -123,7 +156,7 @@ impl SecretClient<'_> {
         let mut client = client(&net, server).await.map_err(reason)?;
         let reply = client.authorities(request).await.map_err(reason)?.into_inner();
         if !verify_reply(&secret, &nonce, &reply) {
-            return Err("the server did not prove the secret; check --join".to_owned());
+            return Err(SecretJoinError::NotProved);
         }
         Ok((certificates(reply.certificates), secret))
     }
@@ -134,20 +167,15 @@ impl SecretClient<'_> {
         member: &MemberId,
         key: &MemberKey,
         known: Option<&Credentials>,
-    ) -> Result<Chain, String> {
+    ) -> Result<Chain, SecretJoinError> {
         let (authorities, secret) = self.authorities_of(server, member.role).await?;
         // A new cluster with the same secret would stop all tasks of this host.
         if let Some(known) = known
             && !known.trusted().iter().any(|own| authorities.contains(own))
         {
-            return Err(
-                "the server belongs to another cluster, or its authority was replaced; for another \
-                 cluster, see Majority lost in orch help backup; for a new authority, remove \
-                 member.pem from the data directory and restart"
-                    .to_owned(),
-            );
+            return Err(SecretJoinError::OtherCluster);
         }
-        let authority = digest(authorities.first().ok_or("the server has no authority")?);
+        let authority = digest(authorities.first().ok_or(SecretJoinError::NoAuthority)?);
         let mut request = AdmitBySecretRequest {
             role: member.role.to_string(),
             name: member.name.clone(),
@@ -177,7 +205,7 @@ impl SecretClient<'_> {
             for server in all_addresses(self.net, self.servers).await {
                 let why = match self.admit_at(&server, member, key, known).await {
                     Ok(chain) => return chain,
-                    Err(why) => why,
+                    Err(error) => error.to_string(),
                 };
                 if !logged.contains(&why) && !reasons.contains(&why) {
                     tracing::warn!(server, why, "joining the cluster: retrying");

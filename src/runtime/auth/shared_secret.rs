@@ -54,27 +54,41 @@ impl fmt::Debug for SharedSecret {
     }
 }
 
-impl FromStr for SharedSecret {
-    type Err = String;
+/// Why a text is not a [`SharedSecret`]. Never repeats the text.
+#[derive(Debug, thiserror::Error)]
+pub enum SharedSecretError {
+    /// It exceeds the limit for a file.
+    #[error("the file exceeds {SHARED_SECRET_FILE_BYTES_MAX} bytes")]
+    TooLarge,
+    /// It has a comment, or more than two lines.
+    #[error("the file must have one or two secrets, and no comments")]
+    ExtraLines,
+    /// It is empty, or a line is short enough to be guessed.
+    #[error(
+        "a secret must have at least {SHARED_SECRET_CHARS_MIN} characters; create one with: \
+         openssl rand -hex 32"
+    )]
+    TooShort,
+}
 
-    fn from_str(text: &str) -> Result<Self, String> {
+impl FromStr for SharedSecret {
+    type Err = SharedSecretError;
+
+    fn from_str(text: &str) -> Result<Self, SharedSecretError> {
         if text.len() > SHARED_SECRET_FILE_BYTES_MAX {
-            return Err(format!("the file exceeds {SHARED_SECRET_FILE_BYTES_MAX} bytes"));
+            return Err(SharedSecretError::TooLarge);
         }
         let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
         let lines: Vec<_> = lines.filter(|line| !line.is_empty()).collect();
         // A comment would be a secret that anybody can guess.
         if lines.len() > 2 || lines.iter().any(|line| line.starts_with("# ")) {
-            return Err("the file must have one or two secrets, and no comments".to_owned());
+            return Err(SharedSecretError::ExtraLines);
         }
         let are_long = lines.iter().all(|line| line.chars().count() >= SHARED_SECRET_CHARS_MIN);
         let mut lines = lines.into_iter().map(|line| Zeroizing::new(line.to_owned()));
         match lines.next() {
             Some(first) if are_long => Ok(Self { first, second: lines.next() }),
-            _ => Err(format!(
-                "a secret must have at least {SHARED_SECRET_CHARS_MIN} characters; create one \
-                 with: openssl rand -hex 32"
-            )),
+            _ => Err(SharedSecretError::TooShort),
         }
     }
 }
@@ -130,6 +144,20 @@ pub fn secret_flag(role: MemberRole) -> &'static str {
     }
 }
 
+/// Why the secret that a flag names can't be used.
+#[derive(Debug, thiserror::Error)]
+pub enum SecretFileError {
+    /// The file can't be read, or has no valid secret.
+    #[error("{flag}: {error}")]
+    Read { flag: &'static str, error: JoinError },
+    /// One secret would serve two purposes.
+    #[error("{flag} and {other} have the same secret; give each its own")]
+    SameSecret { flag: &'static str, other: &'static str },
+    /// The administrator's secret can't be sent as a token.
+    #[error("{ADMIN_FLAG}: the file must have one line of ASCII, no spaces")]
+    InvalidToken,
+}
+
 impl Config {
     fn secret_files(&self) -> impl Iterator<Item = (&'static str, &SecretFile)> {
         let all = [
@@ -145,14 +173,14 @@ impl Config {
         self.secret_files().next().is_some()
     }
 
-    fn read_secret(&self, flag: &str) -> Result<Option<SharedSecret>, String> {
+    fn read_secret(&self, flag: &'static str) -> Result<Option<SharedSecret>, SecretFileError> {
         let Some((_, file)) = self.secret_files().find(|(own, _)| *own == flag) else {
             return Ok(None);
         };
-        let secret = file.read().map_err(|error| format!("{flag}: {error}"))?;
+        let secret = file.read().map_err(|error| SecretFileError::Read { flag, error })?;
         for (other, file) in self.secret_files() {
             if other != flag && file.read().is_ok_and(|its| its.overlaps(&secret)) {
-                return Err(format!("{flag} and {other} have the same secret; give each its own"));
+                return Err(SecretFileError::SameSecret { flag, other });
             }
         }
         Ok(Some(secret))
@@ -162,7 +190,7 @@ impl Config {
     ///
     /// # Errors
     /// Its file is invalid, or another file has the same secret.
-    pub fn secret_of(&self, role: MemberRole) -> Result<Option<SharedSecret>, String> {
+    pub fn secret_of(&self, role: MemberRole) -> Result<Option<SharedSecret>, SecretFileError> {
         self.read_secret(secret_flag(role))
     }
 
@@ -170,10 +198,10 @@ impl Config {
     ///
     /// # Errors
     /// As [`Self::secret_of`].
-    pub fn admin_token_digest(&self) -> Result<Option<Digest>, String> {
+    pub fn admin_token_digest(&self) -> Result<Option<Digest>, SecretFileError> {
         let Some(token) = self.read_secret(ADMIN_FLAG)? else { return Ok(None) };
         if token.second.is_some() || !token.first.bytes().all(|byte| byte.is_ascii_graphic()) {
-            return Err(format!("{ADMIN_FLAG}: the file must have one line of ASCII, no spaces"));
+            return Err(SecretFileError::InvalidToken);
         }
         Ok(Some(digest(token.first.as_bytes())))
     }
@@ -182,7 +210,7 @@ impl Config {
     ///
     /// # Errors
     /// As [`Self::secret_of`].
-    pub fn check_secret_files(&self) -> Result<(), String> {
+    pub fn check_secret_files(&self) -> Result<(), SecretFileError> {
         self.read_secret(BOOTSTRAP_FLAG)?;
         self.read_secret(AGENT_FLAG)?;
         self.admin_token_digest().map(|_| ())
@@ -205,7 +233,7 @@ mod tests {
         let commented = format!("# managed by Ansible\n{OLD}");
         let three = format!("{OLD}\n").repeat(3);
         for text in [String::new(), format!("{OLD}\nshort"), commented, three, OLD.repeat(999)] {
-            assert!(!text.parse::<SharedSecret>().unwrap_err().contains(OLD));
+            assert!(!text.parse::<SharedSecret>().unwrap_err().to_string().contains(OLD));
         }
     }
 
@@ -231,8 +259,9 @@ mod tests {
         let bootstrap_secret = write("servers", OLD);
         let agent_secret = write("agents", NEW);
         let config = Config { bootstrap_secret, agent_secret, ..Config::default() };
-        assert_eq!(config.check_secret_files(), Ok(()));
+        config.check_secret_files().unwrap();
         write("agents", &format!("{NEW}\n{OLD}"));
-        assert!(config.secret_of(MemberRole::Server).unwrap_err().contains("the same secret"));
+        let error = config.secret_of(MemberRole::Server).unwrap_err();
+        assert!(error.to_string().contains("the same secret"));
     }
 }

@@ -1,6 +1,7 @@
 //! The client for OpenID Connect providers: fetches and caches their discovery documents and keys,
 //! and sends the requests of a login (`logins`).
 
+mod error;
 mod http;
 mod logins;
 
@@ -13,6 +14,7 @@ use serde::Deserialize;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
+pub use self::error::IssuerError;
 use self::http::document;
 use self::logins::ClientAuth;
 pub use self::logins::{DevicePollResult, LoginError, LoginTicket, LoginTokens, OidcClient};
@@ -47,7 +49,7 @@ type ProviderKey = (String, Option<String>);
 struct CachedProvider {
     published: Mutex<Option<(Instant, Arc<ProviderMetadata>)>>,
     /// The last attempt to read it, and why that failed; held during the next one.
-    last_fetch: tokio::sync::Mutex<Option<(Instant, Option<String>)>>,
+    last_fetch: tokio::sync::Mutex<Option<(Instant, Option<IssuerError>)>>,
     /// Bounds the requests of logins, which callers without a token cause.
     in_flight: Arc<Semaphore>,
     /// How its token endpoint last accepted a secret.
@@ -105,13 +107,13 @@ fn base(url: &str) -> &str {
 async fn fetch_metadata(
     egress: &SharedEgress,
     provider: &OidcProvider,
-) -> Result<ProviderMetadata, String> {
+) -> Result<ProviderMetadata, IssuerError> {
     let url = private_url(&format!("{}{DISCOVERY}", base(&provider.url)))?;
     let discovery: Discovery =
         document(egress, provider, &url, "discovery document of OpenID Connect").await?;
     if discovery.issuer.trim_end_matches('/') != base(&provider.url) {
         let named = &discovery.issuer[..discovery.issuer.floor_char_boundary(200)];
-        return Err(format!("{url} names the issuer {named:?}; use exactly that URL"));
+        return Err(IssuerError::OtherIssuer { url: url.to_string(), named: named.to_owned() });
     }
     let url = private_url(&discovery.jwks_uri)?;
     let keys =
@@ -119,8 +121,8 @@ async fn fetch_metadata(
     Ok(ProviderMetadata { keys, discovery })
 }
 
-fn endpoint(text: Option<&String>, name: &str) -> Result<Url, String> {
-    private_url(text.ok_or_else(|| format!("the discovery document has no {name}"))?)
+fn endpoint(text: Option<&String>, name: &'static str) -> Result<Url, IssuerError> {
+    Ok(private_url(text.ok_or(IssuerError::NoEndpoint(name))?)?)
 }
 
 impl Issuers {
@@ -133,7 +135,7 @@ impl Issuers {
     ///
     /// # Errors
     /// What is wrong.
-    pub async fn check(&self, provider: &OidcProvider) -> Result<String, String> {
+    pub async fn check(&self, provider: &OidcProvider) -> Result<String, IssuerError> {
         let ProviderMetadata { discovery, .. } = fetch_metadata(&self.egress, provider).await?;
         if provider.client_id.is_some() {
             endpoint(discovery.authorization_endpoint.as_ref(), "authorization_endpoint")?;
@@ -157,7 +159,7 @@ impl Issuers {
         &self,
         provider: &OidcProvider,
         serves: impl Fn(&ProviderMetadata) -> bool,
-    ) -> Result<(Arc<ProviderMetadata>, bool), String> {
+    ) -> Result<(Arc<ProviderMetadata>, bool), IssuerError> {
         let known = self.cache_entry(provider);
         let kept = |age| {
             let published = known.published.lock().clone();
@@ -175,7 +177,7 @@ impl Issuers {
             Duration::from_millis(fault::number("ISSUER_READ_AGAIN_MS", MIN_REFETCH_INTERVAL_MS));
         if asked.as_ref().is_none_or(|(at, _)| at.elapsed() >= pause) {
             // Noted first, since the caller may not wait for the end.
-            *asked = Some((Instant::now(), Some("it is slow".to_owned())));
+            *asked = Some((Instant::now(), Some(IssuerError::Slow)));
             let read = fetch_metadata(&self.egress, provider)
                 .await
                 .map(|published| (Instant::now(), Arc::new(published)));
@@ -188,7 +190,7 @@ impl Issuers {
         match (kept(STALE_TIMEOUT), asked.as_ref().and_then(|(_, failure)| failure.clone())) {
             (Some((true, published)), _) => Ok((published, true)),
             (Some((false, published)), None) => Ok((published, false)),
-            (_, failure) => Err(failure.unwrap_or_default()),
+            (_, failure) => Err(failure.unwrap_or(IssuerError::Slow)),
         }
     }
 
@@ -196,7 +198,11 @@ impl Issuers {
     ///
     /// # Errors
     /// Its keys can't be read.
-    pub async fn has_signed(&self, provider: &OidcProvider, jwt: &Jwt<'_>) -> Result<bool, String> {
+    pub async fn has_signed(
+        &self,
+        provider: &OidcProvider,
+        jwt: &Jwt<'_>,
+    ) -> Result<bool, IssuerError> {
         Ok(self.metadata(provider, |published| published.keys.has_signed(jwt)).await?.1)
     }
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use http::StatusCode;
 
-use crate::auth::claims::quoted;
+use crate::auth::claims::{ClaimsError, quoted};
 use crate::auth::client_certs::{self, Chain};
 use crate::auth::jwt::Jwt;
 use crate::control::caller::unauthenticated;
@@ -16,6 +16,7 @@ use crate::control::{Context, Problem};
 use crate::model::access::ApiToken;
 use crate::model::issuer::{Issuer, OidcProvider, TokenHolder};
 use crate::model::time::Timestamp;
+use crate::server::issuers::IssuerError;
 use crate::state::State;
 
 /// A token for a holder that has only the roles that are bound to it.
@@ -78,12 +79,12 @@ pub async fn verify_jwt(
     jwt.valid_until(provider, audience, context.clock.now()).map_err(|why| refused(issuer, &why))
 }
 
-fn refused(issuer: &Issuer, why: &str) -> Problem {
+fn refused(issuer: &Issuer, why: &ClaimsError) -> Problem {
     unauthenticated(format!("JWT of issuer {} {why}", issuer.name))
 }
 
 /// The error for an unreachable issuer.
-pub fn issuer_unreachable(issuer: &Issuer, why: &str) -> Problem {
+pub fn issuer_unreachable(issuer: &Issuer, why: &IssuerError) -> Problem {
     let detail = format!("issuer {} can't be asked: {why}", issuer.name);
     Problem::new(StatusCode::BAD_GATEWAY, "issuer_failed", detail)
 }

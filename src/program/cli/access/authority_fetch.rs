@@ -50,7 +50,7 @@ pub(super) async fn run(args: CaFetchArgs, context: &Context) -> Outcome {
         match client.authorities().await {
             Ok(authorities) => break authorities,
             Err(why) if started.elapsed() >= args.wait.as_duration() => {
-                return Err(Failure::failed(why));
+                return Err(Failure::failed(why.to_string()));
             }
             Err(_) => tokio::time::sleep(RETRY_DELAY).await,
         }

@@ -125,7 +125,7 @@ pub(crate) async fn finish_login(
         let tokens = client.redeem(ticket, &ask.redirect_uri, &code).await;
         let tokens = tokens.map_err(|error| match error {
             // The code may be used up, so that the request can't be repeated.
-            LoginError::Unreachable(why) => attempt.failed(&why),
+            LoginError::Unreachable(why) => attempt.failed(&why.to_string()),
             other => attempt.problem(other),
         })?;
         attempt.finish(&caller, client, &tokens, Some(&ticket.nonce())).await
@@ -266,9 +266,12 @@ impl<'c> LoginAttempt<'c> {
             return Ok((claims, None));
         }
         // The ID token may be enough, and some providers refuse their own tokens there.
-        let added = client.user_info(tokens).await;
-        let added = added.and_then(|info| info.map_or(Ok(()), |info| claims.add(info)));
-        Ok((claims, added.err().map(|why| format!("UserInfo was not used: {why}"))))
+        let unused = match client.user_info(tokens).await {
+            Ok(Some(info)) => claims.add(info).err().map(|error| error.to_string()),
+            Ok(None) => None,
+            Err(error) => Some(error.to_string()),
+        };
+        Ok((claims, unused.map(|why| format!("UserInfo was not used: {why}"))))
     }
 
     /// Creates an API token for the user that an issuer's tokens identify. The device flow has no

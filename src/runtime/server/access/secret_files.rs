@@ -8,17 +8,29 @@ use tokio::time::Instant;
 
 use crate::auth::config::Config;
 use crate::auth::members::MemberConnections;
-use crate::consensus::Consensus;
+use crate::auth::shared_secret::SecretFileError;
 use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope};
-use crate::state::Command;
+use crate::consensus::{Consensus, ProposeError};
 use crate::state::access::AccessChange;
 use crate::state::format::Rule;
+use crate::state::{Command, Rejected};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a new cluster may take to reach its format before that is reported.
 const FORMAT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Interval at which the metrics drop agents and proxies that are gone.
 const PRUNE_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Why a file with a secret is invalid, or its token can't be declared.
+#[derive(Debug, thiserror::Error)]
+enum DeclaredSecretError {
+    #[error(transparent)]
+    File(#[from] SecretFileError),
+    #[error("--admin-token-file: {0}")]
+    Rejected(#[from] Rejected),
+    #[error("--admin-token-file: {0}")]
+    Propose(#[from] ProposeError),
+}
 
 /// Only runs on a server with such files.
 #[derive(Debug)]
@@ -45,14 +57,15 @@ impl Controller for SecretFilesController {
             let mut pruned = Instant::now();
             loop {
                 let declared = self.declare_token().await;
-                let warning = match self.config.check_secret_files().and(declared) {
+                let checked = self.config.check_secret_files().map_err(DeclaredSecretError::File);
+                let warning = match checked.and(declared) {
                     Ok(warning) => {
                         context.recovered();
                         warning.map(str::to_owned)
                     }
                     Err(error) => {
                         context.failed(&error);
-                        Some(error)
+                        Some(error.to_string())
                     }
                 };
                 if warning != logged {
@@ -74,7 +87,7 @@ impl Controller for SecretFilesController {
 
 impl SecretFilesController {
     /// Declares the file's token if it is new. Returns a warning if it is no longer valid.
-    async fn declare_token(&self) -> Result<Option<&'static str>, String> {
+    async fn declare_token(&self) -> Result<Option<&'static str>, DeclaredSecretError> {
         let Some(digest) = self.config.admin_token_digest()? else { return Ok(None) };
         let view = self.consensus.views().borrow().clone();
         let access = view.state.access();
@@ -84,10 +97,9 @@ impl SecretFilesController {
                  new secret into the file",
             ));
         }
-        let failed = |why: String| format!("--admin-token-file: {why}");
-        access.check_declared_token(&digest).map_err(|rejected| failed(rejected.message))?;
+        access.check_declared_token(&digest)?;
         let command = Command::ChangeAccess(Box::new(AccessChange::DeclareToken { digest }));
-        self.consensus.propose(command.into()).await.map_err(|error| failed(error.to_string()))?;
+        self.consensus.propose(command.into()).await?;
         Ok(None)
     }
 }

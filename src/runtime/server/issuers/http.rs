@@ -5,6 +5,7 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
+use super::IssuerError;
 use crate::auth::client::{self, Authorities, private_url};
 use crate::auth::oauth::OauthError;
 use crate::env::egress::header::{ACCEPT, WWW_AUTHENTICATE};
@@ -30,10 +31,10 @@ fn check_redirect(to: &Url, previous: &[Url]) -> Result<(), String> {
     }
 }
 
-fn rules(provider: &OidcProvider, request: &EgressRequest) -> Result<EgressRules, String> {
+fn rules(provider: &OidcProvider, request: &EgressRequest) -> Result<EgressRules, IssuerError> {
     let own = provider.authorities.as_ref().map(|text| Authorities::parse(text.as_bytes()));
-    let own = own.transpose().map_err(|error| error.to_string())?;
-    let tls = client::config(own.as_ref()).map_err(|error| error.to_string())?;
+    let own = own.transpose()?;
+    let tls = client::config(own.as_ref())?;
     let has_tls = provider.url.starts_with("https:");
     Ok(EgressRules {
         // A body has secrets.
@@ -76,11 +77,12 @@ impl ProviderResponse {
         provider: &OidcProvider,
         mut request: EgressRequest,
         max: usize,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, IssuerError> {
         let client = EgressClient::new(egress, rules(provider, &request)?);
         request.timeout.get_or_insert(TIMEOUT);
         let url = request.url.clone();
-        let failed = |error: EgressError| format!("{url}: {}", cause(&error));
+        let failed =
+            |error: EgressError| IssuerError::Request { url: url.to_string(), why: cause(&error) };
         let mut response = client.send(request).await.map_err(failed)?;
         let body = response.body(max).await.map_err(failed)?;
         let json = serde_json::from_slice(&body).unwrap_or_default();
@@ -103,14 +105,15 @@ pub(super) async fn document<T: DeserializeOwned>(
     egress: &SharedEgress,
     provider: &OidcProvider,
     url: &Url,
-    what: &str,
-) -> Result<T, String> {
+    what: &'static str,
+) -> Result<T, IssuerError> {
     let request =
         EgressRequest::get(url).header(ACCEPT, "application/json, application/jwk-set+json");
     let answer =
         ProviderResponse::fetch(egress, provider, request, ISSUER_ANSWER_BYTES_MAX).await?;
     if let Some(failure) = answer.failure() {
-        return Err(format!("{url}: {failure}"));
+        return Err(IssuerError::Request { url: url.to_string(), why: failure });
     }
-    serde_json::from_value(answer.json).map_err(|_| format!("{url}: the answer is no {what}"))
+    serde_json::from_value(answer.json)
+        .map_err(|_| IssuerError::InvalidDocument { url: url.to_string(), expected: what })
 }

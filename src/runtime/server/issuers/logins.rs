@@ -17,7 +17,7 @@ use serde_json::Value;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::http::ProviderResponse;
-use super::{CachedProvider, Issuers, ProviderMetadata, endpoint};
+use super::{CachedProvider, IssuerError, Issuers, ProviderMetadata, endpoint};
 use crate::auth::claims::Claims;
 use crate::auth::jwt::Jwt;
 use crate::auth::oauth::{DeviceCodes, OauthError};
@@ -45,7 +45,7 @@ pub enum LoginError {
     /// The provider has no device flow.
     NoDeviceFlow,
     /// The provider can't be reached.
-    Unreachable(String),
+    Unreachable(IssuerError),
     /// It refuses, or its answer can't be used.
     Refused(String),
 }
@@ -140,7 +140,9 @@ fn check(url: &Url, answer: &ProviderResponse) -> Result<(), LoginError> {
         (Some(_), Some(error)) if !is_passing => {
             Err(LoginError::Refused(format!("the provider answered {error}")))
         }
-        (Some(why), _) if is_passing => Err(LoginError::Unreachable(format!("{url}: {why}"))),
+        (Some(why), _) if is_passing => {
+            Err(LoginError::Unreachable(IssuerError::Request { url: url.to_string(), why }))
+        }
         (Some(why), _) => Err(LoginError::Refused(format!("{url}: {why}"))),
     }
 }
@@ -165,7 +167,7 @@ impl Issuers {
         provider: &OidcProvider,
         ticket: LoginTicket<'_>,
         redirect_uri: &str,
-    ) -> Result<Url, String> {
+    ) -> Result<Url, IssuerError> {
         let (published, _) = self.metadata(provider, |_| true).await?;
         let page = published.discovery.authorization_endpoint.as_ref();
         let mut url = endpoint(page, "authorization_endpoint")?;
@@ -207,7 +209,7 @@ impl OidcClient<'_> {
         Ok(found.map_err(LoginError::Unreachable)?.0)
     }
 
-    async fn fetch(&self, request: EgressRequest) -> Result<ProviderResponse, String> {
+    async fn fetch(&self, request: EgressRequest) -> Result<ProviderResponse, IssuerError> {
         let egress = &self.issuers.egress;
         ProviderResponse::fetch(egress, self.provider, request, ISSUER_CLAIMS_BYTES_MAX).await
     }
@@ -217,7 +219,7 @@ impl OidcClient<'_> {
         url: &Url,
         pairs: &[(&str, &str)],
         auth: ClientAuth,
-    ) -> Result<ProviderResponse, String> {
+    ) -> Result<ProviderResponse, IssuerError> {
         let mut request = EgressRequest::post(url).header(ACCEPT, "application/json");
         let mut pairs = pairs.to_vec();
         let id = self.id();
@@ -334,7 +336,7 @@ impl OidcClient<'_> {
         let discovery = &found.map_err(LoginError::Unreachable)?.0.discovery;
         let url = discovery.device_authorization_endpoint.as_ref();
         let url = super::private_url(url.ok_or(LoginError::NoDeviceFlow)?);
-        let url = url.map_err(LoginError::Unreachable)?;
+        let url = url.map_err(|error| LoginError::Unreachable(error.into()))?;
         let scope = self.provider.scopes.join(" ");
         let challenge = hashed(&ticket.verifier());
         let mut pairs = vec![("client_id", self.id()), ("scope", &scope)];
@@ -345,7 +347,7 @@ impl OidcClient<'_> {
         let (answer, _) = self.post_authenticated(&url, &pairs, ClientAuth::Post).await?;
         check(&url, &answer)?;
         DeviceCodes::read(&answer.json).map_err(|field| {
-            LoginError::Unreachable(format!("{url}: the answer has no valid {field}"))
+            LoginError::Unreachable(IssuerError::InvalidField { url: url.to_string(), field })
         })
     }
 
@@ -384,32 +386,32 @@ impl OidcClient<'_> {
     ///
     /// # Errors
     /// Why they can't be read.
-    pub async fn user_info(&self, tokens: &LoginTokens) -> Result<Option<Claims>, String> {
+    pub async fn user_info(&self, tokens: &LoginTokens) -> Result<Option<Claims>, IssuerError> {
         let (published, _) = self.issuers.metadata(self.provider, |_| true).await?;
         let Some(url) = &published.discovery.userinfo_endpoint else { return Ok(None) };
         let url = super::private_url(url)?;
-        let token = tokens.access.as_ref().ok_or("the provider sent no access token")?;
+        let token = tokens.access.as_ref().ok_or(IssuerError::NoAccessToken)?;
         let request = EgressRequest::get(url).bearer_auth(token).timeout(USER_INFO_TIMEOUT);
         let request = request.header(ACCEPT, "application/json, application/jwt");
         let mut answer = self.fetch(request).await?;
         answer.error.iter_mut().for_each(|error| error.redact(token));
         if let Some(failure) = answer.failure() {
-            return Err(failure);
+            return Err(IssuerError::UserInfoRefused(failure));
         }
         if let Value::Object(claims) = answer.json {
             return Ok(Some(claims.into()));
         }
         let jwt =
             std::str::from_utf8(answer.body.trim_ascii()).ok().and_then(Jwt::parse_from_issuer);
-        let jwt = jwt.ok_or("it is neither JSON nor a signed JWT")?;
+        let jwt = jwt.ok_or(IssuerError::UserInfoFormat)?;
         if !self.issuers.has_signed(self.provider, &jwt).await? {
-            return Err("no key of the issuer has signed it".to_owned());
+            return Err(IssuerError::UserInfoSignature);
         }
         let is_for_orch = jwt.audiences().is_empty() || jwt.is_for(self.id());
         if is_for_orch && jwt.text("iss").is_none_or(|issuer| issuer == self.provider.url) {
             Ok(Some(jwt.claims()))
         } else {
-            Err("its claim iss or aud is not that of the ID token".to_owned())
+            Err(IssuerError::UserInfoMismatch)
         }
     }
 }
