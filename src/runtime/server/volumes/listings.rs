@@ -147,22 +147,22 @@ impl Controller for VolumeListings {
                     changed
                 };
                 tokio::select! {
-                                    biased;
-                                    Some((node, outcome)) = answers.next() => {
-                                        asked.remove(&node);
-                                        match outcome {
-                                            Ok(Some(delay)) => schedule.add(&node, delay),
-                                            Ok(None) => {}
-                                            Err(error) => {
-                                                let error = error.to_string();
-                tracing::debug!(%node, error, "can't list its volumes");
-                                                schedule.add(&node, RETRY_DELAY);
-                                            }
-                                        }
-                                    }
-                                    () = sleep_until(next.unwrap_or(now)), if next.is_some() => {}
-                                    changed = changed => if changed.is_err() { return Ok(()) },
-                                }
+                    biased;
+                    Some((node, outcome)) = answers.next() => {
+                        asked.remove(&node);
+                        match outcome {
+                            Ok(Some(delay)) => schedule.add(&node, delay),
+                            Ok(None) => {}
+                            Err(error) => {
+                                let error = error.to_string();
+                                tracing::debug!(%node, error, "can't list its volumes");
+                                schedule.add(&node, RETRY_DELAY);
+                            }
+                        }
+                    }
+                    () = sleep_until(next.unwrap_or(now)), if next.is_some() => {}
+                    changed = changed => if changed.is_err() { return Ok(()) },
+                }
             }
         })
     }
