@@ -15,7 +15,7 @@ pub enum IssuerError {
     /// TLS can't be set up.
     #[error(transparent)]
     Tls(#[from] CredentialsError),
-    /// A request has failed; `why` is the HTTP client's message, or the provider's status and error.
+    /// A request has failed; `why` is the client's message, or the provider's status and error.
     #[error("{url}: {why}")]
     Request { url: String, why: String },
     /// The last fetch of its keys was dropped before it had ended.
