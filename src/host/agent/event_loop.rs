@@ -215,10 +215,12 @@ async fn run_agent(
     leader_link.network = network;
     leader_link.registered = registered;
     let mut drain = SelfDrain::new(&config, agent_id, &env, leader_link.known_servers());
-    if let Some(follower) = follower.clone().filter(|_| !stop.is_cancelled()) {
+    let to_uninstall = if config.stop_work_on_exit { follower.clone() } else { None };
+    if let Some(follower) = follower
+        && !stop.is_cancelled()
+    {
         tracker.spawn(until_cancelled(down.clone(), follower.run(leader_link.known_servers())));
     }
-    let to_uninstall = follower.filter(|_| config.stop_work_on_exit);
     if let Some(names) = &runtimes.service_dns {
         tracker.spawn(names.follow(&env, &store, leader_link.known_servers()));
     }
@@ -489,7 +491,8 @@ impl EventLoop {
         });
         let due = Instant::now() + due;
         let away = self.engine_down_since.map(|since| since + ENGINE_DOWN_TIMEOUT);
-        [self.save_at.filter(|_| !self.saving), away, self.shutdown_deadline, self.list_at]
+        let save_at = if self.saving { None } else { self.save_at };
+        [save_at, away, self.shutdown_deadline, self.list_at]
             .into_iter()
             .flatten()
             .fold(due, Instant::min)

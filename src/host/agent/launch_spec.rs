@@ -242,7 +242,11 @@ impl LaunchSpec {
             generation: assignment.grant.generation,
             job: assignment.spec.id(),
             index: assignment.index,
-            cluster_address: assignment.grant.address.filter(|_| spec.has_cluster_network()),
+            cluster_address: if spec.has_cluster_network() {
+                assignment.grant.address
+            } else {
+                None
+            },
             spec,
             environment: BTreeMap::new(),
             ports,
@@ -308,10 +312,11 @@ pub(super) fn published_ports(assignment: &Assignment, spec: &TaskSpec) -> Vec<P
                 chosen: port.host.is_none(),
                 protocol: port.protocol,
                 address: spec.options.addresses.get(&port.name).copied(),
-                cluster_address: assignment
-                    .grant
-                    .address
-                    .filter(|_| assignment.spec.is_cluster_port(port)),
+                cluster_address: if assignment.spec.is_cluster_port(port) {
+                    assignment.grant.address
+                } else {
+                    None
+                },
             })
         })
         .collect()
@@ -352,16 +357,17 @@ fn environment(
     }
     let on_host = order.spec.is_on_host_network();
     let is_compose = order.spec.legacy_environment == Some(LegacyEnvironment::Compose);
-    let sets_ports = !is_compose && !order.spec.is_from_framework();
-    for (i, port) in order.ports.iter().enumerate().filter(|_| sets_ports) {
-        let name = port.name.as_str().to_ascii_uppercase().replace('-', "_");
-        let inside = if on_host { port.host } else { port.inside };
-        if i == 0 {
-            set("PORT", inside.to_string());
-        }
-        set(&format!("PORT_{name}"), inside.to_string());
-        if port.cluster_address.is_none() {
-            set(&format!("HOST_PORT_{name}"), port.host.to_string());
+    if !is_compose && !order.spec.is_from_framework() {
+        for (i, port) in order.ports.iter().enumerate() {
+            let name = port.name.as_str().to_ascii_uppercase().replace('-', "_");
+            let inside = if on_host { port.host } else { port.inside };
+            if i == 0 {
+                set("PORT", inside.to_string());
+            }
+            set(&format!("PORT_{name}"), inside.to_string());
+            if port.cluster_address.is_none() {
+                set(&format!("HOST_PORT_{name}"), port.host.to_string());
+            }
         }
     }
     if order.spec.legacy_environment == Some(LegacyEnvironment::Marathon) {
@@ -415,11 +421,13 @@ fn marathon(
         set(&format!("PORT_{name}"), port.reached_at().to_string());
     }
     // On the host's network, the number in a port's definition is its service port.
-    let defined = assignment.spec.labels.get(LABEL_SERVICE_PORTS);
-    let defined = defined.filter(|_| order.spec.is_on_host_network()).into_iter();
-    for (number, host) in defined.flat_map(|list| list.split(',')).zip(&hosts) {
-        if let Ok(number @ 1..) = number.parse::<u16>() {
-            set(&format!("PORT_{number}"), host.clone());
+    if order.spec.is_on_host_network()
+        && let Some(defined) = assignment.spec.labels.get(LABEL_SERVICE_PORTS)
+    {
+        for (number, host) in defined.split(',').zip(&hosts) {
+            if let Ok(number @ 1..) = number.parse::<u16>() {
+                set(&format!("PORT_{number}"), host.clone());
+            }
         }
     }
     if !hosts.is_empty() {

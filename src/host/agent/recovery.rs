@@ -21,7 +21,7 @@ pub struct StartupInfo {
 /// Reads the identity in an agent's data directory, also while the agent runs.
 pub fn startup_info(config: &Config) -> StartupInfo {
     let identity = AgentStore::peek(&config.data_dir).unwrap_or_default();
-    let former = identity.node.filter(|_| !config.name_chosen);
+    let former = if config.name_chosen { None } else { identity.node };
     let mut servers = config.servers.clone();
     servers.extend(identity.servers);
     servers.sort();

@@ -280,28 +280,29 @@ impl Sandboxes {
             }
             links.push((target.clone(), dir));
         }
-        if !is_process {
-            order.sandbox.scratch = links.drain(..).collect();
-        }
-        for volume in spec.volumes.iter().filter(|_| is_process) {
-            let dir = match &volume.source {
-                VolumeSource::Named(name) => {
-                    // One that has to exist is never created.
-                    if !order.expected_volumes.contains_key(name) {
-                        self.volumes.create(name, &order.job.project).map_err(failed)?;
+        if is_process {
+            for volume in &spec.volumes {
+                let dir = match &volume.source {
+                    VolumeSource::Named(name) => {
+                        // One that has to exist is never created.
+                        if !order.expected_volumes.contains_key(name) {
+                            self.volumes.create(name, &order.job.project).map_err(failed)?;
+                        }
+                        let dir = self.volumes.path(name);
+                        order.sandbox.volumes.push(dir.clone());
+                        dir
                     }
-                    let dir = self.volumes.path(name);
-                    order.sandbox.volumes.push(dir.clone());
-                    dir
-                }
-                VolumeSource::Path(path) => {
-                    checked_path(path, &self.volume_roots, None).map_err(failed)?
-                }
-                VolumeSource::Tmpfs | VolumeSource::Own => {
-                    return Err(failed("this volume needs an image"));
-                }
-            };
-            links.push((volume.target.clone(), dir));
+                    VolumeSource::Path(path) => {
+                        checked_path(path, &self.volume_roots, None).map_err(failed)?
+                    }
+                    VolumeSource::Tmpfs | VolumeSource::Own => {
+                        return Err(failed("this volume needs an image"));
+                    }
+                };
+                links.push((volume.target.clone(), dir));
+            }
+        } else {
+            order.sandbox.scratch = links.drain(..).collect();
         }
         let Some(dir) = &order.sandbox.dir else { return Ok(()) };
         if let Some(files) = files {
@@ -316,7 +317,7 @@ impl Sandboxes {
             for (target, dir) in &links {
                 into.link(Path::new(target), dir).map_err(failed)?;
             }
-            if let Some(ids) = spec.user.as_deref().filter(|_| !is_process).and_then(numeric_user) {
+            if !is_process && let Some(ids) = spec.user.as_deref().and_then(numeric_user) {
                 chown_tree(&new, ids).map_err(failed)?;
             }
             apply_registry_login(spec, &new);
@@ -406,8 +407,10 @@ fn read_registry_login(sandbox: &Path, image: &str) -> Option<RegistryAuth> {
     let read = |name: &str| {
         // A link could lead to the node's own logins.
         let path = sandbox.join(name);
-        let file =
-            open_file(&path).ok().filter(|_| path.parent().is_some_and(|dir| !dir.is_symlink()))?;
+        let file = open_file(&path).ok()?;
+        if path.parent()?.is_symlink() {
+            return None;
+        }
         io::read_to_string(file.take(DOCKER_CONFIG_BYTES_MAX as u64)).ok()
     };
     // The older file has what is under `auths` in the newer one.
@@ -421,9 +424,11 @@ fn read_registry_login(sandbox: &Path, image: &str) -> Option<RegistryAuth> {
 
 /// `1000` or `1000:100`; a name is known only to the image.
 fn numeric_user(user: &str) -> Option<(u32, u32)> {
+    if !rustix::process::geteuid().is_root() {
+        return None;
+    }
     let (uid, gid) = user.split_once(':').unwrap_or((user, "0"));
-    let is_root = rustix::process::geteuid().is_root();
-    Some((uid.parse().ok()?, gid.parse().unwrap_or(0))).filter(|_| is_root)
+    Some((uid.parse().ok()?, gid.parse().unwrap_or(0)))
 }
 
 /// Changes the owner of a new sandbox, without following links. Blocks.

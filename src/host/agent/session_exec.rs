@@ -70,8 +70,12 @@ impl AgentSession {
         let view = single_task(views)?;
         let order = exec_spec(request)?;
         let runtime = view.runtime.as_ref().ok_or_else(|| unavailable_error(view))?;
-        let Some(handle) = view.handle.as_deref().filter(|_| view.running) else {
-            return Err(SessionFailure::refused(format!("task {} is not running", view.key.task)));
+        let handle = match view.handle.as_deref() {
+            Some(handle) if view.running => handle,
+            _ => {
+                let message = format!("task {} is not running", view.key.task);
+                return Err(SessionFailure::refused(message));
+            }
         };
         let start = |input, output| runtime.exec(&view.key, handle, order, input, output);
         self.relay(start, incoming).await

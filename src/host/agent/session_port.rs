@@ -158,9 +158,9 @@ fn running(
             "the runtime of task {task} does not answer"
         )));
     };
-    match view.handle.as_deref().filter(|_| view.running) {
-        Some(handle) => Ok((runtime, handle)),
-        None => Err(SessionFailure::refused(format!("task {task} is not running"))),
+    match view.handle.as_deref() {
+        Some(handle) if view.running => Ok((runtime, handle)),
+        _ => Err(SessionFailure::refused(format!("task {task} is not running"))),
     }
 }
 

@@ -449,7 +449,9 @@ impl AgentSession {
             let may_have_more = view.running
                 || view.has_ended
                 || readable.as_ref().map(|(_, handle)| handle) != read_of.as_ref();
-            if let Some((runtime, handle)) = readable.filter(|_| may_have_more) {
+            if let Some((runtime, handle)) = readable
+                && may_have_more
+            {
                 let began = self.clock.now().0.saturating_mul(1_000_000);
                 let (lines, mut pieces) = mpsc::channel::<OutputLine>(LINE_QUEUE_CAPACITY);
                 let asked = LogQuery { follow: query.follow && !view.has_ended, ..query.clone() };

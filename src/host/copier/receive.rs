@@ -200,8 +200,10 @@ impl TreeWriter<'_> {
     }
 
     fn last(&self, kind: FileType) -> io::Result<&(File, PutEntry)> {
-        let last = self.open.last().filter(|_| self.open.len() <= DEPTH_MAX + 1);
-        last.filter(|(_, put)| put.entry.kind() == kind).ok_or_else(unexpected)
+        if self.open.len() > DEPTH_MAX + 1 {
+            return Err(unexpected());
+        }
+        self.open.last().filter(|(_, put)| put.entry.kind() == kind).ok_or_else(unexpected)
     }
 
     fn put(&mut self, put: PutEntry) -> io::Result<()> {

@@ -196,12 +196,14 @@ impl TreeScan<'_> {
         self.sink.advance(0)?;
         let old = self.seek_entry(path)?;
         let first = self.links.get(&(file.stat.st_dev, file.stat.st_ino));
-        if let Some(first) = first.filter(|_| !kind.is_dir()) {
+        if let Some(first) = first
+            && !kind.is_dir()
+        {
             let entry = TreeEntry { path: path.into(), link: first.to_vec(), ..Default::default() };
             return self.put(entry, old, &file.stat);
         }
         let is_settled = self.was_settled.binary_search(&fingerprint(path, &file.stat)).is_ok();
-        if let Some(entry) = old.as_ref().filter(|_| is_settled) {
+        if is_settled && let Some(entry) = &old {
             self.put(entry.clone(), old, &file.stat)?;
             while let Some(hash) = self.take_block(u64::MAX)? {
                 self.put_block(hash, None)?;

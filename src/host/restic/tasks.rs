@@ -135,14 +135,18 @@ fn list(store: &SharedStore, repository: &OpenRepository) -> io::Result<WorkerRe
         unread.remove(&id);
         let items = Vec::from_iter(file.tags.iter().filter_map(|tag| BackupItem::from_tag(tag)));
         let backup = file.tags.iter().find_map(|tag| tag.strip_prefix(BACKUP_TAG));
-        reply.snapshots.extend(backup.filter(|_| !items.is_empty()).map(|backup| BackupSnapshot {
-            id,
-            backup: backup.to_owned(),
-            at: Timestamp(file.time.timestamp().as_millisecond().max(0) as u64),
-            host: file.hostname,
-            bytes: file.summary.map_or(0, |summary| summary.total_bytes_processed),
-            items,
-        }));
+        if let Some(backup) = backup
+            && !items.is_empty()
+        {
+            reply.snapshots.push(BackupSnapshot {
+                id,
+                backup: backup.to_owned(),
+                at: Timestamp(file.time.timestamp().as_millisecond().max(0) as u64),
+                host: file.hostname,
+                bytes: file.summary.map_or(0, |summary| summary.total_bytes_processed),
+                items,
+            });
+        }
     }
     for id in unread {
         reply.damaged += u64::from(store.read(&format!("snapshots/{id}"), None)?.is_some());

@@ -110,7 +110,10 @@ pub fn verify(paths: &[PathBuf]) -> Result<Vec<FileReport>, (PathBuf, io::Error)
 fn check_start(all: &mut [FileReport], (oldest, newest): (u64, u64), is_log: bool) {
     let keeps = all.iter().rev().find_map(|file| file.keeps).unwrap_or(AUDIT_FILES_MAX);
     let is_rotated = oldest > 1 && (!is_log || (oldest - 1).saturating_add(keeps) <= newest);
-    let Some(first) = all.first_mut().filter(|_| !is_rotated) else { return };
+    if is_rotated {
+        return;
+    }
+    let Some(first) = all.first_mut() else { return };
     if let Some(row @ 2..) = first.first_row {
         let what = format!(
             "the start of the log is missing: it begins with row {row}, and rotation has not deleted \

@@ -131,8 +131,10 @@ impl<'t> Jwt<'t> {
 
     /// The same for one in an issuer's answer, which may be larger.
     pub fn parse_from_issuer(text: &'t str) -> Option<Self> {
-        let (signed, signature) =
-            text.rsplit_once('.').filter(|_| text.len() <= ISSUER_CLAIMS_BYTES_MAX)?;
+        if text.len() > ISSUER_CLAIMS_BYTES_MAX {
+            return None;
+        }
+        let (signed, signature) = text.rsplit_once('.')?;
         let (header, claims) = signed.split_once('.')?;
         let header: JwtHeader = serde_json::from_slice(&bytes(header)?).ok()?;
         let claims = serde_json::from_slice(&bytes(claims)?).ok()?;

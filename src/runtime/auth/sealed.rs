@@ -108,7 +108,10 @@ impl Keyring {
             URL_SAFE_NO_PAD.decode(token.strip_prefix(JOB_TOKEN_PREFIX.as_bytes())?).ok()?;
         let (said, signature) = bytes.split_at_checked(24)?;
         let ([id, alloc, end], _) = said.as_chunks::<8>() else { return None };
-        let key = self.job_key(cluster_id, id).filter(|_| keys.contains(id))?;
+        if !keys.contains(id) {
+            return None;
+        }
+        let key = self.job_key(cluster_id, id)?;
         hmac::verify(&key, said, signature).ok()?;
         let alloc = u64::from_be_bytes(*alloc);
         let end = u64::from_be_bytes(*end);

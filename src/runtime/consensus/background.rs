@@ -215,7 +215,7 @@ pub(super) async fn compact(core: Arc<Core>) {
             let max_bytes =
                 tuning.log_bytes_max.max(sent.min(tuning.log_bytes_max.saturating_mul(4)));
             let full = size.bytes >= max_bytes;
-            core.followers.abandon_before(upto.filter(|_| full).unwrap_or(0));
+            core.followers.abandon_before(if full { upto.unwrap_or(0) } else { 0 });
             if !full && let Some(needed) = needed {
                 // Otherwise a member that is catching up would need another snapshot.
                 upto = upto.map(|upto| upto.min(needed));

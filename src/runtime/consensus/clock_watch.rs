@@ -21,7 +21,10 @@ pub(super) async fn run(core: Arc<Core>) {
         let is_behind = core.raft_metrics(|metrics| {
             metrics.last_applied.map(|id| id.leader_id.term) != Some(metrics.current_term)
         });
-        let Some(offset) = core.clock_offset().filter(|_| !is_behind) else { continue };
+        let Some(offset) = core.clock_offset() else { continue };
+        if is_behind {
+            continue;
+        }
         let ahead = core.clock_ahead(offset);
         if ahead.unsigned_abs() <= CLOCK_DIFFERENCE_MS {
             if warned_at.take().is_some() {

@@ -168,10 +168,10 @@ impl Consensus {
         Box::pin(async move {
             let core = self.core();
             let declaration = core.declaration.get_or_init(|| Declaration { expect, founders });
-            let Some(founders) = declaration.founders.as_ref().filter(|_| core.log.is_pristine())
-            else {
+            let Some(founders) = &declaration.founders else { return Ok(()) };
+            if !core.log.is_pristine() {
                 return Ok(());
-            };
+            }
             let voters: BTreeMap<u64, Member> =
                 founders.servers.iter().map(|server| (server.id, Member::from(server))).collect();
             core.raft
@@ -201,7 +201,8 @@ impl Consensus {
 
     /// Why this server does not vote, if the cluster has no place for it.
     pub fn standby_reason(&self) -> Option<String> {
-        self.core().join_refusal.borrow().clone().filter(|_| !self.is_full_member())
+        let reason = self.core().join_refusal.borrow().clone()?;
+        if self.is_full_member() { None } else { Some(reason) }
     }
 
     /// Whether this server counts for every majority of a cluster that is completely founded.

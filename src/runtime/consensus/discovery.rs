@@ -171,7 +171,8 @@ impl Core {
         }
         let found: BTreeSet<&str> =
             answers.values().filter(is_it).map(|one| one.server.rpc_addr.as_str()).collect();
-        let to = found.first().copied().filter(|_| at_stored.is_none() && found.len() == 1);
+        let has_moved = at_stored.is_none() && found.len() == 1;
+        let to = if has_moved { found.first().copied() } else { None };
         if at_stored.is_none() && found.len() > 1 {
             tracing::warn!(?found, "server {} runs twice; stop the copy", member.name);
         }

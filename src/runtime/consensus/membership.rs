@@ -355,7 +355,9 @@ impl Core {
         let membership = self.membership();
         // Other servers may have failed or been removed since the decision. While its vote is
         // needed, the server has to remain a voter.
-        if let Some(member) = membership.get_node(&id).filter(|_| is_voter(&membership, id)) {
+        if let Some(member) = membership.get_node(&id)
+            && is_voter(&membership, id)
+        {
             let able = self.check_majority_without(&membership, id, &member.name).await;
             able.map_err(CallError::NotDone)?;
         }

@@ -98,9 +98,11 @@ impl RaftLog {
     /// together with another change.
     fn take_unsaved_committed(&self) -> Option<LogId> {
         self.change(|tail| {
-            let unsaved = tail.committed.filter(|_| tail.committed != tail.committed_saved);
+            if tail.committed == tail.committed_saved {
+                return None;
+            }
             tail.committed_saved = tail.committed;
-            unsaved
+            tail.committed
         })
     }
 

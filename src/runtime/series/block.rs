@@ -202,8 +202,10 @@ impl Block {
         };
         let length = number(0);
         let checksum = number(4);
-        let start = end.checked_sub(u64::from(length)).filter(|_| footer.ends_with(MAGIC));
-        let start = start.ok_or_else(|| damaged("it has no end"))?;
+        let start = match end.checked_sub(u64::from(length)) {
+            Some(start) if footer.ends_with(MAGIC) => start,
+            _ => return Err(damaged("it has no end")),
+        };
         let mut index = vec![0; length as usize];
         file.read_exact_at(&mut index, start)?;
         if crc32fast::hash(&index) != checksum {

@@ -273,7 +273,7 @@ impl SeriesStore {
             };
             parts.push((from, to, blocks));
             let begin = blocks.keys().next().map(|(start, _)| *start);
-            let head = first_head.filter(|_| kind.resolution == GRID_MS);
+            let head = if kind.resolution == GRID_MS { first_head } else { None };
             to = to.min(begin.into_iter().chain(head).min().unwrap_or(i64::MAX) - 1);
         }
         for (from, to, blocks) in parts.into_iter().rev() {

@@ -137,7 +137,7 @@ impl MetricsStore {
             let time = consensus.state_time();
             // Not a failure: a large cluster is healthy, and there is no remedy.
             let notice = state_series::cap_notice(&state, SERIES_ALLOCATIONS_MAX);
-            if let Some(notice) = notice.as_ref().filter(|_| !was_capped) {
+            if !was_capped && let Some(notice) = &notice {
                 tracing::info!("{notice}");
             }
             was_capped = notice.is_some();

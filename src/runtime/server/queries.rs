@@ -78,9 +78,11 @@ impl MetricsReader {
                         projects.remove(&project);
                     }
                 }
-                let each = match projects.first().filter(|_| projects.len() == 1) {
-                    Some(only) => Ok(vec![Matcher::is(PROJECT, only.as_str())]),
-                    None => Matcher::each_of(PROJECT, projects.iter().map(ProjectName::as_str)),
+                let each = match projects.first() {
+                    Some(only) if projects.len() == 1 => {
+                        Ok(vec![Matcher::is(PROJECT, only.as_str())])
+                    }
+                    _ => Matcher::each_of(PROJECT, projects.iter().map(ProjectName::as_str)),
                 };
                 for matcher in each.map_err(|error| QueryError::Invalid(error.to_string()))? {
                     let mut limited = selection.clone();

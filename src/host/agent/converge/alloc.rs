@@ -295,7 +295,9 @@ impl Alloc {
         if self.only_cut_off() && self.outcome.is_none() {
             return (Some(ReportKind::CutOff), self.cut_off_message());
         }
-        if let Some((job, _)) = self.startup.waits_for.as_ref().filter(|_| self.is_down()) {
+        if let Some((job, _)) = &self.startup.waits_for
+            && self.is_down()
+        {
             let text = format!("waiting for {} to start first", job.relative_to(&spec.project));
             return (Some(ReportKind::WaitingForJob), text);
         }

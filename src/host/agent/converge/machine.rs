@@ -144,8 +144,8 @@ impl AllocReconciler {
 
     /// The next time at which something is due without an event.
     pub(crate) fn next_deadline(&self, now: Timestamp) -> Option<Timestamp> {
-        let answers = Some(self.held_until).filter(|_| !self.unknown.is_empty());
-        let answers = answers.filter(|at| now < *at);
+        let is_held = !self.unknown.is_empty() && now < self.held_until;
+        let answers = if is_held { Some(self.held_until) } else { None };
         let allocs = self.allocs.values().filter_map(|alloc| self.deadline_of(alloc, now));
         allocs.chain(answers).min()
     }

@@ -394,7 +394,8 @@ impl Task {
             (ObservedState::Absent | ObservedState::Ended, handle)
                 if wanted && !situation.held && situation.now >= self.next_start =>
             {
-                let reuse = handle.filter(|_| self.seen == ObservedState::Ended && !self.fresh);
+                let can_reuse = self.seen == ObservedState::Ended && !self.fresh;
+                let reuse = if can_reuse { handle } else { None };
                 self.called_off = false;
                 self.progress.clear();
                 // A repeated check of a volume is not reported.

@@ -166,7 +166,7 @@ impl AnonymousVolumes {
             for container in engine.list(true, false, &owned_by(owner, &[])).await? {
                 let is_service =
                     container.labels.is_some_and(|all| all.contains_key(COMPOSE_SERVICE_LABEL));
-                if let Some(id) = container.id.filter(|_| is_service) {
+                if is_service && let Some(id) = container.id {
                     found.extend(made_by_engine(&inspect(engine, &id).await?));
                 }
             }

@@ -148,8 +148,11 @@ pub(super) async fn check_weight(engine: &Client, id: &str, task: &TaskSpec) {
 
 /// The conversion that explains a wrong weight.
 fn other_conversion(wanted: u64, found: u64) -> Option<bool> {
+    if found == wanted {
+        return None;
+    }
     let explains = |used: &bool| found == weight_of(shares_for(wanted, !used), *used);
-    [true, false].into_iter().find(explains).filter(|_| found != wanted)
+    [true, false].into_iter().find(explains)
 }
 
 /// The weight that a runtime makes of shares. Engines take only those. Before runc 1.3.2 and crun 1.23

@@ -258,16 +258,17 @@ fn body(
     };
     // A container port may be published more than once.
     let mut bindings: BTreeMap<String, Vec<PortBinding>> = BTreeMap::new();
-    let is_published = spec.options.network == NetworkMode::Bridge;
-    for published in order.opened_ports().filter(|_| is_published) {
-        let address = published.address_on(order.bind_address);
-        let binding = |address: std::net::IpAddr| PortBinding {
-            // Without an address, the engine publishes on all, including IPv6.
-            host_ip: (!address.is_unspecified()).then(|| address.to_string()),
-            host_port: Some(published.host.to_string()),
-        };
-        let addresses = std::iter::once(address).chain(order.further_addresses(published));
-        bindings.entry(port(published)).or_default().extend(addresses.map(binding));
+    if spec.options.network == NetworkMode::Bridge {
+        for published in order.opened_ports() {
+            let address = published.address_on(order.bind_address);
+            let binding = |address: std::net::IpAddr| PortBinding {
+                // Without an address, the engine publishes on all, including IPv6.
+                host_ip: (!address.is_unspecified()).then(|| address.to_string()),
+                host_port: Some(published.host.to_string()),
+            };
+            let addresses = std::iter::once(address).chain(order.further_addresses(published));
+            bindings.entry(port(published)).or_default().extend(addresses.map(binding));
+        }
     }
     let gpus = (!order.gpus.is_empty()).then(|| {
         vec![DeviceRequest {
@@ -285,11 +286,12 @@ fn body(
     };
     let memory = spec.memory_limit().map(amount);
     let cpu_end = engine.cpu_limit_end();
+    // Compose and Mesos leave swap to the engine.
+    let forbids_swap = !spec.is_compose() && spec.legacy_environment.is_none();
     let mut host = HostConfig {
         memory,
-        // The limit of memory and swap together: equal to the memory limit, so that there is no
-        // swap. Compose and Mesos leave it to the engine.
-        memory_swap: memory.filter(|_| !spec.is_compose() && spec.legacy_environment.is_none()),
+        // This limits memory and swap together, so the memory limit leaves no swap.
+        memory_swap: if forbids_swap { memory } else { None },
         // The kernel's minimum is 0.01 cores.
         nano_cpus: spec
             .resources

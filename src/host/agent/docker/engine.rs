@@ -303,8 +303,8 @@ impl Runtime for Docker {
             while let Some((event, taken)) = events.next().await {
                 let event = event.map_err(|e| RuntimeError::Unavailable(text(&e)))?;
                 let Some(actor) = event.actor else { continue };
-                if let Some(id) =
-                    actor.id.as_ref().filter(|_| event.action.as_deref() == Some("restart"))
+                if event.action.as_deref() == Some("restart")
+                    && let Some(id) = &actor.id
                     && let Err(error) = self.reconnect(owner, id).await
                 {
                     tracing::warn!(id, %error, "a restarted container may lack its network");
@@ -401,7 +401,9 @@ impl Runtime for Docker {
         order: &'a LaunchSpec,
         reuse: Option<&'a str>,
     ) -> RuntimeFuture<'a, String> {
-        if let Some(step) = order.step.as_ref().filter(|_| order.spec.options.step.warm) {
+        if let Some(step) = &order.step
+            && order.spec.options.step.warm
+        {
             return self.start_warm(order, step).boxed();
         }
         async move {

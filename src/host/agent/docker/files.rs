@@ -103,10 +103,11 @@ async fn give_to_user(
     changed.map_err(std::io::Error::other).and_then(|result| result).map_err(unwritable)?;
     let mut mounts = found.mounts.into_iter().flatten().filter_map(|mount| mount.destination);
     let is_mounted = mounts.any(|target| dir.starts_with(target));
-    // The engine ignores an entry for the directory that it unpacks into.
-    let Some((parent, name)) = dir.parent().zip(dir.file_name()).filter(|_| !is_mounted) else {
+    if is_mounted {
         return Ok(());
-    };
+    }
+    // The engine ignores an entry for the directory that it unpacks into.
+    let Some((parent, name)) = dir.parent().zip(dir.file_name()) else { return Ok(()) };
     let entry = owner::directory(Path::new(name), ids).map_err(unwritable)?;
     let options = UploadToContainerOptionsBuilder::new()
         .path(&parent.to_string_lossy())

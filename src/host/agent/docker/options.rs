@@ -40,8 +40,10 @@ impl HostAccess {
     /// # Errors
     /// If one is not allowed.
     pub(super) fn check(&self, order: &LaunchSpec) -> Result<(), RuntimeError> {
-        let asked = order.spec.options.host_access().filter(|_| !self.privileged);
-        let Some((_, asked)) = asked else { return Ok(()) };
+        if self.privileged {
+            return Ok(());
+        }
+        let Some((_, asked)) = order.spec.options.host_access() else { return Ok(()) };
         Err(RuntimeError::Failed(format!(
             "{asked} is refused: this node does not allow it (start its agent with \
              --allow-privileged)"

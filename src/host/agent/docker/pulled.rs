@@ -62,9 +62,10 @@ impl PulledImages {
             return true;
         }
         self.unconfirmed.lock().retain(|_, at| at.elapsed() < ORIGIN_RETRY_DELAY);
-        let Some(ask) = ask.filter(|_| !self.unconfirmed.lock().contains_key(id)) else {
+        let Some(ask) = ask else { return false };
+        if self.unconfirmed.lock().contains_key(id) {
             return false;
-        };
+        }
         let is_confirmed = timeout(ORIGIN_TIMEOUT, ask).await == Ok(true);
         if is_confirmed {
             let record = PullRecord { id: id.to_owned(), names: BTreeSet::new(), is_own: false };

@@ -55,7 +55,7 @@ pub(super) fn network_difference(
         return None;
     }
     let made = found["Labels"][LABEL_SETTINGS].as_str();
-    if let Some(made) = made.and_then(|text| serde_json::from_str(text).ok()).filter(|_| exact) {
+    if exact && let Some(made) = made.and_then(|text| serde_json::from_str(text).ok()) {
         return wanted.changed_setting(&made);
     }
     let ranges = found["IPAM"]["Config"].as_array().map_or(&[][..], Vec::as_slice);

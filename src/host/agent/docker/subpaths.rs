@@ -60,8 +60,10 @@ async fn host_path(
     // Other volumes are at their mount point only while a container has the whole of them.
     let is_directory =
         found["Driver"] == "local" && found["Options"].as_object().is_none_or(|all| all.is_empty());
-    let root =
-        found["Mountpoint"].as_str().filter(|_| is_directory).ok_or_else(|| failed(TOO_OLD))?;
+    if !is_directory {
+        return Err(failed(TOO_OLD));
+    }
+    let root = found["Mountpoint"].as_str().ok_or_else(|| failed(TOO_OLD))?;
     let root = tokio::fs::canonicalize(root).await.map_err(|_| failed(TOO_OLD))?;
     let path = tokio::fs::canonicalize(root.join(subpath)).await.map_err(|_| failed(MISSING))?;
     if path.starts_with(&root) {

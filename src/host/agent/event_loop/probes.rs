@@ -33,7 +33,7 @@ impl EventLoop {
             ports: assignment.grant.ports.clone().into(),
             addresses: probe::addresses(&assignment.spec),
             bind_address: self.config.bind_address,
-            own_address: self.config.address.parse().ok().filter(|_| adopted),
+            own_address: if adopted { self.config.address.parse().ok() } else { None },
             runtime: self.runtimes.get(spec.runtime.as_str()).cloned(),
             running_for: started_at.map_or(Millis(0), |at| self.time.now().since(at)),
         };
@@ -45,11 +45,12 @@ impl EventLoop {
             }
         }
         let events = self.events.clone();
-        let watching =
-            match spec.options.image_check.clone().filter(|_| kind == CheckKind::Liveness) {
-                Some(settings) => tokio::spawn(probe::watch_image(target, settings, events)),
-                None => tokio::spawn(probe::watch(target, kind, probe::checks(spec, kind), events)),
-            };
+        let watching = match spec.options.image_check.clone() {
+            Some(settings) if kind == CheckKind::Liveness => {
+                tokio::spawn(probe::watch_image(target, settings, events))
+            }
+            _ => tokio::spawn(probe::watch(target, kind, probe::checks(spec, kind), events)),
+        };
         self.probes.insert((key, kind), AbortOnDropHandle::new(watching));
     }
 }

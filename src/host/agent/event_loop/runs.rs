@@ -40,7 +40,10 @@ impl EventLoop {
     /// The step that a task is, unless its end is already known.
     pub(super) fn step(&self, key: &TaskKey) -> Option<Step> {
         let known = self.converge.allocs().get(&key.alloc)?;
-        let attempt = known.assignment.grant.attempt.clone().filter(|_| known.outcome.is_none())?;
+        if known.outcome.is_some() {
+            return None;
+        }
+        let attempt = known.assignment.grant.attempt.clone()?;
         (!known.is_step_service(&key.task)).then(|| self.steps.step(key.clone(), attempt))
     }
 

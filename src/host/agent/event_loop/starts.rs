@@ -62,7 +62,7 @@ impl EventLoop {
             spec.needs_sandbox() || spec.expects_mesos() || !spec.options.scratch.is_empty()
         };
         let sandboxes =
-            self.sandboxes.clone().filter(|_| order.as_ref().is_some_and(has_directories));
+            if order.as_ref().is_some_and(has_directories) { self.sandboxes.clone() } else { None };
         let version = assignment.version;
         let fetched = is_prefetched
             && reuse.is_none()
@@ -210,12 +210,12 @@ impl EventLoop {
             let all = async {
                 for task in &mut fetch.spec.tasks {
                     let Some(sandboxes) = &sandboxes else { break };
-                    let credentials = &match secrets
-                        .as_ref()
-                        .filter(|_| !task.options.secrets.fetch.is_empty())
-                    {
-                        Some((secrets, alloc)) => secrets.fetch_credentials(*alloc, task).await,
-                        None => BTreeMap::new(),
+                    let has_secrets = !task.options.secrets.fetch.is_empty();
+                    let credentials = &match &secrets {
+                        Some((secrets, alloc)) if has_secrets => {
+                            secrets.fetch_credentials(*alloc, task).await
+                        }
+                        _ => BTreeMap::new(),
                     };
                     let request = FetchContext {
                         job: &job,

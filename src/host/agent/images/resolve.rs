@@ -108,7 +108,9 @@ impl<'r> ImageResolver<'r> {
 
     async fn local(&self, reference: &str) -> Result<Option<Image>, RuntimeError> {
         let mut image = self.runtime.image(self.task, reference).await?;
-        if let Some(image) = image.as_mut().filter(|_| self.policy == PullPolicy::Never) {
+        if self.policy == PullPolicy::Never
+            && let Some(image) = &mut image
+        {
             // No other node could pull it.
             image.reference.digest = None;
         }
@@ -146,8 +148,9 @@ pub(crate) async fn lookup(
     };
     let ImageResolver { name, policy, .. } = resolver;
     let local = resolver.local(name).await?.map(Image::bounded);
-    let Some(options) = query.options.as_ref().filter(|_| policy != PullPolicy::Never) else {
-        return Ok(local.map_or(ImageLookup::Unknown, ImageLookup::Local));
+    let options = match &query.options {
+        Some(options) if policy != PullPolicy::Never => options,
+        _ => return Ok(local.map_or(ImageLookup::Unknown, ImageLookup::Local)),
     };
     let Some(local) = local else {
         return if options.pull || policy == PullPolicy::Always {

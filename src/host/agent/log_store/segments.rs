@@ -32,7 +32,10 @@ pub(super) fn list_segments(dir: &Path) -> Vec<LogSegment> {
         let path = entry.path();
         let number = path.file_stem()?.to_str()?.parse().ok()?;
         let is_part = path.extension().is_some_and(|ending| ending == EXTENSION);
-        let length = entry.metadata().ok().filter(|_| is_part)?.len();
+        if !is_part {
+            return None;
+        }
+        let length = entry.metadata().ok()?.len();
         Some(LogSegment { number, path, length })
     };
     let entries = fs::read_dir(dir).into_iter().flatten().flatten();

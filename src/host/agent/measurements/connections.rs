@@ -119,8 +119,8 @@ pub(super) fn connections(
     }
     // A port of this host has a service behind it under each of the host's addresses.
     let on_host = |to: SocketAddr| {
-        let own = own.filter(|_| to.ip().is_loopback() || host.contains(&to.ip()))?;
-        Some(SocketAddr::new(own, to.port()))
+        let is_this_host = to.ip().is_loopback() || host.contains(&to.ip());
+        if is_this_host { own.map(|own| SocketAddr::new(own, to.port())) } else { None }
     };
     let wanted =
         made.iter().flat_map(|(_, socket, _)| [Some(socket.remote), on_host(socket.remote)]);

@@ -49,7 +49,9 @@ pub fn parse_proc(read: &dyn Fn(&str) -> String) -> SampleGroup {
     let group = &mut all;
     for (file, names) in WORDS {
         for (name, word) in names.iter().zip(read(file).split_whitespace()) {
-            add(group, name, &[], number(word).filter(|_| !name.is_empty()));
+            if !name.is_empty() {
+                add(group, name, &[], number(word));
+            }
         }
     }
     let stat = read("stat");

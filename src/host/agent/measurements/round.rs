@@ -188,7 +188,9 @@ impl KernelReader {
                 }
                 let processes = processes.unwrap_or_default();
                 // Without processes, the exit reports the kill.
-                if let Some(kills) = kills.filter(|_| !processes.is_empty()) {
+                if let Some(kills) = kills
+                    && !processes.is_empty()
+                {
                     let key = target.key.clone();
                     let started_at = target.started_at;
                     events.push(converge::Event::KillsRead { key, started_at, kills });
@@ -206,7 +208,7 @@ impl KernelReader {
                 if is_on_host {
                     on_host.extend(counted.map(|process| (*process, number)));
                 }
-                if let Some((process, network)) = network.filter(|_| !is_on_host) {
+                if !is_on_host && let Some((process, network)) = network {
                     let counters = measure_network(process, &mut group);
                     let new = ReplicaNetwork { process, replica: Some(number), counters };
                     networks.entry(network).or_insert(new);
@@ -218,7 +220,9 @@ impl KernelReader {
             group.add(RESTARTS, f64::from(target.restarts));
             groups.push(group);
         }
-        if let Some(here) = here.filter(|_| !on_host.is_empty()) {
+        if let Some(here) = here
+            && !on_host.is_empty()
+        {
             let counters = TcpCounters::read(&network_file("self", "snmp"));
             let process = std::process::id();
             networks.insert(here, ReplicaNetwork { process, replica: None, counters });

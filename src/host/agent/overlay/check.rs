@@ -111,9 +111,12 @@ impl AgentSession {
         let problem = fault.unwrap_or_else(|error| Some(format!("not tested: {error}")));
         let mut peers =
             topology.networks.values().filter_map(|one| one.peers.get(&topology.own.block?));
-        let own = peers.next().filter(|_| problem.is_some());
-        let own =
-            own.map(|own| PathResult { to: own.node.clone(), round_trip_micros: None, problem });
+        let own = match peers.next() {
+            Some(own) if problem.is_some() => {
+                Some(PathResult { to: own.node.clone(), round_trip_micros: None, problem })
+            }
+            _ => None,
+        };
         let mut tests = Vec::new();
         let serving = topology.serving_blocks();
         for (block, peer) in topology.peers() {

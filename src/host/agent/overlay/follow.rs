@@ -222,7 +222,9 @@ impl NetworkFollower {
                 changed = tunnel.changed() => changed.map_err(internal)?,
             }
             let current = *tunnel.borrow_and_update();
-            if let Some(new) = current.filter(|_| current != announced) {
+            if let Some(new) = current
+                && current != announced
+            {
                 report.tunnel = rpc::pack(&new).map_err(internal)?.into();
                 announced = current;
             }

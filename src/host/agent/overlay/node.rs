@@ -157,7 +157,7 @@ impl NodeNetwork {
         let range = self.topology.as_ref().map(|known| known.own.range).or(range);
         let checked = range.map_or(Ok(()), |range| orch_overlay::check_range(range.net()));
         let why = checked.as_ref().err().map(ToString::to_string);
-        let collision = why.as_deref().filter(|_| self.overlay.is_some());
+        let collision = if self.overlay.is_some() { why.as_deref() } else { None };
         set_attribute(&self.parts.spec, COLLISION_ATTRIBUTE, collision);
         if !self.is_used() {
             self.parts.set_problem(why.as_deref());
@@ -207,7 +207,9 @@ impl NodeNetwork {
             None => self.uninstall().and_then(|()| self.expire_failure(topology.own.range)),
         };
         let error = result.as_ref().err().map(ToString::to_string);
-        if let Some(error) = error.as_ref().filter(|_| error != self.last_error) {
+        if error != self.last_error
+            && let Some(error) = &error
+        {
             tracing::warn!("can't configure cluster networks, and will keep trying: {error}");
         }
         self.last_error = error;

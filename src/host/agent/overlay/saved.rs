@@ -80,7 +80,9 @@ pub(super) fn load(file: &Path) -> Option<(NodeKeys, NodeTopology)> {
     let SavedNetworks { keys, own, mut networks, is_complete } =
         rpc::unpack(&std::fs::read(file).ok()?).ok()?;
     // With a digest that it does not know, the leader sends all again.
-    networks.iter_mut().filter(|_| !is_complete).for_each(|network| network.to = 1);
+    if !is_complete {
+        networks.iter_mut().for_each(|network| network.to = 1);
+    }
     let mut topology = NodeTopology { own, ..NodeTopology::default() };
     let is_whole = networks.into_iter().all(|delta| topology.apply(delta));
     is_whole.then_some((keys, topology))

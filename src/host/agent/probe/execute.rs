@@ -52,9 +52,9 @@ pub(super) async fn run_check(target: &ProbeTarget, check: &HealthCheck) -> Resu
     let answered = async {
         let probe = &check.probe;
         let outcome = probe_at(target, target.bind_address, probe, &asked, limit / 2).await;
-        let own = target.own_address.filter(|_| !matches!(probe, Probe::Command { .. }));
-        match (outcome, own) {
-            (Err(trouble), Some(own)) => {
+        let is_command = matches!(probe, Probe::Command { .. });
+        match (outcome, target.own_address) {
+            (Err(trouble), Some(own)) if !is_command => {
                 probe_at(target, own, probe, &asked, limit / 2).await.map_err(|_| trouble)
             }
             (outcome, _) => outcome,

@@ -77,7 +77,10 @@ impl ProbeSchedule {
         let steady = self.passed || self.successes > 0;
         let pause = if steady { self.check.interval } else { self.pause };
         let starts = self.now < self.check.start_period;
-        let max = self.check.start_interval.filter(|_| starts).unwrap_or(self.check.interval);
+        let max = match self.check.start_interval {
+            Some(interval) if starts => interval,
+            _ => self.check.interval,
+        };
         self.pause = Millis((self.pause.0 * 5).div_ceil(4)).min(max);
         self.now = Millis(self.now.0.saturating_add(pause.0));
         (changed, pause)

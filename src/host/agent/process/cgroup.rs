@@ -159,7 +159,10 @@ fn make(dir: &Path) -> Result<(), String> {
 /// Enables controllers for the groups below this one. One by one, since an unknown controller would
 /// make the whole write fail.
 fn enable_controllers(group: &str) {
-    for controller in REQUIRED.into_iter().chain([PIDS, "io"]).filter(|_| is_v2()) {
+    if !is_v2() {
+        return;
+    }
+    for controller in REQUIRED.into_iter().chain([PIDS, "io"]) {
         let _ = fs::write(dir(group, "").join("cgroup.subtree_control"), format!("+{controller}"));
     }
 }

@@ -96,7 +96,7 @@ fn become_command(socket: &mut UnixStream) -> io::Result<std::convert::Infallibl
     // Its user can open /dev/stdout only if the pipe is that user's.
     for stream in [rustix::stdio::stdin(), rustix::stdio::stdout(), rustix::stdio::stderr()] {
         let is_pipe = FileType::from_raw_mode(rustix::fs::fstat(stream)?.st_mode) == FileType::Fifo;
-        if let Some((uid, gid)) = launch.command.ids.filter(|_| is_pipe) {
+        if is_pipe && let Some((uid, gid)) = launch.command.ids {
             let _ = std::os::unix::fs::fchown(stream, Some(uid), Some(gid));
         }
     }

@@ -29,7 +29,7 @@ impl ProcessIdentity {
     pub(super) fn alive(&self) -> Option<Pid> {
         let stat = stat(self.pid)?;
         let same = stat.starttime == self.start && stat.state != 'Z' && boot_id() == self.boot;
-        Pid::from_raw(self.pid).filter(|_| same)
+        if same { Pid::from_raw(self.pid) } else { None }
     }
 }
 

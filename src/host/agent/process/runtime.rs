@@ -301,7 +301,8 @@ impl ProcessRuntime {
                 out.read_until(b'\n', &mut line).await?;
             }
             // systemd may have refused the scope.
-            if let Some(errors) = errors.filter(|_| line.is_empty()) {
+            let has_no_status = line.is_empty();
+            if has_no_status && let Some(errors) = errors {
                 let mut error = String::new();
                 errors.take(STATUS_BYTES_MAX).read_to_string(&mut error).await?;
                 let error = Some(error.trim()).filter(|error| !error.is_empty());

@@ -78,8 +78,10 @@ impl ProcessVolumes {
             Some((id, _)) if fs::read_dir(self.path(name))?.next().is_some() => id.to_owned(),
             _ => format!("{:016x}", crate::clock::random()),
         };
-        let project =
-            last.filter(|_| project.is_empty()).map_or(project, |(_, own)| own).to_owned();
+        let project = match last {
+            Some((_, own)) if project.is_empty() => own.to_owned(),
+            _ => project.to_owned(),
+        };
         text += &format!("{directory} {id} {project}\n");
         self.write_identities(name, &text).map(|()| (id, project))
     }

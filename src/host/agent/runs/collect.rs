@@ -99,8 +99,8 @@ impl ArtifactCollector<'_> {
             found => found?,
         };
         let roots = fewer_reads(found, Path::new(work)).into_iter().map(|path| {
-            let filter =
-                Some(pattern.clone()).filter(|_| pattern.compare(&path) != Match::Selected);
+            let is_selected = pattern.compare(&path) == Match::Selected;
+            let filter = if is_selected { None } else { Some(pattern.clone()) };
             ReadRoot { path, filter }
         });
         self.read_all(work, roots.collect(), parts).await
@@ -217,9 +217,9 @@ impl ArtifactPathError {
 /// Paths that contain all of `paths` and not each other: few, but never the root of a container.
 fn fewer_reads(paths: Vec<PathBuf>, work: &Path) -> Vec<PathBuf> {
     let is_many = paths.len() > SEPARATE_READS;
-    let widen = |path: PathBuf| {
-        let parent = path.parent().filter(|parent| work.join(parent) != Path::new("/"));
-        parent.filter(|_| is_many).map(Path::to_owned).unwrap_or(path)
+    let widen = |path: PathBuf| match path.parent() {
+        Some(parent) if is_many && work.join(parent) != Path::new("/") => parent.to_owned(),
+        _ => path,
     };
     let sorted: BTreeSet<_> = paths.into_iter().map(widen).collect();
     let mut roots: Vec<PathBuf> = Vec::new();

@@ -226,7 +226,9 @@ impl Step {
         }
         let (usage, problem) = self.final_usage().await;
         exit.usage = usage;
-        if let Some(why) = problem.filter(|_| exit.code == 0) {
+        if let Some(why) = problem
+            && exit.code == 0
+        {
             append(&mut exit.unkept, &why);
         }
         match self.upload_artifacts(runtime, handle).await {

@@ -84,11 +84,13 @@ impl SecretsDir {
             found.is_dir() && found.uid() == rustix::process::geteuid().as_raw()
         });
         let kept: Vec<_> = tasks.iter().map(|key| self.dir(key)).collect();
-        for entry in fs::read_dir(&self.root).into_iter().filter(|_| is_own).flatten().flatten() {
-            if !kept.contains(&entry.path())
-                && let Err(error) = fs::remove_dir_all(entry.path())
-            {
-                tracing::warn!(%error, "can't remove the secrets of a task that has ended");
+        if is_own {
+            for entry in fs::read_dir(&self.root).into_iter().flatten().flatten() {
+                if !kept.contains(&entry.path())
+                    && let Err(error) = fs::remove_dir_all(entry.path())
+                {
+                    tracing::warn!(%error, "can't remove the secrets of a task that has ended");
+                }
             }
         }
         if tasks.is_empty() && (!is_own || fs::remove_dir(&self.root).is_ok()) {

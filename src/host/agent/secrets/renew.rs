@@ -42,7 +42,7 @@ impl SecretManager {
             let mut warned = false;
             loop {
                 let renewed = self.renew(&key).await;
-                if let Some(error) = renewed.as_ref().err().filter(|_| !warned) {
+                if !warned && let Err(error) = &renewed {
                     tracing::warn!(task = %key, %error, "can't renew the token of its job");
                 }
                 warned = renewed.is_err();

@@ -147,10 +147,11 @@ impl SimulatedReplicas {
     pub(super) fn take_digests(&mut self) -> Vec<v1::ReportDigest> {
         let mut digests = Vec::new();
         self.unreported.retain(|&alloc| {
+            if digests.len() >= REPORTS_PER_MESSAGE_MAX {
+                return true;
+            }
             let running = self.all.get(&alloc).filter(|replica| replica.end.is_none());
-            let digest = running
-                .and_then(|replica| replica.digest)
-                .filter(|_| digests.len() < REPORTS_PER_MESSAGE_MAX);
+            let digest = running.and_then(|replica| replica.digest);
             digests.extend(digest.map(|digest| v1::ReportDigest { alloc, digest }));
             digest.is_none()
         });

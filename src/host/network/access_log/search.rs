@@ -103,10 +103,12 @@ impl PageScan {
     }
 
     fn rewind(&self, cursor: &mut AccessLogCursor) -> io::Result<()> {
-        let file = self.files.iter().rfind(|file| file.start < cursor.offset);
-        let Some(&file) = file.filter(|_| cursor.offset > cursor.start) else {
-            cursor.rewind = 0;
-            return Ok(());
+        let file = match self.files.iter().rfind(|file| file.start < cursor.offset) {
+            Some(&file) if cursor.offset > cursor.start => file,
+            _ => {
+                cursor.rewind = 0;
+                return Ok(());
+            }
         };
         let to = cursor.offset.min(file.end);
         let from = to.saturating_sub(WINDOW_BYTES).max(file.start);
@@ -139,10 +141,12 @@ impl PageScan {
         max_bytes: usize,
         page: &mut AccessLogPage,
     ) -> io::Result<u64> {
-        let file = self.files.iter().find(|file| file.end > range.start);
-        let Some(&file) = file.filter(|_| !range.is_empty()) else {
-            page.done = true;
-            return Ok(range.start);
+        let file = match self.files.iter().find(|file| file.end > range.start) {
+            Some(&file) if !range.is_empty() => file,
+            _ => {
+                page.done = true;
+                return Ok(range.start);
+            }
         };
         if file.start > range.start {
             let text = "lines were deleted before they could be read".into();

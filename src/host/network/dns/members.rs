@@ -33,14 +33,17 @@ impl Dns {
     pub fn set_topology(&self, topology: Option<Arc<NodeTopology>>) {
         let has_wildcard = matches!(&self.0.choice, DnsListen::At(all)
             if all.iter().any(|at| at.ip().is_unspecified() && at.port() == PORT));
-        let block = topology.as_ref().and_then(|known| known.own.block).filter(|_| !has_wildcard);
+        let block =
+            if has_wildcard { None } else { topology.as_ref().and_then(|known| known.own.block) };
         let wanted = block.map(|block| SocketAddr::from((block.node_address(), PORT)));
         let mut names = self.0.members.lock();
         names.topology = topology;
         if let Some((old, _)) = names.listener.take_if(|(at, _)| Some(*at) != wanted) {
             self.0.listeners.lock().remove(&old);
         }
-        if let Some(address) = wanted.filter(|_| names.listener.is_none()) {
+        if let Some(address) = wanted
+            && names.listener.is_none()
+        {
             let task = tokio::spawn(listener::run(self.0.clone(), address, true));
             names.listener = Some((address, AbortOnDropHandle::new(task)));
         }

@@ -156,7 +156,8 @@ fn resolve_mesos(known: &ServiceCatalog, domain: &[String], labels: &[String]) -
             srv_record(MARATHON_PORT, domain.to_vec(), [known.leader.as_str()])
         }
         Some(front) => resolve_app(known, front),
-        None => match labels.strip_suffix(parent).filter(|_| !parent.is_empty()) {
+        None if parent.is_empty() => Resolution::Foreign,
+        None => match labels.strip_suffix(parent) {
             Some([front @ .., known_as, slave]) if known_as == framework && slave == "slave" => {
                 resolve_app(known, front)
             }

@@ -77,7 +77,10 @@ impl Backend {
     }
 
     fn traffic(&self, now: u64) -> Option<ServiceTraffic> {
-        let meter = self.counts.traffic.get().filter(|_| self.exposed.autoscaled)?;
+        if !self.exposed.autoscaled {
+            return None;
+        }
+        let meter = self.counts.traffic.get()?;
         let (times, _) = self.counts.times();
         let mut window = meter.window.lock();
         let last = window.get_or_insert_with(|| TrafficWindow {

@@ -54,7 +54,11 @@ impl RequestBody {
             received,
             max_bytes: of.backend.exposed.rules.max_body.unwrap_or(u64::MAX),
             request: (of.client.last_request.clone(), of.client.last_request.number()),
-            idle_timeout: Some(of.client.shared.config.timeouts.client).filter(|_| !of.is_grpc),
+            idle_timeout: if of.is_grpc {
+                None
+            } else {
+                Some(of.client.shared.config.timeouts.client)
+            },
             idle_timer: None,
             continued: None,
         })))

@@ -202,8 +202,8 @@ impl Certificates {
             }
         }
         self.0.known.cluster.store(by_host.into());
-        if let Some(host) =
-            self.0.known.default_name.get().filter(|_| self.0.known.default_cert().is_none())
+        if let Some(host) = self.0.known.default_name.get()
+            && self.0.known.default_cert().is_none()
         {
             tracing::warn!(
                 host,

@@ -164,9 +164,9 @@ pub(super) fn rewrite_request(
     let upgrade = wants_upgrade(request);
     let grpc = is_grpc(request);
     let headers = &mut request.headers;
-    let protocol = take(headers, &UPGRADE).filter(|_| upgrade);
+    let protocol = take(headers, &UPGRADE);
     remove_hop_by_hop(headers);
-    if let Some(protocol) = protocol {
+    if upgrade && let Some(protocol) = protocol {
         headers.insert(UPGRADE, protocol);
         headers.insert(CONNECTION, HeaderValue::from_static("upgrade"));
     }
@@ -223,7 +223,8 @@ fn original_port(headers: &HeaderMap, host: &HeaderValue) -> Option<HeaderValue>
     let host = first(headers.get(FORWARDED_HOST).unwrap_or(host))?;
     let in_host = host.rsplit_once(':').and_then(|(_, port)| port.parse::<u16>().ok());
     let port = match headers.get(FORWARDED_PROTO).and_then(first) {
-        None => in_host.filter(|_| has(headers, &FORWARDED_HOST))?,
+        None if has(headers, &FORWARDED_HOST) => in_host?,
+        None => return None,
         Some(scheme) if scheme.eq_ignore_ascii_case("https") || scheme == "wss" => {
             in_host.unwrap_or(443)
         }
@@ -244,9 +245,9 @@ fn join_cookies(headers: &mut HeaderMap) {
 
 /// Rewrites a response's headers for the client.
 pub(super) fn rewrite_response(headers: &mut HeaderMap, upgrade: bool) {
-    let protocol = take(headers, &UPGRADE).filter(|_| upgrade);
+    let protocol = take(headers, &UPGRADE);
     remove_hop_by_hop(headers);
-    if let Some(protocol) = protocol {
+    if upgrade && let Some(protocol) = protocol {
         headers.insert(UPGRADE, protocol);
         headers.insert(CONNECTION, HeaderValue::from_static("upgrade"));
     }

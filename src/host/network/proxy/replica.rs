@@ -162,7 +162,9 @@ impl Replica {
         reuse: ConnReuse,
         connector: &Connector<'_>,
     ) -> io::Result<(Box<PooledConn>, Option<Instant>)> {
-        if let Some(idle) = self.idle.get(thread).filter(|_| reuse < ConnReuse::New) {
+        if reuse < ConnReuse::New
+            && let Some(idle) = self.idle.get(thread)
+        {
             let fresh = Duration::from_millis(self.fresh_ms.load(Relaxed));
             let idle = &mut idle.lock().conns;
             // The last one is the newest.

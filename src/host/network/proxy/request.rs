@@ -117,7 +117,10 @@ fn host(request: &request::Parts, local: SocketAddr) -> Option<HeaderValue> {
         return local.to_string().parse().ok();
     }
     let mut hosts = request.headers.get_all(HOST).iter();
-    hosts.next().filter(|_| hosts.next().is_none()).cloned()
+    match (hosts.next(), hosts.next()) {
+        (Some(only), None) => Some(only.clone()),
+        _ => None,
+    }
 }
 
 fn route(

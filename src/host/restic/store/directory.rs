@@ -36,7 +36,10 @@ fn list(directory: &Path, files: &mut Vec<(String, u64)>) -> io::Result<()> {
 }
 
 fn create_directory(path: &Path) -> io::Result<()> {
-    let Some(parent) = path.parent().filter(|_| !path.is_dir()) else { return Ok(()) };
+    if path.is_dir() {
+        return Ok(());
+    }
+    let Some(parent) = path.parent() else { return Ok(()) };
     create_directory(parent)?;
     DirBuilder::new().recursive(true).mode(0o700).create(path)?;
     sync_directory(parent)

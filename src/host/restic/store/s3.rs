@@ -133,7 +133,10 @@ impl S3Store {
                 }
                 Err(error) => (error.to_string(), matches!(error, EgressError::Failed(_))),
             };
-            let delay = delays.next().filter(|_| may_retry).ok_or_else(|| io::Error::other(why))?;
+            let delay = match delays.next() {
+                Some(delay) if may_retry => delay,
+                _ => return Err(io::Error::other(why)),
+            };
             std::thread::sleep(Duration::from_secs(delay));
         }
     }

@@ -111,7 +111,9 @@ fn with_members(own: &EmptyServer, all: &[&ServerReport]) -> Option<FoundingStep
     for ServerReport { server, stage } in all {
         let FoundingStage::Member { voters, has_leader, founders } = stage else { continue };
         // Not from a server whose replacement has this one's promise.
-        if let Some(founders) = founders.as_ref().filter(|_| own.promise.has(server.id)) {
+        if let Some(founders) = founders
+            && own.promise.has(server.id)
+        {
             return Some(FoundingStep::CopyKeys { from: server.id, founders: founders.clone() });
         }
         members.push(server);

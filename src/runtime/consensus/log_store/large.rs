@@ -179,7 +179,9 @@ impl LargeFiles {
     /// # Errors
     /// Of the file system.
     pub(super) fn sync(&mut self) -> io::Result<()> {
-        if let Some((file, ..)) = self.open.as_ref().filter(|_| self.unsynced) {
+        if self.unsynced
+            && let Some((file, ..)) = &self.open
+        {
             file.sync()?;
             fault::point(Point::LargeSynced);
             self.unsynced = false;

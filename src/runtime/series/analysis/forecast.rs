@@ -80,7 +80,7 @@ impl Forecast {
         let values = &values[..values.len() - missing];
         // Within less than a week, the weekly pattern looks like a trend.
         let has_week = present(values).count() >= 7 * day;
-        let slope = steady_slope(values, day).filter(|_| has_week).unwrap_or(0.0);
+        let slope = if has_week { steady_slope(values, day).unwrap_or(0.0) } else { 0.0 };
         let mut residuals: Vec<f64> =
             values.iter().enumerate().map(|(i, value)| value - slope * i as f64).collect();
         let base = mean(&residuals);

@@ -62,7 +62,9 @@ pub fn cpu(now: Allowance, used: &[f64], throttled: &[f64]) -> Option<(SizingCau
     let target = round_up(busy * MARGIN, 10);
     let is_short = busy > now.reserved as f64 && target >= now.reserved + CPU_CHANGE_MIN;
     let share = quantile(throttled, 0.95).unwrap_or(0.0);
-    if let Some(limit) = now.limit.filter(|_| share > 0.25) {
+    if let Some(limit) = now.limit
+        && share > 0.25
+    {
         let raised = Allowance { limit: Some(round_up(limit as f64 * 1.5, 10)), ..now };
         return Some((SizingCause::Throttled(share), raised.reserving(target.max(now.reserved))));
     }

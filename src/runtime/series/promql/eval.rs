@@ -360,7 +360,7 @@ impl Evaluator<'_> {
             let value = |step| {
                 let to = matrix.shift.apply(self.steps.time(step));
                 let window = SampleWindow::new(points, (to - matrix.range, to), needs);
-                function(&window, step).filter(|_| !window.is_empty())
+                if window.is_empty() { None } else { function(&window, step) }
             };
             self.keep(&mut lines, self.new_series(labels.clone(), value)?);
         }

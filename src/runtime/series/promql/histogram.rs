@@ -27,7 +27,10 @@ pub(super) fn quantiles(
         let value = |step| {
             let there = buckets.iter().filter_map(|(bound, line)| Some((*bound, line.at(step)?)));
             let there: Vec<_> = there.collect();
-            of.get(step).filter(|_| !there.is_empty()).map(|of| quantile(*of, there))
+            if there.is_empty() {
+                return None;
+            }
+            of.get(step).map(|of| quantile(*of, there))
         };
         eval.new_series(labels, value)
     });

@@ -249,7 +249,10 @@ fn seconds(eval: &Evaluator<'_>, step: usize) -> f64 {
 fn scalar(eval: &Evaluator<'_>, lines: &[StepSeries]) -> Result<Vec<f64>, QueryError> {
     eval.numbers(|step| {
         let mut there = lines.iter().filter_map(|line| line.at(step));
-        there.next().filter(|_| there.next().is_none()).unwrap_or(f64::NAN)
+        match (there.next(), there.next()) {
+            (Some(only), None) => only,
+            _ => f64::NAN,
+        }
     })
 }
 
@@ -303,7 +306,9 @@ fn clamp(
     })?;
     for line in &mut lines {
         for ((value, min), max) in line.values.iter_mut().zip(&min).zip(&max) {
-            *value = value.filter(|_| max >= min || min.is_nan() || max.is_nan());
+            if max < min {
+                *value = None;
+            }
         }
     }
     Ok(ExprValue::Vector(lines))
@@ -347,7 +352,10 @@ fn math_function(name: &str) -> Option<fn(f64) -> f64> {
 }
 
 fn date(seconds: f64) -> Option<jiff::civil::DateTime> {
-    let at = jiff::Timestamp::from_second(seconds as i64).ok().filter(|_| seconds.is_finite())?;
+    if !seconds.is_finite() {
+        return None;
+    }
+    let at = jiff::Timestamp::from_second(seconds as i64).ok()?;
     Some(at.to_zoned(TimeZone::UTC).datetime())
 }
 

@@ -131,7 +131,9 @@ impl TrustManager {
                     let now = consensus.env().clock.now();
                     let signer = self.signer.authorities().into_iter().next();
                     let warning = signer.and_then(|one| authority_warning(&one.certificate, now));
-                    if let Some(new) = warning.as_ref().filter(|_| warning != warned) {
+                    if let Some(new) = &warning
+                        && warning != warned
+                    {
                         tracing::warn!("{new}; if this server's clock is right, run: orch ca rotate");
                     }
                     warned = warning;

@@ -157,7 +157,9 @@ pub async fn missing_metrics(
             let jobs: BTreeSet<_> =
                 found.labels().filter(is_per_replica).filter_map(job_of).collect();
             let rule = &rule.name;
-            if let Some(id) = jobs.first().filter(|_| is_empty || is_grouped) {
+            if let Some(id) = jobs.first()
+                && (is_empty || is_grouped)
+            {
                 let value = job.unwrap_or(id.name.as_str());
                 // Any service has `up`, so that does not say which one is meant.
                 let file = if jobs.len() == 1 && name != UP {

@@ -275,7 +275,9 @@ impl<'a> RuleEvaluator<'a> {
         for alert in ended.values() {
             let instance = job_label::host_of(alert.label(INSTANCE));
             let gap = if instance.is_empty() { lost.values().next() } else { lost.get(instance) };
-            if let Some(gap) = gap.filter(|_| alert.firing_since.is_some()) {
+            if let Some(gap) = gap
+                && alert.firing_since.is_some()
+            {
                 self.gap = Some(format!("incomplete data: {gap}"));
                 continue;
             }

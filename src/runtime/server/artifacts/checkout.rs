@@ -44,8 +44,11 @@ impl ArtifactStore {
     pub(super) fn checkout(&self, run: RunId, attempt: AllocId) -> Result<ChunkStream, Status> {
         let state = self.consensus.views().borrow().state.clone();
         let spec = state.alloc(attempt).and_then(|alloc| state.spec_of(alloc));
-        let known = state.runs().get(&run).filter(|_| spec.is_some_and(|spec| spec.has_checkout()));
         let refused = || Status::permission_denied(format!("{attempt} has no checkout"));
+        if !spec.is_some_and(|spec| spec.has_checkout()) {
+            return Err(refused());
+        }
+        let known = state.runs().get(&run);
         let (source, commit) = known.and_then(|run| run.commit()).ok_or_else(refused)?;
         // Named by the commit, since the runs of a purged job leave files under the same numbers.
         let number = commit.get(..16).and_then(|start| u64::from_str_radix(start, 16).ok());

@@ -36,8 +36,11 @@ impl ArtifactStore {
 
     /// Whether the state shows that an attempt has ended without storing artifacts.
     fn was_never_stored(&self, id: &FileId) -> bool {
+        if id.kind != ARTIFACTS {
+            return false;
+        }
         let run = self.consensus.views().borrow().state.runs().get(&id.run).cloned();
-        let Some(run) = run.filter(|_| id.kind == ARTIFACTS) else { return false };
+        let Some(run) = run else { return false };
         let mut cells = run.steps.iter().flat_map(|step| step.cells.values());
         let cell = cells.find(|cell| cell.allocs.first() == Some(&id.alloc));
         cell.is_some_and(|cell| cell.status.ended() && !cell.has_artifacts())

@@ -252,8 +252,11 @@ impl SignalHistory {
     }
 
     fn predict(&self, per_replica: f64) -> u32 {
+        let can_predict = per_replica > 0.0 && present(&self.values).count() >= FORECAST_STEPS.0;
+        if !can_predict {
+            return 0;
+        }
         Forecast::fit(&self.values, FORECAST_STEP_MS)
-            .filter(|_| per_replica > 0.0 && present(&self.values).count() >= FORECAST_STEPS.0)
             .map_or(0, |forecast| predicted_replicas(|ahead| forecast.at(ahead) / per_replica))
     }
 }

@@ -192,7 +192,9 @@ fn replica(
     let spec = job.spec_of(alloc.version);
     let port = |port: &crate::model::job::PortSpec| {
         let number = *alloc.grant.ports.get(&port.name)?;
-        if let Some(address) = alloc.grant.address.filter(|_| spec.is_cluster_port(port)) {
+        if let Some(address) = alloc.grant.address
+            && spec.is_cluster_port(port)
+        {
             return Some(v1::ReplicaPort {
                 port: ports.index(&port.name, port.protocol),
                 number: u32::from(port.container.unwrap_or(number)),

@@ -46,7 +46,9 @@ impl Controller for LeaderLog {
                     _ = checks.tick() => {}
                 }
                 let Leadership { term, leader, .. } = leadership.borrow_and_update().clone();
-                if let Some(leader) = leader.filter(|_| consensus.is_leader_reachable()) {
+                if let Some(leader) = leader
+                    && consensus.is_leader_reachable()
+                {
                     led = Instant::now();
                     let back = warned.take().is_some();
                     if last_logged.replace((leader.id, term)) != Some((leader.id, term)) || back {

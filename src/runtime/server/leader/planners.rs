@@ -383,7 +383,8 @@ impl Liveness {
                     ready_for.min(leading.saturating_sub(self.grace))
                 }
             };
-            let busy_at = self.busy_at.filter(|_| !peer.is_some_and(|peer| peer.connected));
+            let is_connected = peer.is_some_and(|peer| peer.connected);
+            let busy_at = if is_connected { None } else { self.busy_at };
             let excused =
                 busy_at.map_or(silent, |at| silent.min(now.saturating_duration_since(at)));
             (&node.name, excused.max(silent.saturating_sub(GRACE_MAX)))

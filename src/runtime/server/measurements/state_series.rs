@@ -160,7 +160,8 @@ fn add_runs(group: &mut SampleGroup, state: &State, id: &JobId) {
         let count = active.iter().chain(&ended).filter(|run| run.status == status).count();
         group.add_with(JOB_RUNS, [("state", status.as_str())], count as f64);
     }
-    let current = active.iter().chain(ended.first().filter(|_| active.is_empty()));
+    let last_ended = if active.is_empty() { ended.first() } else { None };
+    let current = active.iter().chain(last_ended);
     let steps: Vec<_> = current.flat_map(|run| &run.steps).map(|step| step.status).collect();
     for name in
         "pending queued running retrying waiting succeeded failed skipped cancelled".split(' ')

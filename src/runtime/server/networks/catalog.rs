@@ -98,13 +98,16 @@ fn job_members(state: &State, id: &JobId, is_auth_job: bool) -> BTreeMap<Network
     }
     let spec = job.spec();
     let address = state.networks().services().get(id);
-    if let Some((task, address)) = spec.cluster_task().zip(address).filter(|_| !job.stopped) {
+    if !job.stopped
+        && let Some((task, address)) = spec.cluster_task().zip(address)
+    {
         // Programs that have learned the address depend on it, whatever the job is scaled to.
         let is_single = spec.is_single_service();
         let has_names = is_single || spec.endpoint_mode == Some(EndpointMode::Vip);
         for (name, network) in task.cluster_networks() {
             let aliases = network.aliases.iter().map(|alias| alias.to_ascii_lowercase());
-            let names = aliases.chain([id.name.to_string()]).filter(|_| has_names).collect();
+            let names: Vec<String> =
+                if has_names { aliases.chain([id.name.to_string()]).collect() } else { Vec::new() };
             let service = NetworkService { job: id.clone(), names, is_single };
             let key = NetworkId { project: id.project.clone(), name: name.clone() };
             networks.entry(key).or_default().service = Some((*address, Arc::new(service)));
@@ -207,7 +210,7 @@ impl NetworkCatalog {
     fn affected_jobs(&self, state: &State) -> BTreeSet<JobId> {
         let hosts = state.networks().hosts();
         let mut jobs = BTreeSet::new();
-        let since = self.last_event.filter(|_| !hosts.is_empty());
+        let since = if hosts.is_empty() { None } else { self.last_event };
         let events = since.and_then(|since| state.events_after(since).ok());
         let is_complete = events.is_some_and(|events| {
             events.iter().all(|record| add_affected(state, &record.event, &mut jobs))

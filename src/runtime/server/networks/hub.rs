@@ -289,8 +289,11 @@ impl NetworkHub {
             if self.blocks.contains_key(node) {
                 let is_current = subscription.applied >= self.settled.max(1)
                     && state.node(node).is_some_and(|known| known.state == NodeState::Ready);
-                let new = subscription.announced.filter(|_| is_current || !self.awaits_key(node));
-                edits.extend(new.map(|new| NetworkEdit::SetTunnel(node.clone(), new)));
+                if let Some(new) = subscription.announced
+                    && (is_current || !self.awaits_key(node))
+                {
+                    edits.push(NetworkEdit::SetTunnel(node.clone(), new));
+                }
             } else if has_exposed && hosts_proxy(state, node) {
                 edits.push(NetworkEdit::AssignBlock(node.clone()));
             }

@@ -80,10 +80,10 @@ pub fn check_destination(to: &ReceiverDestination, receiver: &Receiver) -> Resul
                     "{field} is not a valid address; use for example https://chat.example/hook"
                 ));
             }
-            let parsed = body
-                .filter(|_| is_json)
-                .map(|body| serde_json::from_str::<serde_json::Value>(&body));
-            if let Some(Err(error)) = parsed {
+            if is_json
+                && let Some(body) = body
+                && let Err(error) = serde_json::from_str::<serde_json::Value>(&body)
+            {
                 return Err(format!(
                     "template does not produce JSON ({error}); write texts as {{{{ toJson .Title }}}}, \
                      or set the header Content-Type"
@@ -168,8 +168,10 @@ pub(super) fn empty_mail(to: &ReceiverDestination) -> Result<Mail, &'static str>
     if !to.url.is_empty() {
         return Err("url has no effect with the type email; remove it");
     }
-    let url = Url::parse(&smtp_url(to)).ok().filter(|_| !to.smtp.contains(['/', '@', '?', '#']));
-    let url = url.ok_or(SERVER)?;
+    if to.smtp.contains(['/', '@', '?', '#']) {
+        return Err(SERVER);
+    }
+    let url = Url::parse(&smtp_url(to)).map_err(|_| SERVER)?;
     let (host, port) = url.host_str().zip(url.port()).ok_or(SERVER)?;
     let is_loopback = names_loopback(url.as_str());
     let encryption = match (to.smtp_tls.as_str(), port, is_loopback) {
@@ -186,8 +188,10 @@ pub(super) fn empty_mail(to: &ReceiverDestination) -> Result<Mail, &'static str>
     if login.is_some() && encryption == MailEncryption::None && !is_loopback {
         return Err("smtp_password would be sent in clear text; set smtp_tls to starttls or tls");
     }
-    let first = to.email.first().filter(|_| to.email.iter().all(|one| is_mail_address(one)));
-    let first = first.ok_or("email is not a valid address; use for example ops@example.com")?;
+    let first = match to.email.first() {
+        Some(first) if to.email.iter().all(|one| is_mail_address(one)) => first,
+        _ => return Err("email is not a valid address; use for example ops@example.com"),
+    };
     let from = if to.smtp_from.is_empty() { first } else { &to.smtp_from };
     if !is_mail_address(from) {
         return Err("smtp_from is not a valid address; use for example orch@example.com");

@@ -134,7 +134,8 @@ fn verdict(
         );
     }
     let plain = if allowed { "the scanner allows it" } else { "the scanner refuses it" };
-    said(allowed, digest.filter(|_| allowed), message.unwrap_or_else(|| plain.to_owned()))
+    let digest = if allowed { digest } else { None };
+    said(allowed, digest, message.unwrap_or_else(|| plain.to_owned()))
 }
 
 #[cfg(test)]

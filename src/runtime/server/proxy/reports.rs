@@ -60,8 +60,9 @@ impl ProxyReports {
     /// The names of the proxies whose counts a check of this job needs.
     pub(crate) fn expected(&self, state: &State, job: &JobSpec) -> Vec<String> {
         let silent = self.unreported(state).into_iter().filter(|proxy| proxy.serves(job));
-        let running = self.all().into_iter().filter(|_| !job.expose.is_empty());
-        running.map(|proxy| proxy.name).chain(silent.map(|proxy| proxy.name.to_string())).collect()
+        let running = if job.expose.is_empty() { Vec::new() } else { self.all() };
+        let running = running.into_iter().map(|proxy| proxy.name);
+        running.chain(silent.map(|proxy| proxy.name.to_string())).collect()
     }
 
     /// The proxies that have an access log.

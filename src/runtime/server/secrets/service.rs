@@ -73,8 +73,10 @@ impl SecretService {
         {
             return Err(Status::permission_denied("the certificate of this node was revoked"));
         }
-        let assignment =
-            view.state.assignment(&alloc).filter(|_| !alloc.ended()).ok_or_else(over)?;
+        if alloc.ended() {
+            return Err(over());
+        }
+        let assignment = view.state.assignment(&alloc).ok_or_else(over)?;
         let task = assignment.spec.tasks.iter().find(|task| task.name.as_str() == name);
         let secrets = task.ok_or_else(over)?.options.secrets.clone();
         Ok((view, alloc, secrets))

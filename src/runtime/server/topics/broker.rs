@@ -333,9 +333,10 @@ impl Broker {
     ) -> Result<Vec<Delivery>, TopicError> {
         let deliveries = self.lease(topic, id, pull).await?;
         let last = self.last_pulls.lock().get(key).copied().unwrap_or_default();
-        let Some(first) = deliveries.first().filter(|_| !last.has_succeeded) else {
+        if last.has_succeeded {
             return Ok(deliveries);
-        };
+        }
+        let Some(first) = deliveries.first() else { return Ok(deliveries) };
         let mut receipts = self
             .state()
             .topics()

@@ -51,7 +51,10 @@ fn cause(state: &State, alloc: &Allocation) -> Option<(Option<SpanContext>, Time
         return Some((Some(state.step_span(run, attempt.step)), began.unwrap_or(alloc.created_at)));
     }
     // A framework's task is not caused by a version of its job.
-    let job = state.job(&alloc.job).filter(|_| alloc.framework_task().is_none())?;
+    if alloc.framework_task().is_some() {
+        return None;
+    }
+    let job = state.job(&alloc.job)?;
     if runs_to_end(state, alloc) {
         return job.version(alloc.version).map(|version| (version.trace, version.at));
     }

@@ -137,9 +137,12 @@ impl Controller for VolumeListings {
                     }
                 }
                 drop(state);
-                let waiting = schedule.due.iter().filter(|(node, _)| !asked.contains(*node));
-                let next =
-                    waiting.map(|(_, at)| *at).min().filter(|_| asked.len() < NODES_IN_FLIGHT);
+                let next = if asked.len() < NODES_IN_FLIGHT {
+                    let waiting = schedule.due.iter().filter(|(node, _)| !asked.contains(*node));
+                    waiting.map(|(_, at)| *at).min()
+                } else {
+                    None
+                };
                 let changed = async {
                     // Reads the events of a while together.
                     let changed = views.changed().await;
@@ -248,8 +251,10 @@ fn recorded(state: &State, node: &NodeName, volumes: Vec<EngineVolume>) -> Vec<F
     // Earlier releases set no labels, and their jobs left no records.
     let named = std::cell::LazyCell::new(|| {
         let mut named = BTreeMap::new();
-        for (id, job) in state.jobs().filter(|_| table.awaited().contains(node)) {
-            named.extend(job.spec().named_volumes().map(|name| (name, &id.project)));
+        if table.awaited().contains(node) {
+            for (id, job) in state.jobs() {
+                named.extend(job.spec().named_volumes().map(|name| (name, &id.project)));
+            }
         }
         named
     });
@@ -270,7 +275,7 @@ fn recorded(state: &State, node: &NodeName, volumes: Vec<EngineVolume>) -> Vec<F
             return None;
         }
         let claim = state.ownership().get(&ClusterName::new(NameKind::Volume, &id.name));
-        let project = volume.creator.parse().ok().filter(|_| is_ours);
+        let project = if is_ours { volume.creator.parse().ok() } else { None };
         let project = project.or_else(|| claim.map(|claim| claim.owner.clone()));
         let project =
             project.or_else(|| named.get(id.name.as_str()).map(|project| (*project).clone()));

@@ -142,7 +142,8 @@ fn describe(volume: &Value, owner: &TaskOwner, is_dated: bool) -> Option<EngineV
     let has_options = volume["Options"].as_object().is_some_and(|all| !all.is_empty());
     let created = volume["CreatedAt"].as_str().and_then(|at| at.parse::<jiff::Timestamp>().ok());
     let identity = match label(LABEL_IDENTITY).as_str() {
-        "" => VolumeIdentity::created(created.filter(|_| is_dated).map(|at| at.as_second())),
+        "" if is_dated => VolumeIdentity::created(created.map(|at| at.as_second())),
+        "" => VolumeIdentity::created(None),
         id => VolumeIdentity::assigned(id),
     };
     Some(EngineVolume {

@@ -100,8 +100,8 @@ impl HttpRules {
         if let Some(max) = rules.max_body.filter(|max| body.size_hint().lower() > *max) {
             return Err(ForwardError::TooLarge(max));
         }
-        let stripped = rules.strip_prefix.then(|| prefix::matching(&request, paths)).flatten();
-        let restored = stripped.filter(|_| rules.prefix_redirects);
+        let stripped = if rules.strip_prefix { prefix::matching(&request, paths) } else { None };
+        let restored = if rules.prefix_redirects { stripped } else { None };
         if let Some(redirect) = restored.and_then(|path| prefix::add_slash(&request, path)) {
             return Ok(redirect);
         }

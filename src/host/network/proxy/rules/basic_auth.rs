@@ -102,10 +102,10 @@ impl BasicAuth {
 /// The user and the password of a request.
 fn credentials(headers: &HeaderMap) -> Option<(String, Vec<u8>)> {
     let (scheme, encoded) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
-    let both = BASE64_STANDARD
-        .decode(encoded.trim())
-        .ok()
-        .filter(|_| scheme.eq_ignore_ascii_case("basic"))?;
+    if !scheme.eq_ignore_ascii_case("basic") {
+        return None;
+    }
+    let both = BASE64_STANDARD.decode(encoded.trim()).ok()?;
     let mut parts = both.splitn(2, |byte| *byte == b':').map(<[u8]>::to_vec);
     Some((
         String::from_utf8(parts.next()?).ok()?,

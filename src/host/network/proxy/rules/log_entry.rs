@@ -65,7 +65,7 @@ impl AccessEntry {
     /// Also gives the request its ID, unless a trusted proxy has.
     pub(super) fn begin(of: &Forwarding<'_>, request: &mut request::Parts) -> Self {
         let clock = &of.client.shared.rules.clock;
-        let given = request.headers.get(REQUEST_ID).filter(|_| of.client.origin.trusted);
+        let given = if of.client.origin.trusted { request.headers.get(REQUEST_ID) } else { None };
         let request_id =
             given.map_or_else(|| format!("{:016x}{:016x}", clock.random(), clock.random()), field);
         if let Ok(id) = request_id.parse() {

@@ -101,7 +101,14 @@ impl RuleInput {
         &self,
         check: &dyn Fn(&JobId, &Job) -> Option<Condition>,
     ) -> Vec<Condition> {
-        let jobs = self.state.jobs().filter(|(_, job)| !job.stopped);
-        jobs.filter_map(|(id, job)| check(id, job).filter(|_| self.is_watched(id, job))).collect()
+        let mut conditions = Vec::new();
+        for (id, job) in self.state.jobs().filter(|(_, job)| !job.stopped) {
+            if let Some(condition) = check(id, job)
+                && self.is_watched(id, job)
+            {
+                conditions.push(condition);
+            }
+        }
+        conditions
     }
 }

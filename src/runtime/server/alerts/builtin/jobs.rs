@@ -92,7 +92,10 @@ fn recent_failures(state: &State, id: &JobId, job: &Job, last: &TaskFailure) -> 
 pub(super) fn crash_loops(input: &RuleInput) -> Vec<Condition> {
     let state = &*input.state;
     input.each_job(&|id, job| {
-        let incident = job.ongoing_incident(input.now).filter(|_| is_long_running(job))?;
+        if !is_long_running(job) {
+            return None;
+        }
+        let incident = job.ongoing_incident(input.now)?;
         let (reported_at, last) = incident.last_exit()?;
         let is_in_use = job.runs_current(last.version)
             || state.alloc(last.alloc).is_some_and(|alloc| alloc.is_active());
@@ -294,7 +297,10 @@ pub(super) fn stuck_deployments(input: &RuleInput) -> Vec<Condition> {
                     && deployment.promoted_at.is_none();
                 let wanted =
                     if is_unpromoted { awaited_set_size(state, job) } else { report.wanted };
-                let wait = report.waits.filter(|_| report.ready < wanted)?;
+                if report.ready >= wanted {
+                    return None;
+                }
+                let wait = report.waits?;
                 format!("is stuck, waiting for {}", wait.what)
             }
             _ => return None,

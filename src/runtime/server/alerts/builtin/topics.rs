@@ -67,7 +67,10 @@ fn each_topic(
 ) -> Vec<Condition> {
     let found = input.state.topics().all().filter_map(|topic| {
         let id = &topic.id;
-        let what = what(topic).filter(|_| input.state.inactive_block(&id.project).is_none())?;
+        if input.state.inactive_block(&id.project).is_some() {
+            return None;
+        }
+        let what = what(topic)?;
         let subject = Condition::of_project(&id.project).with("topic", &id.to_string());
         Some(subject.describe(
             &format!("topic {id} {what}"),

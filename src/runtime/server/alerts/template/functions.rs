@@ -69,9 +69,9 @@ pub(super) fn call<'a>(name: &str, arguments: &[TemplateValue<'a>]) -> Option<Te
         ("stripPort", [Text(text)]) => Text(host(text).to_owned()),
         ("stripDomain", [Text(text)]) => {
             let host = host(text);
-            let short =
-                host.split('.').next().filter(|_| host.parse::<std::net::IpAddr>().is_err());
-            Text(text.replacen(host, short.unwrap_or(host), 1))
+            let is_address = host.parse::<std::net::IpAddr>().is_ok();
+            let short = if is_address { host } else { host.split('.').next().unwrap_or(host) };
+            Text(text.replacen(host, short, 1))
         }
         ("externalURL" | "pathPrefix", []) => Text(String::new()),
         (_, [Text(text)]) => Text(humanize(name, text.parse().ok()?)?),

@@ -109,7 +109,10 @@ impl LaggingCluster {
     /// no node would accept its packets.
     fn check_leases(&self, node: u8) {
         let has_key = self.cluster.state.tunnel(&name(node)).is_some();
-        let used = self.cluster.nodes[&node].networks.values().filter(|_| has_key);
+        if !has_key {
+            return;
+        }
+        let used = self.cluster.nodes[&node].networks.values();
         let hosts = self.cluster.state.networks().hosts();
         for (address, member) in used.flat_map(|network| &network.members) {
             let host = hosts.values().find(|host| host.block == AddressBlock::of(*address));

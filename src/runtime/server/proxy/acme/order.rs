@@ -26,9 +26,9 @@ impl AcmeWorker {
         let transport = self.transport()?;
         self.issue(host, &transport).await.map_err(|error| {
             let last = transport.last_response();
-            match last.retry_after.filter(|_| last.status >= 400) {
-                Some(pause) => OrderError::Deferred(error.to_string(), pause),
-                None => error,
+            match last.retry_after {
+                Some(pause) if last.status >= 400 => OrderError::Deferred(error.to_string(), pause),
+                _ => error,
             }
         })
     }

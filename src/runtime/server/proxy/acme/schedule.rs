@@ -46,7 +46,7 @@ impl AcmeSchedule {
         for &host in wanted.iter().filter(|host| !self.running.contains(**host)) {
             let again_at = table.failure(host).map(|failure| failure.again_at);
             let has_begun = again_at.is_some() || table.order(host).is_some();
-            if let Some(one) = table.renewable(host).filter(|_| !has_begun) {
+            if !has_begun && let Some(one) = table.renewable(host) {
                 let plan = self.plans.entry(host.clone()).or_insert_with(|| RenewalPlan::new(one));
                 if now < plan.renew_at {
                     if plan.check_at <= now {
@@ -62,12 +62,17 @@ impl AcmeSchedule {
             }
         }
         let begun = table.failures().map(|one| &one.host).chain(table.orders().map(|one| one.0));
-        let cancelled = begun.filter(|_| can_cancel).map(|host| (host, AcmeTask::Cancel));
+        let cancelled: Vec<_> = if can_cancel {
+            begun.map(|host| (host, AcmeTask::Cancel)).collect()
+        } else {
+            Vec::new()
+        };
         let expired = table
             .all()
             .filter(|one| one.origin == CertificateOrigin::Acme && one.valid_until <= now)
             .filter_map(|one| Some((one.hosts.first()?, AcmeTask::Remove)));
-        let unwanted = cancelled.chain(expired).filter(|(host, _)| !wanted.contains(host));
+        let unwanted =
+            cancelled.into_iter().chain(expired).filter(|(host, _)| !wanted.contains(host));
         let orders = due.into_iter().map(|(_, host)| (host, AcmeTask::Order));
         let mut started = Vec::new();
         for (host, task) in unwanted.chain(orders).chain(checks) {
