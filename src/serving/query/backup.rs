@@ -9,6 +9,7 @@ use crate::model::job::{JobKind, MountOptions, VolumeSource};
 use crate::model::schedule::Recurrence;
 use crate::model::time::Timestamp;
 use crate::model::volume::VolumeId;
+use crate::query::volume::copy_state;
 use crate::state::backups::BackupSource;
 use crate::state::{Job, State};
 use crate::view::backup::{
@@ -160,7 +161,7 @@ pub fn row(state: &State, plan: &BackupPlan, now: Timestamp) -> BackupRow {
             status: state
                 .volumes()
                 .get(&source.volume)
-                .map_or("", |one| state.copy_status(one, &source.copy))
+                .map_or("", |one| copy_state(state.copy_status(one, &source.copy)))
                 .to_owned(),
             last_backup_at: source.record.backup.as_ref().map(|last| Time(last.at)),
         }

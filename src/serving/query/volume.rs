@@ -8,7 +8,7 @@ use crate::model::name::JobId;
 use crate::model::volume::{VolumeId, VolumeUse, remedies};
 use crate::model::workflow::StepAction;
 use crate::query::volume_move;
-use crate::state::volumes::{CopyId, Volume, job_in_words};
+use crate::state::volumes::{CopyCondition, CopyId, Volume, job_in_words};
 use crate::state::{Job, State};
 use crate::view::time::Time;
 use crate::view::volume::{CopyRecord, JobVolume};
@@ -35,10 +35,15 @@ pub fn record(
         own.map(move |(index, _)| format!("{job}.{index}"))
     });
     let remedies = || {
-        remedies(&id.copy_name(copy.number), &copy.node, &volume.project, status != "node_removed")
+        remedies(
+            &id.copy_name(copy.number),
+            &copy.node,
+            &volume.project,
+            status != CopyCondition::NodeRemoved,
+        )
     };
     Some(CopyRecord {
-        status: status.to_owned(),
+        status: copy_state(status).to_owned(),
         disposable: known.is_disposable,
         only_copy: volume.kept_copies().map(|(id, _)| id).eq([copy]),
         replicas: replicas.take(SHOWN).collect(),
@@ -49,15 +54,28 @@ pub fn record(
             .map(|last| format!("{}.{}", last.job, last.index)),
         last_mounted_at: known.last_write.as_ref().map(|last| Time(last.at)),
         last_backup_at: known.backup.as_ref().map(|last| Time(last.at)),
-        warning: match status {
-            "missing" | "replaced" | "node_removed" => Some(
+        warning: if status.is_gone() {
+            Some(
                 from_backup(state, id, copy)
                     .map_or_else(remedies, |text| format!("{text}; or {}", remedies()))
                     + &volume_move::fallback(state, &copy.node, &id.copy(copy.number)),
-            ),
-            _ => scattered(id, volume).or_else(|| unchecked(state, id, copy)),
+            )
+        } else {
+            scattered(id, volume).or_else(|| unchecked(state, id, copy))
         },
     })
+}
+
+/// The status of a current copy in the API.
+pub(crate) fn copy_state(condition: CopyCondition) -> &'static str {
+    match condition {
+        CopyCondition::New => "new",
+        CopyCondition::Present => "present",
+        CopyCondition::Unreachable => "unreachable",
+        CopyCondition::Missing => "missing",
+        CopyCondition::NodeRemoved => "node_removed",
+        CopyCondition::Replaced => "replaced",
+    }
 }
 
 /// How a lost copy returns from its last backup.
@@ -121,7 +139,7 @@ pub(crate) fn of_job(state: &State, id: &JobId, job: &Job) -> (Vec<JobVolume>, V
         rows.extend(own.into_iter().take(SHOWN).map(|copy| JobVolume {
             name: mount.id.copy_name(copy.number),
             node: copy.node.to_string(),
-            status: state.copy_status(volume, copy).to_owned(),
+            status: copy_state(state.copy_status(volume, copy)).to_owned(),
             last_backup_at:
                 volume.copies.get(copy).and_then(|one| Some(Time(one.backup.as_ref()?.at))),
         }));

@@ -19,13 +19,40 @@ use crate::state::{Job, State};
 /// Copies in one message.
 const COPIES_LISTED: usize = 5;
 
+/// Whether the data of a copy can be used, by its record and the state of its node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum CopyCondition {
+    /// No task has used it yet.
+    New,
+    /// Its node is ready, and has it.
+    Present,
+    /// Its node is not ready. The data may still be there.
+    Unreachable,
+    /// Its node no longer has it.
+    Missing,
+    /// Its node was removed from the cluster.
+    NodeRemoved,
+    /// Its node has another volume of the same name.
+    Replaced,
+}
+
+impl CopyCondition {
+    /// Whether the data is known to be gone, so that its replicas wait for an operator.
+    pub fn is_gone(self) -> bool {
+        match self {
+            Self::Missing | Self::NodeRemoved | Self::Replaced => true,
+            Self::New | Self::Present | Self::Unreachable => false,
+        }
+    }
+}
+
 /// Why a replica can run nowhere because of a volume.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum VolumeWait {
     /// This node has to list its volumes first.
     Listing { volume: String, node: NodeName },
     /// Its copy is gone.
-    Missing { volume: String, project: ProjectName, node: NodeName, status: &'static str },
+    Missing { volume: String, project: ProjectName, node: NodeName, status: CopyCondition },
     /// It has several copies, each in words, and none is the job's.
     Choice { volume: String, copies: Vec<String>, more: usize },
     /// Its volumes are on different nodes.
@@ -59,10 +86,13 @@ impl fmt::Display for VolumeWait {
                  agent and its engine, or if it is gone for good: orch node remove {node}"
             ),
             Self::Missing { volume, project, node, status } => {
-                let remedies = remedies(volume, node, project, *status != "node_removed");
+                let remedies =
+                    remedies(volume, node, project, *status != CopyCondition::NodeRemoved);
                 match *status {
-                    "node_removed" => write!(f, "volume {volume} was on {node}, which was removed"),
-                    "replaced" => {
+                    CopyCondition::NodeRemoved => {
+                        write!(f, "volume {volume} was on {node}, which was removed")
+                    }
+                    CopyCondition::Replaced => {
                         write!(f, "volume {volume} on {node} is not the one with its data")
                     }
                     _ => write!(f, "volume {volume} is missing on {node}"),
@@ -253,9 +283,8 @@ impl State {
                     .ok_or_else(|| choice(&mount.id, volume, &copies, &replica.job.project))?,
             };
             let name = mount.id.copy_name(copy.number);
-            if let status @ ("missing" | "replaced" | "node_removed") =
-                self.copy_status(volume, copy)
-            {
+            let status = self.copy_status(volume, copy);
+            if status.is_gone() {
                 let project = replica.job.project.clone();
                 return Err(VolumeWait::Missing {
                     volume: name,
@@ -280,16 +309,16 @@ impl State {
         Ok(bound)
     }
 
-    /// The status of a copy in the API.
-    pub fn copy_status(&self, volume: &Volume, copy: &CopyId) -> &'static str {
+    /// Whether the data of a copy can be used.
+    pub fn copy_status(&self, volume: &Volume, copy: &CopyId) -> CopyCondition {
         let status = volume.copies.get(copy).map(|copy| copy.status).unwrap_or_default();
         match (self.node(&copy.node), status) {
-            (None, _) => "node_removed",
-            (_, CopyStatus::Missing) => "missing",
-            (_, CopyStatus::Replaced) => "replaced",
-            (Some(node), _) if node.state != NodeState::Ready => "unreachable",
-            (_, CopyStatus::New) => "new",
-            (_, CopyStatus::Present) => "present",
+            (None, _) => CopyCondition::NodeRemoved,
+            (_, CopyStatus::Missing) => CopyCondition::Missing,
+            (_, CopyStatus::Replaced) => CopyCondition::Replaced,
+            (Some(node), _) if node.state != NodeState::Ready => CopyCondition::Unreachable,
+            (_, CopyStatus::New) => CopyCondition::New,
+            (_, CopyStatus::Present) => CopyCondition::Present,
         }
     }
 

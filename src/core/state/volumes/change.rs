@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::MoveChange;
+use super::binding::CopyCondition;
 use super::table::{CopyId, CopyStatus, RecordOrigin, VolumeCopy};
 use crate::model::backup::CopyBackup;
 use crate::model::name::{NodeName, ProjectName};
@@ -134,7 +135,7 @@ impl State {
             _ if !volume.copies.contains_key(copy) => {
                 return Err(Rejected::not_found("volume", format!("{name} on {node}")));
             }
-            "unreachable" => format!(
+            CopyCondition::Unreachable => format!(
                 "volume {name} may still be on {node}, which is not connected; if that node is gone \
                  for good, first: orch node remove {node}"
             ),

@@ -12,7 +12,7 @@ mod recovery;
 mod replicas;
 mod table;
 
-pub use self::binding::{VolumeWait, job_in_words};
+pub use self::binding::{CopyCondition, VolumeWait, job_in_words};
 pub use self::change::{FoundVolume, VolumeChange, VolumeListing};
 pub use self::moves::{MoveChange, MoveStep};
 pub use self::table::{

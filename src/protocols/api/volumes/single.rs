@@ -25,7 +25,7 @@ use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::{EngineVolume, VolumeAction, VolumeRequest};
 use crate::server::found_volume;
 use crate::state::format::Rule;
-use crate::state::volumes::{CopyId, VolumeChange};
+use crate::state::volumes::{CopyCondition, CopyId, VolumeChange};
 use crate::view::query::WriteHeaders;
 use crate::view::volume::{
     RemoveVolume, ResetVolume, RestoreVolume, SaveVolume, VolumeReset, VolumeRestored,
@@ -386,7 +386,7 @@ pub(crate) async fn reset_volume(
     let copies: Vec<_> =
         copies.into_iter().filter(|(other, _)| *other == id).map(|(_, copy)| copy).collect();
     let volume = state.volumes().get(&id).ok_or_else(|| Problem::not_found("volume", &name))?;
-    let is_replaced = |copy: &&CopyId| state.copy_status(volume, copy) == "replaced";
+    let is_replaced = |copy: &&CopyId| state.copy_status(volume, copy) == CopyCondition::Replaced;
     let waiting = volume.users.values().filter(|user| copies.iter().any(|lost| user.has(lost)));
     let spare = volume
         .kept_copies()

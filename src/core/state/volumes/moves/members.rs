@@ -13,7 +13,7 @@ use crate::model::volume::VolumeId;
 use crate::model::volume_move::{MoveMembers, MoveOrder, VolumeMove};
 use crate::state::State;
 use crate::state::volumes::binding::Replica;
-use crate::state::volumes::{CopyId, job_in_words};
+use crate::state::volumes::{CopyCondition, CopyId, job_in_words};
 
 type ReplicaKey<'s> = (&'s JobId, u32);
 
@@ -212,9 +212,11 @@ impl State {
         };
         let why = match self.copy_status(volume, &copy) {
             _ if volume.copies[&copy].is_disposable => "is disposable, and keeps no job there",
-            "present" | "unreachable" => return Ok(()),
-            "new" => "has not been used yet",
-            _ => "has lost its data",
+            CopyCondition::Present | CopyCondition::Unreachable => return Ok(()),
+            CopyCondition::New => "has not been used yet",
+            CopyCondition::Missing | CopyCondition::NodeRemoved | CopyCondition::Replaced => {
+                "has lost its data"
+            }
         };
         Err(format!("volume {name} on {node} {why}; see: orch volume status {name}"))
     }
