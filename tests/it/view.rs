@@ -2,7 +2,7 @@
 
 use orch::model::time::Timestamp;
 use orch::view::time::Time;
-use orch::view::volume::matches_name;
+use orch::view::volume::{VolumeCopyState, matches_name};
 
 #[test]
 fn a_time_reads_as_it_is_written() {
@@ -26,5 +26,20 @@ fn a_volume_has_the_names_of_its_files() {
     }
     for name in ["bank_data", "my-shop_old_data", "my-shopdata"] {
         assert!(!matches_name(name, "my-shop", "data"), "{name}");
+    }
+}
+
+#[test]
+fn a_state_of_a_later_release_is_shown_and_written_back() {
+    for (name, expected) in [
+        ("node_removed", VolumeCopyState::NodeRemoved),
+        ("frozen", VolumeCopyState::Other("frozen".to_owned())),
+        ("", VolumeCopyState::default()),
+    ] {
+        let json = serde_json::Value::from(name);
+        let state: VolumeCopyState = serde_json::from_value(json.clone()).unwrap();
+        assert_eq!(state, expected);
+        assert_eq!(state.to_string(), name);
+        assert_eq!(serde_json::to_value(&state).unwrap(), json);
     }
 }

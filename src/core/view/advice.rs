@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
+use super::open_enum::open_enum;
 use super::project::Hours;
 use super::time::Time;
 
@@ -43,7 +44,7 @@ pub struct AdviceReport {
 pub struct AdviceRow {
     /// `too_large`, `too_small`, `throttled`, `oom_killed`, `at_limit`, `memory_growing`, `idle`,
     /// `quota_full`, `cluster_full` or `too_little_history`.
-    pub kind: String,
+    pub kind: AdviceKind,
     /// None for the cluster.
     pub project: Option<String>,
     /// None for a quota or the cluster.
@@ -68,6 +69,22 @@ pub struct AdviceRow {
     pub monthly_saving: Option<f64>,
     /// Days until the limit, quota or capacity is reached.
     pub days_left: Option<f64>,
+}
+
+open_enum! {
+    /// What a row of advice has found.
+    AdviceKind {
+        TooLarge = "too_large",
+        TooSmall = "too_small",
+        Throttled = "throttled",
+        OomKilled = "oom_killed",
+        AtLimit = "at_limit",
+        MemoryGrowing = "memory_growing",
+        Idle = "idle",
+        QuotaFull = "quota_full",
+        ClusterFull = "cluster_full",
+        TooLittleHistory = "too_little_history",
+    }
 }
 
 /// The advised change of one job.

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use crate::model::alert::{Alert, SEVERITY, format_labels};
+use crate::open_enum::open_enum;
 use crate::query::ConsistencyChoice;
 use crate::time::Time;
 
@@ -19,7 +20,7 @@ pub struct AlertRow {
     /// Identifies it within its project.
     pub fingerprint: String,
     /// `pending` or `firing`; in a test also `resolved`.
-    pub state: String,
+    pub state: AlertState,
     /// The label `severity`.
     pub severity: String,
     /// The annotation `summary`, `description` or `message`, or else its labels.
@@ -53,7 +54,11 @@ impl From<&Alert> for AlertRow {
             name: alert.name().to_owned(),
             project: alert.id.project.as_ref().map(ToString::to_string),
             fingerprint: format!("{:016x}", alert.id.fingerprint),
-            state: alert.state().to_owned(),
+            state: if alert.firing_since.is_some() {
+                AlertState::Firing
+            } else {
+                AlertState::Pending
+            },
             severity: alert.label(SEVERITY).to_owned(),
             summary: summary
                 .map_or_else(|| format_labels(&alert.labels), |text| text.trim().to_owned()),
@@ -67,6 +72,17 @@ impl From<&Alert> for AlertRow {
             silence: None,
             suppressed: String::new(),
         }
+    }
+}
+
+open_enum! {
+    /// The state of an alert.
+    AlertState {
+        /// Its condition holds, but not yet for long enough.
+        Pending = "pending",
+        Firing = "firing",
+        /// It has ended. Only a test of rules reports this.
+        Resolved = "resolved",
     }
 }
 
@@ -99,13 +115,28 @@ pub struct AlertRuleRow {
     /// The labels that it sets.
     pub labels: BTreeMap<String, String>,
     /// `inactive`, `pending`, `firing`, `recording` or `disabled`.
-    pub state: String,
+    pub state: AlertRuleState,
     /// `ok`, `err`, or `unknown` before its first evaluation.
     pub health: String,
     /// Why it fails; empty if it does not.
     pub last_error: String,
     /// Number of its pending and firing alerts.
     pub alerts: u64,
+}
+
+open_enum! {
+    /// The state of an alert rule or a recording rule.
+    AlertRuleState {
+        /// It has no alerts.
+        Inactive = "inactive",
+        /// It has alerts, and none of them fires.
+        Pending = "pending",
+        Firing = "firing",
+        /// It is a recording rule.
+        Recording = "recording",
+        /// It is a built-in rule that is switched off.
+        Disabled = "disabled",
+    }
 }
 
 /// A rule file that was stored or tested.

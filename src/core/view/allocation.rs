@@ -7,6 +7,8 @@ use utoipa::ToSchema;
 
 use super::Resources;
 use super::time::Time;
+use crate::model::allocation::{AllocStatus, TaskPhase};
+use crate::open_enum::open_enum;
 
 /// An allocation, or an unplaced replica (without ID and node).
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
@@ -27,7 +29,7 @@ pub struct AllocationRow {
     /// The version of the job.
     pub version: u64,
     /// `pending`, `starting`, `running`, `stopping`, `stopped`, `complete`, `failed`, `lost`.
-    pub state: String,
+    pub state: AllocationState,
     /// `healthy`, `unhealthy` or `unknown`.
     pub health: String,
     /// Whether it receives traffic.
@@ -71,6 +73,35 @@ pub struct AllocationRow {
     pub reason_code: Option<String>,
 }
 
+open_enum! {
+    /// The state of an allocation.
+    AllocationState {
+        Pending = "pending",
+        Starting = "starting",
+        Running = "running",
+        /// It has the order to stop, and has not ended yet.
+        Stopping = "stopping",
+        Stopped = "stopped",
+        Complete = "complete",
+        Failed = "failed",
+        Lost = "lost",
+    }
+}
+
+impl From<AllocStatus> for AllocationState {
+    fn from(status: AllocStatus) -> Self {
+        match status {
+            AllocStatus::Pending => Self::Pending,
+            AllocStatus::Starting => Self::Starting,
+            AllocStatus::Running => Self::Running,
+            AllocStatus::Stopped => Self::Stopped,
+            AllocStatus::Complete => Self::Complete,
+            AllocStatus::Failed => Self::Failed,
+            AllocStatus::Lost => Self::Lost,
+        }
+    }
+}
+
 /// The details of an allocation.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct AllocationStatus {
@@ -105,7 +136,7 @@ pub struct TaskRow {
     /// Its name in the job.
     pub task: String,
     /// `pending`, `pulling`, `starting`, `running`, `waiting`, `ended`.
-    pub state: String,
+    pub state: TaskRowState,
     /// The container ID, or `pid:N` for a process.
     pub container_id: Option<String>,
     /// The last start.
@@ -124,19 +155,54 @@ pub struct TaskRow {
     pub output_tail: String,
 }
 
+open_enum! {
+    /// The state of one task of an allocation.
+    TaskRowState {
+        Pending = "pending",
+        Pulling = "pulling",
+        Starting = "starting",
+        Running = "running",
+        Waiting = "waiting",
+        Ended = "ended",
+    }
+}
+
+impl From<TaskPhase> for TaskRowState {
+    fn from(phase: TaskPhase) -> Self {
+        match phase {
+            TaskPhase::Pending => Self::Pending,
+            TaskPhase::Pulling => Self::Pulling,
+            TaskPhase::Starting => Self::Starting,
+            TaskPhase::Running => Self::Running,
+            TaskPhase::Waiting => Self::Waiting,
+            TaskPhase::Ended => Self::Ended,
+        }
+    }
+}
+
 /// The latest result of a check.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CheckRow {
     /// The task.
     pub task: String,
     /// `health` (restarts the task when it fails) or `readiness` (stops traffic while it fails).
-    pub kind: String,
+    pub kind: CheckRowKind,
     /// Whether it passes.
     pub passing: bool,
     /// The result, for example `GET /health answered 503`; may be empty when it passes.
     pub message: String,
     /// Since when it has this result.
     pub since: Time,
+}
+
+open_enum! {
+    /// The kind of a check of a task.
+    CheckRowKind {
+        /// The task is restarted when it fails.
+        Health = "health",
+        /// The task receives no traffic while it fails.
+        Readiness = "readiness",
+    }
 }
 
 /// An entry in the history of an allocation.

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::{IntoParams, ToSchema};
 
+use super::open_enum::open_enum;
 use super::time::Time;
 
 /// A row of a server's audit log.
@@ -22,7 +23,7 @@ pub struct AuditRow {
     /// beginning of each file, `torn` after a row that was being written when the server was killed,
     /// `lost` after rows that could not be written or were cut off, `altered` after another program
     /// has moved, removed or changed a file.
-    pub kind: String,
+    pub kind: AuditRowKind,
     /// The name of the API token, `everybody`, or the member, for example `agent n1`; absent if no
     /// valid token or certificate was shown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -78,6 +79,24 @@ impl AuditRow {
         let mut pairs = Vec::new();
         self.details.iter().for_each(|(name, value)| flatten(name, value, &mut pairs));
         pairs
+    }
+}
+
+open_enum! {
+    /// What a row of the audit log records.
+    AuditRowKind {
+        /// A request of an API.
+        Request = "request",
+        /// A call of a member over gRPC.
+        Call = "call",
+        /// The beginning of a file.
+        File = "file",
+        /// The row before it was being written when the server was killed.
+        Torn = "torn",
+        /// Rows could not be written, or were cut off.
+        Lost = "lost",
+        /// Another program has moved, removed or changed a file.
+        Altered = "altered",
     }
 }
 

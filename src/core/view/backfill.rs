@@ -6,6 +6,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;
 
+use crate::open_enum::open_enum;
+
 /// Starts a backfill.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
@@ -34,7 +36,7 @@ pub struct BackfillStatus {
     /// Its number among those of its workflow, from 1.
     pub number: u32,
     /// `running`, `succeeded`, `failed` or `cancelled`.
-    pub state: String,
+    pub state: BackfillState,
     /// Its state and progress as a sentence.
     pub message: String,
     /// The number of its times.
@@ -45,4 +47,14 @@ pub struct BackfillStatus {
     pub failed: u32,
     /// The first 100 of the latter.
     pub failed_times: Vec<String>,
+}
+
+open_enum! {
+    /// The state of a backfill.
+    BackfillState {
+        Running = "running",
+        Succeeded = "succeeded",
+        Failed = "failed",
+        Cancelled = "cancelled",
+    }
 }

@@ -6,7 +6,9 @@ use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use crate::model::backup::BackupSnapshot;
+use crate::open_enum::open_enum;
 use crate::time::Time;
+use crate::volume::VolumeCopyState;
 
 /// The settings of a backup. Those that are left out get their defaults.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -70,7 +72,7 @@ pub struct BackupRow {
     /// Its schedule, in words.
     pub schedule: String,
     /// `running`, `paused`, `failed`, `late`, `succeeded`, or `pending` before its first run.
-    pub status: String,
+    pub status: BackupState,
     /// What is wrong; may be empty.
     pub message: String,
     /// The start of its last successful run.
@@ -85,13 +87,27 @@ pub struct BackupRow {
     pub warnings: Vec<String>,
 }
 
+open_enum! {
+    /// The state of a backup.
+    BackupState {
+        /// It has not run yet.
+        Pending = "pending",
+        Running = "running",
+        Paused = "paused",
+        Failed = "failed",
+        /// A run is overdue.
+        Late = "late",
+        Succeeded = "succeeded",
+    }
+}
+
 /// A run of a backup.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BackupRunRow {
     /// Its ID.
     pub id: u64,
     /// `running`, `succeeded` or `failed`.
-    pub status: String,
+    pub status: BackupRunState,
     /// Its start.
     pub started_at: Time,
     /// Its end.
@@ -110,6 +126,15 @@ pub struct BackupRunRow {
     pub warning: Option<String>,
 }
 
+open_enum! {
+    /// The state of one run of a backup.
+    BackupRunState {
+        Running = "running",
+        Succeeded = "succeeded",
+        Failed = "failed",
+    }
+}
+
 /// The copy of a volume that a backup saves.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BackupVolumeRow {
@@ -122,7 +147,7 @@ pub struct BackupVolumeRow {
     /// That backup, if it is another.
     pub saved_by: Option<String>,
     /// As in the list of volumes.
-    pub status: String,
+    pub status: VolumeCopyState,
 }
 
 /// The outcome of a write.

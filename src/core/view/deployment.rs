@@ -6,6 +6,8 @@ use utoipa::ToSchema;
 use super::checks::DeploymentSteps;
 use super::job::Failure;
 use super::time::Time;
+use crate::model::deployment::DeploymentStatus;
+use crate::open_enum::open_enum;
 
 /// The change of a service or system job from one version to the next.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -24,7 +26,7 @@ pub struct DeploymentRow {
     /// `rolling`, `canary` or `blue-green`.
     pub strategy: String,
     /// `running`, `paused`, `successful`, `failed` or `superseded`.
-    pub status: String,
+    pub status: DeploymentState,
     /// Why it is in this status; may be empty.
     pub reason: String,
     /// A stable code for `reason`, if it has one.
@@ -61,6 +63,29 @@ pub struct DeploymentRow {
     pub started_at: Time,
     /// The last change of its status.
     pub changed_at: Time,
+}
+
+open_enum! {
+    /// The state of a deployment.
+    DeploymentState {
+        Running = "running",
+        Paused = "paused",
+        Successful = "successful",
+        Failed = "failed",
+        Superseded = "superseded",
+    }
+}
+
+impl From<DeploymentStatus> for DeploymentState {
+    fn from(status: DeploymentStatus) -> Self {
+        match status {
+            DeploymentStatus::Running => Self::Running,
+            DeploymentStatus::Paused => Self::Paused,
+            DeploymentStatus::Successful => Self::Successful,
+            DeploymentStatus::Failed => Self::Failed,
+            DeploymentStatus::Superseded => Self::Superseded,
+        }
+    }
 }
 
 /// The progress of a deployment, in replicas.

@@ -4,6 +4,9 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::time::Time;
+use crate::model::allocation::AllocStatus;
+use crate::model::node::NodeState;
+use crate::open_enum::open_enum;
 
 /// A change in the cluster. Which fields are present depends on `kind`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -14,7 +17,7 @@ pub struct EventRow {
     pub at: Time,
     /// `job`, `deployment`, `allocation`, `run`, `node`, `variable`, `secret`, `project`, `policy`,
     /// `access`, `alert`, `anomaly`, `pool`, `source`, `volume`, `backup`, `time` or `restored`.
-    pub kind: String,
+    pub kind: EventRowKind,
     /// Jobs: `created`, `updated`, `scaled`, `stopped`, `completed`, `failed`, `purged`,
     /// `reverted`, `rolled back`, `restarted`, `configured`. Deployments: `started`, `step`,
     /// `promoted`, `paused`,
@@ -58,7 +61,7 @@ pub struct EventRow {
     pub node: Option<String>,
     /// The new state of an allocation or node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub state: Option<String>,
+    pub state: Option<EventState>,
     /// The new health of an allocation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub health: Option<String>,
@@ -84,12 +87,80 @@ impl EventRow {
             if project == "default" { name.to_owned() } else { format!("{project}/{name}") }
         };
         match (&self.job, self.replica, &self.path, &self.node) {
-            _ if self.kind == "project" => format!("project {project}"),
+            _ if self.kind == EventRowKind::Project => format!("project {project}"),
             (Some(job), Some(index), ..) => format!("{}.{index}", named(job)),
             (.., Some(name), _) => format!("{} {}", self.kind, named(name)),
             (Some(job), ..) => named(job),
             (.., Some(node)) => format!("node {node}"),
             _ => "cluster".to_owned(),
+        }
+    }
+}
+
+open_enum! {
+    /// What an event is about.
+    EventRowKind {
+        Job = "job",
+        Deployment = "deployment",
+        Allocation = "allocation",
+        Run = "run",
+        Node = "node",
+        Variable = "variable",
+        Secret = "secret",
+        Project = "project",
+        Policy = "policy",
+        Access = "access",
+        Alert = "alert",
+        Anomaly = "anomaly",
+        Pool = "pool",
+        Source = "source",
+        Volume = "volume",
+        Backup = "backup",
+        /// A deployment of Marathon's API.
+        Marathon = "marathon",
+        /// Cluster time was set.
+        Time = "time",
+        /// The state was restored from a snapshot.
+        Restored = "restored",
+    }
+}
+
+open_enum! {
+    /// The state that an event reports for an allocation or a node.
+    EventState {
+        Pending = "pending",
+        Starting = "starting",
+        Running = "running",
+        Stopping = "stopping",
+        Stopped = "stopped",
+        Complete = "complete",
+        Failed = "failed",
+        Lost = "lost",
+        Ready = "ready",
+        Left = "left",
+    }
+}
+
+impl From<AllocStatus> for EventState {
+    fn from(status: AllocStatus) -> Self {
+        match status {
+            AllocStatus::Pending => Self::Pending,
+            AllocStatus::Starting => Self::Starting,
+            AllocStatus::Running => Self::Running,
+            AllocStatus::Stopped => Self::Stopped,
+            AllocStatus::Complete => Self::Complete,
+            AllocStatus::Failed => Self::Failed,
+            AllocStatus::Lost => Self::Lost,
+        }
+    }
+}
+
+impl From<NodeState> for EventState {
+    fn from(state: NodeState) -> Self {
+        match state {
+            NodeState::Ready => Self::Ready,
+            NodeState::Lost => Self::Lost,
+            NodeState::Left => Self::Left,
         }
     }
 }

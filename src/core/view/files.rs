@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use super::open_enum::open_enum;
 use super::time::Time;
 
 /// A file, directory or link of a task.
@@ -11,7 +12,7 @@ pub struct FileStatus {
     /// The last part of its path.
     pub name: String,
     /// `file`, `directory`, `link` or `other`.
-    pub kind: String,
+    pub kind: FileKind,
     /// Whether it is a directory, or a link to one.
     pub directory: bool,
     /// Its size in bytes.
@@ -23,4 +24,16 @@ pub struct FileStatus {
     /// The target of a link; empty otherwise.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub link_target: String,
+}
+
+open_enum! {
+    /// The type of a file in a task.
+    FileKind {
+        File = "file",
+        Directory = "directory",
+        /// A symbolic link.
+        Link = "link",
+        /// Any other type, for example a socket or a device.
+        Special = "other",
+    }
 }

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use super::open_enum::open_enum;
 use super::time::Time;
 
 /// The Mesos framework that launches the tasks of a job.
@@ -13,7 +14,7 @@ pub struct FrameworkStatus {
     /// The name that it has subscribed with.
     pub name: String,
     /// `connected`, `disconnected` or `removed`.
-    pub state: String,
+    pub state: FrameworkState,
     /// When it entered that state.
     pub since: Time,
     /// When its tasks are stopped unless it subscribes again; only while it is disconnected.
@@ -21,4 +22,13 @@ pub struct FrameworkStatus {
     pub teardown_at: Option<Time>,
     /// Ended tasks whose last status update it has not acknowledged.
     pub unacknowledged: u32,
+}
+
+open_enum! {
+    /// The state of the connection of a Mesos framework.
+    FrameworkState {
+        Connected = "connected",
+        Disconnected = "disconnected",
+        Removed = "removed",
+    }
 }

@@ -4,12 +4,13 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;
 
-use super::allocation::AllocationRow;
+use super::allocation::{AllocationRow, AllocationState};
 use super::anomaly::AnomalyRow;
 use super::autoscale::AutoscaleStatus;
-use super::deployment::DeploymentRow;
+use super::deployment::{DeploymentRow, DeploymentState};
 use super::framework::FrameworkStatus;
 use super::incident::IncidentRow;
+use super::open_enum::open_enum;
 use super::run::{RunRow, ScheduleRow};
 use super::source::{CommitRow, JobSource};
 use super::time::Time;
@@ -32,7 +33,7 @@ pub struct JobRow {
     /// `stopping`, `stopped`. Workflows: `running` while a run has not ended, then `failed` or `waiting`
     /// by how the last one has ended; `stopped`. Frameworks: `running` while connected, `degraded`
     /// while disconnected, `stopping`, `stopped`.
-    pub state: String,
+    pub state: JobState,
     /// Desired replicas; for a system job, the number of suitable nodes; for a workflow, the number of
     /// runs that have not ended; for a framework, that of such tasks.
     pub desired: u32,
@@ -61,6 +62,22 @@ pub struct JobRow {
     pub created_at: Time,
     /// The last change by a user.
     pub changed_at: Time,
+}
+
+open_enum! {
+    /// The state of a job. Which states occur depends on the type of the job.
+    JobState {
+        Pending = "pending",
+        Starting = "starting",
+        Updating = "updating",
+        Running = "running",
+        Degraded = "degraded",
+        Waiting = "waiting",
+        Complete = "complete",
+        Failed = "failed",
+        Stopping = "stopping",
+        Stopped = "stopped",
+    }
 }
 
 /// The status of a job.
@@ -221,7 +238,7 @@ pub struct Failure {
     /// The task.
     pub task: String,
     /// The state of the allocation.
-    pub state: String,
+    pub state: AllocationState,
     /// The last error.
     pub error: String,
     /// The exit code of the last run; 128 + N for signal N.
@@ -324,7 +341,7 @@ pub struct VersionDeployment {
     /// For example `d17`.
     pub id: String,
     /// `running`, `paused`, `successful`, `failed` or `superseded`.
-    pub status: String,
+    pub status: DeploymentState,
     /// The reason for the status; may be empty.
     pub reason: String,
 }

@@ -1,12 +1,14 @@
 //! The JSON types of the API. Field names are stable.
 //!
 //! Shared by servers and clients, so every type can be serialized and deserialized. Requests refuse
-//! unknown fields; responses may gain new ones. Start at `job` and `allocation`.
+//! unknown fields; responses may gain new ones, and their states and kinds new values (`open_enum`).
+//! Start at `job` and `allocation`.
 
 use orch_jobfile as jobfile;
 use orch_model as model;
 
 pub mod limits;
+mod open_enum;
 pub mod access;
 pub mod access_log;
 pub mod adopt;

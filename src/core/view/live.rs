@@ -9,14 +9,15 @@ use serde_json::Value;
 use utoipa::{IntoParams, ToSchema};
 
 use super::Resources;
-use super::allocation::AllocationRow;
+use super::allocation::{AllocationRow, AllocationState};
 use super::deployment::DeploymentRow;
 use super::endpoint::Endpoint;
 use super::incident::IncidentRow;
 use super::job::{JobRow, JobStatus};
 use super::map::MapConnection;
 use super::next_step::NextStep;
-use super::node::{NodeRow, NodeStatus};
+use super::node::{NodeRow, NodeRowState, NodeStatus};
+use super::open_enum::open_enum;
 use super::project::{ProjectRow, ProjectStatus};
 use super::run::{CellRow, RunRow, RunStatus, ScheduleRow, StepRow};
 use super::server::ServerRow;
@@ -140,7 +141,7 @@ pub struct Overview {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Attention {
     /// `job`, `run`, `node`, `server` or `zookeeper`.
-    pub kind: String,
+    pub kind: AttentionKind,
     /// Its project, if it is a job or a run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub project: Option<String>,
@@ -153,6 +154,17 @@ pub struct Attention {
     /// What to do.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next_step: Option<NextStep>,
+}
+
+open_enum! {
+    /// The kind of object that needs attention.
+    AttentionKind {
+        Job = "job",
+        Run = "run",
+        Node = "node",
+        Server = "server",
+        Zookeeper = "zookeeper",
+    }
 }
 
 /// The capacity of the cluster.
@@ -259,7 +271,7 @@ pub struct MapView {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct MapHost {
     /// Its state.
-    pub state: String,
+    pub state: NodeRowState,
     /// Thousandths of a core.
     pub cpu_milli: u64,
     /// Bytes.
@@ -279,7 +291,7 @@ pub struct MapDot {
     /// The version of the job.
     pub version: u64,
     /// Its state, as in the list of allocations.
-    pub state: String,
+    pub state: AllocationState,
     /// Whether it receives traffic.
     pub ready: bool,
     /// What it uses; absent before it is measured.

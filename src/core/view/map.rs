@@ -3,6 +3,8 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use super::allocation::AllocationState;
+use super::node::NodeRowState;
 use super::time::Time;
 
 /// The nodes, replicas and connections at one point in time.
@@ -27,7 +29,7 @@ pub struct MapNode {
     /// Its name.
     pub name: String,
     /// Its state, as in the list of nodes.
-    pub state: String,
+    pub state: NodeRowState,
 }
 
 /// A replica.
@@ -46,7 +48,7 @@ pub struct MapReplica {
     /// The version of the job.
     pub version: u64,
     /// Its state, as in the list of allocations.
-    pub state: String,
+    pub state: AllocationState,
 }
 
 /// The connections from the replicas of a job to one destination.

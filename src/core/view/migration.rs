@@ -1,7 +1,7 @@
 //! What an operator can do about a migration from ZooKeeper.
 
 use super::time::age;
-use super::zk::{ZkClients, ZkImportRow};
+use super::zk::{MigrationPhase, ZkClients, ZkImportRow};
 use crate::limits::ZK_CUTOVER_LAG_MAX;
 use crate::model::time::Millis;
 
@@ -28,7 +28,10 @@ pub fn digests_are_useless(row: &ZkImportRow) -> bool {
 /// Whether a migration that should follow its ensemble receives nothing from it.
 pub fn has_no_contact(row: &ZkImportRow) -> bool {
     row.live
-        && matches!(row.phase.as_str(), "copying" | "catching_up" | "following")
+        && matches!(
+            row.phase,
+            MigrationPhase::Copying | MigrationPhase::CatchingUp | MigrationPhase::Following
+        )
         && row.heard_ms_ago.is_some_and(|ms| ms > SILENCE_MAX.0)
 }
 
@@ -46,14 +49,14 @@ pub fn reconnected(clients: &ZkClients) -> String {
 pub fn problem(row: &ZkImportRow) -> Option<String> {
     // The last contact was the cutover.
     let is_recent = row.heard_ms_ago.is_none_or(|ms| ms < EXPIRY_ALERT.0);
-    match (row.phase.as_str(), &row.clients) {
-        ("stopped", _) => Some(format!("stopped: {}", row.reason)),
-        ("cut_over", Some(clients))
+    match (&row.phase, &row.clients) {
+        (MigrationPhase::Stopped, _) => Some(format!("stopped: {}", row.reason)),
+        (MigrationPhase::CutOver, Some(clients))
             if clients.waiting > 0 || (clients.expired > 0 && is_recent) =>
         {
             Some(reconnected(clients))
         }
-        ("rolled_back", _) => {
+        (MigrationPhase::RolledBack, _) => {
             Some("rolled back; orch keeps its copy until the migration is aborted".to_owned())
         }
         _ if has_no_contact(row) => Some(format!(
@@ -67,10 +70,12 @@ pub fn problem(row: &ZkImportRow) -> Option<String> {
 /// The operator's next step.
 pub fn next(row: &ZkImportRow) -> String {
     let name = &row.name;
-    match row.phase.as_str() {
-        "copying" if row.live && row.next_chunk == 0 => "wait: orch's servers are joining the \
+    match row.phase {
+        MigrationPhase::Copying if row.live && row.next_chunk == 0 => {
+            "wait: orch's servers are joining the \
              ensemble; if this takes long, look for the reason in their logs"
-            .to_owned(),
+                .to_owned()
+        }
         _ if has_no_contact(row) => {
             format!(
                 "wait: no contact with the ensemble for {}. Check that its servers run and that \
@@ -79,44 +84,56 @@ pub fn next(row: &ZkImportRow) -> String {
                 silence(row)
             )
         }
-        "copying" if row.live => "wait: copying the znodes".to_owned(),
-        "copying" => "run the same orch zk import again; it resumes the copy".to_owned(),
-        "catching_up" | "following" if !row.live => format!(
+        MigrationPhase::Copying if row.live => "wait: copying the znodes".to_owned(),
+        MigrationPhase::Copying => {
+            "run the same orch zk import again; it resumes the copy".to_owned()
+        }
+        MigrationPhase::CatchingUp | MigrationPhase::Following if !row.live => format!(
             "run the same orch zk import again; it resumes the copy. Or: \
              orch zk migrate abort {name}"
         ),
-        "catching_up" => "wait: applying what was written during the copy".to_owned(),
-        "following" if row.unverified_since.is_some() && !digests_are_useless(row) => {
+        MigrationPhase::CatchingUp => "wait: applying what was written during the copy".to_owned(),
+        MigrationPhase::Following
+            if row.unverified_since.is_some() && !digests_are_useless(row) =>
+        {
             "wait: the copy is being verified against the ensemble".to_owned()
         }
-        "following" if row.lag_transactions.is_none_or(|lag| lag > ZK_CUTOVER_LAG_MAX) => {
+        MigrationPhase::Following
+            if row.lag_transactions.is_none_or(|lag| lag > ZK_CUTOVER_LAG_MAX) =>
+        {
             "wait: the copy is too far behind the ensemble".to_owned()
         }
-        "following" => format!("when you are ready: {CUTOVER} {name}"),
-        "stopped" => format!(
+        MigrationPhase::Following => format!("when you are ready: {CUTOVER} {name}"),
+        MigrationPhase::Stopped => format!(
             "solve the reported problem, then copy everything again: \
              orch zk migrate start {name} {} --again, or: orch zk migrate abort {name}",
             row.source
         ),
-        "cut_over" if row.clients.as_ref().is_some_and(|clients| clients.waiting > 0) => {
+        MigrationPhase::CutOver
+            if row.clients.as_ref().is_some_and(|clients| clients.waiting > 0) =>
+        {
             "idle clients arrive within half their session timeout; give those that stay missing \
              orch's addresses, and restart them. All of them: orch zk sessions --waiting"
                 .to_owned()
         }
-        "cut_over" if row.clients.as_ref().is_some_and(|clients| clients.expired > 0) => format!(
-            "give the clients of the expired sessions orch's addresses, and restart them; then: \
+        MigrationPhase::CutOver
+            if row.clients.as_ref().is_some_and(|clients| clients.expired > 0) =>
+        {
+            format!(
+                "give the clients of the expired sessions orch's addresses, and restart them; then: \
              orch zk migrate finish {name}, or: orch zk migrate rollback {name} --to DIR"
-        ),
-        "cut_over" => format!(
+            )
+        }
+        MigrationPhase::CutOver => format!(
             "check the clients, then: orch zk migrate finish {name}, or: \
              orch zk migrate rollback {name} --to DIR"
         ),
-        "rolled_back" => format!(
+        MigrationPhase::RolledBack => format!(
             "if the rollback failed, run it again with another --to; otherwise start the ensemble \
              on the files that it wrote, then delete orch's copy with: \
              orch zk migrate abort {name} (orch stays closed to ZooKeeper clients)"
         ),
-        "aborted" | "finished" if row.keeps_closed => format!(
+        MigrationPhase::Aborted | MigrationPhase::Finished if row.keeps_closed => format!(
             "nothing: the migration is over. orch stays closed to ZooKeeper clients until another \
              migration is cut over, or until: orch zk migrate abort {name} --open"
         ),

@@ -4,9 +4,10 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::allocation::AllocationRow;
-use super::deployment::DeploymentRow;
-use super::job::JobStatus;
+use super::deployment::{DeploymentRow, DeploymentState};
+use super::job::{JobState, JobStatus};
 use crate::model::reason::legacy;
+use crate::volume::VolumeCopyState;
 
 /// A suggested command.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -22,8 +23,8 @@ pub struct NextStep {
 pub fn relevant_deployments(deployments: &[DeploymentRow]) -> Vec<&DeploymentRow> {
     let Some(newest) = deployments.first() else { return Vec::new() };
     let back = deployments.iter().find(|known| Some(&known.id) == newest.reverts.as_ref());
-    match newest.status.as_str() {
-        "successful" | "superseded" if back.is_none() => Vec::new(),
+    match newest.status {
+        DeploymentState::Successful | DeploymentState::Superseded if back.is_none() => Vec::new(),
         _ => std::iter::once(newest).chain(back).collect(),
     }
 }
@@ -36,13 +37,14 @@ pub fn next_steps(status: &JobStatus, name: &str) -> Vec<NextStep> {
         steps.push(NextStep { command, why: why.to_owned() });
     };
     let newest = status.deployments.first();
-    let under_way = newest.filter(|known| matches!(known.status.as_str(), "running" | "paused"));
+    let under_way = newest
+        .filter(|known| matches!(known.status, DeploymentState::Running | DeploymentState::Paused));
     if newest.and_then(|known| known.steps.as_ref()).is_some_and(|steps| steps.needs_resume) {
         add(format!("orch deploy resume {name}"), "continue with the next step");
     } else if newest.is_some_and(|known| known.needs_promotion) {
         add(format!("orch deploy promote {name}"), "complete the deployment");
     }
-    if under_way.is_some_and(|known| known.status == "paused") {
+    if under_way.is_some_and(|known| known.status == DeploymentState::Paused) {
         add(format!("orch deploy resume {name}"), "continue the deployment");
     }
     let crashed = status.failures.iter().find(|failure| failure.exit_code.is_some());
@@ -96,7 +98,7 @@ pub fn next_steps(status: &JobStatus, name: &str) -> Vec<NextStep> {
     if under_way.is_some_and(|known| known.from.is_some() && known.reverts.is_none()) {
         add(format!("orch deploy abort {name}"), "revert to the last healthy version");
     }
-    let failed = newest.is_some_and(|known| known.status == "failed");
+    let failed = newest.is_some_and(|known| known.status == DeploymentState::Failed);
     if failed && newest.is_some_and(|known| known.from.is_some()) {
         add(format!("orch rollback {name}"), "roll back to the last healthy version");
     }
@@ -111,10 +113,12 @@ pub fn next_steps(status: &JobStatus, name: &str) -> Vec<NextStep> {
         add(format!("orch history {name}"), "show what each version changed");
     }
     let gave_up = status.allocations.iter().any(|copy| copy.gave_up);
-    if row.state == "stopped" {
+    if row.state == JobState::Stopped {
         add(format!("orch start {name}"), "start it again");
-    } else if let Some(volume) =
-        status.volumes.iter().find(|one| matches!(&*one.status, "missing" | "replaced"))
+    } else if let Some(volume) = status
+        .volumes
+        .iter()
+        .find(|one| matches!(one.status, VolumeCopyState::Missing | VolumeCopyState::Replaced))
     {
         add(format!("orch volume status {} -p {}", volume.name, row.project), "show its copies");
     } else if gave_up {

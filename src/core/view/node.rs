@@ -8,6 +8,8 @@ use utoipa::ToSchema;
 use super::Resources;
 use super::allocation::AllocationRow;
 use super::time::Time;
+use crate::model::node::NodeState;
+use crate::open_enum::open_enum;
 
 /// A node in a list.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
@@ -17,7 +19,7 @@ pub struct NodeRow {
     /// The ID of its agent's data directory, as 16 hexadecimal digits.
     pub id: String,
     /// `ready`, `probation`, `degraded` (its host has a fault), `draining`, `suspect` (heartbeats are missing), `lost` or `left`.
-    pub state: String,
+    pub state: NodeRowState,
     /// The reason for the state; empty when ready.
     pub reason: String,
     /// A stable code for `reason`, if it has one.
@@ -51,6 +53,31 @@ pub struct NodeRow {
     /// When its agent last sent a heartbeat; absent if unknown, for example after a leader change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_heard: Option<Time>,
+}
+
+open_enum! {
+    /// The state of a node.
+    NodeRowState {
+        Ready = "ready",
+        Probation = "probation",
+        /// Its host has a fault.
+        Degraded = "degraded",
+        Draining = "draining",
+        /// Heartbeats are missing, but it is not lost yet.
+        Suspect = "suspect",
+        Lost = "lost",
+        Left = "left",
+    }
+}
+
+impl From<NodeState> for NodeRowState {
+    fn from(state: NodeState) -> Self {
+        match state {
+            NodeState::Ready => Self::Ready,
+            NodeState::Lost => Self::Lost,
+            NodeState::Left => Self::Left,
+        }
+    }
 }
 
 /// The details of a node.

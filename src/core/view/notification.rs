@@ -6,7 +6,9 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
+use super::open_enum::open_enum;
 use super::time::Time;
+use crate::model::notification::ReceiverKind;
 
 /// The owner of a receiver or a silence.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
@@ -23,7 +25,7 @@ pub struct NotificationOwner {
 pub struct ReceiverDestination {
     /// `webhook`, `pagerduty`, `slack`, `email`, `alertmanager` or `heartbeat`.
     #[serde(rename = "type")]
-    pub kind: String,
+    pub kind: ReceiverType,
     /// The URL, for all types but `email` [default for `pagerduty`: its Events API].
     pub url: String,
     /// The recipients of mail.
@@ -61,6 +63,31 @@ impl fmt::Debug for ReceiverDestination {
     }
 }
 
+open_enum! {
+    /// The type of a receiver of notifications.
+    ReceiverType {
+        Webhook = "webhook",
+        PagerDuty = "pagerduty",
+        Slack = "slack",
+        Email = "email",
+        Alertmanager = "alertmanager",
+        Heartbeat = "heartbeat",
+    }
+}
+
+impl From<ReceiverKind> for ReceiverType {
+    fn from(kind: ReceiverKind) -> Self {
+        match kind {
+            ReceiverKind::Webhook => Self::Webhook,
+            ReceiverKind::PagerDuty => Self::PagerDuty,
+            ReceiverKind::Slack => Self::Slack,
+            ReceiverKind::Email => Self::Email,
+            ReceiverKind::Alertmanager => Self::Alertmanager,
+            ReceiverKind::Heartbeat => Self::Heartbeat,
+        }
+    }
+}
+
 /// The settings of a receiver.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
@@ -93,9 +120,9 @@ pub struct ReceiverRow {
     pub name: String,
     /// `webhook`, `pagerduty`, `slack`, `email`, `alertmanager` or `heartbeat`.
     #[serde(rename = "type")]
-    pub kind: String,
+    pub kind: ReceiverType,
     /// `unused`, `healthy` or `failing`.
-    pub state: String,
+    pub state: ReceiverState,
     /// It gets only alerts with all of these labels.
     pub matchers: BTreeMap<String, String>,
     /// Further conditions in Alertmanager's syntax, for example `severity=~"page|critical"`.
@@ -119,6 +146,16 @@ pub struct ReceiverRow {
     pub failed_at: Option<Time>,
     /// Why it is failing.
     pub error: Option<String>,
+}
+
+open_enum! {
+    /// Whether notifications reach a receiver.
+    ReceiverState {
+        /// Nothing was delivered to it yet.
+        Unused = "unused",
+        Healthy = "healthy",
+        Failing = "failing",
+    }
 }
 
 /// A new silence.

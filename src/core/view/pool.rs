@@ -3,6 +3,8 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::open_enum::open_enum;
+
 /// The settings of a pool, with either `webhook` or `job`.
 #[derive(Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
@@ -36,7 +38,7 @@ pub struct PoolRow {
     /// The class of its nodes.
     pub class: String,
     /// `steady`, `growing`, `shrinking` or `paused`.
-    pub state: String,
+    pub state: PoolRowState,
     /// The minimum number of nodes.
     pub min: usize,
     /// The maximum number of nodes.
@@ -66,4 +68,14 @@ pub struct PoolRow {
     pub shrinking: String,
     /// What needs an operator.
     pub warnings: Vec<String>,
+}
+
+open_enum! {
+    /// The state of a pool of nodes.
+    PoolRowState {
+        Steady = "steady",
+        Growing = "growing",
+        Shrinking = "shrinking",
+        Paused = "paused",
+    }
 }

@@ -5,6 +5,7 @@ use utoipa::ToSchema;
 
 use super::time::Time;
 use crate::model::preview::PreviewSpec;
+use crate::source::SourceRowState;
 
 /// The settings of previews. They need write:project.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
@@ -45,7 +46,7 @@ pub struct PreviewRow {
     /// The ID of its newest commit.
     pub commit: String,
     /// That of the preview's source; without one `waiting`, `refused` or `ended`.
-    pub state: String,
+    pub state: SourceRowState,
     /// The reason for the state.
     pub message: String,
     /// Its host names.

@@ -7,6 +7,9 @@ use utoipa::{IntoParams, ToSchema};
 
 use super::budget::Spending;
 use super::time::Time;
+use crate::model::ownership::NameKind;
+use crate::model::project::ProjectState;
+use crate::open_enum::open_enum;
 
 /// Stands for all projects where a name is shared.
 pub const ALL_PROJECTS: &str = "*";
@@ -17,7 +20,7 @@ pub struct ProjectRow {
     /// Its name.
     pub name: String,
     /// `inactive`, `active`, `paused`, `completed` or `deleting`.
-    pub state: String,
+    pub state: ProjectRowState,
     /// Since when it has that state.
     pub state_since: Time,
     /// What it is for; may be empty.
@@ -52,6 +55,29 @@ pub struct ProjectRow {
     pub created_at: Time,
     /// The token that created it; empty if a job, a variable or a token named it first.
     pub created_by: String,
+}
+
+open_enum! {
+    /// The state of a project.
+    ProjectRowState {
+        Inactive = "inactive",
+        Active = "active",
+        Paused = "paused",
+        Completed = "completed",
+        Deleting = "deleting",
+    }
+}
+
+impl From<ProjectState> for ProjectRowState {
+    fn from(state: ProjectState) -> Self {
+        match state {
+            ProjectState::Inactive => Self::Inactive,
+            ProjectState::Active => Self::Active,
+            ProjectState::Paused => Self::Paused,
+            ProjectState::Completed => Self::Completed,
+            ProjectState::Deleting => Self::Deleting,
+        }
+    }
 }
 
 /// One resource of a project, in cores, bytes or as a count.
@@ -101,13 +127,36 @@ pub struct ProjectStatus {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NameRow {
     /// `host`, `path`, `volume`, `network` or `job`.
-    pub kind: String,
+    pub kind: OwnedNameKind,
     /// The name.
     pub name: String,
     /// The project that owns it; empty after a release.
     pub owner: String,
     /// The other projects that may use it; `*` for all. Empty for a project that is not the owner.
     pub shared_with: Vec<String>,
+}
+
+open_enum! {
+    /// The kind of a name that a project can own.
+    OwnedNameKind {
+        Host = "host",
+        Path = "path",
+        Volume = "volume",
+        Network = "network",
+        Job = "job",
+    }
+}
+
+impl From<NameKind> for OwnedNameKind {
+    fn from(kind: NameKind) -> Self {
+        match kind {
+            NameKind::Host => Self::Host,
+            NameKind::Path => Self::Path,
+            NameKind::Volume => Self::Volume,
+            NameKind::Network => Self::Network,
+            NameKind::Job => Self::Job,
+        }
+    }
 }
 
 /// A change of a name that a project owns.
@@ -117,7 +166,7 @@ pub struct NameRequest {
     /// `claim`, `release`, `share` or `unshare`.
     pub action: String,
     /// `host`, `path`, `volume`, `network` or `job`.
-    pub kind: String,
+    pub kind: OwnedNameKind,
     /// The name.
     pub name: String,
     /// To share and unshare: the other project, or `*` for all.

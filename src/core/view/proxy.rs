@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
+use super::open_enum::open_enum;
 use super::time::Time;
 
 /// The status of a proxy, which it reports every few seconds.
@@ -61,7 +62,7 @@ pub struct CertificateRow {
     /// Of a certificate: `valid` or `expired`. Of a name without one, or whose renewal has begun:
     /// `waiting`, `failed`, or `skipped` if it is not ordered.
     #[serde(default)]
-    pub state: String,
+    pub state: CertificateState,
     /// The authority that has signed it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub issuer: Option<String>,
@@ -77,6 +78,20 @@ pub struct CertificateRow {
     /// What needs an operator, each with its remedy.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
+}
+
+open_enum! {
+    /// The state of a certificate, or of the order for one.
+    CertificateState {
+        Valid = "valid",
+        Expired = "expired",
+        /// The order is not finished.
+        Waiting = "waiting",
+        /// The order has failed.
+        Failed = "failed",
+        /// No certificate is ordered for this name.
+        Skipped = "skipped",
+    }
 }
 
 /// Which ACME orders to retry.

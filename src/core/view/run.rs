@@ -10,6 +10,10 @@ use super::backfill::BackfillStatus;
 use super::budget::Spending;
 use super::cache::CacheStatus;
 use super::time::Time;
+use crate::model::run::RunStatus as ModelRunStatus;
+use crate::model::run::StepStatus;
+use crate::model::workflow::{GateCondition, ValueKind};
+use crate::open_enum::open_enum;
 
 /// A run in a list.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -25,7 +29,7 @@ pub struct RunRow {
     /// The version of the workflow.
     pub version: u64,
     /// `queued`, `running`, `succeeded`, `failed` or `cancelled`.
-    pub state: String,
+    pub state: RunState,
     /// Whether it is paused, so that no step starts.
     pub paused: bool,
     /// Why it is in its state, or what it waits for; may be empty.
@@ -59,6 +63,29 @@ pub struct RunRow {
     pub ended_at: Option<Time>,
 }
 
+open_enum! {
+    /// The state of a run.
+    RunState {
+        Queued = "queued",
+        Running = "running",
+        Succeeded = "succeeded",
+        Failed = "failed",
+        Cancelled = "cancelled",
+    }
+}
+
+impl From<ModelRunStatus> for RunState {
+    fn from(status: ModelRunStatus) -> Self {
+        match status {
+            ModelRunStatus::Queued => Self::Queued,
+            ModelRunStatus::Running => Self::Running,
+            ModelRunStatus::Succeeded => Self::Succeeded,
+            ModelRunStatus::Failed => Self::Failed,
+            ModelRunStatus::Cancelled => Self::Cancelled,
+        }
+    }
+}
+
 /// A run with its steps.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct RunStatus {
@@ -87,10 +114,10 @@ pub struct StepRow {
     /// Its name.
     pub step: String,
     /// `task`, `job`, `publish`, `approve`, `signal`, `sleep` or `check`.
-    pub kind: String,
+    pub kind: StepKind,
     /// `pending`, `queued`, `running`, `retrying`, `waiting`, `succeeded`, `failed`, `skipped` or
     /// `cancelled`.
-    pub state: String,
+    pub state: StepRowState,
     /// Why it is in its state, or what it waits for; may be empty.
     pub message: String,
     /// A stable code for `message`, if it has one.
@@ -127,6 +154,61 @@ pub struct StepRow {
     pub ended_at: Option<Time>,
 }
 
+open_enum! {
+    /// What a step of a workflow does.
+    StepKind {
+        Task = "task",
+        Job = "job",
+        Publish = "publish",
+        Approve = "approve",
+        Signal = "signal",
+        Sleep = "sleep",
+        Check = "check",
+    }
+}
+
+impl From<&GateCondition> for StepKind {
+    fn from(condition: &GateCondition) -> Self {
+        match condition {
+            GateCondition::Approve { .. } => Self::Approve,
+            GateCondition::Signal { .. } => Self::Signal,
+            GateCondition::Sleep => Self::Sleep,
+            GateCondition::Check { .. } => Self::Check,
+        }
+    }
+}
+
+open_enum! {
+    /// The state of a step of a run, or of one cell of its matrix.
+    StepRowState {
+        Pending = "pending",
+        Queued = "queued",
+        Running = "running",
+        Retrying = "retrying",
+        Waiting = "waiting",
+        Succeeded = "succeeded",
+        Failed = "failed",
+        Skipped = "skipped",
+        Cancelled = "cancelled",
+    }
+}
+
+impl From<StepStatus> for StepRowState {
+    fn from(status: StepStatus) -> Self {
+        match status {
+            StepStatus::Pending => Self::Pending,
+            StepStatus::Queued => Self::Queued,
+            StepStatus::Running => Self::Running,
+            StepStatus::Retrying => Self::Retrying,
+            StepStatus::Waiting => Self::Waiting,
+            StepStatus::Succeeded => Self::Succeeded,
+            StepStatus::Failed => Self::Failed,
+            StepStatus::Skipped | StepStatus::Unneeded => Self::Skipped,
+            StepStatus::Cancelled => Self::Cancelled,
+        }
+    }
+}
+
 /// A cell of a step.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct CellRow {
@@ -137,7 +219,7 @@ pub struct CellRow {
     #[schema(value_type = Object)]
     pub matrix: BTreeMap<String, Value>,
     /// Its state, as that of a step.
-    pub state: String,
+    pub state: StepRowState,
     /// Why it is in its state, or what it waits for; may be empty.
     pub message: String,
     /// A stable code for `message`, if it has one.
@@ -241,7 +323,7 @@ pub struct QuestionRow {
     pub name: String,
     /// The type of that value.
     #[serde(rename = "type")]
-    pub kind: String,
+    pub kind: AnswerType,
     /// What the step asks.
     pub text: String,
     /// The answer after the timeout.
@@ -249,6 +331,27 @@ pub struct QuestionRow {
     pub default: Option<String>,
     /// The time of its timeout.
     pub until: Time,
+}
+
+open_enum! {
+    /// The type of the value that answers a question.
+    AnswerType {
+        String = "string",
+        Number = "number",
+        Boolean = "boolean",
+        Json = "json",
+    }
+}
+
+impl From<ValueKind> for AnswerType {
+    fn from(kind: ValueKind) -> Self {
+        match kind {
+            ValueKind::String => Self::String,
+            ValueKind::Number => Self::Number,
+            ValueKind::Boolean => Self::Boolean,
+            ValueKind::Json => Self::Json,
+        }
+    }
 }
 
 /// Pauses, resumes or cancels runs.
@@ -272,9 +375,16 @@ pub struct ControlRuns {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RunSkipped {
     /// Always `skipped`.
-    pub state: String,
+    pub state: RunSkippedState,
     /// Why.
     pub message: String,
+}
+
+open_enum! {
+    /// The state of a run that was not started.
+    RunSkippedState {
+        Skipped = "skipped",
+    }
 }
 
 /// How many runs were changed.

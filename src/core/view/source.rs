@@ -6,7 +6,8 @@ use utoipa::ToSchema;
 use super::job::FieldChange;
 use super::preview::{PreviewRow, PreviewSettings};
 use super::time::Time;
-use crate::model::source::{SourceCommit, SyncProblem};
+use crate::model::source::{ItemKey, SourceCommit, SyncProblem, SyncState};
+use crate::open_enum::open_enum;
 
 /// The settings of a source. What is left out gets its default.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
@@ -120,7 +121,7 @@ pub struct SourceRow {
     pub path: String,
     /// `pending`, `syncing`, `deploying`, `synced`, `out_of_sync`, `drifted`, `reverted`, `blocked`,
     /// `held`, `suspended`, `failed` or `unreachable`.
-    pub state: String,
+    pub state: SourceRowState,
     /// The reason for the state, and what to do.
     pub message: String,
     /// Whether `target` is applied and its work has succeeded, without drift, reverts or blocked pruning.
@@ -151,6 +152,28 @@ pub struct SourceRow {
     /// Why a batch job or the pipeline of `commit` has failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub work_error: Option<String>,
+}
+
+open_enum! {
+    /// The state of a source or a preview. Only a preview without a source is `waiting`, `refused`
+    /// or `ended`.
+    SourceRowState {
+        Pending = "pending",
+        Syncing = "syncing",
+        Deploying = "deploying",
+        Synced = "synced",
+        OutOfSync = "out_of_sync",
+        Drifted = "drifted",
+        Reverted = "reverted",
+        Blocked = "blocked",
+        Held = "held",
+        Suspended = "suspended",
+        Failed = "failed",
+        Unreachable = "unreachable",
+        Waiting = "waiting",
+        Refused = "refused",
+        Ended = "ended",
+    }
 }
 
 /// A source with what it owns, and its history.
@@ -201,11 +224,11 @@ pub struct SourceStatus {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct SourceItemRow {
     /// `job`, `variable`, `policy` or `rules`.
-    pub kind: String,
+    pub kind: SourceItemKind,
     /// Its name; `JOB:PATH` for a variable of a job.
     pub name: String,
     /// `synced`, `drifted`, `reverted`, or `orphaned` if it is no longer in the repository.
-    pub state: String,
+    pub state: SourceItemState,
     /// Of a job: `healthy`, `progressing` or `degraded`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub health: Option<String>,
@@ -215,6 +238,39 @@ pub struct SourceItemRow {
     /// The time of that change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub changed_at: Option<Time>,
+}
+
+open_enum! {
+    /// The kind of an item that a source declares.
+    SourceItemKind {
+        Job = "job",
+        Variable = "variable",
+        Policy = "policy",
+        Rules = "rules",
+    }
+}
+
+impl From<&ItemKey> for SourceItemKind {
+    fn from(key: &ItemKey) -> Self {
+        match key {
+            ItemKey::Job(_) => Self::Job,
+            ItemKey::Variable(..) => Self::Variable,
+            ItemKey::Policy(_) => Self::Policy,
+            ItemKey::Rules(_) => Self::Rules,
+        }
+    }
+}
+
+open_enum! {
+    /// Whether an item of a source is as its repository declares it.
+    SourceItemState {
+        Synced = "synced",
+        /// It was changed outside of the source.
+        Drifted = "drifted",
+        Reverted = "reverted",
+        /// It is no longer in the repository.
+        Orphaned = "orphaned",
+    }
 }
 
 /// Why a commit is refused.
@@ -245,7 +301,7 @@ pub struct SyncRow {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by: Option<String>,
     /// `running`, `applied`, `blocked` (applied without pruning), `failed` or `superseded`.
-    pub state: String,
+    pub state: SyncRowState,
     /// The last change of its state.
     pub at: Time,
     /// The number of planned changes.
@@ -256,6 +312,30 @@ pub struct SyncRow {
     pub problems: Vec<SourceProblem>,
     /// Warnings about its files.
     pub warnings: Vec<String>,
+}
+
+open_enum! {
+    /// The state of one sync of a source.
+    SyncRowState {
+        Running = "running",
+        Applied = "applied",
+        /// It is applied without pruning.
+        Blocked = "blocked",
+        Failed = "failed",
+        Superseded = "superseded",
+    }
+}
+
+impl From<SyncState> for SyncRowState {
+    fn from(state: SyncState) -> Self {
+        match state {
+            SyncState::Running => Self::Running,
+            SyncState::Applied => Self::Applied,
+            SyncState::Blocked => Self::Blocked,
+            SyncState::Failed => Self::Failed,
+            SyncState::Superseded => Self::Superseded,
+        }
+    }
 }
 
 /// What a requested sync would change.
@@ -277,7 +357,7 @@ pub struct SourceDiff {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct SourceDiffRow {
     /// `job`, `variable`, `policy` or `rules`.
-    pub kind: String,
+    pub kind: SourceItemKind,
     /// Its name.
     pub name: String,
     /// `create`, `update`, `start`, `adopt` (it exists as defined), `prune`, or `orphan` (it is no

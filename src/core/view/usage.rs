@@ -4,7 +4,8 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::Resources;
-use super::node::NodeUsage;
+use super::allocation::AllocationState;
+use super::node::{NodeRowState, NodeUsage};
 use super::time::Time;
 
 /// Resource usage, as last measured by agents.
@@ -79,7 +80,7 @@ pub struct NodeUse {
     /// Its name.
     pub node: String,
     /// Its state, as in the list of nodes.
-    pub state: String,
+    pub state: NodeRowState,
     /// Total resources for jobs.
     pub resources: Resources,
     /// Reserved resources.
@@ -109,7 +110,7 @@ pub struct AllocationUse {
     /// Its node.
     pub node: String,
     /// Its state, as in the list of allocations.
-    pub state: String,
+    pub state: AllocationState,
     /// Cores in use.
     pub cpu: f64,
     /// Reserved cores.

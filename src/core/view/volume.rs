@@ -4,6 +4,8 @@ use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use crate::model::project::ISOLATED_VOLUME;
+use crate::model::volume_move::InactiveStatus;
+use crate::open_enum::open_enum;
 use crate::time::Time;
 
 /// A volume on one node.
@@ -44,7 +46,7 @@ pub struct CopyRecord {
     /// `present`; `new` before its first use; `unreachable` while its node is not connected; or, if
     /// its jobs wait for an operator: `missing`, `replaced`, `node_removed`. No job gets those of a
     /// move: `incomplete` before its switch, `outdated` after it, `discarded` until it is removed.
-    pub status: String,
+    pub status: VolumeCopyState,
     /// Whether no job depends on it.
     pub disposable: bool,
     /// Whether the volume has no other copy.
@@ -65,18 +67,60 @@ pub struct CopyRecord {
     pub warning: Option<String>,
 }
 
+open_enum! {
+    /// The state of a copy of a volume.
+    VolumeCopyState {
+        /// No task has used it yet.
+        New = "new",
+        Present = "present",
+        /// Its node is not connected.
+        Unreachable = "unreachable",
+        /// Its node no longer has it.
+        Missing = "missing",
+        /// Its node has another volume of the same name.
+        Replaced = "replaced",
+        /// Its node was removed from the cluster.
+        NodeRemoved = "node_removed",
+        /// A move has not copied all data to it.
+        Incomplete = "incomplete",
+        /// A move has switched to another copy.
+        Outdated = "outdated",
+        /// It is about to be removed.
+        Discarded = "discarded",
+    }
+}
+
+impl From<&InactiveStatus> for VolumeCopyState {
+    fn from(status: &InactiveStatus) -> Self {
+        match status {
+            InactiveStatus::Incomplete(_) | InactiveStatus::Outdated { is_partial: true, .. } => {
+                Self::Incomplete
+            }
+            InactiveStatus::Outdated { .. } => Self::Outdated,
+            InactiveStatus::Discarded => Self::Discarded,
+        }
+    }
+}
+
 impl VolumeRow {
     /// Whether a move writes it, or has left it behind.
     pub fn is_inactive(&self) -> bool {
-        let status = self.record.as_ref().map(|record| &*record.status);
-        matches!(status, Some("incomplete" | "outdated" | "discarded"))
+        let status = self.record.as_ref().map(|record| &record.status);
+        matches!(
+            status,
+            Some(
+                VolumeCopyState::Incomplete
+                    | VolumeCopyState::Outdated
+                    | VolumeCopyState::Discarded
+            )
+        )
     }
 
     /// Whether it is only the record of a copy that is gone.
     pub fn is_lost(&self) -> bool {
-        self.record
-            .as_ref()
-            .is_some_and(|record| matches!(&*record.status, "missing" | "node_removed"))
+        self.record.as_ref().is_some_and(|record| {
+            matches!(record.status, VolumeCopyState::Missing | VolumeCopyState::NodeRemoved)
+        })
     }
 }
 
@@ -88,7 +132,7 @@ pub struct JobVolume {
     /// Its node.
     pub node: String,
     /// As in the list of volumes.
-    pub status: String,
+    pub status: VolumeCopyState,
     /// The time of its last backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_backup_at: Option<Time>,

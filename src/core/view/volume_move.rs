@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
+use crate::open_enum::open_enum;
 use crate::time::Time;
 
 /// Moves a volume, with all that has to stay with it.
@@ -81,7 +82,7 @@ pub struct VolumeMoveRow {
     pub to: String,
     /// `copying`, `stopping`, `verifying`; after the switch `starting`, `done`; without one `failed`,
     /// `cancelled`.
-    pub status: String,
+    pub status: VolumeMoveState,
     /// Its progress, or what it waits for, in words.
     pub message: String,
     /// Whether it can be cancelled.
@@ -107,6 +108,20 @@ pub struct VolumeMoveRow {
     /// Milliseconds from the last stop of its jobs until they were ready again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pause_ms: Option<u64>,
+}
+
+open_enum! {
+    /// The state of a move of volumes.
+    VolumeMoveState {
+        Copying = "copying",
+        Stopping = "stopping",
+        Verifying = "verifying",
+        /// The move has switched to the new copies, and has not ended yet.
+        Starting = "starting",
+        Done = "done",
+        Failed = "failed",
+        Cancelled = "cancelled",
+    }
 }
 
 /// A volume that follows a drain.

@@ -6,13 +6,14 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::next_step::NextStep;
+use super::open_enum::open_enum;
 use super::time::Time;
 
 /// The stat of a znode. Zxids and session IDs are hexadecimal, for example `0x1f`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkStat {
     /// `persistent`, `ephemeral`, `container` or `ttl`.
-    pub kind: String,
+    pub kind: ZnodeKind,
     /// The zxid of its creation.
     pub czxid: String,
     /// The zxid of the last change of its data.
@@ -39,6 +40,16 @@ pub struct ZkStat {
     pub bytes: u64,
     /// The number of its children.
     pub children: u32,
+}
+
+open_enum! {
+    /// The kind of a znode, which decides when it is deleted.
+    ZnodeKind {
+        Persistent = "persistent",
+        Ephemeral = "ephemeral",
+        Container = "container",
+        Ttl = "ttl",
+    }
 }
 
 /// An ACL entry: the permissions of an identity.
@@ -104,7 +115,7 @@ pub struct ZkTreeRow {
     /// Its level below the topmost znode.
     pub depth: u32,
     /// `persistent`, `ephemeral`, `container` or `ttl`.
-    pub kind: String,
+    pub kind: ZnodeKind,
     /// The number of its children.
     pub children: u32,
     /// The size of its data in bytes.
@@ -157,7 +168,7 @@ pub struct ZkSession {
     pub id: String,
     /// `active`; `waiting`: imported, and its client has not reconnected yet; `revoked`: ended by a
     /// restore, which its client may not know yet; `expired`; `ended`.
-    pub state: String,
+    pub state: ZkSessionState,
     /// Its timeout in milliseconds.
     pub timeout_ms: i32,
     /// The minimum time left for a waiting session to reconnect; a new leader restarts it.
@@ -168,6 +179,19 @@ pub struct ZkSession {
     /// The first ten of their paths, shortened. Of a revoked session, the znodes below which it blocks
     /// new ephemeral ones.
     pub ephemeral_paths: Vec<String>,
+}
+
+open_enum! {
+    /// The state of a ZooKeeper session.
+    ZkSessionState {
+        Active = "active",
+        /// It was imported, and its client has not reconnected yet.
+        Waiting = "waiting",
+        /// A restore has ended it.
+        Revoked = "revoked",
+        Expired = "expired",
+        Ended = "ended",
+    }
 }
 
 /// The status of the sessions that came with a cutover or an import.
@@ -245,7 +269,7 @@ pub struct ZkImportRow {
     pub live: bool,
     /// `copying`, `catching_up`, `following`, `cut_over`, `stopped`, `finished`, `rolled_back` or
     /// `aborted`.
-    pub phase: String,
+    pub phase: MigrationPhase,
     /// Why it was stopped or aborted.
     pub reason: String,
     /// A stable code for `reason`, if it has one.
@@ -326,6 +350,20 @@ pub struct ZkImportRow {
     /// What was merged; only in the response to the step `merge`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub merged: Option<ZkMerged>,
+}
+
+open_enum! {
+    /// The phase of an import or a migration of ZooKeeper data.
+    MigrationPhase {
+        Copying = "copying",
+        CatchingUp = "catching_up",
+        Following = "following",
+        CutOver = "cut_over",
+        Stopped = "stopped",
+        Finished = "finished",
+        RolledBack = "rolled_back",
+        Aborted = "aborted",
+    }
 }
 
 /// The znodes that a merge brought.

@@ -21,7 +21,7 @@ use super::millis;
 use super::subprocess::{ServerProcess, wait_until};
 use crate::view::Page;
 use crate::view::run::HookCreated;
-use crate::view::source::SourceRow;
+use crate::view::source::{SourceRow, SourceRowState};
 
 #[derive(Default)]
 struct ServedRepository {
@@ -77,7 +77,7 @@ impl SourceBench<'_> {
     async fn put(&self, every: &str) -> Result<(), BenchError> {
         let settings = json!({ "git": self.url, "ref": "main", "every": every });
         body(self.request(http::Method::PUT, "/v1/sources/bench").json(&settings)).await?;
-        self.wait_for(|row| row.state == "synced").await.map(drop)
+        self.wait_for(|row| row.state == SourceRowState::Synced).await.map(drop)
     }
 
     /// Returns the source and the log's index once the condition holds.
@@ -93,7 +93,12 @@ impl SourceBench<'_> {
             let index = index.and_then(|value| value.to_str().ok()?.parse::<u64>().ok());
             let mut page: Page<SourceRow> = response.json().await.map_err(BenchError::api)?;
             match page.items.pop().zip(index) {
-                Some((row, _)) if ["failed", "unreachable"].contains(&row.state.as_str()) => {
+                Some((row, _))
+                    if matches!(
+                        row.state,
+                        SourceRowState::Failed | SourceRowState::Unreachable
+                    ) =>
+                {
                     return Err(BenchError::Api(row.message));
                 }
                 Some(found) if condition(&found.0) => return Ok(found),

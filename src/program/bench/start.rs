@@ -12,6 +12,7 @@ use super::engine::docker;
 use super::error::BenchError;
 use super::{Spread, millis};
 use crate::config::BenchApi;
+use crate::view::allocation::{AllocationRow, AllocationState};
 
 /// Options of the benchmark.
 #[derive(Debug, Clone)]
@@ -110,7 +111,8 @@ impl StartBench<'_> {
         });
         let begin = Instant::now();
         self.cluster.submit(&file).await?;
-        self.wait_for(self.options.containers as usize, "running").await?;
+        let is_running = |row: &AllocationRow| row.state == AllocationState::Running;
+        self.wait_for(self.options.containers as usize, is_running).await?;
         let elapsed = millis(begin);
         self.cluster.purge(JOB).await?;
         Ok(elapsed)
@@ -146,18 +148,22 @@ impl StartBench<'_> {
         });
         let begin = Instant::now();
         self.cluster.submit(&file).await?;
-        self.wait_for(1, "healthy").await?;
+        self.wait_for(1, |row| row.health == "healthy").await?;
         let elapsed = millis(begin);
         self.cluster.purge(JOB).await?;
         Ok(elapsed)
     }
 
-    /// Waits until `count` replicas have this state or health.
-    async fn wait_for(&self, count: usize, word: &str) -> Result<(), BenchError> {
+    /// Waits until `count` replicas meet the condition.
+    async fn wait_for(
+        &self,
+        count: usize,
+        condition: fn(&AllocationRow) -> bool,
+    ) -> Result<(), BenchError> {
         let begin = Instant::now();
         loop {
             let rows = self.cluster.replicas(JOB).await?;
-            let there = rows.iter().filter(|row| row.state == word || row.health == word);
+            let there = rows.iter().filter(|&row| condition(row));
             if there.count() == count {
                 return Ok(());
             }

@@ -10,6 +10,7 @@ use super::cluster::{ClusterClient, WAIT_TIMEOUT};
 use super::error::BenchError;
 use crate::config::{BenchApi, BenchContext};
 use crate::tables::{Outcome, list};
+use crate::view::run::RunState;
 
 const JOB: &str = "bench-workflow";
 /// The times are the cluster's, so that this does not affect them.
@@ -78,7 +79,7 @@ async fn chain(
         tokio::time::sleep(POLL_INTERVAL).await;
         let status = cluster.run_status(&id).await?;
         let row = status.row;
-        if row.state == "succeeded" {
+        if row.state == RunState::Succeeded {
             let ends: Vec<_> = status.tree.iter().filter_map(|step| step.ended_at).collect();
             return Ok(ends.windows(2).map(|pair| pair[1].0.since(pair[0].0).0).collect());
         }

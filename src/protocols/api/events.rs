@@ -308,7 +308,7 @@ impl EventReader {
 impl Resumable for EventReader {
     async fn next_event(&mut self) -> Result<sse::Event, Problem> {
         match self.next().await {
-            Ok(row) => Ok(event(&row.kind, row.index, &row)),
+            Ok(row) => Ok(event(row.kind.as_str(), row.index, &row)),
             Err(end) => Err(end.problem()),
         }
     }

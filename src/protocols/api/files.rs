@@ -99,7 +99,7 @@ pub(super) async fn read_files(
 fn status(info: FileInfo) -> FileStatus {
     FileStatus {
         name: info.name,
-        kind: info.kind,
+        kind: info.kind.as_str().into(),
         directory: info.directory,
         size: info.size,
         mode: format!("{:o}", info.mode),

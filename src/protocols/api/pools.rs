@@ -25,7 +25,7 @@ use crate::server::secrets::vault::VaultError;
 use crate::state::State as ClusterState;
 use crate::state::pools::PoolChange;
 use crate::view::Page;
-use crate::view::pool::{PoolRow, PutPool};
+use crate::view::pool::{PoolRow, PoolRowState, PutPool};
 use crate::view::query::{Read, WriteHeaders};
 
 pub(crate) const ROUTES: &[Route] = &[
@@ -43,20 +43,20 @@ fn provider_job(spec: &PoolSpec) -> Option<String> {
 fn row(cluster: &ClusterState, pool: &Pool) -> PoolRow {
     let Pool { spec, status, .. } = pool;
     let state = if pool.paused {
-        "paused"
+        PoolRowState::Paused
     } else if !status.booting.is_empty() {
-        "growing"
+        PoolRowState::Growing
     } else if status.draining.is_some() || !status.stopping.is_empty() {
-        "shrinking"
+        PoolRowState::Shrinking
     } else {
-        "steady"
+        PoolRowState::Steady
     };
     let mut warnings = failures(pool);
     warnings.extend(mass_loss(cluster, status));
     PoolRow {
         name: spec.name.to_string(),
         class: spec.class.clone(),
-        state: state.to_owned(),
+        state,
         min: spec.min,
         max: spec.max,
         wanted: status.wanted(),

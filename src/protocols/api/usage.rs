@@ -14,7 +14,7 @@ use crate::limits::USAGE_ROWS_MAX;
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::name::{AllocId, JobId, JobName};
 use crate::model::time::Timestamp;
-use crate::query::allocation::state_name;
+use crate::query::allocation::state_of;
 use crate::query::node;
 use crate::server::AgentUsage;
 use crate::state::State as ClusterState;
@@ -96,7 +96,7 @@ fn reply(
                 index: alloc.index,
                 id: alloc.id.to_string(),
                 node: alloc.node.to_string(),
-                state: state_name(alloc).to_owned(),
+                state: state_of(alloc),
                 cpu: if used.cpu.is_finite() { used.cpu.max(0.0) } else { 0.0 },
                 cpu_reserved: alloc.reserved.cpu_milli as f64 / 1000.0,
                 memory: used.memory,

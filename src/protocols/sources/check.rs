@@ -369,7 +369,7 @@ impl CommitTrial {
         let new = if self.reader.as_ref().is_some_and(may_read) { new } else { None };
         let compare = |new| diff::changes(&old.map_or(json!({}), fields), &fields(new));
         Some(SourceDiffRow {
-            kind: key.kind().to_owned(),
+            kind: key.into(),
             name: key.name(),
             action: action.to_owned(),
             file: contents.positions.get(key).map(|(file, _)| file.clone()).unwrap_or_default(),

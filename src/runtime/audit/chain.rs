@@ -93,10 +93,12 @@ pub(crate) fn from_hex(text: &str) -> Option<Hash> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::view::audit::AuditRowKind;
 
     #[test]
     fn a_row_is_read_as_it_was_written() {
-        let row = AuditRow { server: "s1".into(), kind: "request".into(), ..AuditRow::default() };
+        let row =
+            AuditRow { server: "s1".into(), kind: AuditRowKind::Request, ..AuditRow::default() };
         let mut link = ChainLink::default();
         let mut text = Vec::new();
         for _ in 0..2 {

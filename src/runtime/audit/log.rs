@@ -15,15 +15,7 @@ use super::writer::AuditWriter;
 use crate::clock::SharedClock;
 use crate::limits::AUDIT_QUEUE_MAX;
 use crate::observe::metrics::Metrics;
-use crate::view::audit::{AuditRow, ReadAudit};
-
-/// Kinds of rows, see [`AuditRow::kind`].
-pub(crate) const REQUEST: &str = "request";
-pub(crate) const CALL: &str = "call";
-pub(crate) const FILE: &str = "file";
-pub(crate) const TORN: &str = "torn";
-pub(crate) const LOST: &str = "lost";
-pub(crate) const ALTERED: &str = "altered";
+use crate::view::audit::{AuditRow, AuditRowKind, ReadAudit};
 
 /// HTTP statuses of refused requests.
 const REFUSED: [u16; 3] = [401, 403, 429];
@@ -84,12 +76,12 @@ impl AuditLog {
 
     /// An empty row for a request of the REST API.
     pub fn request(&self) -> AuditRow {
-        self.0.row(REQUEST)
+        self.0.row(AuditRowKind::Request)
     }
 
     /// An empty row for a call over gRPC.
     pub fn call(&self) -> AuditRow {
-        self.0.row(CALL)
+        self.0.row(AuditRowKind::Call)
     }
 
     /// Writes a row. Returns when it is in the file, or counted as lost.
@@ -129,10 +121,10 @@ impl AuditLog {
 }
 
 impl Inner {
-    fn row(&self, kind: &str) -> AuditRow {
+    fn row(&self, kind: AuditRowKind) -> AuditRow {
         let at = self.clock.now().into();
         let server = self.server.clone();
-        AuditRow { at, server, kind: kind.to_owned(), ..AuditRow::default() }
+        AuditRow { at, server, kind, ..AuditRow::default() }
     }
 }
 
@@ -140,7 +132,7 @@ fn entry(mut row: AuditRow) -> QueuedRow {
     sanitize(&mut row);
     // Hosts without a certificate can call too, so that every failed call counts as refused.
     let refused = row.status.is_some_and(|status| REFUSED.contains(&status))
-        || (row.kind == CALL && row.code.is_some());
+        || (row.kind == AuditRowKind::Call && row.code.is_some());
     if refused { QueuedRow::Refused(Box::new(row)) } else { QueuedRow::Row(json(&row)) }
 }
 

@@ -5,9 +5,8 @@ use std::path::Path;
 
 use super::chain::ParsedRow;
 use super::files::{list, read};
-use super::log::FILE;
 use crate::limits::{AUDIT_ANSWER_BYTES_MAX, AUDIT_ROWS, AUDIT_ROWS_MAX};
-use crate::view::audit::{AuditRow, ReadAudit};
+use crate::view::audit::{AuditRow, AuditRowKind, ReadAudit};
 
 /// The rows that `query` asks for, as they are in the files, newest last.
 pub(crate) fn search(
@@ -30,7 +29,7 @@ pub(crate) fn search(
                 return Err(io::ErrorKind::Interrupted.into());
             }
             let Some(ParsedRow { row, .. }) = ParsedRow::parse(line) else { continue };
-            if row.kind == FILE {
+            if row.kind == AuditRowKind::File {
                 // All rows of the files before this one are older.
                 older = query.since.is_none_or(|since| row.at >= since);
                 continue;

@@ -11,8 +11,8 @@ use serde::Serialize;
 
 use super::chain::{ChainLink, ParsedRow, digest, from_hex, last_row};
 use super::files::{FILES, list, number, read};
-use super::log::{FILE, TORN};
 use crate::limits::{AUDIT_FILE_BYTES, AUDIT_FILES_MAX};
+use crate::view::audit::AuditRowKind;
 use crate::view::time::Time;
 
 /// Bytes of a line, or of the torn lines that a killed server left. Internal.
@@ -162,7 +162,7 @@ fn check_after(mut input: impl BufRead, before: Option<ChainLink>) -> io::Result
             torn.extend_from_slice(&text);
             continue;
         };
-        if !torn.is_empty() && row.row.kind != TORN {
+        if !torn.is_empty() && row.row.kind != AuditRowKind::Torn {
             // Only a row that says so can follow what is none.
             break;
         }
@@ -206,7 +206,7 @@ fn changed(row: &ParsedRow<'_>) -> String {
 fn previous(first: &ParsedRow<'_>) -> Option<ChainLink> {
     let hash = from_hex(first.row.previous.as_deref()?)?;
     let number = first.link.number.checked_sub(1)?;
-    (first.row.kind == FILE).then_some(ChainLink { number, hash })
+    (first.row.kind == AuditRowKind::File).then_some(ChainLink { number, hash })
 }
 
 /// The row before the first one of a file, if that continues after `before`.

@@ -18,14 +18,14 @@ use tokio::time::MissedTickBehavior;
 
 use super::chain::{ChainLink, last_row};
 use super::files::{list, path};
-use super::log::{ALTERED, FILE, LOST, QueuedRow, TORN, WriterCommand, json};
+use super::log::{QueuedRow, WriterCommand, json};
 use super::refusals::RefusalAggregator;
 use crate::clock::SharedClock;
 use crate::disk::sync_directory;
 use crate::fault;
 use crate::limits::{AUDIT_FILE_BYTES, AUDIT_FILES_MAX, AUDIT_QUEUE_MAX};
 use crate::observe::metrics::Metrics;
-use crate::view::audit::AuditRow;
+use crate::view::audit::{AuditRow, AuditRowKind};
 use crate::view::time::Time;
 
 mod tampering;
@@ -226,26 +226,26 @@ impl AuditWriter {
         }
         let mut link = self.link;
         let mut text = Vec::new();
-        let row = |kind: &str| AuditRow {
+        let row = |kind: AuditRowKind| AuditRow {
             at: Time(self.clock.now()),
             server: self.server.clone(),
-            kind: kind.to_owned(),
+            kind,
             ..AuditRow::default()
         };
         if open.bytes == 0 {
             let previous = Some(hex::encode(link.hash));
             let keeps = Some(self.files_max);
-            let first = AuditRow { previous, keeps, ..row(FILE) };
+            let first = AuditRow { previous, keeps, ..row(AuditRowKind::File) };
             link.append(b"", &json(&first), &mut text);
         } else if !open.torn.is_empty() {
             text.push(b'\n');
             open.torn.push(b'\n');
             let why = "the server was killed while it wrote the row before this one";
-            let closing = AuditRow { message: Some(why.to_owned()), ..row(TORN) };
+            let closing = AuditRow { message: Some(why.to_owned()), ..row(AuditRowKind::Torn) };
             link.append(&open.torn, &json(&closing), &mut text);
         }
         for what in &self.altered {
-            let altered = AuditRow { message: Some(what.clone()), ..row(ALTERED) };
+            let altered = AuditRow { message: Some(what.clone()), ..row(AuditRowKind::Altered) };
             link.append(b"", &json(&altered), &mut text);
         }
         if let Some(lost) = &self.lost {
@@ -254,7 +254,7 @@ impl AuditWriter {
                 until: Some(lost.until),
                 count: Some(lost.count),
                 message: Some(lost.why.clone()),
-                ..row(LOST)
+                ..row(AuditRowKind::Lost)
             };
             link.append(b"", &json(&gap), &mut text);
         }

@@ -4,9 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::allocation::{
-    AllocStatus, Allocation, CheckResult, Desired, TaskPhase, TaskState,
-};
+use crate::model::allocation::{AllocStatus, Allocation, CheckResult, Desired, TaskState};
 use crate::model::job::JobKind;
 use crate::model::name::{AllocId, JobId, NodeName, TaskName};
 use crate::planner::dependencies::waits_for;
@@ -14,7 +12,9 @@ use crate::planner::scheduler::{
     PlacementExplanation, explain, explain_replica, refusal_when_empty,
 };
 use crate::state::{Job, State};
-use crate::view::allocation::{AllocationRow, AllocationStatus, CheckRow, NoteRow, TaskRow};
+use crate::view::allocation::{
+    AllocationRow, AllocationState, AllocationStatus, CheckRow, CheckRowKind, NoteRow, TaskRow,
+};
 use crate::view::reason::Render;
 
 /// The sort key of an entry; a cursor contains one.
@@ -211,7 +211,7 @@ impl<'s> RowBuilder<'s> {
             mesos_task_id: None,
             node: entry.node.as_ref().map(ToString::to_string),
             version: job.current().version,
-            state: AllocStatus::Pending.as_str().to_owned(),
+            state: AllocationState::Pending,
             health: "unknown".to_owned(),
             ready: false,
             gave_up: false,
@@ -249,10 +249,10 @@ fn unplaced_reason(explanation: &PlacementExplanation) -> String {
 }
 
 /// Its state; `stopping` from the order to stop until it has ended.
-pub fn state_name(alloc: &Allocation) -> &'static str {
+pub fn state_of(alloc: &Allocation) -> AllocationState {
     match alloc.desired {
-        Desired::Stop(_) if !alloc.ended() => "stopping",
-        _ => alloc.status.as_str(),
+        Desired::Stop(_) if !alloc.ended() => AllocationState::Stopping,
+        _ => alloc.status.into(),
     }
 }
 
@@ -276,7 +276,7 @@ pub fn row(state: &State, alloc: &Allocation) -> AllocationRow {
         mesos_task_id: alloc.framework_task().map(str::to_owned),
         node: Some(alloc.node.to_string()),
         version: alloc.version,
-        state: state_name(alloc).to_owned(),
+        state: state_of(alloc),
         health: alloc.health.as_str().to_owned(),
         ready: alloc.available(),
         gave_up: alloc.gave_up,
@@ -364,22 +364,22 @@ pub fn status(state: &State, alloc: &Allocation) -> AllocationStatus {
 }
 
 fn checks(name: &TaskName, task: &TaskState) -> Vec<CheckRow> {
-    let row = |kind: &str, result: &CheckResult| CheckRow {
+    let row = |kind: CheckRowKind, result: &CheckResult| CheckRow {
         task: name.to_string(),
-        kind: kind.to_owned(),
+        kind,
         passing: result.passing,
         message: result.message.clone(),
         since: result.since.into(),
     };
-    let health = task.liveness.as_ref().map(|result| row("health", result));
-    let readiness = task.readiness.as_ref().map(|result| row("readiness", result));
+    let health = task.liveness.as_ref().map(|result| row(CheckRowKind::Health, result));
+    let readiness = task.readiness.as_ref().map(|result| row(CheckRowKind::Readiness, result));
     health.into_iter().chain(readiness).collect()
 }
 
 fn task_row(name: &str, task: &TaskState) -> TaskRow {
     TaskRow {
         task: name.to_owned(),
-        state: phase(task.phase).to_owned(),
+        state: task.phase.into(),
         container_id: task.container_id.clone(),
         started_at: task.started_at.map(Into::into),
         finished_at: task.finished_at.map(Into::into),
@@ -388,16 +388,5 @@ fn task_row(name: &str, task: &TaskState) -> TaskRow {
         restarts: task.restarts,
         error: task.error.clone(),
         output_tail: task.output_tail.to_string(),
-    }
-}
-
-fn phase(phase: TaskPhase) -> &'static str {
-    match phase {
-        TaskPhase::Pending => "pending",
-        TaskPhase::Pulling => "pulling",
-        TaskPhase::Starting => "starting",
-        TaskPhase::Running => "running",
-        TaskPhase::Waiting => "waiting",
-        TaskPhase::Ended => "ended",
     }
 }

@@ -13,7 +13,8 @@ use crate::query::volume::copy_state;
 use crate::state::backups::BackupSource;
 use crate::state::{Job, State};
 use crate::view::backup::{
-    BackupRow, BackupRunRow, BackupSettings, BackupSnapshotRow, BackupVolumeRow, RestoreBackup,
+    BackupRow, BackupRunRow, BackupRunState, BackupSettings, BackupSnapshotRow, BackupState,
+    BackupVolumeRow, RestoreBackup,
 };
 use crate::view::time::Time;
 use crate::view::volume::matches_name;
@@ -52,10 +53,11 @@ fn settings(spec: &BackupSpec) -> BackupSettings {
 }
 
 fn run_row(BackupRun { id, started_at, ended_at, report, .. }: &BackupRun) -> BackupRunRow {
-    let outcome = if report.errors.is_empty() { "succeeded" } else { "failed" };
+    let outcome =
+        if report.errors.is_empty() { BackupRunState::Succeeded } else { BackupRunState::Failed };
     BackupRunRow {
         id: *id,
-        status: ended_at.map_or("running", |_| outcome).to_owned(),
+        status: ended_at.map_or(BackupRunState::Running, |_| outcome),
         started_at: Time(*started_at),
         ended_at: ended_at.map(Time),
         saved: report.saved,
@@ -140,13 +142,16 @@ pub fn row(state: &State, plan: &BackupPlan, now: Timestamp) -> BackupRow {
         _ if plan.is_paused => {
             let run = plan.id.command("run");
             (
-                "paused",
+                BackupState::Paused,
                 format!("restore what you need; when no other cluster makes this backup: {run}"),
             )
         }
-        (Some(error), _) => ("failed", error.clone()),
-        (None, Some(due)) => ("late", format!("a run was due at {}", due.to_rfc3339())),
-        (None, None) => (plan.last_success.map_or("pending", |_| "succeeded"), String::new()),
+        (Some(error), _) => (BackupState::Failed, error.clone()),
+        (None, Some(due)) => (BackupState::Late, format!("a run was due at {}", due.to_rfc3339())),
+        (None, None) => (
+            plan.last_success.map_or(BackupState::Pending, |_| BackupState::Succeeded),
+            String::new(),
+        ),
     };
     let mut volumes = Vec::from_iter(sources.iter().map(|source| {
         BackupVolumeRow {
@@ -161,8 +166,8 @@ pub fn row(state: &State, plan: &BackupPlan, now: Timestamp) -> BackupRow {
             status: state
                 .volumes()
                 .get(&source.volume)
-                .map_or("", |one| copy_state(state.copy_status(one, &source.copy)))
-                .to_owned(),
+                .map(|one| copy_state(state.copy_status(one, &source.copy)))
+                .unwrap_or_default(),
             last_backup_at: source.record.backup.as_ref().map(|last| Time(last.at)),
         }
     }));
@@ -180,7 +185,7 @@ pub fn row(state: &State, plan: &BackupPlan, now: Timestamp) -> BackupRow {
             BackupScope::Project => format!("volumes of {}", plan.id.project),
         },
         schedule: spec.schedule.describe(),
-        status: plan.running().map_or(status, |_| "running").to_owned(),
+        status: plan.running().map_or(status, |_| BackupState::Running),
         message,
         last_success_at: plan.last_success.map(|(at, _)| Time(at)),
         next_run_at: plan.next_run().map(|(at, _)| Time(at)),

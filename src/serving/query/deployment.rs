@@ -38,7 +38,7 @@ pub fn row(state: &State, now: Timestamp, deployment: &Deployment) -> Deployment
         strategy: job
             .map_or("", |job| job.spec_of(deployment.version).update.strategy.as_str())
             .to_owned(),
-        status: deployment.status.as_str().to_owned(),
+        status: deployment.status.into(),
         reason: deployment.reason.sentence(),
         reason_code: deployment.reason.reason_code(),
         cause: reverted_by.is_some().then(|| deployment.reason.without_revert().sentence()),

@@ -21,7 +21,7 @@ use crate::state::{
     AllocChange, DeploymentChange, Event, EventRecord, JobChange, NodeChange, PlanEvent,
     PolicyEvent, ProjectEvent, RunEvent, State, row_event,
 };
-use crate::view::event::EventRow;
+use crate::view::event::{EventRow, EventRowKind, EventState};
 use crate::view::reason::Render;
 
 #[derive(Debug, Clone, Default)]
@@ -91,9 +91,10 @@ impl EventFilter {
         {
             return None;
         }
-        let is_among = |list: &[String], value| list.is_empty() || list.contains(value);
+        let is_among =
+            |list: &[String], value: &str| list.is_empty() || list.iter().any(|one| one == value);
         let row = row(record);
-        let passes = is_among(&self.kinds, &row.kind)
+        let passes = is_among(&self.kinds, row.kind.as_str())
             && is_among(&self.changes, &row.change)
             && self.has_words(&row);
         passes.then_some(row)
@@ -108,7 +109,8 @@ impl EventFilter {
         let failed = if row.failure { "failed" } else { "" };
         let mut text = format!("{project}/{subject} {kind} {change} {failed} {message}");
         let health = if change == "health" { row.health.clone() } else { None };
-        for more in [&row.node, &row.state, &health, &row.allocation, &row.deployment, &row.step] {
+        let state = row.state.as_ref().map(ToString::to_string);
+        for more in [&row.node, &state, &health, &row.allocation, &row.deployment, &row.step] {
             text.extend([" ", more.as_deref().unwrap_or_default()]);
         }
         let text = text.to_lowercase();
@@ -165,7 +167,7 @@ fn row_without_subject(record: &EventRecord) -> EventRow {
         failure: is_failure(&record.event),
         index: record.index,
         at: record.at.into(),
-        kind: String::new(),
+        kind: EventRowKind::default(),
         change: String::new(),
         project: None,
         job: None,
@@ -183,7 +185,7 @@ fn row_without_subject(record: &EventRecord) -> EventRow {
     };
     match &record.event {
         Event::JobChanged { job, version, change } => EventRow {
-            kind: "job".to_owned(),
+            kind: EventRowKind::Job,
             change: change_name(*change).to_owned(),
             project: Some(job.project.to_string()),
             job: Some(job.name.to_string()),
@@ -191,7 +193,7 @@ fn row_without_subject(record: &EventRecord) -> EventRow {
             ..bare
         },
         Event::JobScaled { job, scaling } => EventRow {
-            kind: "job".to_owned(),
+            kind: EventRowKind::Job,
             change: "autoscaled".to_owned(),
             project: Some(job.project.to_string()),
             job: Some(job.name.to_string()),
@@ -208,18 +210,18 @@ fn row_without_subject(record: &EventRecord) -> EventRow {
         },
         Event::AllocChanged { alloc, job, index, node, change, status, health, message } => {
             let (state, message) = match message {
-                Reason::Stopping { cause } => ("stopping", &**cause),
-                _ => (status.as_str(), message),
+                Reason::Stopping { cause } => (EventState::Stopping, &**cause),
+                _ => (EventState::from(*status), message),
             };
             EventRow {
-                kind: "allocation".to_owned(),
+                kind: EventRowKind::Allocation,
                 change: alloc_change_name(*change).to_owned(),
                 project: Some(job.project.to_string()),
                 job: Some(job.name.to_string()),
                 allocation: Some(alloc.to_string()),
                 replica: Some(*index),
                 node: Some(node.to_string()),
-                state: Some(state.to_owned()),
+                state: Some(state),
                 health: Some(health.as_str().to_owned()),
                 message: message.sentence(),
                 reason_code: message.reason_code(),
@@ -227,16 +229,16 @@ fn row_without_subject(record: &EventRecord) -> EventRow {
             }
         }
         Event::NodeChanged { node, change, state, message } => EventRow {
-            kind: "node".to_owned(),
+            kind: EventRowKind::Node,
             change: node_change_name(*change).to_owned(),
             node: Some(node.to_string()),
-            state: Some(state.as_str().to_owned()),
+            state: Some(EventState::from(*state)),
             message: message.sentence(),
             reason_code: message.reason_code(),
             ..bare
         },
         Event::VariableChanged { project, path, deleted } => EventRow {
-            kind: "variable".to_owned(),
+            kind: EventRowKind::Variable,
             change: if *deleted { "deleted" } else { "written" }.to_owned(),
             project: Some(project.to_string()),
             path: Some(path.to_string()),
@@ -245,7 +247,7 @@ fn row_without_subject(record: &EventRecord) -> EventRow {
         row_event!() => {
             let row = record.event.row_change().unwrap_or_default();
             EventRow {
-                kind: row.kind.to_owned(),
+                kind: row.kind.into(),
                 change: row.change.to_owned(),
                 project: row.project.map(ToString::to_string),
                 path: row.name.map(str::to_owned),
@@ -255,7 +257,7 @@ fn row_without_subject(record: &EventRecord) -> EventRow {
             }
         }
         Event::LayerChanged { layer, path, deleted } => EventRow {
-            kind: "variable".to_owned(),
+            kind: EventRowKind::Variable,
             change: if *deleted { "deleted" } else { "written" }.to_owned(),
             project: layer.project().map(ToString::to_string),
             job: if let Layer::Job(job) = layer { Some(job.name.to_string()) } else { None },
@@ -275,7 +277,7 @@ fn row_without_subject(record: &EventRecord) -> EventRow {
                 PlanEvent::Failed => ("failed", format!("{step}: {}", message.sentence())),
             };
             EventRow {
-                kind: "marathon".to_owned(),
+                kind: EventRowKind::Marathon,
                 change: change.to_owned(),
                 message,
                 reason_code,
@@ -283,7 +285,7 @@ fn row_without_subject(record: &EventRecord) -> EventRow {
             }
         }
         Event::ProjectChanged { project, change, message } => EventRow {
-            kind: "project".to_owned(),
+            kind: EventRowKind::Project,
             change: project_change_name(*change).to_owned(),
             project: Some(project.to_string()),
             message: message.sentence(),
@@ -291,7 +293,7 @@ fn row_without_subject(record: &EventRecord) -> EventRow {
             ..bare
         },
         Event::DeploymentChanged { deployment, job, version, change, message } => EventRow {
-            kind: "deployment".to_owned(),
+            kind: EventRowKind::Deployment,
             change: deployment_change_name(*change).to_owned(),
             project: Some(job.project.to_string()),
             job: Some(job.name.to_string()),
@@ -302,7 +304,7 @@ fn row_without_subject(record: &EventRecord) -> EventRow {
             ..bare
         },
         Event::RunChanged { job, run, step, change, message } => EventRow {
-            kind: "run".to_owned(),
+            kind: EventRowKind::Run,
             change: run_change_name(*change).to_owned(),
             project: Some(job.project.to_string()),
             job: Some(job.name.to_string()),
@@ -313,7 +315,7 @@ fn row_without_subject(record: &EventRecord) -> EventRow {
             ..bare
         },
         Event::AnomalyChanged { anomaly } => EventRow {
-            kind: "anomaly".to_owned(),
+            kind: EventRowKind::Anomaly,
             change: if anomaly.is_ongoing() { "started" } else { "ended" }.to_owned(),
             project: Some(anomaly.job.project.to_string()),
             job: Some(anomaly.job.name.to_string()),
@@ -322,13 +324,13 @@ fn row_without_subject(record: &EventRecord) -> EventRow {
             ..bare
         },
         Event::TimeSet { by } => EventRow {
-            kind: "time".to_owned(),
+            kind: EventRowKind::Time,
             change: "set".to_owned(),
             message: format!("cluster time was {} the clocks", ahead_or_behind(-by)),
             ..bare
         },
         Event::Restored => {
-            EventRow { kind: "restored".to_owned(), change: "restored".to_owned(), ..bare }
+            EventRow { kind: EventRowKind::Restored, change: "restored".to_owned(), ..bare }
         }
     }
 }

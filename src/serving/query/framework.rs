@@ -4,21 +4,23 @@ use crate::model::allocation::AllocStatus;
 use crate::model::framework::{Disconnection, LABEL_IGNORED};
 use crate::model::name::JobId;
 use crate::state::{Job, State};
-use crate::view::framework::FrameworkStatus;
+use crate::view::framework::{FrameworkState, FrameworkStatus};
 use crate::view::time::Time;
 
 /// The framework of a job, if it has one.
 pub(crate) fn status(state: &State, id: &JobId, job: &Job) -> Option<FrameworkStatus> {
     let framework = state.frameworks().of_job(id)?;
-    let (name, since, deadline) = match framework.disconnected {
-        _ if !job.active() => ("removed", job.changed_at, None),
-        Some(Disconnection { since, deadline }) => ("disconnected", since, Some(deadline)),
-        None => ("connected", framework.subscribed_at, None),
+    let (connection, since, deadline) = match framework.disconnected {
+        _ if !job.active() => (FrameworkState::Removed, job.changed_at, None),
+        Some(Disconnection { since, deadline }) => {
+            (FrameworkState::Disconnected, since, Some(deadline))
+        }
+        None => (FrameworkState::Connected, framework.subscribed_at, None),
     };
     Some(FrameworkStatus {
         id: framework.id.clone(),
         name: framework.info.name.clone(),
-        state: name.to_owned(),
+        state: connection,
         since: since.into(),
         teardown_at: deadline.map(Into::into),
         unacknowledged: if job.active() { unacknowledged(state, id) as u32 } else { 0 },

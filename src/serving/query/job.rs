@@ -23,8 +23,8 @@ use crate::query::{allocation, deployment, framework, image, incident, run};
 use crate::state::format::Rule;
 use crate::state::{Job, JobChange, JobOutcome, State};
 use crate::view::job::{
-    BlockingJob, ExposedPort, Failure, FieldChange, JobRow, JobStatus, JobVersionRow, Refusal,
-    Unplaced, VersionDeployment,
+    BlockingJob, ExposedPort, Failure, FieldChange, JobRow, JobState, JobStatus, JobVersionRow,
+    Refusal, Unplaced, VersionDeployment,
 };
 use crate::view::reason::Render;
 
@@ -211,51 +211,53 @@ fn failing<'s>(
     })
 }
 
-fn state_name(job: &Job, counts: &ReplicaCounts) -> &'static str {
+fn state_of(job: &Job, counts: &ReplicaCounts) -> JobState {
     match job.outcome {
-        Some(JobOutcome::Complete) => return "complete",
-        Some(JobOutcome::Failed) => return "failed",
-        None if job.stopped => return if counts.stopping > 0 { "stopping" } else { "stopped" },
+        Some(JobOutcome::Complete) => return JobState::Complete,
+        Some(JobOutcome::Failed) => return JobState::Failed,
+        None if job.stopped => {
+            return if counts.stopping > 0 { JobState::Stopping } else { JobState::Stopped };
+        }
         None => {}
     }
     if job.spec().kind == JobKind::Workflow {
         return match (counts.live, counts.failing) {
-            (1.., _) => "running",
-            (0, 1..) => "failed",
-            (0, 0) => "waiting",
+            (1.., _) => JobState::Running,
+            (0, 1..) => JobState::Failed,
+            (0, 0) => JobState::Waiting,
         };
     }
     if job.spec().kind == JobKind::Framework {
-        return if counts.trouble.is_some() { "degraded" } else { "running" };
+        return if counts.trouble.is_some() { JobState::Degraded } else { JobState::Running };
     }
     if let JobKind::Batch { .. } = job.spec().kind {
         return match (counts.running, counts.live) {
-            (1.., _) => "running",
-            (_, 1..) => "starting",
-            _ => "pending",
+            (1.., _) => JobState::Running,
+            (_, 1..) => JobState::Starting,
+            _ => JobState::Pending,
         };
     }
     let ReplicaCounts { desired, live, running, healthy, up_to_date, failing, unhealthy, .. } =
         *counts;
     let system = job.spec().kind == JobKind::System;
     if desired == 0 && system {
-        "pending"
+        JobState::Pending
     } else if up_to_date >= desired {
-        "running"
+        JobState::Running
     } else if healthy == 0 && failing > 0 {
-        "failed"
+        JobState::Failed
     } else if failing > 0 || (healthy > 0 && unhealthy > 0) {
-        "degraded"
+        JobState::Degraded
     } else if healthy > up_to_date {
-        "updating"
+        JobState::Updating
     } else if healthy == 0 && unhealthy > 0 {
-        "failed"
+        JobState::Failed
     } else if live > running || (running > 0 && live >= desired) {
-        "starting"
+        JobState::Starting
     } else if live == 0 {
-        "pending"
+        JobState::Pending
     } else {
-        "degraded"
+        JobState::Degraded
     }
 }
 
@@ -281,7 +283,7 @@ fn row_of(now: Timestamp, id: &JobId, job: &Job, counts: &ReplicaCounts) -> JobR
         job: id.name.to_string(),
         version: job.current().version,
         r#type: job.spec().kind.as_str().to_owned(),
-        state: state_name(job, counts).to_owned(),
+        state: state_of(job, counts),
         desired: counts.desired,
         running: counts.running,
         healthy: counts.healthy,
@@ -500,7 +502,7 @@ fn failures_of(state: &State, alloc: &Allocation) -> Vec<Failure> {
         version: alloc.version,
         node: alloc.node.to_string(),
         task: task.to_owned(),
-        state: allocation::state_name(alloc).to_owned(),
+        state: allocation::state_of(alloc),
         error: if state.error.is_empty() {
             allocation::message(alloc)
         } else {
@@ -724,7 +726,7 @@ pub fn versions(state: &State, job: &Job) -> Vec<JobVersionRow> {
             same_as: (version.runs_as != version.version).then_some(version.runs_as),
             deployment: deployment(version.version).map(|known| VersionDeployment {
                 id: known.id.to_string(),
-                status: known.status.as_str().to_owned(),
+                status: known.status.into(),
                 reason: known.reason.sentence(),
             }),
             changes: before

@@ -8,7 +8,7 @@ use crate::query::{allocation, drain};
 use crate::rpc::v1::NodeStats;
 use crate::server::AgentUsage;
 use crate::state::State;
-use crate::view::node::{NodeRow, NodeStatus, NodeUsage};
+use crate::view::node::{NodeRow, NodeRowState, NodeStatus, NodeUsage};
 use crate::view::reason::Render;
 
 /// A node as a row.
@@ -18,12 +18,11 @@ pub fn row(state: &State, node: &Node) -> NodeRow {
         name: node.name.to_string(),
         id: format!("{:016x}", node.agent_id),
         state: match node.state {
-            NodeState::Ready if draining => "draining",
-            NodeState::Ready if node.blocking_fault().is_some() => "degraded",
-            NodeState::Ready if node.probation_until.is_some() => "probation",
-            state => state.as_str(),
-        }
-        .to_owned(),
+            NodeState::Ready if draining => NodeRowState::Draining,
+            NodeState::Ready if node.blocking_fault().is_some() => NodeRowState::Degraded,
+            NodeState::Ready if node.probation_until.is_some() => NodeRowState::Probation,
+            state => state.into(),
+        },
         reason: node.shown_reason().sentence(),
         reason_code: node.shown_reason().reason_code(),
         eligible: node.eligible,
@@ -54,7 +53,7 @@ pub fn row_with_heartbeat(
     if let Some(info) = usage.nodes.get(&node.name) {
         row.last_heard = Some((now - info.heartbeat_age).into());
         if node.state == NodeState::Ready && usage.is_suspect(info) {
-            row.state = "suspect".to_owned();
+            row.state = NodeRowState::Suspect;
             row.reason_code = Reason::NoHeartbeat { timeout: info.heartbeat_age }.reason_code();
             let silent = format!("no heartbeat for {}s", info.heartbeat_age.0 / 1000);
             row.reason = match row.reason.as_str() {

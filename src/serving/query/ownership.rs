@@ -14,7 +14,7 @@ pub fn row(name: &ClusterName, claim: Option<&NameClaim>, project: &ProjectName)
         all.into_iter().chain(claim.shared_with.iter().map(ToString::to_string)).collect()
     });
     NameRow {
-        kind: name.kind.to_string(),
+        kind: name.kind.into(),
         name: name.text.clone(),
         owner: claim.map(|claim| claim.owner.to_string()).unwrap_or_default(),
         shared_with: shared_with.unwrap_or_default(),

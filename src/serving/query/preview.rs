@@ -9,6 +9,7 @@ use crate::query::source::condition;
 use crate::state::State;
 use crate::state::sources::Source;
 use crate::view::preview::PreviewRow;
+use crate::view::source::SourceRowState;
 use crate::view::time::Time;
 
 pub fn rows(state: &State, now: Timestamp, id: &SourceId, source: &Source) -> Vec<PreviewRow> {
@@ -21,13 +22,14 @@ pub fn rows(state: &State, now: Timestamp, id: &SourceId, source: &Source) -> Ve
     };
     let row = |(branch, one): (&String, &PreviewBranch)| {
         let preview = state.preview(id, branch);
-        let (word, message) = match (&preview, &one.error, one.since) {
+        let (row_state, message) = match (&preview, &one.error, one.since) {
             (Some((own, preview)), ..) => condition(state, now, own, preview),
-            (_, Some(why), _) => ("refused", why.clone()),
-            (.., Some(_)) => {
-                ("ended", "expired or deleted; push a commit for a new one".to_owned())
-            }
-            _ => ("waiting", waiting.to_owned()),
+            (_, Some(why), _) => (SourceRowState::Refused, why.clone()),
+            (.., Some(_)) => (
+                SourceRowState::Ended,
+                "expired or deleted; push a commit for a new one".to_owned(),
+            ),
+            _ => (SourceRowState::Waiting, waiting.to_owned()),
         };
         let mut hosts = BTreeSet::new();
         for (_, job) in
@@ -40,7 +42,7 @@ pub fn rows(state: &State, now: Timestamp, id: &SourceId, source: &Source) -> Ve
             branch: branch.clone(),
             project: one.project.to_string(),
             commit: one.commit.clone(),
-            state: word.to_owned(),
+            state: row_state,
             message,
             hosts: hosts.into_iter().collect(),
             expires_at: preview.and(source.preview_end(branch)).map(Time),

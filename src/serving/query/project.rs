@@ -57,7 +57,7 @@ pub fn row(state: &State, project: &Project, capacity: Resources) -> ProjectRow 
         settings.defaults.amounts().map(|(one, amount)| (one.to_string(), one.number(amount)));
     ProjectRow {
         name: name.to_string(),
-        state: project.state.to_string(),
+        state: project.state.into(),
         state_since: project.state_since.into(),
         description: settings.description.clone(),
         labels: settings.labels.clone(),

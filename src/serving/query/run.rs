@@ -14,10 +14,10 @@ use crate::model::workflow::{Gate, GateCondition, Step, StepAction, TimeoutActio
 use crate::query::unplaced::no_node_reason;
 use crate::state::runs::{Cell, Run, StepState, chain_hash};
 use crate::state::{Job, State};
-use crate::view::backfill::BackfillStatus;
+use crate::view::backfill::{BackfillState, BackfillStatus};
 use crate::view::reason::Render;
 use crate::view::run::{
-    CellRow, Ledger, LedgerRow, QuestionRow, RunRow, RunStatus, ScheduleRow, StepRow,
+    CellRow, Ledger, LedgerRow, QuestionRow, RunRow, RunStatus, ScheduleRow, StepKind, StepRow,
 };
 use crate::view::time::Time;
 
@@ -77,7 +77,7 @@ pub fn row(state: &State, now: Timestamp, run: &Run) -> RunRow {
         run: run.id.number,
         id: format!("{}.{}", run.id.job.name, run.id.number),
         version: run.version,
-        state: run.status.as_str().to_owned(),
+        state: run.status.into(),
         paused: run.paused && run.active(),
         message: message.text,
         reason_code: message.code,
@@ -249,7 +249,7 @@ fn question(state: &State, run: &Run, index: u16, cell: &Cell) -> Option<Questio
     Some(QuestionRow {
         step: run.label(index, open.cell),
         name: open.asked.name.clone(),
-        kind: spec.kind.as_str().to_owned(),
+        kind: spec.kind.into(),
         text: open.asked.text.clone(),
         default: spec.default.clone(),
         until: until.into(),
@@ -285,10 +285,10 @@ fn step_row(
     (index, step, known): (u16, &Step, &StepState),
 ) -> StepRow {
     let kind = match &step.action {
-        StepAction::Task(_) => "task",
-        StepAction::Job(_) => "job",
-        StepAction::Publish(_) => "publish",
-        StepAction::Gate(gate) => gate.awaits.as_str(),
+        StepAction::Task(_) => StepKind::Task,
+        StepAction::Job(_) => StepKind::Job,
+        StepAction::Publish(_) => StepKind::Publish,
+        StepAction::Gate(gate) => StepKind::from(&gate.awaits),
     };
     let answers = match &step.action {
         StepAction::Gate(gate) => gate.awaits.answers(),
@@ -308,7 +308,7 @@ fn step_row(
             CellRow {
                 cell: *at,
                 matrix: json(&known.values(*at)),
-                state: cell.status.as_str().to_owned(),
+                state: cell.status.into(),
                 message: message.text,
                 reason_code: message.code,
                 summary: message.summary,
@@ -345,8 +345,8 @@ fn step_row(
     };
     StepRow {
         step: step.name.clone(),
-        kind: kind.to_owned(),
-        state: only.map_or(known.status.as_str().to_owned(), |cell| cell.state.clone()),
+        kind,
+        state: only.map_or(known.status.into(), |cell| cell.state.clone()),
         message: message.text,
         reason_code: message.code,
         summary: message.summary,
@@ -393,20 +393,20 @@ pub fn backfill(state: &State, id: &JobId) -> Option<BackfillStatus> {
     let total = known.total;
     let succeeded = known.succeeded;
     let failed = known.started.saturating_sub(succeeded + known.running.len() as u32);
-    let (verb, word) = match failed {
-        _ if known.active() => ("is", "running"),
-        _ if known.cancelled => ("was", "cancelled"),
-        0 => ("has", "succeeded"),
-        _ => ("has", "failed"),
+    let (verb, progress) = match failed {
+        _ if known.active() => ("is", BackfillState::Running),
+        _ if known.cancelled => ("was", BackfillState::Cancelled),
+        0 => ("has", BackfillState::Succeeded),
+        _ => ("has", BackfillState::Failed),
     };
-    let mut message = format!("backfill {verb} {word}: {succeeded} of {total} runs succeeded");
+    let mut message = format!("backfill {verb} {progress}: {succeeded} of {total} runs succeeded");
     message.extend((failed > 0).then(|| format!(", {failed} failed")));
     if known.active() && known.running.is_empty() {
         message.push_str("; waiting for the end of other runs, or of a pause");
     }
     Some(BackfillStatus {
         number: known.number,
-        state: word.to_owned(),
+        state: progress,
         message,
         total,
         succeeded,

@@ -16,6 +16,7 @@ use crate::query::job::ReplicaCounts;
 use crate::query::{framework, incident, run, unplaced};
 use crate::state::projects::PlacementBlock;
 use crate::state::{Job, JobOutcome, State};
+use crate::view::backfill::BackfillState;
 use crate::view::reason::Render;
 
 /// The data that the summary is built from.
@@ -217,7 +218,7 @@ impl SummaryInput<'_> {
         };
         let is_latest = last.is_some_and(|run| run.trigger.get("kind") == Some(&"backfill".into()));
         let now = match run::backfill(self.state, self.id) {
-            Some(one) if is_latest || one.state == "running" => {
+            Some(one) if is_latest || one.state == BackfillState::Running => {
                 format!("{now}; its {}", one.message)
             }
             _ => now,

@@ -9,7 +9,10 @@ use crate::planner::sources::{ReleaseProgress, health, job_health, progress};
 use crate::query::preview;
 use crate::state::State;
 use crate::state::sources::{Source, variable_item};
-use crate::view::source::{JobSource, PutSource, SourceItemRow, SourceRow, SourceStatus, SyncRow};
+use crate::view::source::{
+    JobSource, PutSource, SourceItemRow, SourceItemState, SourceRow, SourceRowState, SourceStatus,
+    SyncRow,
+};
 use crate::view::time::Time;
 
 /// Its state, and the reason.
@@ -18,7 +21,7 @@ pub fn condition(
     now: Timestamp,
     id: &SourceId,
     source: &Source,
-) -> (&'static str, String) {
+) -> (SourceRowState, String) {
     let sync = id.command("sync");
     let target = short_commit(source.target().unwrap_or_default());
     let waiting = source.waiting.as_ref().filter(|one| one.epoch == source.epoch).map(|one| {
@@ -34,7 +37,8 @@ pub fn condition(
         }
     });
     let is_waiting = waiting.is_some();
-    let syncing = ("syncing", waiting.unwrap_or_else(|| format!("applying commit {target}")));
+    let syncing =
+        (SourceRowState::Syncing, waiting.unwrap_or_else(|| format!("applying commit {target}")));
     let work = progress(state, id, source);
     let suspension = if source.is_suspended(now) { source.suspension.as_ref() } else { None };
     let problem = source.failure.as_ref().and_then(|failure| failure.problems.first());
@@ -42,47 +46,62 @@ pub fn condition(
     let drift = source.items.iter().find_map(|(key, item)| Some((key, &item.drift.as_ref()?.0)));
     let is_behind = source.target() != source.synced();
     if source.awaits_poll {
-        ("pending", "waiting for the repository".to_owned())
+        (SourceRowState::Pending, "waiting for the repository".to_owned())
     } else if source.request.is_some() || source.running().is_some() || is_waiting {
         syncing
     } else if let Some(why) = &source.revoked {
-        ("suspended", why.clone())
+        (SourceRowState::Suspended, why.clone())
     } else if let Some(one) = suspension {
         let until = one.until.map(|until| format!(" until {}", Time(until))).unwrap_or_default();
         let resume = id.command("resume");
-        ("suspended", format!("suspended by {}{until}; continue with: {resume}", one.by))
+        (
+            SourceRowState::Suspended,
+            format!("suspended by {}{until}; continue with: {resume}", one.by),
+        )
     } else if let Some(block) = state.inactive_block(&id.project) {
-        ("suspended", block.to_string())
+        (SourceRowState::Suspended, block.to_string())
     } else if let Some(error) = &source.error {
-        ("unreachable", error.clone())
+        (SourceRowState::Unreachable, error.clone())
     } else if let Some(problem) = problem {
-        ("failed", format!("commit {target}: {problem}"))
+        (SourceRowState::Failed, format!("commit {target}: {problem}"))
     } else if let (None, Some(after)) = (source.target(), &source.spec.after) {
         let soak = source.spec.soak;
-        ("out_of_sync", format!("waiting for a commit that {after} has run healthy for {soak}"))
+        (
+            SourceRowState::OutOfSync,
+            format!("waiting for a commit that {after} has run healthy for {soak}"),
+        )
     } else if is_behind && source.spec.manual {
-        ("out_of_sync", format!("commit {target} is not applied; apply it with: {sync}"))
+        (
+            SourceRowState::OutOfSync,
+            format!("commit {target} is not applied; apply it with: {sync}"),
+        )
     } else if is_behind {
         syncing
     } else if let Some((key, _)) = reverted {
-        ("reverted", format!("{key} was reverted; push a fix, or try again with: {sync}"))
+        (
+            SourceRowState::Reverted,
+            format!("{key} was reverted; push a fix, or try again with: {sync}"),
+        )
     } else if let ReleaseProgress::Failed(why) = &work {
-        ("failed", format!("commit {target}: {why}"))
+        (SourceRowState::Failed, format!("commit {target}: {why}"))
     } else if source.blocked {
-        ("blocked", format!("more than a third would be pruned; confirm with: {sync} --prune"))
+        (
+            SourceRowState::Blocked,
+            format!("more than a third would be pruned; confirm with: {sync} --prune"),
+        )
     } else if let Some((key, by)) = drift {
-        ("drifted", format!("{key} was changed by {by}; see: {}", id.command("diff")))
+        (SourceRowState::Drifted, format!("{key} was changed by {by}; see: {}", id.command("diff")))
     } else if let ReleaseProgress::Running(what) | ReleaseProgress::Waiting(what) = &work {
-        ("deploying", format!("commit {target} is applied; {what}"))
+        (SourceRowState::Deploying, format!("commit {target} is applied; {what}"))
     } else if source.hold.is_some() {
-        ("held", format!("rolled back to commit {target} until a newer one arrives"))
+        (SourceRowState::Held, format!("rolled back to commit {target} until a newer one arrives"))
     } else {
-        ("synced", format!("commit {target} is applied"))
+        (SourceRowState::Synced, format!("commit {target} is applied"))
     }
 }
 
 pub fn row(state: &State, now: Timestamp, id: &SourceId, source: &Source) -> SourceRow {
-    let (word, message) = condition(state, now, id, source);
+    let (row_state, message) = condition(state, now, id, source);
     let health = source.current.as_ref().map(|_| health(state, id, source, now).as_str());
     let owned = source.items.iter().filter(|(_, item)| !item.orphaned);
     let work = progress(state, id, source);
@@ -92,7 +111,7 @@ pub fn row(state: &State, now: Timestamp, id: &SourceId, source: &Source) -> Sou
         git: source.spec.url.clone(),
         r#ref: source.spec.reference.clone(),
         path: source.spec.path.clone(),
-        state: word.to_owned(),
+        state: row_state,
         message,
         in_sync: source.complete
             && source.target() == source.synced()
@@ -139,7 +158,7 @@ fn sync_row(record: &SyncRecord) -> SyncRow {
         commit: (&*record.commit).into(),
         cause: <&str>::from(record.cause).to_owned(),
         by: record.by.clone(),
-        state: <&str>::from(record.state).to_owned(),
+        state: record.state.into(),
         at: Time(record.at),
         changed: record.changed,
         changes: record.changes.clone(),
@@ -150,18 +169,18 @@ fn sync_row(record: &SyncRecord) -> SyncRow {
 
 pub fn status(state: &State, now: Timestamp, id: &SourceId, source: &Source) -> SourceStatus {
     let item_row = |(key, item): (&ItemKey, &OwnedItem)| {
-        let word = match item {
-            OwnedItem { orphaned: true, .. } => "orphaned",
-            OwnedItem { reverted: Some(_), .. } => "reverted",
-            OwnedItem { drift: Some(_), .. } => "drifted",
-            _ => "synced",
+        let item_state = match item {
+            OwnedItem { orphaned: true, .. } => SourceItemState::Orphaned,
+            OwnedItem { reverted: Some(_), .. } => SourceItemState::Reverted,
+            OwnedItem { drift: Some(_), .. } => SourceItemState::Drifted,
+            _ => SourceItemState::Synced,
         };
         let health =
             if let ItemKey::Job(name) = key { job_health(state, &id.job(name), now) } else { None };
         SourceItemRow {
-            kind: key.kind().to_owned(),
+            kind: key.into(),
             name: key.name(),
-            state: word.to_owned(),
+            state: item_state,
             health: health.map(|health| health.as_str().to_owned()),
             changed_by: item.drift.as_ref().map(|(by, _)| by.clone()),
             changed_at: item.drift.as_ref().map(|(_, at)| Time(*at)),

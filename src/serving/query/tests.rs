@@ -16,6 +16,8 @@ use crate::model::time::{Millis, Timestamp};
 use crate::planner::{PlanInputs, PlanScope, plan};
 use crate::query::{allocation, event, job, node};
 use crate::state::{Command, Stamp, State};
+use crate::view::allocation::AllocationState;
+use crate::view::job::JobState;
 
 mod incidents;
 
@@ -86,7 +88,7 @@ impl Cluster {
     }
 
     fn word(&self, id: &JobId) -> String {
-        job::row(&self.state, self.now, id, self.state.job(id).expect("a job")).state
+        job::row(&self.state, self.now, id, self.state.job(id).expect("a job")).state.to_string()
     }
 
     fn rows(&self, id: &JobId) -> Vec<crate::view::allocation::AllocationRow> {
@@ -139,7 +141,7 @@ fn a_service_goes_from_pending_to_running_to_stopped() {
     assert_eq!((row.desired, row.running, row.healthy, row.up_to_date), (2, 2, 2, 2));
     cluster.apply(Command::StopJob { job: web.clone(), purge: false });
     assert_eq!(cluster.word(&web), "stopping");
-    assert!(cluster.rows(&web).iter().all(|row| row.state == "stopping"));
+    assert!(cluster.rows(&web).iter().all(|row| row.state == AllocationState::Stopping));
     cluster.report(AllocStatus::Stopped, Health::Unknown, "");
     assert_eq!(cluster.word(&web), "stopped");
     assert_eq!(cluster.rows(&web), []);
@@ -176,7 +178,12 @@ fn a_service_that_fails_says_why_with_its_output() {
     assert_eq!(status.failures[0].output_tail, "no such file");
     assert!(status.row.message.contains("no such file"), "{}", status.row.message);
     // While it waits to be rescheduled, the last attempt is shown.
-    assert!(cluster.rows(&web).iter().all(|row| row.state == "failed" && row.id.is_some()));
+    assert!(
+        cluster
+            .rows(&web)
+            .iter()
+            .all(|row| row.state == AllocationState::Failed && row.id.is_some())
+    );
     // The next attempt has no error yet, so the last one is shown.
     cluster.now = cluster.now + Millis::from_secs(3600);
     cluster.plan();
@@ -217,12 +224,12 @@ fn what_does_not_pass_its_checks_or_restarts_says_why() {
     cluster.plan();
     cluster.report(AllocStatus::Starting, Health::Unknown, "pull access denied");
     let status = job::status(&cluster.state, cluster.now, &web, cluster.state.job(&web).unwrap());
-    assert_eq!(status.row.state, "starting");
+    assert_eq!(status.row.state, JobState::Starting);
     assert!(status.row.message.contains("web.0: pull access denied"), "{}", status.row.message);
     assert_eq!(status.failures.len(), 2);
     cluster.report(AllocStatus::Running, Health::Unhealthy, "");
     let status = job::status(&cluster.state, cluster.now, &web, cluster.state.job(&web).unwrap());
-    assert_eq!(status.row.state, "failed");
+    assert_eq!(status.row.state, JobState::Failed);
     assert_eq!((status.failures.len(), status.failures[0].task.as_str()), (2, ""));
     cluster.report(AllocStatus::Running, Health::Healthy, "");
     let status = job::status(&cluster.state, cluster.now, &web, cluster.state.job(&web).unwrap());
@@ -329,7 +336,7 @@ fn a_filter_keeps_a_job_s_or_a_node_s_events() {
     let of_node = event::EventFilter { node: Some("n0".parse().unwrap()), ..Default::default() };
     let kinds = |filter: &event::EventFilter| -> Vec<String> {
         let wanted = events.iter().filter(|record| filter.matches(&record.event));
-        wanted.map(|record| event::row(record).kind).collect()
+        wanted.map(|record| event::row(record).kind.to_string()).collect()
     };
     assert_eq!(kinds(&of_job), ["job", "deployment", "allocation", "allocation"]);
     assert_eq!(kinds(&of_node), ["node", "allocation"]);

@@ -11,7 +11,7 @@ use crate::query::volume_move;
 use crate::state::volumes::{CopyCondition, CopyId, Volume, job_in_words};
 use crate::state::{Job, State};
 use crate::view::time::Time;
-use crate::view::volume::{CopyRecord, JobVolume};
+use crate::view::volume::{CopyRecord, JobVolume, VolumeCopyState};
 
 /// Copies in the status of a job, and replicas in the row of a copy.
 const SHOWN: usize = 20;
@@ -43,7 +43,7 @@ pub fn record(
         )
     };
     Some(CopyRecord {
-        status: copy_state(status).to_owned(),
+        status: copy_state(status),
         disposable: known.is_disposable,
         only_copy: volume.kept_copies().map(|(id, _)| id).eq([copy]),
         replicas: replicas.take(SHOWN).collect(),
@@ -67,14 +67,14 @@ pub fn record(
 }
 
 /// The status of a current copy in the API.
-pub(crate) fn copy_state(condition: CopyCondition) -> &'static str {
+pub(crate) fn copy_state(condition: CopyCondition) -> VolumeCopyState {
     match condition {
-        CopyCondition::New => "new",
-        CopyCondition::Present => "present",
-        CopyCondition::Unreachable => "unreachable",
-        CopyCondition::Missing => "missing",
-        CopyCondition::NodeRemoved => "node_removed",
-        CopyCondition::Replaced => "replaced",
+        CopyCondition::New => VolumeCopyState::New,
+        CopyCondition::Present => VolumeCopyState::Present,
+        CopyCondition::Unreachable => VolumeCopyState::Unreachable,
+        CopyCondition::Missing => VolumeCopyState::Missing,
+        CopyCondition::NodeRemoved => VolumeCopyState::NodeRemoved,
+        CopyCondition::Replaced => VolumeCopyState::Replaced,
     }
 }
 
@@ -139,7 +139,7 @@ pub(crate) fn of_job(state: &State, id: &JobId, job: &Job) -> (Vec<JobVolume>, V
         rows.extend(own.into_iter().take(SHOWN).map(|copy| JobVolume {
             name: mount.id.copy_name(copy.number),
             node: copy.node.to_string(),
-            status: copy_state(state.copy_status(volume, copy)).to_owned(),
+            status: copy_state(state.copy_status(volume, copy)),
             last_backup_at:
                 volume.copies.get(copy).and_then(|one| Some(Time(one.backup.as_ref()?.at))),
         }));

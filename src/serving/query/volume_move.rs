@@ -11,8 +11,8 @@ use crate::planner::volume_moves::{DrainedVolume, copying_moves};
 use crate::state::State;
 use crate::state::volumes::job_in_words;
 use crate::view::time::Time;
-use crate::view::volume::CopyRecord;
-use crate::view::volume_move::{DrainVolume, VolumeMoveRow};
+use crate::view::volume::{CopyRecord, VolumeCopyState};
+use crate::view::volume_move::{DrainVolume, VolumeMoveRow, VolumeMoveState};
 
 /// What the estimate of a pause assumes: the time to stop and to start a job, the files and the bytes
 /// that a pass compares in a second, the bytes that it sends, and which part of them has changed.
@@ -42,11 +42,14 @@ pub fn row(state: &State, one: &VolumeMove) -> VolumeMoveRow {
         from: from.to_string(),
         to: to.to_string(),
         status: match one.phase {
-            MovePhase::Switched if one.is_active() => "starting",
-            MovePhase::Switched => "done",
-            phase => phase.into(),
-        }
-        .to_owned(),
+            MovePhase::Copying => VolumeMoveState::Copying,
+            MovePhase::Stopping => VolumeMoveState::Stopping,
+            MovePhase::Verifying => VolumeMoveState::Verifying,
+            MovePhase::Switched if one.is_active() => VolumeMoveState::Starting,
+            MovePhase::Switched => VolumeMoveState::Done,
+            MovePhase::Failed => VolumeMoveState::Failed,
+            MovePhase::Cancelled => VolumeMoveState::Cancelled,
+        },
         message: message(state, one),
         cancellable: one.phase.is_open(),
         ended: !one.is_active(),
@@ -174,7 +177,7 @@ pub(crate) fn inactive_record(state: &State, node: &NodeName, id: &VolumeId) -> 
         ),
     };
     Some(CopyRecord {
-        status: copy.status.as_str().to_owned(),
+        status: VolumeCopyState::from(&copy.status),
         disposable: false,
         only_copy: false,
         replicas: Vec::new(),

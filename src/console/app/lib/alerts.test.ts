@@ -16,7 +16,13 @@ const lost = alert('NodeLost', { project: null, labels: { instance: 'n1' } });
 const silenced = alert('JobDown', { silence: 1, suppressed: 'silenced' });
 
 test('an alert replaces only the notice of the same failure', () => {
-  const web = { kind: 'job', project: 'shop', name: 'web', urgency: 'failing', sentence: '' };
+  const web = {
+    kind: 'job',
+    project: 'shop',
+    name: 'web',
+    urgency: 'failing',
+    sentence: '',
+  } as const;
   expect(covers(alert('CrashLoop'), web)).toBe(true);
   expect(covers(lost, { ...web, kind: 'node', name: 'n1' })).toBe(true);
   expect(covers(lost, { ...web, kind: 'node', name: 'n2' })).toBe(false);

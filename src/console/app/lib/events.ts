@@ -73,7 +73,7 @@ export function markOf(event: EventRow): Mark {
   const exit = event.failure ? 'failure' : event.change === 'exited' ? 'exit' : 'restart';
   return {
     at: Date.parse(event.at),
-    kind: { job: 'deployment', node: 'node event' }[event.kind] ?? exit,
+    kind: { job: 'deployment', node: 'node event' }[event.kind as string] ?? exit,
     tone: event.failure ? 'bad' : event.kind === 'job' ? 'link' : 'quiet',
     text: describe(event),
   };

@@ -15,7 +15,8 @@
   const all = $derived(Object.values(view.data?.jobs ?? {}));
   const [text, state] = $derived([place.query.get('find') ?? '', place.query.get('state') ?? '']);
   /** A job that runs between its crashes must not look healthy. */
-  const word = (row: Line) => (row.incident && row.state === 'running' ? 'unstable' : row.state);
+  const word = (row: Line): string =>
+    row.incident && row.state === 'running' ? 'unstable' : row.state;
   const rows = $derived(
     all.filter(
       (row) =>

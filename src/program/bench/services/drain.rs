@@ -10,7 +10,7 @@ use super::measure::{SEVERAL, ScenarioResult, ServiceScenario, ready, wait_until
 use super::orch::{JOB, Orch, to_replica};
 use super::orchestrator::Orchestrator;
 use crate::view::allocation::AllocationRow;
-use crate::view::node::NodeRow;
+use crate::view::node::{NodeRow, NodeRowState};
 
 /// Measures the time from the request until the node is empty and all replicas are healthy on other
 /// nodes.
@@ -59,7 +59,7 @@ fn on(row: &AllocationRow, node: &str) -> bool {
 /// The node with most of the replicas. It must run nothing else, and there must be another node.
 pub(super) fn busiest(nodes: &[NodeRow], rows: &[AllocationRow]) -> Result<String, BenchError> {
     let usable: Vec<&NodeRow> =
-        nodes.iter().filter(|node| node.state == "ready" && node.eligible).collect();
+        nodes.iter().filter(|node| node.state == NodeRowState::Ready && node.eligible).collect();
     if usable.len() < 2 {
         let count = usable.len();
         return Err(BenchError::Missing(format!(

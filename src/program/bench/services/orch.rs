@@ -7,7 +7,8 @@ use super::super::cluster::ClusterClient;
 use super::super::error::BenchError;
 use super::orchestrator::{BenchService, BenchUpdateOrder, Orchestrator, ReportedReplica};
 use crate::config::BenchApi;
-use crate::view::allocation::AllocationRow;
+use crate::view::allocation::{AllocationRow, AllocationState};
+use crate::view::deployment::DeploymentState;
 
 pub(super) const JOB: &str = "bench-services";
 
@@ -75,7 +76,9 @@ impl Orchestrator for Orch {
 
     async fn is_stable(&self, version: u64) -> Result<bool, BenchError> {
         let deployments = self.cluster.deployments(JOB).await?;
-        Ok(deployments.iter().any(|known| known.version == version && known.status == "successful"))
+        Ok(deployments
+            .iter()
+            .any(|known| known.version == version && known.status == DeploymentState::Successful))
     }
 
     async fn is_reverting(&self, version: u64) -> Result<bool, BenchError> {
@@ -99,7 +102,13 @@ pub(super) fn to_replica(row: AllocationRow) -> ReportedReplica {
         ),
         container: row.container_id,
         version: row.version,
-        ready: row.ready && row.state == "running",
-        ended: matches!(row.state.as_str(), "stopped" | "complete" | "failed" | "lost"),
+        ready: row.ready && row.state == AllocationState::Running,
+        ended: matches!(
+            row.state,
+            AllocationState::Stopped
+                | AllocationState::Complete
+                | AllocationState::Failed
+                | AllocationState::Lost
+        ),
     }
 }

@@ -7,7 +7,7 @@ use super::orchestrator::ReportedReplica;
 use super::report::{ScenarioRuns, row};
 use super::{BenchError, drain, swarm};
 use crate::view::allocation::AllocationRow;
-use crate::view::node::NodeRow;
+use crate::view::node::{NodeRow, NodeRowState};
 
 fn a_copy(version: u64, ready: bool, ended: bool) -> ReportedReplica {
     ReportedReplica { run: String::new(), container: None, version, ready, ended }
@@ -161,6 +161,6 @@ fn only_a_node_with_nothing_else_on_it_is_drained() {
     let alone = busiest(&[a_node("b", 2)]).unwrap_err();
     assert!(alone.contains("needs two ready nodes"), "{alone}");
     let mut draining = a_node("a", 0);
-    draining.state = "draining".to_owned();
+    draining.state = NodeRowState::Draining;
     assert!(busiest(&[draining, a_node("b", 2)]).is_err());
 }

@@ -15,6 +15,7 @@ use tokio::process::{Child, Command};
 use crate::cluster::POLL_INTERVAL;
 use crate::error::BenchError;
 use crate::subprocess::{ServerProcess, wait_until};
+use crate::view::volume_move::VolumeMoveState;
 
 const JOB: &str = "bench";
 const NODES: [&str; 2] = ["n1", "n2"];
@@ -100,7 +101,7 @@ impl<'a> MoveCluster<'a> {
             if row.error.is_some() {
                 return Err(BenchError::Api(row.message));
             }
-            if row.pass > 1 || row.status != "copying" {
+            if row.pass > 1 || row.status != VolumeMoveState::Copying {
                 let now = begin.elapsed().as_secs_f64();
                 let first_pass = *first_pass.get_or_insert(now);
                 if !row.cancellable {

@@ -16,7 +16,7 @@ use crate::output::format::{count, job_name, or_dash};
 use crate::output::{Cell, warn};
 use crate::since::Since;
 use crate::view::Page;
-use crate::view::audit::{AuditRow, ReadAudit};
+use crate::view::audit::{AuditRow, AuditRowKind, ReadAudit};
 use crate::view::server::ServerRow;
 
 /// Timeout for the rows of one server, which may have to read many files.
@@ -144,10 +144,12 @@ async fn rows_of(
 
 /// The result of the request, in a few words.
 fn result(row: &AuditRow) -> String {
-    let mut text = match (row.kind.as_str(), &row.code) {
-        ("lost", _) => format!("{} not recorded", count(row.count.unwrap_or(1), "row", "rows")),
-        ("torn", _) => "incomplete row".to_owned(),
-        ("altered", _) => "file altered".to_owned(),
+    let mut text = match (&row.kind, &row.code) {
+        (AuditRowKind::Lost, _) => {
+            format!("{} not recorded", count(row.count.unwrap_or(1), "row", "rows"))
+        }
+        (AuditRowKind::Torn, _) => "incomplete row".to_owned(),
+        (AuditRowKind::Altered, _) => "file altered".to_owned(),
         (_, Some(code)) => code.clone(),
         (_, None) => match row.jobs.as_slice() {
             [] => match (row.index, row.status) {
@@ -167,7 +169,8 @@ fn result(row: &AuditRow) -> String {
         text.push_str(&format!(": {message}"));
     }
     if let (Some(until), Some(times)) = (row.until, row.count) {
-        let times = if row.kind == "lost" { String::new() } else { format!("{times} times ") };
+        let times =
+            if row.kind == AuditRowKind::Lost { String::new() } else { format!("{times} times ") };
         text.push_str(&format!(" ({times}until {until})"));
     }
     text

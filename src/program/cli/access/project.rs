@@ -22,8 +22,8 @@ use crate::output::{note, warn};
 use crate::since::Since;
 use crate::verbs::is_found;
 use crate::view::project::{
-    DeleteProject, PauseProject, ProjectRequest, ProjectRow, ProjectStatus, ProjectUsage,
-    ProjectUsageQuery,
+    DeleteProject, PauseProject, ProjectRequest, ProjectRow, ProjectRowState, ProjectStatus,
+    ProjectUsage, ProjectUsageQuery,
 };
 use crate::view::query::{List, Read};
 
@@ -274,8 +274,8 @@ fn replicas(row: &ProjectRow) -> String {
 }
 
 fn changed(row: &ProjectRow, context: &Context, what: String) -> Result<(), Failure> {
-    context.output.value(row, || match row.state.as_str() {
-        "inactive" | "paused" => {
+    context.output.value(row, || match row.state {
+        ProjectRowState::Inactive | ProjectRowState::Paused => {
             format!("{what}; nothing is placed until: orch project start {}", row.name)
         }
         _ => what,
@@ -298,7 +298,7 @@ async fn delete(
     let mut said = String::new();
     loop {
         let row = match status(name, context).await {
-            Ok(status) if status.row.state == "deleting" => status.row,
+            Ok(status) if status.row.state == ProjectRowState::Deleting => status.row,
             Err(failure) if failure.exit != Exit::NOT_FOUND => return Err(failure),
             _ => {
                 return context

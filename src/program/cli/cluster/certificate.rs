@@ -147,7 +147,7 @@ pub(crate) async fn run(args: CertificateArgs, context: &Context) -> Outcome {
                 let cells: Vec<Cell> = vec![
                     row.hosts.join(", ").into(),
                     row.origin.clone().into(),
-                    or_dash(row.state.clone()).into(),
+                    or_dash(row.state.as_str()).into(),
                     printable(row.issuer.as_deref().unwrap_or("-")).into(),
                     or_dash(ends.unwrap_or_default()).into(),
                     problem.unwrap_or_else(|| "-".to_owned()).into(),

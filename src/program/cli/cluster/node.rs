@@ -14,7 +14,7 @@ use crate::model::time::Millis;
 use crate::observe::ps;
 use crate::output::format::{age, bytes, cores, gpus, or_dash, printable, resources, share};
 use crate::output::{Cell, Output};
-use crate::view::node::{EligibilityRequest, NodeRow, NodeStatus};
+use crate::view::node::{EligibilityRequest, NodeRow, NodeRowState, NodeStatus};
 use crate::view::query::{List, Read};
 
 /// Verbs of `orch node`.
@@ -193,7 +193,7 @@ async fn list(context: &Context) -> Result<(), Failure> {
         let has = &row.resources;
         let mut cells: Vec<Cell> = vec![
             row.name.clone().into(),
-            Cell::state(&row.state),
+            Cell::state(row.state.as_str()),
             Cell::state(if row.eligible { "yes" } else { "no" }),
             or_dash(row.class.clone()).into(),
             share(cores(used.cpu_milli), cores(has.cpu_milli)).into(),
@@ -232,13 +232,13 @@ pub(crate) async fn fetch(node: &NodeName, context: &Context) -> Result<NodeStat
 
 fn describe(status: &NodeStatus, output: &Output) -> String {
     let row = &status.row;
-    let mut text = format!("{} is {}", row.name, output.state(&row.state));
+    let mut text = format!("{} is {}", row.name, output.state(row.state.as_str()));
     if !row.reason.is_empty() {
         text.push_str(&format!(": {}", printable(&row.reason)));
     }
-    let is_there = !matches!(row.state.as_str(), "lost" | "left");
+    let is_there = !matches!(row.state, NodeRowState::Lost | NodeRowState::Left);
     text.push_str(match row.eligible && is_there {
-        true if row.state == "degraded" => {
+        true if row.state == NodeRowState::Degraded => {
             ", not eligible for new work until that is fixed (orch node eligible overrides this)\n"
         }
         true if row.probation_until.is_some() => {

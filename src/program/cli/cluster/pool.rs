@@ -136,7 +136,7 @@ pub(crate) async fn run(args: PoolArgs, context: &Context) -> Outcome {
                 vec![
                     row.name.clone().into(),
                     row.class.clone().into(),
-                    Cell::state(&row.state),
+                    Cell::state(row.state.as_str()),
                     Cell::number(row.nodes.len()),
                     Cell::number(row.wanted),
                     Cell::number(row.min),
@@ -165,7 +165,7 @@ fn describe(row: &PoolRow) -> String {
     let fields = [
         ("Pool", row.name.clone()),
         ("Class", row.class.clone()),
-        ("State", row.state.clone()),
+        ("State", row.state.to_string()),
         ("Wanted", format!("{} (min {}, max {})", row.wanted, row.min, row.max)),
         ("Growth", row.growth.clone()),
         ("Shrinking", row.shrinking.clone()),

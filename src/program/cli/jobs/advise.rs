@@ -13,7 +13,7 @@ use crate::model::time::Millis;
 use crate::output::format::{count, job_name, printable};
 use crate::output::{Cell, Output, note, warn};
 use crate::target::{JobRef, ProjectFlag};
-use crate::view::advice::{AdviceQuery, AdviceReport, AdviceRow, AdvisedChange};
+use crate::view::advice::{AdviceKind, AdviceQuery, AdviceReport, AdviceRow, AdvisedChange};
 use crate::view::job::JobChanged;
 use crate::view::plan::JobPlan;
 
@@ -87,8 +87,10 @@ fn text(report: &AdviceReport, output: &Output) -> String {
         vec![subject.into(), task.into(), days.into(), printable(&row.message).into()]
     };
     let table = output.table(&["FOR", "TASK", "DAYS", "ADVICE"], report.advice.iter().map(cells));
-    let is_early =
-        report.advice.iter().any(|row| row.job.is_some() && row.kind == "too_little_history");
+    let is_early = report
+        .advice
+        .iter()
+        .any(|row| row.job.is_some() && row.kind == AdviceKind::TooLittleHistory);
     let hint = if is_early { "\nwait, or lower the minimum with --min-history" } else { "" };
     format!("{table}\n\n{summary}{hint}")
 }

@@ -16,7 +16,7 @@ use crate::output::format::{age, first_line, job_name, or_dash, printable, until
 use crate::output::{Cell, Output};
 use crate::target::{JobRef, JobRefError, ProjectFlag};
 use crate::view::Page;
-use crate::view::deployment::{AbortRequest, DeploymentRow};
+use crate::view::deployment::{AbortRequest, DeploymentRow, DeploymentState};
 use crate::view::query::{ListDeployments, Read};
 
 /// Verbs of `orch deploy`.
@@ -182,7 +182,7 @@ async fn list(
             or_dash(row.from.map(|from| from.to_string()).unwrap_or_default()).into(),
             Cell::number(row.version),
             row.strategy.clone().into(),
-            Cell::state(&row.status),
+            Cell::state(row.status.as_str()),
             or_dash(
                 row.progress
                     .as_ref()
@@ -282,13 +282,13 @@ async fn status(which: &DeploymentSelector, wait: bool, context: &Context) -> Ou
 }
 
 fn is_finished(row: &DeploymentRow) -> bool {
-    !matches!(row.status.as_str(), "running" | "paused")
+    !matches!(row.status, DeploymentState::Running | DeploymentState::Paused)
 }
 
 fn exit_of(row: &DeploymentRow) -> Exit {
-    match row.status.as_str() {
-        "successful" => Exit::DONE,
-        "running" | "paused" => Exit::INTERRUPTED,
+    match row.status {
+        DeploymentState::Successful => Exit::DONE,
+        DeploymentState::Running | DeploymentState::Paused => Exit::INTERRUPTED,
         _ => Exit::FAILED,
     }
 }
@@ -305,7 +305,7 @@ pub(crate) fn describe(row: &DeploymentRow, output: &Output) -> String {
         Some(from) => format!("from version {from} to {}", row.version),
         None => format!("of version {}", row.version),
     };
-    let status = output.state(&row.status);
+    let status = output.state(row.status.as_str());
     let mut text = format!("{} of {name}: {} deployment {way}, {status}\n", row.id, row.strategy);
     let mut line = |name: &str, value: &str| {
         text.push_str(&format!("  {name:<13}{}\n", printable(value)));

@@ -16,6 +16,7 @@ use crate::observe::logs::last_lines;
 use crate::observe::status::{fetch, output_of};
 use crate::output::escapes::filtered;
 use crate::output::note;
+use crate::view::deployment::DeploymentState;
 use crate::view::job::JobStatus;
 use crate::view::query::EventsQuery;
 
@@ -62,7 +63,7 @@ impl WaitTarget {
             let mut known = status.deployments.iter();
             let own = known.find(|known| known.version == self.version);
             // A deployment that fails during the waiting is reported with its reason.
-            self.scaled &= own.is_some_and(|own| own.status == "failed");
+            self.scaled &= own.is_some_and(|own| own.status == DeploymentState::Failed);
             self.deployment = own.map(|own| own.id.clone());
         }
     }

@@ -14,7 +14,7 @@ use crate::observe::status::fetch;
 use crate::output::format::job_name;
 use crate::target::{JobRef, ProjectFlag};
 use crate::view::deployment::RollbackRequest;
-use crate::view::job::{JobChanged, JobRow};
+use crate::view::job::{JobChanged, JobRow, JobState};
 use crate::view::query::ProjectWrite;
 
 /// Flags of `orch rollback`.
@@ -81,10 +81,12 @@ pub(crate) async fn rollback(args: RollbackArgs, context: &Context) -> Outcome {
 pub(crate) async fn start(args: RestartArgs, context: &Context) -> Outcome {
     let id = args.job.id(&args.project)?;
     let JobRow { project, job, version, state, r#type, .. } = fetch(&id, context).await?.row;
-    let remedy = match (state.as_str(), r#type.as_str()) {
-        ("stopped" | "stopping", _) => return replace(args, "is starting", context).await,
+    let remedy = match (&state, r#type.as_str()) {
+        (JobState::Stopped | JobState::Stopping, _) => {
+            return replace(args, "is starting", context).await;
+        }
         (_, "workflow") => "runs start",
-        ("complete" | "failed", _) => "restart",
+        (JobState::Complete | JobState::Failed, _) => "restart",
         _ => {
             let same = JobChanged { project, job, version, changed: false, warnings: Vec::new() };
             if args.wait.detach {

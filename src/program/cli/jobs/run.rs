@@ -271,7 +271,7 @@ async fn start(
         let output = context.output.at(context.clock.now());
         output.text(&runs::describe(&status, &output))?;
     }
-    Ok((row(&status.row.state), runs::exit_of(&status)))
+    Ok((row(status.row.state.as_str()), runs::exit_of(&status)))
 }
 
 /// Prints the trigger that a workflow waits for.

@@ -382,7 +382,7 @@ pub(crate) fn cells(row: &RunRow, output: &Output) -> Vec<Cell> {
     let took = row.started_at.map(|from| age(row.ended_at.map_or(output.now, |at| at.0), from));
     vec![
         replica_name(&row.project, &row.job, row.run).into(),
-        Cell::state(if row.paused { "paused" } else { &row.state }),
+        Cell::state(if row.paused { "paused" } else { row.state.as_str() }),
         format!("{}/{}", row.steps_ended, row.steps).into(),
         row.trigger.clone().into(),
         or_dash(row.time.clone().unwrap_or_default()).into(),
@@ -535,7 +535,7 @@ async fn schedules(project: &ProjectFlag, context: &Context) -> Outcome {
             },
             or_dash(row.next.map(|at| at.to_string()).unwrap_or_default()).into(),
             or_dash(last.map(|last| last.id.clone()).unwrap_or_default()).into(),
-            last.map_or_else(|| "-".into(), |last| Cell::state(&last.state)),
+            last.map_or_else(|| "-".into(), |last| Cell::state(last.state.as_str())),
         ]
     })?;
     Ok(Exit::DONE)

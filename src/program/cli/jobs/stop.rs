@@ -21,7 +21,7 @@ use crate::observe::status::fetch;
 use crate::output::format::{count, job_name};
 use crate::output::note;
 use crate::target::{JobRef, ProjectFlag};
-use crate::view::job::{JobChanged, JobRow};
+use crate::view::job::{JobChanged, JobRow, JobState};
 use crate::view::query::{ListJobs, StopJob};
 
 /// Flags of `orch stop`.
@@ -172,11 +172,11 @@ pub(crate) async fn jobs_in(
         ..ListJobs::default()
     };
     let rows: Vec<JobRow> = context.client.list(ApiCall::get(["jobs"]).query(&query)).await?;
-    let now = |row: &JobRow| match row.state.as_str() {
-        "stopped" | "complete" => JobActivity::Ended,
-        "stopping" => JobActivity::Stopping,
+    let now = |row: &JobRow| match row.state {
+        JobState::Stopped | JobState::Complete => JobActivity::Ended,
+        JobState::Stopping => JobActivity::Stopping,
         // The replicas of a failed service are started again.
-        "failed" if row.r#type == "batch" => JobActivity::Ended,
+        JobState::Failed if row.r#type == "batch" => JobActivity::Ended,
         _ => JobActivity::Running,
     };
     let id = |row: JobRow| {
@@ -197,12 +197,12 @@ pub(crate) async fn wait_until_stopped(ids: &[JobId], purge: bool, context: &Con
                 Err(failure) if failure.exit == Exit::NOT_FOUND => break,
                 status => status?,
             };
-            match status.row.state.as_str() {
+            match status.row.state {
                 // Until it is gone, a job of its name would return to the nodes of its data.
-                "stopped" | "complete" | "failed" if purge => {}
+                JobState::Stopped | JobState::Complete | JobState::Failed if purge => {}
                 // A batch job that ended before keeps its state.
-                "stopped" | "complete" | "failed" => break,
-                "stopping" => {}
+                JobState::Stopped | JobState::Complete | JobState::Failed => break,
+                JobState::Stopping => {}
                 _ => return Err(Failure::failed(format!("{id} was started again meanwhile"))),
             }
             let left = status.allocations.len();

@@ -7,9 +7,9 @@ use crate::context::Context;
 use crate::model::reason::legacy;
 use crate::observe::status::{why_failed, why_unplaced};
 use crate::output::format::{first_line, printable, replica_name};
-use crate::view::allocation::AllocationRow;
-use crate::view::deployment::DeploymentRow;
-use crate::view::job::JobStatus;
+use crate::view::allocation::{AllocationRow, AllocationState};
+use crate::view::deployment::{DeploymentRow, DeploymentState};
+use crate::view::job::{JobState, JobStatus};
 
 /// The progress of a job, with a text that describes it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -50,7 +50,7 @@ pub(crate) fn evaluate(goal: &WaitTarget, status: &JobStatus, context: &Context)
         Some(id) => known.id == *id,
         None => known.version == goal.version,
     });
-    let given_up = deployment.filter(|known| known.status == "failed");
+    let given_up = deployment.filter(|known| known.status == DeploymentState::Failed);
     let counted = goal.scaled && given_up.is_some_and(|known| known.reverted_by.is_none());
     if let Some(failed) = given_up
         && !counted
@@ -61,10 +61,14 @@ pub(crate) fn evaluate(goal: &WaitTarget, status: &JobStatus, context: &Context)
     if row.version > version && deployment.is_none_or(is_finished) {
         return JobVerdict::Failed(format!("superseded by version {}", row.version));
     }
-    match row.state.as_str() {
-        "stopped" | "stopping" => return JobVerdict::Failed("the job was stopped".to_owned()),
-        "failed" if row.r#type == "batch" => return JobVerdict::Failed(reasons(status, context)),
-        "complete" => return JobVerdict::Up("complete".to_owned()),
+    match row.state {
+        JobState::Stopped | JobState::Stopping => {
+            return JobVerdict::Failed("the job was stopped".to_owned());
+        }
+        JobState::Failed if row.r#type == "batch" => {
+            return JobVerdict::Failed(reasons(status, context));
+        }
+        JobState::Complete => return JobVerdict::Up("complete".to_owned()),
         _ => {}
     }
     if let Some(other) =
@@ -101,7 +105,7 @@ pub(crate) fn evaluate(goal: &WaitTarget, status: &JobStatus, context: &Context)
 }
 
 fn is_finished(deployment: &DeploymentRow) -> bool {
-    !matches!(deployment.status.as_str(), "running" | "paused")
+    !matches!(deployment.status, DeploymentState::Running | DeploymentState::Paused)
 }
 
 fn evaluate_active(
@@ -111,7 +115,7 @@ fn evaluate_active(
     context: &Context,
 ) -> JobVerdict {
     let row = &status.row;
-    if deployment.status == "successful" {
+    if deployment.status == DeploymentState::Successful {
         return match row.desired {
             0 if row.r#type == "system" => JobVerdict::Up("up: no matching nodes".to_owned()),
             0 => JobVerdict::Up("up: scaled to 0 replicas".to_owned()),
@@ -138,7 +142,7 @@ fn evaluate_active(
             },
         };
     }
-    if deployment.status == "superseded" {
+    if deployment.status == DeploymentState::Superseded {
         return JobVerdict::Failed(printable(&deployment.reason));
     }
     // Without an earlier version to revert to, the job needs intervention. A patient goal waits for
@@ -207,7 +211,7 @@ fn up_state(status: &JobStatus) -> &'static str {
 }
 
 fn is_failing(status: &JobStatus) -> bool {
-    status.row.failing > 0 && matches!(status.row.state.as_str(), "failed" | "degraded")
+    status.row.failing > 0 && matches!(status.row.state, JobState::Failed | JobState::Degraded)
 }
 
 fn format_progress(status: &JobStatus, waits_for: Option<&str>) -> String {
@@ -223,10 +227,9 @@ fn format_progress(status: &JobStatus, waits_for: Option<&str>) -> String {
 /// The version whose output would show why its deployment failed, if the status has none of it:
 /// its replicas were never ready, and may still be stopping.
 pub(crate) fn version_without_output(goal: &WaitTarget, status: &JobStatus) -> Option<u64> {
-    let failed = status
-        .deployments
-        .iter()
-        .find(|known| Some(&known.id) == goal.deployment.as_ref() && known.status == "failed")?;
+    let failed = status.deployments.iter().find(|known| {
+        Some(&known.id) == goal.deployment.as_ref() && known.status == DeploymentState::Failed
+    })?;
     let mut failures = failed.failures.iter().chain(&status.failures);
     failures.all(|failure| failure.output_tail.is_empty()).then_some(failed.version)
 }
@@ -253,17 +256,19 @@ fn evaluate_failed(failed: &DeploymentRow, status: &JobStatus, context: &Context
     let ready = row.up_to_date;
     let desired = row.desired;
     // A revert has no deadline.
-    let fails_too =
-        status.failures.iter().any(|one| one.version == back.version && one.state == "failed");
-    match back.status.as_str() {
-        "running" if fails_too && ready == 0 => JobVerdict::Failed(format!(
+    let fails_too = status
+        .failures
+        .iter()
+        .any(|one| one.version == back.version && one.state == AllocationState::Failed);
+    match back.status {
+        DeploymentState::Running if fails_too && ready == 0 => JobVerdict::Failed(format!(
             "{reason}\nthe revert does not help: version {version} fails too\n{}",
             reasons(status, context)
         )),
-        "running" | "paused" => JobVerdict::Waiting(format!(
+        DeploymentState::Running | DeploymentState::Paused => JobVerdict::Waiting(format!(
             "failed: {reason}; version {version}: {ready} of {desired} ready"
         )),
-        "successful" => {
+        DeploymentState::Successful => {
             let cause = failed.cause.as_deref();
             let reason = printable(cause.unwrap_or_else(|| legacy::without_revert(&failed.reason)));
             JobVerdict::Failed(format!(
@@ -286,7 +291,10 @@ fn pending_reason(status: &JobStatus) -> Option<String> {
         .find(|copy| {
             copy.health != "healthy"
                 && !copy.message.is_empty()
-                && matches!(copy.state.as_str(), "pending" | "starting" | "running")
+                && matches!(
+                    copy.state,
+                    AllocationState::Pending | AllocationState::Starting | AllocationState::Running
+                )
         })
         .map(of_copy)
         .or_else(|| status.unplaced.as_ref().map(|unplaced| unplaced.message.clone()))

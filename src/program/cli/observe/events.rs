@@ -14,7 +14,7 @@ use crate::output::format::printable;
 use crate::output::note;
 use crate::since::Since;
 use crate::target::{JobRef, ProjectFlag};
-use crate::view::event::{EventPage, EventRow};
+use crate::view::event::{EventPage, EventRow, EventRowKind, EventState};
 use crate::view::query::EventsQuery;
 use crate::view::time::Time;
 
@@ -202,51 +202,51 @@ fn line(event: &EventRow) -> String {
 }
 
 fn describe_change(event: &EventRow) -> String {
-    let state = event.state.as_deref().unwrap_or_default();
+    let state = event.state.clone().unwrap_or_default();
     let version = event.version.map(|version| format!("version {version}")).unwrap_or_default();
     let change = event.change.as_str();
-    match event.kind.as_str() {
-        "job" => match change {
+    match event.kind {
+        EventRowKind::Job => match change {
             "created" => format!("created as {version}"),
             "completed" => "complete".to_owned(),
             "failed" | "subscribed" | "disconnected" => change.to_owned(),
             "stopped" | "purged" | "autoscaled" => change.to_owned(),
             _ => format!("{change}, now {version}"),
         },
-        "deployment" => {
+        EventRowKind::Deployment => {
             let id = event.deployment.as_deref().unwrap_or_default();
             match change {
                 "successful" => format!("deployment {id} of {version} succeeded"),
                 _ => format!("deployment {id} of {version} {change}"),
             }
         }
-        "allocation" => {
+        EventRowKind::Allocation => {
             let node = event.node.as_deref().unwrap_or_default();
             let what = match change {
                 "placed" => format!("placed on {node}"),
                 "stopping" => format!("stop requested on {node}"),
                 "status" => format!("{state} on {node}"),
-                "health" if state == "stopping" => format!("stopping on {node}"),
+                "health" if state == EventState::Stopping => format!("stopping on {node}"),
                 "exited" => format!("exited on {node}"),
                 "health" => event.health.clone().unwrap_or_default(),
                 "restarted" => format!("restarted on {node}"),
                 "moving" => format!("moving away from {node}"),
                 "gave up" | "removed" => change.to_owned(),
-                _ => state.to_owned(),
+                _ => state.to_string(),
             };
             match &event.allocation {
                 Some(id) => format!("{what} ({id})"),
                 None => what,
             }
         }
-        "node" => match change {
+        EventRowKind::Node => match change {
             "registered" => "re-registered".to_owned(),
-            "state" => state.to_owned(),
+            "state" => state.to_string(),
             "eligibility" => "eligibility changed".to_owned(),
             _ => change.to_owned(),
         },
-        "anomaly" => format!("anomaly {change}"),
-        "restored" => "state restored from a snapshot".to_owned(),
+        EventRowKind::Anomaly => format!("anomaly {change}"),
+        EventRowKind::Restored => "state restored from a snapshot".to_owned(),
         _ => change.to_owned(),
     }
 }

@@ -20,7 +20,9 @@ use crate::model::name::{JobId, TaskName};
 use crate::net::Connection;
 use crate::output;
 use crate::target::{ProjectFlag, ReplicaRef};
-use crate::view::allocation::{AllocationRow, ExecControl, ExecExit, TerminalSize, exec_channel};
+use crate::view::allocation::{
+    AllocationRow, AllocationState, ExecControl, ExecExit, TerminalSize, exec_channel,
+};
 use crate::view::query::{Exec, ExecReplica, ListAllocations};
 
 /// Maximum bytes of standard input in one message.
@@ -139,7 +141,10 @@ pub(crate) async fn running_allocation(
     context: &Context,
 ) -> Result<String, Failure> {
     let (state, id) = find_allocation(job, index, context).await?;
-    if matches!(state.as_str(), "running" | "stopping" | "starting") {
+    if matches!(
+        state,
+        AllocationState::Running | AllocationState::Stopping | AllocationState::Starting
+    ) {
         return Ok(id);
     }
     let name = index.map_or_else(|| job.to_string(), |index| format!("{job}.{index}"));
@@ -152,7 +157,7 @@ pub(crate) async fn find_allocation(
     job: &JobId,
     index: Option<u32>,
     context: &Context,
-) -> Result<(String, String), Failure> {
+) -> Result<(AllocationState, String), Failure> {
     let query = ListAllocations {
         project: Some(job.project.to_string()),
         job: Some(job.name.to_string()),
@@ -167,7 +172,9 @@ pub(crate) async fn find_allocation(
     // Running allocations first; of two for the same replica, the newer one.
     let newest = |row: &AllocationRow| row.id.clone().map(|id| (id.len(), id));
     rows.retain(|row| row.id.is_some());
-    rows.sort_by_key(|row| (row.state != "running", row.index, std::cmp::Reverse(newest(row))));
+    rows.sort_by_key(|row| {
+        (row.state != AllocationState::Running, row.index, std::cmp::Reverse(newest(row)))
+    });
     match (rows.into_iter().find_map(|row| Some((row.state, row.id?))), waits) {
         (Some(found), _) => Ok(found),
         (None, Some(state)) => {

@@ -58,7 +58,7 @@ fn describe(version: &JobVersionRow, output: &Output) -> String {
             "" => String::new(),
             reason => format!(": {}", printable(reason)),
         };
-        let status = output.state(&deployment.status);
+        let status = output.state(deployment.status.as_str());
         text.push_str(&format!("  deployment {} {status}{why}\n", deployment.id));
     } else if version.was_healthy {
         text.push_str("  was healthy\n");

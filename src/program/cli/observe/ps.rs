@@ -9,7 +9,7 @@ use crate::model::name::NodeName;
 use crate::output::format::{age_or_dash, first_line, or_dash, ports, replica_name};
 use crate::output::{Cell, Output};
 use crate::target::{JobRef, ProjectFlag};
-use crate::view::allocation::AllocationRow;
+use crate::view::allocation::{AllocationRow, AllocationState};
 use crate::view::query::ListAllocations;
 
 /// Flags of `orch ps`.
@@ -92,8 +92,10 @@ fn headers(task_ids: bool, output: &Output) -> Vec<&'static str> {
 
 /// The cells of a replica, in the order of [`headers`].
 fn cells(row: &AllocationRow, task_ids: bool, output: &Output) -> Vec<Cell> {
-    let up = match row.state.as_str() {
-        "running" | "stopping" => age_or_dash(output.now, row.started_at),
+    let up = match row.state {
+        AllocationState::Running | AllocationState::Stopping => {
+            age_or_dash(output.now, row.started_at)
+        }
         _ => "-".to_owned(),
     };
     let mut cells = vec![
@@ -101,7 +103,7 @@ fn cells(row: &AllocationRow, task_ids: bool, output: &Output) -> Vec<Cell> {
         or_dash(row.id.clone().unwrap_or_default()).into(),
         or_dash(row.node.clone().unwrap_or_default()).into(),
         Cell::number(row.version),
-        Cell::state(&row.state),
+        Cell::state(row.state.as_str()),
         Cell::state(&row.health),
         Cell::state(if row.ready { "yes" } else { "no" }),
         Cell::number(row.replica_restarts.unwrap_or(row.restarts)),

@@ -85,7 +85,7 @@ async fn list(args: &StatusArgs, context: &Context) -> Result<(), Failure> {
             job_name(&row.project, &row.job).into(),
             row.r#type.clone().into(),
             Cell::number(row.version),
-            Cell::state(&row.state),
+            Cell::state(row.state.as_str()),
             Cell::number(row.desired),
             Cell::number(row.running),
             Cell::number(row.healthy),
@@ -208,7 +208,7 @@ pub(crate) fn describe(status: &JobStatus, output: &Output) -> String {
     text.push_str(&format!(
         "{} job, {}, version {}, priority {}, created {} ago, changed {} ago\n",
         row.r#type,
-        output.state(&row.state),
+        output.state(row.state.as_str()),
         row.version,
         row.priority,
         age(output.now, row.created_at),
@@ -253,7 +253,7 @@ pub(crate) fn describe(status: &JobStatus, output: &Output) -> String {
         let backup = backup::show::last_backup(output.now, *last_backup_at);
         text.push_str(&format!(
             "volume: {name} on {node}, {}, {backup}\n",
-            status.replace('_', " ")
+            status.as_str().replace('_', " ")
         ));
     }
     let blocked = status.blocked_by.iter().map(|other| &other.message);
@@ -315,7 +315,7 @@ pub(crate) fn describe(status: &JobStatus, output: &Output) -> String {
             let says = if check.passing { "passes" } else { "fails" };
             vec![
                 copy.clone().into(),
-                Cell::from(check.kind.clone()),
+                Cell::from(check.kind.as_str()),
                 Cell::state(says),
                 format!("for {}", age(output.now, check.since)).into(),
                 or_dash(first_line(&check.message)).into(),

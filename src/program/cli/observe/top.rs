@@ -319,7 +319,7 @@ fn used_cores(number: f64) -> String {
 
 fn node_cells(row: &NodeUse, output: &Output) -> Vec<Cell> {
     let has = &row.resources;
-    let mut cells: Vec<Cell> = vec![row.node.clone().into(), Cell::state(&row.state)];
+    let mut cells: Vec<Cell> = vec![row.node.clone().into(), Cell::state(row.state.as_str())];
     match &row.usage {
         Some(usage) => cells.extend([
             share(used_cores(usage.cpu_used), cores(has.cpu_milli)).into(),
@@ -344,7 +344,7 @@ fn allocation_cells(row: &AllocationUse) -> Vec<Cell> {
         replica_name(&row.project, &row.job, row.index).into(),
         row.id.clone().into(),
         row.node.clone().into(),
-        Cell::state(&row.state),
+        Cell::state(row.state.as_str()),
         share(used_cores(row.cpu), bounds(cpu, cores)).into(),
         // A host without the memory controller reports zero.
         share(amount(row.memory).map_or("-".to_owned(), rounded), bounds(memory, bytes)).into(),

@@ -22,7 +22,7 @@ use crate::output::warn;
 use crate::target::ProjectFlag;
 use crate::view::time::age;
 use crate::view::volume::{
-    ListVolumes, RemoveVolume, ResetVolume, VolumePage, VolumeReset, VolumeRow,
+    ListVolumes, RemoveVolume, ResetVolume, VolumeCopyState, VolumePage, VolumeReset, VolumeRow,
 };
 
 /// Verbs of `orch volume`.
@@ -172,7 +172,7 @@ async fn list(scope: &VolumeScope, context: &Context) -> Result<(), Failure> {
 fn status_of(volume: &VolumeRow) -> String {
     match &volume.record {
         Some(record) if record.disposable => "disposable".to_owned(),
-        Some(record) => record.status.replace('_', " "),
+        Some(record) => record.status.as_str().replace('_', " "),
         None => or_dash(""),
     }
 }
@@ -211,7 +211,9 @@ async fn status(name: &str, scope: &VolumeScope, context: &Context) -> Result<()
 async fn reset(name: &str, scope: &VolumeScope, context: &Context) -> Result<(), Failure> {
     let mut rows = scope.list(Some(name), false, context).await?.items;
     let is_there = |row: &VolumeRow| {
-        row.record.as_ref().is_none_or(|one| !row.is_lost() && one.status != "replaced")
+        row.record
+            .as_ref()
+            .is_none_or(|one| !row.is_lost() && one.status != VolumeCopyState::Replaced)
     };
     rows.sort_by_key(|row| (is_there(row), row.name != name));
     let volume = rows.first().ok_or_else(|| not_found(name))?;

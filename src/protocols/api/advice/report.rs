@@ -13,12 +13,12 @@ use crate::model::name::{JobId, JobName};
 use crate::model::time::Millis;
 use crate::query::advice::capacity;
 use crate::query::advice::jobs::{JobAdvisor, JobSeries};
-use crate::query::advice::windows::{DAY_MS, TOO_LITTLE_HISTORY, Windows, format_saving};
+use crate::query::advice::windows::{DAY_MS, Windows, format_saving};
 use crate::query::measurements::{history, report};
 use crate::query::prices::prices;
 use crate::series::analysis::sizing::WINDOW_MS;
 use crate::state::Job;
-use crate::view::advice::{AdviceQuery, AdviceReport};
+use crate::view::advice::{AdviceKind, AdviceQuery, AdviceReport};
 
 pub(crate) const ROUTES: &[Route] = &[route!(read_advice, Read, Job, List)];
 
@@ -142,7 +142,7 @@ fn summary(found: &AdviceReport, jobs: usize) -> String {
             None => "set the variable orch/prices to see the money saved".to_owned(),
         });
     }
-    if found.advice.iter().any(|row| row.kind == TOO_LITTLE_HISTORY) {
+    if found.advice.iter().any(|row| row.kind == AdviceKind::TooLittleHistory) {
         parts.push("too little history to judge everything".to_owned());
     }
     if !found.gaps.is_empty() {

@@ -23,7 +23,7 @@ use crate::server::MetricsReader;
 use crate::server::alerts::builtin::RULES;
 use crate::server::alerts::{missing_metrics, replay};
 use crate::state::alerts::AlertChange;
-use crate::view::alert::{AlertRow, RuleFileReport, RuleOwnerQuery, RuleTestQuery};
+use crate::view::alert::{AlertRow, AlertState, RuleFileReport, RuleOwnerQuery, RuleTestQuery};
 use crate::view::query::WriteHeaders;
 use crate::view::time::Time;
 
@@ -155,7 +155,7 @@ pub(super) async fn test_rule_file(
     let done = done.ok_or_else(|| timed_out("the test", "test fewer rules or a shorter time"))?;
     let outcome = done.map_err(panicked)?;
     for (alert, end) in outcome.alerts {
-        let state = if end.is_some() { "resolved" } else { "firing" }.to_owned();
+        let state = if end.is_some() { AlertState::Resolved } else { AlertState::Firing };
         report.alerts.push(AlertRow {
             state,
             resolved_at: end.map(Time),

@@ -16,7 +16,7 @@ use crate::model::time::Millis;
 use crate::server::alerts::BUILTIN_INTERVAL;
 use crate::server::alerts::builtin::RULES;
 use crate::state::State as ClusterState;
-use crate::view::alert::AlertRuleRow;
+use crate::view::alert::{AlertRuleRow, AlertRuleState};
 
 pub(crate) const ROUTES: &[Route] =
     &[route!(prometheus_alerts, Read, Alert, List), route!(prometheus_rules, Read, Alert, List)];
@@ -45,7 +45,10 @@ fn groups(state: &ClusterState, scope: &ProjectScope, filters: &[(String, String
     let render = |(row, alerts): (AlertRuleRow, Vec<&Alert>), rule: &Rule| {
         let (filter, kind) =
             if rule.is_recording { ("record", "recording") } else { ("alert", "alerting") };
-        if !wants("type", filter) || !wants("rule_name[]", &row.name) || row.state == "disabled" {
+        if !wants("type", filter)
+            || !wants("rule_name[]", &row.name)
+            || row.state == AlertRuleState::Disabled
+        {
             return None;
         }
         let mut value = json!({

@@ -17,7 +17,7 @@ use crate::server::alerts::builtin::{BuiltinRule, RULES};
 use crate::state::State as ClusterState;
 use crate::state::format;
 use crate::view::Page;
-use crate::view::alert::{AlertRow, AlertRuleRow, ListAlerts, severity_rank};
+use crate::view::alert::{AlertRow, AlertRuleRow, AlertRuleState, ListAlerts, severity_rank};
 use crate::view::time::Time;
 
 pub(crate) const ROUTES: &[Route] =
@@ -105,7 +105,11 @@ impl<'s> RuleRows<'s> {
             expr: rule.about.to_owned(),
             r#for: rule.hold.to_string(),
             labels: [(SEVERITY.to_owned(), rule.severity.to_owned())].into(),
-            ..status(&alerts, if is_on { "inactive" } else { "disabled" }, error)
+            ..status(
+                &alerts,
+                if is_on { AlertRuleState::Inactive } else { AlertRuleState::Disabled },
+                error,
+            )
         };
         (row, alerts)
     }
@@ -118,8 +122,11 @@ impl<'s> RuleRows<'s> {
     ) -> (AlertRuleRow, Vec<&'s Alert>) {
         let mut alerts = self.alerts.get(&rule.id).cloned().unwrap_or_default();
         alerts.retain(|alert| alert.id.project == file.project);
-        let (kind, idle) =
-            if rule.is_recording { ("recording", "recording") } else { ("alerting", "inactive") };
+        let (kind, idle) = if rule.is_recording {
+            ("recording", AlertRuleState::Recording)
+        } else {
+            ("alerting", AlertRuleState::Inactive)
+        };
         let row = AlertRuleRow {
             name: rule.name.clone(),
             project: file.project.as_ref().map(ToString::to_string),
@@ -136,9 +143,13 @@ impl<'s> RuleRows<'s> {
 }
 
 /// `alerts` begin with the firing ones.
-fn status(alerts: &[&Alert], idle: &str, error: Option<&str>) -> AlertRuleRow {
+fn status(alerts: &[&Alert], idle: AlertRuleState, error: Option<&str>) -> AlertRuleRow {
     AlertRuleRow {
-        state: alerts.first().map_or(idle, |first| first.state()).to_owned(),
+        state: match alerts.first() {
+            Some(first) if first.firing_since.is_some() => AlertRuleState::Firing,
+            Some(_) => AlertRuleState::Pending,
+            None => idle,
+        },
         health: error.map_or("unknown", |why| if why.is_empty() { "ok" } else { "err" }).to_owned(),
         last_error: error.unwrap_or_default().to_owned(),
         alerts: alerts.len() as u64,

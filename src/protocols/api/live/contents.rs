@@ -389,7 +389,7 @@ fn map(state: &State, now: Timestamp, key: &ViewKey, sources: &ViewInputs, max: 
             index: alloc.index,
             node: alloc.node.to_string(),
             version: alloc.version,
-            state: allocation::state_name(alloc).to_owned(),
+            state: allocation::state_of(alloc),
             ready: alloc.available(),
             used: used(alloc),
         };

@@ -15,11 +15,12 @@ use crate::query::{deployment, incident, job, node};
 use crate::state::State;
 use crate::time;
 use crate::view::Resources;
+use crate::view::deployment::DeploymentState;
 use crate::view::incident::IncidentRow;
-use crate::view::job::JobStatus;
-use crate::view::live::{Attention, Capacity, Overview, Used};
+use crate::view::job::{JobState, JobStatus};
+use crate::view::live::{Attention, AttentionKind, Capacity, Overview, Used};
 use crate::view::next_step::{NextStep, next_steps};
-use crate::view::node::NodeRow;
+use crate::view::node::{NodeRow, NodeRowState};
 use crate::view::server::{ServerRow, TimeWarning};
 
 /// Maximum number of jobs whose state is explained: with more, the cause is elsewhere. Internal.
@@ -48,16 +49,23 @@ pub(super) fn overview(
     for server in sources.servers.iter().filter(|server| !server.reachable) {
         let sentence = format!("server {} does not respond", server.name);
         let why = "list the servers; the cluster needs a majority of them";
-        note(&mut attention, "server", &server.name, "failing", sentence, ("orch server ls", why));
+        note(
+            &mut attention,
+            AttentionKind::Server,
+            &server.name,
+            "failing",
+            sentence,
+            ("orch server ls", why),
+        );
     }
     let warnings = time::warnings(context, state, &sources.servers);
     for TimeWarning { subject, sentence, next_step } in warnings {
         let step = (next_step.command.as_str(), next_step.why.as_str());
-        note(&mut attention, "server", &subject, "failing", sentence, step);
+        note(&mut attention, AttentionKind::Server, &subject, "failing", sentence, step);
     }
     for one in key.sees_znodes.then(|| zk::warnings::warnings(state, now)).into_iter().flatten() {
         let step = (one.next_step.command.as_str(), one.next_step.why.as_str());
-        note(&mut attention, "zookeeper", &one.subject, "failing", one.sentence, step);
+        note(&mut attention, AttentionKind::Zookeeper, &one.subject, "failing", one.sentence, step);
     }
     let active =
         state.deployments().filter(|known| key.shows(&known.job) && is_active(known.status));
@@ -106,7 +114,7 @@ fn jobs(
     let mut explained = 0;
     for (id, known) in state.jobs().filter(|(id, _)| key.shows(id)) {
         let row = job::row(state, now, id, known);
-        *counts.entry(row.state.clone()).or_default() += 1;
+        *counts.entry(row.state.to_string()).or_default() += 1;
         let newest = state.deployments_of(known).next_back();
         let is_recent = newest.is_some_and(|newest| {
             let has_failed = newest.status == DeploymentStatus::Failed || newest.reverts.is_some();
@@ -114,7 +122,7 @@ fn jobs(
         });
         let ails = row.failing > 0
             || row.incident.is_some()
-            || ["failed", "degraded", "pending"].contains(&&*row.state);
+            || matches!(row.state, JobState::Failed | JobState::Degraded | JobState::Pending);
         if !(ails || is_recent) || explained == EXPLAINED_MAX {
             continue;
         }
@@ -131,7 +139,7 @@ fn jobs(
         if let Some(urgency) = urgency {
             let name = id.to_string();
             let one = Attention {
-                kind: "job".to_owned(),
+                kind: AttentionKind::Job,
                 project: Some(id.project.to_string()),
                 name: id.name.to_string(),
                 urgency: urgency.to_owned(),
@@ -169,7 +177,7 @@ fn runs(state: &State, now: Timestamp, key: &ViewKey, attention: &mut AttentionL
             format!("{}/{}", gate.project, gate.id)
         };
         let one = Attention {
-            kind: "run".to_owned(),
+            kind: AttentionKind::Run,
             sentence: format!("{name}: {} {waits}", gate.step.step),
             next_step: Some(NextStep { command, why: "let the run go on".to_owned() }),
             urgency: "waiting".to_owned(),
@@ -185,14 +193,19 @@ fn runs(state: &State, now: Timestamp, key: &ViewKey, attention: &mut AttentionL
 /// How urgent the state of a job is; none if it needs no attention.
 fn urgency(status: &JobStatus) -> Option<&'static str> {
     let newest = status.deployments.first();
-    match status.row.state.as_str() {
-        "failed" | "degraded" => Some("failing"),
+    match status.row.state {
+        JobState::Failed | JobState::Degraded => Some("failing"),
         _ if status.row.failing > 0 || status.unplaced.is_some() => Some("failing"),
-        _ if newest.is_some_and(|newest| newest.needs_promotion || newest.status == "paused") => {
+        _ if newest.is_some_and(|newest| {
+            newest.needs_promotion || newest.status == DeploymentState::Paused
+        }) =>
+        {
             Some("waiting")
         }
         _ => newest
-            .is_some_and(|newest| newest.status == "failed" || newest.reverts.is_some())
+            .is_some_and(|newest| {
+                newest.status == DeploymentState::Failed || newest.reverts.is_some()
+            })
             .then_some("notice"),
     }
 }
@@ -218,23 +231,30 @@ fn nodes(
     let mut used = Used::default();
     for known in state.nodes() {
         let row = node::row_with_heartbeat(state, known, &sources.usage, now);
-        *counts.entry(row.state.clone()).or_default() += 1;
+        *counts.entry(row.state.to_string()).or_default() += 1;
         if known.state == NodeState::Ready {
             add(&mut total, &row.resources);
             add(&mut reserved, &row.allocated);
             let more = sources.used_by(&known.name).unwrap_or_default();
             used = rounded(used.cpu + more.cpu, used.memory + more.memory);
         }
-        let urgency = match row.state.as_str() {
-            "lost" => "failing",
-            "suspect" | "probation" | "degraded" => "notice",
+        let urgency = match row.state {
+            NodeRowState::Lost => "failing",
+            NodeRowState::Suspect | NodeRowState::Probation | NodeRowState::Degraded => "notice",
             _ => continue,
         };
         let NodeRow { name, state, reason, .. } = &row;
         let why = if reason.is_empty() { String::new() } else { format!(": {reason}") };
         let command = format!("orch node status {name}");
         let step = (command.as_str(), "show the node and what is placed there");
-        note(attention, "node", name, urgency, format!("node {name} is {state}{why}"), step);
+        note(
+            attention,
+            AttentionKind::Node,
+            name,
+            urgency,
+            format!("node {name} is {state}{why}"),
+            step,
+        );
     }
     (counts, Some(Capacity { total, reserved, used }))
 }
@@ -249,14 +269,13 @@ fn add(sum: &mut Resources, more: &Resources) {
 
 fn note(
     attention: &mut AttentionList,
-    kind: &str,
+    kind: AttentionKind,
     name: &str,
     urgency: &str,
     sentence: String,
     (command, why): (&str, &str),
 ) {
     let next_step = Some(NextStep { command: command.to_owned(), why: why.to_owned() });
-    let kind = kind.to_owned();
     let urgency = urgency.to_owned();
     let key = format!("{}.{kind}.{name}", rank(&urgency));
     let name = name.to_owned();

@@ -12,7 +12,7 @@ use crate::query::run;
 use crate::state::State;
 use crate::state::runs::Run;
 use crate::view::live::{GateLine, RunView, RunsView};
-use crate::view::run::StepRow;
+use crate::view::run::{StepKind, StepRow, StepRowState};
 
 /// Runs, gates and schedules.
 pub(super) fn runs(state: &State, now: Timestamp, key: &ViewKey) -> RunsView {
@@ -59,7 +59,8 @@ pub(super) fn gates<'a>(
     let waiting = state.runs().active().filter(|run| shows(key, run) && awaits_approval(run));
     waiting.flat_map(move |known| {
         let tree = run::status(state, now, known).tree.into_iter();
-        let open = tree.filter(|step| step.kind == "approve" && step.state == "waiting");
+        let open = tree
+            .filter(|step| step.kind == StepKind::Approve && step.state == StepRowState::Waiting);
         open.map(|step| GateLine {
             project: known.id.job.project.to_string(),
             job: known.id.job.name.to_string(),

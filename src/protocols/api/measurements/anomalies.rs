@@ -99,7 +99,10 @@ mod tests {
         let of = |job: &str| EventFilter { job: job.parse().ok(), ..Default::default() };
         assert_eq!(of("web").select(&record), None);
         let row = of("shop/web").select(&record).unwrap();
-        assert_eq!([row.subject, row.kind, row.change], ["shop/web.2", "anomaly", "started"]);
+        assert_eq!(
+            [row.subject, row.kind.to_string(), row.change],
+            ["shop/web.2", "anomaly", "started"]
+        );
         assert!(row.message.contains("0.90 cores; expected 0.10 to 0.40"), "{}", row.message);
     }
 }

@@ -64,7 +64,7 @@ async fn map(
     replicas.sort();
     let node = |labels: &Labels| MapNode {
         name: labels.get(INSTANCE).to_owned(),
-        state: labels.get("state").to_owned(),
+        state: labels.get("state").into(),
     };
     let noted = when.div_euclid(GRID_MS) * GRID_MS;
     Ok(MapReply {
@@ -111,7 +111,7 @@ fn replica(labels: &Labels) -> MapReplica {
         id: text("allocation"),
         node: text(INSTANCE),
         version: labels.get("version").parse().unwrap_or_default(),
-        state: text("state"),
+        state: labels.get("state").into(),
     }
 }
 

@@ -18,6 +18,7 @@ use crate::series::names::{
 };
 use crate::series::promql::{QueryResult, QuerySteps};
 use crate::series::{GRID_MS, Labels};
+use crate::view::node::NodeRowState;
 
 /// Number of intervals in a history, at most: every measurement of an hour.
 const HISTORY_POINTS: i64 = 240;
@@ -227,7 +228,7 @@ async fn allocations(
             index: labels.get(REPLICA).parse().unwrap_or_default(),
             id: labels.get("allocation").to_owned(),
             node: labels.get(INSTANCE).to_owned(),
-            state: labels.get("state").to_owned(),
+            state: labels.get("state").into(),
             cpu: number(&cpu).max(0.0),
             cpu_reserved: 0.0,
             memory: number(&memory) as u64,
@@ -311,7 +312,7 @@ async fn nodes(
             gpu_milli: 0,
         };
         let history = histories.get(&name).cloned();
-        let state = labels.get("state").to_owned();
+        let state = NodeRowState::from(labels.get("state"));
         let allocated = Resources::default();
         NodeUse { node: name, state, resources, allocated, usage, last_heard: None, history }
     };

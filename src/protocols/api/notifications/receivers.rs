@@ -29,7 +29,9 @@ use crate::state::State as ClusterState;
 use crate::state::format::Rule;
 use crate::state::notifications::{NotificationChange, ReceiverQueue};
 use crate::view::Page;
-use crate::view::notification::{NotificationOwner, PutReceiver, ReceiverDestination, ReceiverRow};
+use crate::view::notification::{
+    NotificationOwner, PutReceiver, ReceiverDestination, ReceiverRow, ReceiverState,
+};
 use crate::view::query::{ProjectRead, WriteHeaders};
 
 pub(crate) const ROUTES: &[Route] = &[
@@ -47,16 +49,16 @@ fn row(state: &ClusterState, queue: &ReceiverQueue) -> ReceiverRow {
     } else {
         Some("its destination is lost with the keyring; put the receiver again".to_owned())
     };
-    let word = match (&error, status.delivered_at) {
-        (Some(_), _) => "failing",
-        (None, Some(_)) => "healthy",
-        (None, None) => "unused",
+    let delivery = match (&error, status.delivered_at) {
+        (Some(_), _) => ReceiverState::Failing,
+        (None, Some(_)) => ReceiverState::Healthy,
+        (None, None) => ReceiverState::Unused,
     };
     ReceiverRow {
         project: receiver.id.project.as_ref().map(ToString::to_string),
         name: receiver.id.name.to_string(),
-        kind: receiver.kind.as_str().to_owned(),
-        state: word.to_owned(),
+        kind: receiver.kind.into(),
+        state: delivery,
         matchers: receiver.matchers.clone(),
         filters: receiver.filters.iter().map(ToString::to_string).collect(),
         group_by: receiver.group_by.clone(),

@@ -58,7 +58,7 @@ pub(crate) async fn change_name(
     JsonBody(ask): JsonBody<NameRequest>,
 ) -> Result<Json<NameRow>, ProblemResponse> {
     let action = action(&ask)?;
-    let kind = parse_field("kind", &ask.kind)?;
+    let kind = parse_field("kind", ask.kind.as_str())?;
     let is_relative = kind == NameKind::Job && !ask.name.contains('/');
     let text = if is_relative { format!("{project}/{}", ask.name) } else { ask.name };
     let given = ClusterName::parse(kind, &text);

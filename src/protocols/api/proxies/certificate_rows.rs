@@ -7,7 +7,7 @@ use crate::model::time::{Millis, Timestamp};
 use crate::observe::metrics::Metrics;
 use crate::state::State;
 use crate::state::certificates::{CertificateTable, CoveredHosts};
-use crate::view::proxy::CertificateRow;
+use crate::view::proxy::{CertificateRow, CertificateState};
 use crate::view::time::{Time, age};
 
 /// How long before its expiry a certificate gets a warning.
@@ -17,18 +17,22 @@ pub(super) fn row(one: &Certificate, now: Timestamp) -> CertificateRow {
     CertificateRow {
         hosts: one.hosts.iter().map(ToString::to_string).collect(),
         origin: one.origin.as_str().to_owned(),
-        state: if now < one.valid_until { "valid" } else { "expired" }.to_owned(),
+        state: if now < one.valid_until {
+            CertificateState::Valid
+        } else {
+            CertificateState::Expired
+        },
         issuer: issuer_name(one),
         valid_until: Some(one.valid_until.into()),
         ..CertificateRow::default()
     }
 }
 
-fn name_row(host: &HostPattern, state: &str, problem: Option<&str>) -> CertificateRow {
+fn name_row(host: &HostPattern, state: CertificateState, problem: Option<&str>) -> CertificateRow {
     CertificateRow {
         hosts: vec![host.to_string()],
         origin: CertificateOrigin::Acme.as_str().to_owned(),
-        state: state.to_owned(),
+        state,
         problem: problem.map(str::to_owned),
         ..CertificateRow::default()
     }
@@ -80,7 +84,7 @@ pub(super) fn rows(
     for failure in table.failures() {
         let host = &failure.host;
         let reason = failure.reason.as_str();
-        let mut row = name_row(host, "failed", Some(reason));
+        let mut row = name_row(host, CertificateState::Failed, Some(reason));
         row.again_at = Some(failure.again_at.into());
         if wanted.contains(host) {
             row.warnings.push(format!(
@@ -93,11 +97,11 @@ pub(super) fn rows(
     let valid: CoveredHosts<'_> = table.all().filter(|one| now < one.valid_until).collect();
     for host in exposed.into_iter().filter(|host| table.failure(host).is_none()) {
         if wanted.contains(host) && table.is_waiting(host, now) {
-            rows.push(name_row(host, "waiting", None));
+            rows.push(name_row(host, CertificateState::Waiting, None));
         } else if let Some(why) = acme.and_then(|config| config.exclusion(host))
             && !valid.has(host)
         {
-            rows.push(name_row(host, "skipped", Some(exclusion_text(why))));
+            rows.push(name_row(host, CertificateState::Skipped, Some(exclusion_text(why))));
         }
     }
     rows

@@ -10,7 +10,7 @@ use axum::{Extension, Json};
 
 use super::change::start;
 use crate::api::view::query::{ProjectWrite, WriteHeaders};
-use crate::api::view::run::{HookCreated, RunRow, RunSkipped};
+use crate::api::view::run::{HookCreated, RunRow, RunSkipped, RunSkippedState};
 use crate::auth::secret::{api_secret, digest};
 use crate::control::{Caller, Context, Problem, project};
 use crate::http::extract::{IdempotencyKey, Params, PathParam, body_within};
@@ -140,8 +140,10 @@ pub(crate) async fn call_hook(
     }
     let details = trigger_values.clone();
     let inputs = context.work.parse(body.len(), move || inputs(&trigger, details, &body)).await??;
-    let skipped =
-        || RunSkipped { state: "skipped".to_owned(), message: Reason::OverlapSkipped.sentence() };
+    let skipped = || RunSkipped {
+        state: RunSkippedState::Skipped,
+        message: Reason::OverlapSkipped.sentence(),
+    };
     Ok(
         match start(&context, &caller, key, id, inputs, trigger_values, "webhook".to_owned())
             .await?

@@ -25,7 +25,7 @@ use crate::rpc::v1::session_request::Kind;
 use crate::rpc::v1::{EngineVolume, SessionRequest, VolumeRequest};
 use crate::server::SessionChannels;
 use crate::state::State as ClusterState;
-use crate::view::volume::{ListVolumes, UnansweredNode, VolumePage, matches_name};
+use crate::view::volume::{ListVolumes, UnansweredNode, VolumeCopyState, VolumePage, matches_name};
 
 pub(crate) const ROUTES: &[Route] = &[route!(list_volumes, Read, Job, List)];
 
@@ -181,11 +181,14 @@ pub(crate) async fn list_volumes(
                 && (!volume.process || catalog.state.node(&node)?.can(Capability::ChecksVolumes));
             let mut row = catalog.row(volume, &node, &project, &caller)?;
             match &mut row.record {
-                Some(record) if is_absent && (record.disposable || record.status == "new") => {
+                Some(record)
+                    if is_absent
+                        && (record.disposable || record.status == VolumeCopyState::New) =>
+                {
                     return None;
                 }
                 // Before the leader has noticed.
-                Some(record) if is_absent => "missing".clone_into(&mut record.status),
+                Some(record) if is_absent => record.status = VolumeCopyState::Missing,
                 _ => {}
             }
             Some(row)

@@ -4,7 +4,7 @@ use super::view;
 use crate::model::time::Timestamp;
 use crate::observe::metrics::Metrics;
 use crate::state::State;
-use crate::view::zk::ZkImportRow;
+use crate::view::zk::{MigrationPhase, ZkImportRow};
 
 fn number(count: impl TryInto<i64>) -> i64 {
     count.try_into().unwrap_or(i64::MAX)
@@ -41,10 +41,16 @@ pub(crate) fn export_gauges(metrics: &Metrics, state: &State, now: Timestamp) {
 
 fn of_migration(metrics: &Metrics, row: &ZkImportRow) {
     let name = row.name.as_str();
-    metrics.zk_migration_phase.with_label_values(&[name, &row.phase]).set(1);
-    match (row.phase.as_str(), &row.clients) {
-        ("copying" | "catching_up" | "following" | "stopped", _) => {
-            let is_known = row.heard > 0 && row.phase != "stopped";
+    metrics.zk_migration_phase.with_label_values(&[name, row.phase.as_str()]).set(1);
+    match (&row.phase, &row.clients) {
+        (
+            MigrationPhase::Copying
+            | MigrationPhase::CatchingUp
+            | MigrationPhase::Following
+            | MigrationPhase::Stopped,
+            _,
+        ) => {
+            let is_known = row.heard > 0 && row.phase != MigrationPhase::Stopped;
             let lag = if is_known { row.lag_transactions } else { None };
             for (gauges, value) in [
                 (&metrics.zk_migration_lag, lag),
@@ -56,7 +62,7 @@ fn of_migration(metrics: &Metrics, row: &ZkImportRow) {
                 }
             }
         }
-        ("cut_over", Some(clients)) => {
+        (MigrationPhase::CutOver, Some(clients)) => {
             for (state, count) in [
                 ("reconnected", clients.reconnected),
                 ("waiting", clients.waiting),

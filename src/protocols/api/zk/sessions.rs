@@ -15,7 +15,7 @@ use crate::state::znodes::{ZkBatch, ZkRequest};
 use crate::state::{Command, Reply};
 use crate::view::Page;
 use crate::view::query::ListZkSessions;
-use crate::view::zk::ZkSession;
+use crate::view::zk::{ZkSession, ZkSessionState};
 
 pub(crate) const ROUTES: &[Route] = &[
     route!(list_zk_sessions, Read, Znode, Cluster),
@@ -78,7 +78,7 @@ pub(crate) async fn end_zk_session(
         Some(ErrorCode::Ok) => {
             let ephemeral_paths =
                 if row.ephemerals == 0 { Vec::new() } else { row.ephemeral_paths };
-            let state = "ended".to_owned();
+            let state = ZkSessionState::Ended;
             Ok(Json(ZkSession { state, time_left_ms: None, ephemeral_paths, ..row }))
         }
         Some(ErrorCode::SessionExpired) => Err(Problem::not_found("session", &text).into()),

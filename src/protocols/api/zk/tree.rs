@@ -93,7 +93,7 @@ fn upper_part(tree: &ZnodeTree, top: &str, depth: u32, limit: usize) -> ZkTree {
         rows.push(ZkTreeRow {
             path: path.to_owned(),
             depth: below,
-            kind: view::kind(node).to_owned(),
+            kind: view::kind(node),
             children: node.children(),
             bytes,
             nodes: 1,

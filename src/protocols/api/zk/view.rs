@@ -19,7 +19,8 @@ use crate::view::migration::has_no_contact;
 use crate::view::reason::Render;
 use crate::view::time::Time;
 use crate::view::zk::{
-    ZkAcl, ZkClients, ZkImportRow, ZkMember, ZkNode, ZkPortSeen, ZkSession, ZkStat, ZkSummary,
+    MigrationPhase, ZkAcl, ZkClients, ZkImportRow, ZkMember, ZkNode, ZkPortSeen, ZkSession,
+    ZkSessionState, ZkStat, ZkSummary, ZnodeKind,
 };
 use crate::zookeeper::observer::{EnsembleServer, read_config};
 
@@ -59,19 +60,19 @@ fn time(millis: i64) -> Time {
     Time(Timestamp(u64::try_from(millis).unwrap_or(0)))
 }
 
-pub(super) fn kind(node: &Znode) -> &'static str {
+pub(super) fn kind(node: &Znode) -> ZnodeKind {
     match node.owner() {
-        EphemeralOwner::Persistent => "persistent",
-        EphemeralOwner::Session(_) => "ephemeral",
-        EphemeralOwner::Container => "container",
-        EphemeralOwner::Ttl(_) => "ttl",
+        EphemeralOwner::Persistent => ZnodeKind::Persistent,
+        EphemeralOwner::Session(_) => ZnodeKind::Ephemeral,
+        EphemeralOwner::Container => ZnodeKind::Container,
+        EphemeralOwner::Ttl(_) => ZnodeKind::Ttl,
     }
 }
 
 pub(super) fn stat(node: &Znode) -> ZkStat {
     let stat = node.stat();
     ZkStat {
-        kind: kind(node).to_owned(),
+        kind: kind(node),
         czxid: hex(stat.czxid),
         mzxid: hex(stat.mzxid),
         pzxid: hex(stat.pzxid),
@@ -138,7 +139,7 @@ pub(super) fn session(tree: &ZnodeTree, id: i64, session: &Session, now: Timesta
     let origin = if session.is_waiting() { tree.origin() } else { None };
     let row = ZkSession {
         id: hex(id),
-        state: if session.is_waiting() { "waiting" } else { "active" }.to_owned(),
+        state: if session.is_waiting() { ZkSessionState::Waiting } else { ZkSessionState::Active },
         timeout_ms: session.timeout,
         time_left_ms: origin.map(|origin| (origin.at + tree.lifetime_of(session)).since(now).0),
         ephemerals: tree.ephemerals_of(id).count() as u64,
@@ -149,7 +150,7 @@ pub(super) fn session(tree: &ZnodeTree, id: i64, session: &Session, now: Timesta
     }
     let parents = tree.revoked().parents_of(id).take(ZK_EXAMPLES_MAX);
     let ephemeral_paths = parents.map(|parent| path::truncate(parent).into_owned()).collect();
-    ZkSession { state: "revoked".to_owned(), ephemeral_paths, ..row }
+    ZkSession { state: ZkSessionState::Revoked, ephemeral_paths, ..row }
 }
 
 fn clients(tree: &ZnodeTree, origin: &TreeOrigin, now: Timestamp) -> ZkClients {
@@ -158,7 +159,7 @@ fn clients(tree: &ZnodeTree, origin: &TreeOrigin, now: Timestamp) -> ZkClients {
     let first = tree.waiting_sessions().take(ZK_EXAMPLES_MAX);
     let gone = origin.expired_examples.iter().map(|one| ZkSession {
         id: hex(one.id),
-        state: "expired".to_owned(),
+        state: ZkSessionState::Expired,
         timeout_ms: one.timeout,
         time_left_ms: None,
         ephemerals: one.ephemerals,
@@ -174,16 +175,16 @@ fn digest(digest: u64) -> String {
 }
 
 /// The phase's name in the API; never changes.
-fn phase(phase: ZkImportPhase) -> &'static str {
+fn phase(phase: ZkImportPhase) -> MigrationPhase {
     match phase {
-        ZkImportPhase::Copying => "copying",
-        ZkImportPhase::CatchingUp => "catching_up",
-        ZkImportPhase::Following => "following",
-        ZkImportPhase::CutOver => "cut_over",
-        ZkImportPhase::Stopped => "stopped",
-        ZkImportPhase::Finished => "finished",
-        ZkImportPhase::RolledBack => "rolled_back",
-        ZkImportPhase::Aborted => "aborted",
+        ZkImportPhase::Copying => MigrationPhase::Copying,
+        ZkImportPhase::CatchingUp => MigrationPhase::CatchingUp,
+        ZkImportPhase::Following => MigrationPhase::Following,
+        ZkImportPhase::CutOver => MigrationPhase::CutOver,
+        ZkImportPhase::Stopped => MigrationPhase::Stopped,
+        ZkImportPhase::Finished => MigrationPhase::Finished,
+        ZkImportPhase::RolledBack => MigrationPhase::RolledBack,
+        ZkImportPhase::Aborted => MigrationPhase::Aborted,
     }
 }
 
@@ -213,7 +214,7 @@ pub(super) fn import(
         name: name.to_owned(),
         source: status.source.clone(),
         live: status.live,
-        phase: phase(status.phase).to_owned(),
+        phase: phase(status.phase),
         reason: reason.map(Render::sentence).unwrap_or_default(),
         reason_code: reason.and_then(Render::reason_code),
         generation: status.generation,

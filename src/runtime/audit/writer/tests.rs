@@ -4,7 +4,7 @@ use super::*;
 use crate::clock::SystemClock;
 use crate::tail::AuditTail;
 use crate::verify::{FileReport, verify};
-use crate::view::audit::ReadAudit;
+use crate::view::audit::{AuditRowKind, ReadAudit};
 
 fn writer(dir: &Path) -> AuditWriter {
     let server = "s1".to_owned();
@@ -130,7 +130,7 @@ fn a_torn_row_is_closed_by_one_that_says_so() {
     }
     writer(dir).write(rows(1));
     let rows = found(dir);
-    let kinds: Vec<_> = rows.iter().filter(|row| row.kind == TORN).collect();
+    let kinds: Vec<_> = rows.iter().filter(|row| row.kind == AuditRowKind::Torn).collect();
     assert_eq!(kinds.len(), 3, "{rows:?}");
     // What was torn can't be changed either.
     let text = fs::read_to_string(&file).unwrap().replacen("\"at\"\n", "\"it\"\n", 1);
@@ -154,13 +154,13 @@ fn rows_that_cannot_be_written_are_counted_in_the_gap() {
     log.write(rows(1));
     let rows = found(&dir);
     let counts: Vec<_> = rows.iter().map(|row| (row.kind.as_str(), row.count)).collect();
-    assert_eq!(counts, [(LOST, Some(5)), ("", None), ("", None)]);
+    assert_eq!(counts, [("lost", Some(5)), ("", None), ("", None)]);
     assert!(rows[0].message.is_some(), "{rows:?}");
     assert_eq!(faults(&dir), [None]);
 }
 
-fn kinds(dir: &Path) -> Vec<String> {
-    found(dir).into_iter().map(|row| row.kind).filter(|kind| !kind.is_empty()).collect()
+fn kinds(dir: &Path) -> Vec<AuditRowKind> {
+    found(dir).into_iter().map(|row| row.kind).filter(|kind| !kind.as_str().is_empty()).collect()
 }
 
 fn lost(log: &AuditWriter) -> u64 {
@@ -192,7 +192,10 @@ fn a_file_that_is_taken_away_is_restored_and_receivers_miss_nothing() {
         log.write(rows(1));
         take(&files(&dir)[0]);
         log.write(rows(2));
-        assert_eq!((faults(&dir), kinds(&dir), lost(&log)), (vec![None], vec![ALTERED.into()], 0));
+        assert_eq!(
+            (faults(&dir), kinds(&dir), lost(&log)),
+            (vec![None], vec![AuditRowKind::Altered], 0)
+        );
         assert_eq!(tail.unread().unwrap(), Some(4..=7));
         assert_eq!((tail.read().unwrap().len(), tail.unread().unwrap()), (4, None));
     }
@@ -216,7 +219,10 @@ fn a_truncated_file_is_a_gap_and_later_rows_are_kept() {
             0 => assert_eq!(faults(dir), [start(5)]),
             _ => assert_eq!(faults(dir), gap),
         }
-        assert_eq!((kinds(dir), lost(&log)), (vec![ALTERED.into(), LOST.into()], 4 - left as u64));
+        assert_eq!(
+            (kinds(dir), lost(&log)),
+            (vec![AuditRowKind::Altered, AuditRowKind::Lost], 4 - left as u64)
+        );
         assert_eq!(found(dir).last().unwrap().what, "PUT /v1/jobs/0");
     }
 }
@@ -244,7 +250,10 @@ fn only_rotation_may_delete_the_oldest_file() {
     assert_eq!(faults(dir), [start(9), None]);
     log.check_closed();
     log.write(rows(1));
-    assert_eq!((faults(dir), kinds(dir)), (vec![start(9), None, None], vec![ALTERED.into(); 2]));
+    assert_eq!(
+        (faults(dir), kinds(dir)),
+        (vec![start(9), None, None], vec![AuditRowKind::Altered; 2])
+    );
     // By now rotation would have deleted both.
     log.write(rows(1));
     assert_eq!(faults(dir), vec![None; 4]);

@@ -10,7 +10,7 @@ use crate::model::url::names_loopback;
 use crate::model::workflow::WebhookTarget;
 use crate::secrets::vault::{Vault, VaultError};
 use crate::state::notifications::Notification;
-use crate::view::notification::ReceiverDestination;
+use crate::view::notification::{ReceiverDestination, ReceiverType};
 
 const PAGERDUTY_URL: &str = "https://events.pagerduty.com/v2/enqueue";
 /// They would change where a request goes, or where it ends.
@@ -21,7 +21,7 @@ const FIXED_HEADERS: [&str; 4] = ["host", "content-length", "transfer-encoding",
 /// # Errors
 /// It is not known.
 pub fn destination_kind(to: &ReceiverDestination) -> Result<ReceiverKind, &'static str> {
-    let kind = ReceiverKind::ALL.into_iter().find(|kind| kind.as_str() == to.kind);
+    let kind = ReceiverKind::ALL.into_iter().find(|kind| ReceiverType::from(*kind) == to.kind);
     kind.ok_or("type must be webhook, pagerduty, slack, email, alertmanager or heartbeat")
 }
 
@@ -135,7 +135,7 @@ pub(super) fn expand(
     };
     let url = if data["status"] == "resolved" && !to.resolve_url.is_empty() {
         expanded("resolve_url", &to.resolve_url)?
-    } else if to.url.is_empty() && to.kind == ReceiverKind::PagerDuty.as_str() {
+    } else if to.url.is_empty() && to.kind == ReceiverType::PagerDuty {
         PAGERDUTY_URL.to_owned()
     } else {
         to.url.clone()

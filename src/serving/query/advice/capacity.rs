@@ -9,7 +9,7 @@ use crate::series::GRID_MS;
 use crate::series::analysis::sizing::{WINDOW_MS, days_until_full};
 use crate::series::names::{RESERVED_CPU, RESERVED_GPUS, RESERVED_MEMORY};
 use crate::state::State;
-use crate::view::advice::AdviceRow;
+use crate::view::advice::{AdviceKind, AdviceRow};
 
 const METRICS: [(Measure, &str); 3] = [
     (Measure::Cpu, RESERVED_CPU),
@@ -45,8 +45,8 @@ pub async fn advise(
     let windows = Windows::until(now, 28 * DAY_MS, HOUR_MS);
     let min_days = min_days.max(TREND_DAYS_MIN);
     let (kind, bound, remedy) = match project {
-        Some(_) => ("quota_full", "quota", "raise the quota"),
-        None => ("cluster_full", "capacity", "add nodes"),
+        Some(_) => (AdviceKind::QuotaFull, "quota", "raise the quota"),
+        None => (AdviceKind::ClusterFull, "capacity", "add nodes"),
     };
     reader.projects = project.clone().map(|only| [only].into());
     let mut rows = Vec::new();
@@ -62,7 +62,7 @@ pub async fn advise(
             measured += parts.days(&values) - 1.0 / 24.0;
         }
         let mut row = AdviceRow {
-            kind: kind.to_owned(),
+            kind: kind.clone(),
             project: project.as_ref().map(ToString::to_string),
             resource: Some(measure.to_string()),
             days: measured,

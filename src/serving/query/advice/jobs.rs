@@ -14,7 +14,9 @@ use crate::series::analysis::forecast::present;
 use crate::series::analysis::sizing::{self, Allowance, MemoryHistory, SizingCause};
 use crate::series::names::{JOB, PROXY_CONNECTIONS, PROXY_REQUESTS, TASK};
 use crate::state::{Job, JobVersion};
-use crate::view::advice::{AdviceReport, AdviceRow, AdvisedChange, ResizeRequest, TaskResize};
+use crate::view::advice::{
+    AdviceKind, AdviceReport, AdviceRow, AdvisedChange, ResizeRequest, TaskResize,
+};
 use crate::view::project::Prices;
 
 const HOURS_PER_MONTH: f64 = 720.0;
@@ -186,7 +188,7 @@ impl JobAdvisor {
             let message = format!(
                 "idle: almost no CPU or traffic measured; if it is unused: orch stop {project}/{name}"
             );
-            let mut row = AdviceRow { kind: "idle".to_owned(), message, days: job_days, ..of_job };
+            let mut row = AdviceRow { kind: AdviceKind::Idle, message, days: job_days, ..of_job };
             self.add_saving(&mut row, cost);
             found.advice.push(row);
         }
@@ -245,31 +247,33 @@ fn describe(mut row: AdviceRow, measure: Measure, cause: SizingCause, now: Allow
     let basis = if measure == Measure::Cpu { "p95" } else { "peak" };
     let (kind, text) = match cause {
         SizingCause::TooLarge(used) => {
-            ("too_large", format!("too large ({basis} {})", amount(used)))
+            (AdviceKind::TooLarge, format!("too large ({basis} {})", amount(used)))
         }
         SizingCause::TooSmall(used) => {
-            ("too_small", format!("too small ({basis} {})", amount(used)))
+            (AdviceKind::TooSmall, format!("too small ({basis} {})", amount(used)))
         }
-        SizingCause::Throttled(share) => {
-            ("throttled", format!("throttled ({:.0} % of periods when busy)", share * 100.0))
-        }
+        SizingCause::Throttled(share) => (
+            AdviceKind::Throttled,
+            format!("throttled ({:.0} % of periods when busy)", share * 100.0),
+        ),
         SizingCause::Killed(limit) => {
-            ("oom_killed", format!("too small (killed at {})", amount(limit as f64)))
+            (AdviceKind::OomKilled, format!("too small (killed at {})", amount(limit as f64)))
         }
-        SizingCause::AtLimit => {
-            ("at_limit", "stays at its limit, like a heap or cache that is sized by it".to_owned())
-        }
+        SizingCause::AtLimit => (
+            AdviceKind::AtLimit,
+            "stays at its limit, like a heap or cache that is sized by it".to_owned(),
+        ),
         SizingCause::Growing { per_day, days } => {
             row.days_left = Some(days);
             let bound = if now.limit.is_some() { "limit" } else { "reservation" };
             let rate = amount(per_day);
             let when = format_days(days);
             let text = format!("grows by {rate} a day and reaches its {bound} in {when}");
-            ("memory_growing", text + "; look for a leak")
+            (AdviceKind::MemoryGrowing, text + "; look for a leak")
         }
     };
     AdviceRow {
-        kind: kind.to_owned(),
+        kind,
         resource: Some(measure.to_string()),
         message: format!("{measure} {text}"),
         current: Some(measure.number(now.reserved)),

@@ -7,9 +7,8 @@ use crate::series::analysis::forecast::present;
 use crate::series::analysis::sizing::WINDOW_MS;
 use crate::series::promql::{QueryResult, QuerySteps};
 use crate::series::{GRID_MS, Labels};
-use crate::view::advice::AdviceRow;
+use crate::view::advice::{AdviceKind, AdviceRow};
 
-pub const TOO_LITTLE_HISTORY: &str = "too_little_history";
 pub const HOUR_MS: i64 = 3_600_000;
 pub const DAY_MS: i64 = 24 * HOUR_MS;
 
@@ -102,7 +101,7 @@ pub fn too_little_history(row: AdviceRow, min_days: f64) -> AdviceRow {
     let has = format_days(row.days.max(window));
     let needs = format_days(min_days);
     let message = format!("too little history: {bound}{has} measured, {needs} needed");
-    AdviceRow { kind: TOO_LITTLE_HISTORY.to_owned(), message, ..row }
+    AdviceRow { kind: AdviceKind::TooLittleHistory, message, ..row }
 }
 
 /// For example `saves 3.20 EUR a month`.

@@ -4,7 +4,7 @@ use crate::limits::INCIDENT_QUIET_MS;
 use crate::model::allocation::TaskPhase;
 use crate::model::incident::ExitRecord;
 use crate::query::tests::*;
-use crate::view::event::EventRow;
+use crate::view::event::{EventRow, EventState};
 use crate::view::job::JobStatus;
 
 fn running(format: u32) -> (Cluster, JobId) {
@@ -146,7 +146,7 @@ fn a_replica_that_is_being_stopped_is_not_shown_as_running() {
     cluster.apply(Command::StopJob { job, purge: false });
     cluster.report(AllocStatus::Running, Health::Unknown, "");
     let last = event::row(cluster.state.events_after(0).unwrap().last().unwrap());
-    assert_eq!((last.change.as_str(), last.state.as_deref()), ("health", Some("stopping")));
+    assert_eq!((last.change.as_str(), last.state), ("health", Some(EventState::Stopping)));
 }
 
 #[test]

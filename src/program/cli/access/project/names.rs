@@ -12,7 +12,9 @@ use crate::model::name::ProjectName;
 use crate::model::ownership::NameKind;
 use crate::output::Output;
 use crate::output::format::{job_name, or_dash, printable};
-use crate::view::project::{ALL_PROJECTS, ExceptionRow, NameRequest, NameRow, ProjectStatus};
+use crate::view::project::{
+    ALL_PROJECTS, ExceptionRow, NameRequest, NameRow, OwnedNameKind, ProjectStatus,
+};
 
 /// A name, and the project that owns it.
 #[derive(Debug, Args)]
@@ -67,7 +69,8 @@ pub(super) async fn change(
     let (kind, name) = given.next().ok_or_else(|| Failure::usage("no name is given"))?;
     let is_in_engine = kind.is_in_engine();
     let with = with.map(|one| one.with.map_or(ALL_PROJECTS.to_owned(), |with| with.to_string()));
-    let ask = NameRequest { action: action.to_owned(), kind: kind.to_string(), name, with };
+    let ask =
+        NameRequest { action: action.to_owned(), kind: OwnedNameKind::from(*kind), name, with };
     let call = ApiCall::new(Method::POST, ["projects", project.as_str(), "names"]).json(&ask)?;
     let row: NameRow = context.client.json(call).await?;
     context.output.value(&row, || {
@@ -77,7 +80,7 @@ pub(super) async fn change(
                 "released {kind} {name}; another project gets the one that exists with: orch project \
                  claim NAME --{kind} {name}"
             ),
-            ("", _) if kind == NameKind::Job.as_str() => format!("released {kind} {name}"),
+            ("", _) if *kind == OwnedNameKind::Job => format!("released {kind} {name}"),
             ("", _) => format!("released {kind} {name}; the next project that uses it owns it"),
             (_, "") => format!("{kind} {name} belongs to project {owner}"),
             (_, with) => format!("{kind} {name} belongs to project {owner}, shared with {with}"),
@@ -101,7 +104,7 @@ pub(super) fn of_status(status: &ProjectStatus, output: &Output) -> String {
             } else {
                 status.row.name.clone()
             };
-            let cells = [row.kind.clone(), row.name.clone(), row.owner.clone(), or_dash(with)];
+            let cells = [row.kind.to_string(), row.name.clone(), row.owner.clone(), or_dash(with)];
             cells.map(Into::into).into()
         });
         let _ =

@@ -38,7 +38,7 @@ pub(super) fn list(rows: &[ProjectRow], output: &Output) -> Result<(), Failure> 
             |measure: Measure| measure.format_number(quota(row, measure).reserved).into();
         let mut cells = vec![
             row.name.clone().into(),
-            Cell::state(&row.state),
+            Cell::state(row.state.as_str()),
             reserved(Measure::Jobs),
             reserved(Measure::Replicas),
             Cell::number(row.waiting),
@@ -56,7 +56,7 @@ pub(super) fn list(rows: &[ProjectRow], output: &Output) -> Result<(), Failure> 
 
 pub(super) fn status(status: &ProjectStatus, output: &Output) -> String {
     let row = &status.row;
-    let mut text = format!("{} is {}", row.name, output.state(&row.state));
+    let mut text = format!("{} is {}", row.name, output.state(row.state.as_str()));
     if !row.message.is_empty() {
         let _ = write!(text, "; {}", row.message);
     }

@@ -11,6 +11,7 @@ use crate::view::backup::{
     BackupProject, BackupRow, BackupRunRow, BackupSnapshots, BackupVolumeRow,
 };
 use crate::view::time::Time;
+use crate::view::volume::VolumeCopyState;
 
 /// Volumes of a backup in `orch status`.
 const VOLUMES_SHOWN: usize = 10;
@@ -26,7 +27,11 @@ pub(crate) fn last_backup(now: Timestamp, at: Option<Time>) -> String {
 
 fn volume_line(volume: &BackupVolumeRow, now: Timestamp) -> String {
     let BackupVolumeRow { name, node, status, .. } = volume;
-    let status = if status == "present" { String::new() } else { status.replace('_', " ") + ", " };
+    let status = if *status == VolumeCopyState::Present {
+        String::new()
+    } else {
+        status.as_str().replace('_', " ") + ", "
+    };
     let by = volume.saved_by.as_ref().map(|other| format!(", by {other}")).unwrap_or_default();
     format!("  volume {name} on {node}: {status}{}{by}", last_backup(now, volume.last_backup_at))
 }
@@ -35,7 +40,7 @@ fn head_line(row: &BackupRow, context: &Context) -> String {
     let mut text = format!(
         "backup {} {}",
         job_name(&row.project, &row.name),
-        context.output.state(&row.status)
+        context.output.state(row.status.as_str())
     );
     text.extend(
         row.last_success_at.map(|at| format!(", last success {} ago", age(context.output.now, at))),
@@ -67,7 +72,7 @@ pub(super) async fn list(project: Option<String>, context: &Context) -> Result<(
             row.name.clone().into(),
             row.project.clone().into(),
             row.saves.clone().into(),
-            Cell::state(&row.status),
+            Cell::state(row.status.as_str()),
             age_or_dash(now, row.last_success_at).into(),
             or_dash(row.next_run_at.map(|at| until(now, at)).unwrap_or_default()).into(),
             row.settings.to.clone().into(),

@@ -11,7 +11,7 @@ use crate::context::Context;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::model::name::JobId;
 use crate::output::note;
-use crate::view::backfill::{BackfillStatus, StartBackfill};
+use crate::view::backfill::{BackfillState, BackfillStatus, StartBackfill};
 use crate::view::query::ListRuns;
 use crate::view::run::ScheduleRow;
 
@@ -71,7 +71,7 @@ pub(super) async fn run(
         text.extend(status.failed_times.iter().map(repeat));
         text
     })?;
-    Ok(if status.state == "succeeded" { Exit::DONE } else { Exit::FAILED })
+    Ok(if status.state == BackfillState::Succeeded { Exit::DONE } else { Exit::FAILED })
 }
 
 async fn wait_for_end(
@@ -88,7 +88,7 @@ async fn wait_for_end(
     };
     let number = status.number;
     let mut shown = String::new();
-    while status.state == "running" {
+    while status.state == BackfillState::Running {
         if shown != status.message {
             note(&status.message);
             shown.clone_from(&status.message);

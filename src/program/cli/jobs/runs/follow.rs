@@ -12,7 +12,7 @@ use crate::observe::logs::last_lines_of;
 use crate::observe::status::output_of;
 use crate::output::format::printable;
 use crate::output::note;
-use crate::view::run::RunStatus;
+use crate::view::run::{RunState, RunStatus, StepRowState};
 
 /// Interval of status requests: an event stream would report every cell.
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
@@ -29,7 +29,7 @@ pub(super) async fn follow(job: &JobId, run: u32, context: &Context) -> Outcome 
 
 /// The exit code for a run that has ended.
 pub(crate) fn exit_of(status: &RunStatus) -> Exit {
-    if status.row.state == "succeeded" { Exit::DONE } else { Exit::FAILED }
+    if status.row.state == RunState::Succeeded { Exit::DONE } else { Exit::FAILED }
 }
 
 /// Follows a run until it ends; none if the user no longer waits. Of steps that have failed, the end of
@@ -59,8 +59,8 @@ pub(crate) async fn wait_for_end(
             return Ok(None);
         }
     };
-    for step in status.tree.iter().filter(|step| step.state == "failed") {
-        let cell = step.shown.iter().find(|cell| cell.state == "failed");
+    for step in status.tree.iter().filter(|step| step.state == StepRowState::Failed) {
+        let cell = step.shown.iter().find(|cell| cell.state == StepRowState::Failed);
         let id = cell.and_then(|cell| cell.allocation.as_ref());
         let Some(Ok(alloc)) = id.map(|id| id.parse::<AllocId>()) else { continue };
         let lines = last_lines_of(alloc, LAST_LINES, context).await;
@@ -69,7 +69,7 @@ pub(crate) async fn wait_for_end(
             note(output_of(lines.iter().map(String::as_str)).trim_end());
         }
     }
-    if status.row.state == "failed" {
+    if status.row.state == RunState::Failed {
         note(&format!("  try: orch logs {job}.{run}; {}", retry_command(job, run, &status)));
     }
     Ok(Some(status))
@@ -77,8 +77,10 @@ pub(crate) async fn wait_for_end(
 
 /// The command that continues a run that has ended. It can fail without a step, as by its budget.
 pub(super) fn retry_command(job: &JobId, run: u32, status: &RunStatus) -> String {
-    let is_done =
-        status.tree.iter().all(|step| matches!(step.state.as_str(), "succeeded" | "skipped"));
+    let is_done = status
+        .tree
+        .iter()
+        .all(|step| matches!(step.state, StepRowState::Succeeded | StepRowState::Skipped));
     format!("orch runs retry {job}.{run}{}", if is_done { " --from STEP" } else { "" })
 }
 
@@ -86,20 +88,20 @@ pub(super) fn retry_command(job: &JobId, run: u32, status: &RunStatus) -> String
 fn print_changes(status: &RunStatus, shown: &mut BTreeMap<String, String>) {
     for step in &status.tree {
         // A pending step has nothing to say, and a delay counts down.
-        let message = match step.state.as_str() {
-            "retrying" => step
+        let message = match step.state {
+            StepRowState::Retrying => step
                 .last_failure
                 .as_deref()
                 .unwrap_or_else(|| legacy::without_countdown(&step.message)),
             // A matrix has no message of its own when its cells wait for a budget.
-            "running" if step.message.is_empty() => {
-                let waiting = step.shown.iter().find(|cell| cell.state == "waiting");
+            StepRowState::Running if step.message.is_empty() => {
+                let waiting = step.shown.iter().find(|cell| cell.state == StepRowState::Waiting);
                 waiting.map_or("", |cell| cell.message.as_str())
             }
             _ => &step.message,
         };
-        let text = match (step.state.as_str(), message) {
-            ("pending", _) => continue,
+        let text = match (&step.state, message) {
+            (StepRowState::Pending, _) => continue,
             (state, "") => format!("{} {state}", step.step),
             (state, message) => format!("{} {state}: {}", step.step, printable(message)),
         };

@@ -2,7 +2,7 @@
 
 use crate::output::format::{age, or_dash, printable, replica_name};
 use crate::output::{Cell, Output};
-use crate::view::run::{CellRow, RunStatus, StepRow};
+use crate::view::run::{CellRow, RunState, RunStatus, StepRow, StepRowState};
 
 /// Cells that are shown of a step with a matrix.
 const CELLS_SHOWN: usize = 10;
@@ -11,10 +11,11 @@ const CELLS_SHOWN: usize = 10;
 pub(crate) fn describe(status: &RunStatus, output: &Output) -> String {
     let row = &status.row;
     let name = replica_name(&row.project, &row.job, row.run);
-    let state = if row.paused { "paused" } else { &row.state };
-    let verb = match state {
-        "succeeded" | "failed" => "has",
-        "cancelled" => "was",
+    let state = if row.paused { "paused" } else { row.state.as_str() };
+    let verb = match row.state {
+        _ if row.paused => "is",
+        RunState::Succeeded | RunState::Failed => "has",
+        RunState::Cancelled => "was",
         _ => "is",
     };
     let mut text = format!("{name} {verb} {}", output.state(state));
@@ -68,7 +69,7 @@ const DEPTH_SHOWN: usize = 6;
 fn lines(step: &StepRow, status: &RunStatus, output: &Output) -> Vec<Vec<Cell>> {
     let indent = "  ".repeat(depth(step, &status.tree, DEPTH_SHOWN));
     let took = step.started_at.map(|from| age(step.ended_at.map_or(output.now, |at| at.0), from));
-    let took = if step.state == "pending" { None } else { took };
+    let took = if step.state == StepRowState::Pending { None } else { took };
     let took = or_dash(took.unwrap_or_default());
     let only = step.shown.first().filter(|cell| cell.matrix.is_empty());
     let mut message = step.message.clone();
@@ -83,7 +84,7 @@ fn lines(step: &StepRow, status: &RunStatus, output: &Output) -> Vec<Vec<Cell>> 
     let attempt = only.filter(|cell| cell.attempt > 0).map(|cell| cell.attempt.to_string());
     let mut rows = vec![vec![
         name.into(),
-        Cell::state(&step.state),
+        Cell::state(step.state.as_str()),
         or_dash(attempt.unwrap_or_default()).into(),
         or_dash(only.and_then(|cell| cell.node.clone()).unwrap_or_default()).into(),
         took.into(),
@@ -109,7 +110,7 @@ fn of_cell(cell: &CellRow, indent: &str) -> Vec<Cell> {
     let message = with_cache(message, Some(cell));
     vec![
         format!("{indent}  {} {}", cell.cell, printable(&values.join(" "))).into(),
-        Cell::state(&cell.state),
+        Cell::state(cell.state.as_str()),
         or_dash(if cell.attempt > 0 { cell.attempt.to_string() } else { String::new() }).into(),
         or_dash(cell.node.clone().unwrap_or_default()).into(),
         "-".into(),

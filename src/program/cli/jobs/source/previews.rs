@@ -60,7 +60,7 @@ pub(super) fn describe(status: &SourceStatus, output: &Output) -> String {
             row.branch.clone().into(),
             row.project.clone().into(),
             short_commit(&row.commit).into(),
-            Cell::state(&row.state),
+            Cell::state(row.state.as_str()),
             or_dash(row.expires_at.map(|at| at.to_string()).unwrap_or_default()).into(),
             or_dash(row.hosts.join(", ")).into(),
             row.message.clone().into(),

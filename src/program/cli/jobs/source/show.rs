@@ -11,7 +11,8 @@ use crate::output::{Cell, Output, warn};
 use crate::view::Page;
 use crate::view::query::ProjectRead;
 use crate::view::source::{
-    CommitRow, SourceDiff, SourceItemRow, SourceProblem, SourceRow, SourceStatus, SyncRow,
+    CommitRow, SourceDiff, SourceItemRow, SourceItemState, SourceProblem, SourceRow, SourceStatus,
+    SyncRow,
 };
 
 const HEADERS: &[&str] =
@@ -34,7 +35,7 @@ fn cells(row: &SourceRow, output: &Output) -> Vec<Cell> {
         job_name(&row.project, &row.name).into(),
         row.r#ref.clone().into(),
         row.commit.as_ref().map_or("-", |commit| short_commit(&commit.id)).into(),
-        Cell::state(&row.state),
+        Cell::state(row.state.as_str()),
         Cell::state(&row.health),
         Cell::number(row.jobs),
         age_or_dash(output.now, row.synced_at).into(),
@@ -151,7 +152,8 @@ fn describe(status: &SourceStatus, output: &Output) -> String {
 
     let (fine, notable): (Vec<&SourceItemRow>, Vec<&SourceItemRow>) =
         status.items.iter().partition(|item| {
-            item.state == "synced" && item.health.as_deref().is_none_or(|word| word == "healthy")
+            item.state == SourceItemState::Synced
+                && item.health.as_deref().is_none_or(|word| word == "healthy")
         });
     let shown = if output.is_wide() { usize::MAX } else { ITEMS_SHOWN };
     let items = notable.into_iter().chain(fine).take(shown).map(|item| item_cells(item, output));
@@ -169,9 +171,9 @@ fn item_cells(item: &SourceItemRow, output: &Output) -> Vec<Cell> {
     let change = item.changed_by.as_ref().zip(item.changed_at);
     let change = change.map(|(by, at)| format!("{by}, {} ago", age(output.now, at)));
     vec![
-        item.kind.clone().into(),
+        item.kind.as_str().into(),
         item.name.clone().into(),
-        Cell::state(&item.state),
+        Cell::state(item.state.as_str()),
         Cell::state(item.health.as_deref().unwrap_or("-")),
         or_dash(change.unwrap_or_default()).into(),
     ]
@@ -193,7 +195,7 @@ fn sync_cells(sync: &SyncRow, output: &Output) -> Vec<Cell> {
         short_commit(&sync.commit.id).into(),
         or_dash(sync.commit.author.split(" <").next().unwrap_or_default()).into(),
         format!("{}{by}", sync.cause).into(),
-        Cell::state(&sync.state),
+        Cell::state(sync.state.as_str()),
         result.into(),
     ]
 }

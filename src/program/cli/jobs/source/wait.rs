@@ -14,7 +14,7 @@ use crate::model::source::SourceId;
 use crate::model::time::Millis;
 use crate::output::format::printable;
 use crate::output::{note, warn};
-use crate::view::source::{SourceRow, SourceStatus, SyncRow};
+use crate::view::source::{SourceRow, SourceRowState, SourceStatus, SyncRow, SyncRowState};
 
 #[derive(Debug, Args)]
 pub(super) struct SyncWaitFlags {
@@ -38,13 +38,16 @@ pub(super) enum SyncWait {
 impl SyncWait {
     fn has_ended(self, row: &SourceRow) -> bool {
         match self {
-            Self::Settings { .. } => match row.state.as_str() {
-                "pending" | "syncing" => false,
-                "deploying" => !row.working,
+            Self::Settings { .. } => match row.state {
+                SourceRowState::Pending | SourceRowState::Syncing => false,
+                SourceRowState::Deploying => !row.working,
                 _ => true,
             },
             Self::Request => {
-                !row.requested && (!row.working || row.declined.is_some() || row.state == "failed")
+                !row.requested
+                    && (!row.working
+                        || row.declined.is_some()
+                        || row.state == SourceRowState::Failed)
             }
         }
     }
@@ -61,38 +64,49 @@ impl SyncWait {
         let row = &status.row;
         let failed = |why: &str| Err(Failure::failed(printable(why)).hint(id.command("status")));
         // A suspension hides the result of a request in the state of the source.
-        let (state, commit, problems) = match (self, self.sync(status)) {
-            (Self::Settings { .. }, _) => {
-                (&row.state, row.target.as_deref().unwrap_or_default(), &status.problems)
-            }
-            (Self::Request, Some(sync)) => (&sync.state, sync.commit.id.as_str(), &sync.problems),
+        let sync = match (self, self.sync(status)) {
+            (Self::Settings { .. }, _) => None,
+            (Self::Request, Some(sync)) => Some(sync),
             (Self::Request, None) => {
                 let why = row.declined.as_deref().unwrap_or("the result of the sync is unknown");
                 return failed(why);
             }
         };
-        let is_applied = match self {
-            Self::Settings { .. } => state == "failed" && problems.is_empty(),
-            Self::Request => state == "applied",
+        let is_applied = match sync {
+            None => row.state == SourceRowState::Failed && status.problems.is_empty(),
+            Some(sync) => sync.state == SyncRowState::Applied,
         };
         if let Some(why) = row.work_error.as_ref()
             && is_applied
         {
             return failed(&format!("source {id} failed: {why}"));
         }
-        match state.as_str() {
-            "failed" => Err(refusal(id, commit, problems)),
-            "blocked" => Err(Failure::failed(format!(
+        let blocked = || {
+            Err(Failure::failed(format!(
                 "source {id} is blocked: more than a third would be pruned; the rest is applied"
             ))
             .hint(format!(
                 "{}, then {} --prune",
                 id.command("diff"),
                 id.command("sync")
-            ))),
-            "unreachable" | "reverted" => failed(&summary(row)),
-            "running" | "superseded" => failed(&format!("the sync of source {id} was superseded")),
-            _ => Ok(()),
+            )))
+        };
+        let Some(sync) = sync else {
+            let commit = row.target.as_deref().unwrap_or_default();
+            return match row.state {
+                SourceRowState::Failed => Err(refusal(id, commit, &status.problems)),
+                SourceRowState::Blocked => blocked(),
+                SourceRowState::Unreachable | SourceRowState::Reverted => failed(&summary(row)),
+                _ => Ok(()),
+            };
+        };
+        match sync.state {
+            SyncRowState::Failed => Err(refusal(id, &sync.commit.id, &sync.problems)),
+            SyncRowState::Blocked => blocked(),
+            SyncRowState::Running | SyncRowState::Superseded => {
+                failed(&format!("the sync of source {id} was superseded"))
+            }
+            SyncRowState::Applied | SyncRowState::Other(_) => Ok(()),
         }
     }
 
@@ -169,12 +183,12 @@ mod tests {
     }
 
     fn status(state: &str, history: Vec<SyncRow>) -> SourceStatus {
-        let row = SourceRow { state: state.to_owned(), ..SourceRow::default() };
+        let row = SourceRow { state: state.into(), ..SourceRow::default() };
         SourceStatus { row, history, ..SourceStatus::default() }
     }
 
     fn sync(state: &str, by: Option<&str>) -> SyncRow {
-        SyncRow { state: state.to_owned(), by: by.map(str::to_owned), ..SyncRow::default() }
+        SyncRow { state: state.into(), by: by.map(str::to_owned), ..SyncRow::default() }
     }
 
     #[test]

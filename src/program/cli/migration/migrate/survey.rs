@@ -21,8 +21,8 @@ use crate::marathon::{Finding, Weight};
 use crate::model::job::JobSpec;
 use crate::output::format::count;
 use crate::output::warn;
-use crate::view::job::JobRow;
-use crate::view::node::NodeRow;
+use crate::view::job::{JobRow, JobState};
+use crate::view::node::{NodeRow, NodeRowState};
 use crate::{cron, marathon};
 
 /// Flags of `orch migrate survey`.
@@ -110,7 +110,7 @@ fn host(agent: &MesosAgent, nodes: Option<&[NodeRow]>) -> SurveyItem {
     let is_there =
         |node: &&NodeRow| node.address == *name || node.attributes.get("hostname") == Some(name);
     let (state, notes) = match nodes
-        .map(|all| all.iter().filter(is_there).find(|node| node.state == "ready"))
+        .map(|all| all.iter().filter(is_there).find(|node| node.state == NodeRowState::Ready))
     {
         None => (Unknown, Vec::new()),
         Some(None) => (Todo, Vec::new()),
@@ -260,8 +260,8 @@ impl Cluster<'_> {
             let why = if is_outdated { "update the job" } else { "it was changed in orch" };
             notes.push(format!("it differs from the source in {}; {why}", keys.join(", ")));
         }
-        let is_up =
-            row.state != "stopped" && (row.r#type != "service" || row.healthy >= row.desired);
+        let is_up = row.state != JobState::Stopped
+            && (row.r#type != "service" || row.healthy >= row.desired);
         (if is_up && !is_outdated { Done } else { Todo }, notes)
     }
 

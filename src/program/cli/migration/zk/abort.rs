@@ -12,7 +12,7 @@ use crate::context::Context;
 use crate::failure::{Exit, Failure};
 use crate::output::format::count;
 use crate::view::migration::next;
-use crate::view::zk::{ZkStep, ZkSummary};
+use crate::view::zk::{MigrationPhase, ZkStep, ZkSummary};
 
 /// Flags of `orch zk migrate abort`.
 #[derive(Debug, Args)]
@@ -36,11 +36,11 @@ pub(super) async fn run(args: AbortArgs, context: &Context) -> Result<(), Failur
     let AbortArgs { name, reason, open, yes } = args;
     let feed = ImportClient::new(&name, context);
     let row = read(&feed).await?;
-    if row.phase == "cut_over" {
+    if row.phase == MigrationPhase::CutOver {
         let why = format!("{name} is already cut over and can't be aborted");
         return Err(Failure::new(Exit::REFUSED, why).hint(next(&row)));
     }
-    if row.phase == "rolled_back" {
+    if row.phase == MigrationPhase::RolledBack {
         confirm(
             yes,
             &format!(

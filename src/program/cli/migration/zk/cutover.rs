@@ -25,7 +25,7 @@ use crate::limits::{ZK_CUTOVER_LAG_MAX, ZK_SESSION_GRACE_MS_MAX};
 use crate::model::time::Millis;
 use crate::output::note;
 use crate::view::migration::{SILENCE_MAX, digests_are_useless, next, reconnected};
-use crate::view::zk::{ZkClients, ZkImportRow, ZkStep};
+use crate::view::zk::{MigrationPhase, ZkClients, ZkImportRow, ZkStep};
 use crate::zookeeper::client::Ensemble;
 use orch_migrate::zookeeper::link::LiveSource;
 
@@ -363,16 +363,18 @@ impl CutoverAttempt<'_> {
     async fn cancel(&self) -> CancelOutcome {
         let feed = self.feed.with_timeout(REQUEST_TIMEOUT);
         match timeout(CANCEL_TIMEOUT, feed.step(&ZkStep::CallOff)).await {
-            Ok(Ok(row)) => return CancelOutcome::Cancelled(row.phase.replace('_', " ")),
+            Ok(Ok(row)) => return CancelOutcome::Cancelled(row.phase.as_str().replace('_', " ")),
             Ok(Err(failure)) if failure.exit == Exit::REFUSED => {}
             Ok(Err(failure)) => return CancelOutcome::Unknown(failure),
             Err(_) => return CancelOutcome::Unknown(Failure::failed("no server answers")),
         }
         match timeout(CANCEL_TIMEOUT, read(&feed)).await {
-            Ok(Ok(row)) if matches!(row.phase.as_str(), "cut_over" | "finished") => {
+            Ok(Ok(row))
+                if matches!(row.phase, MigrationPhase::CutOver | MigrationPhase::Finished) =>
+            {
                 CancelOutcome::CutOver(Box::new(row))
             }
-            Ok(Ok(row)) => CancelOutcome::Cancelled(row.phase.replace('_', " ")),
+            Ok(Ok(row)) => CancelOutcome::Cancelled(row.phase.as_str().replace('_', " ")),
             Ok(Err(failure)) => CancelOutcome::Unknown(failure),
             Err(_) => CancelOutcome::Unknown(Failure::failed("no server answers")),
         }
@@ -542,13 +544,17 @@ fn require_ready(row: ZkImportRow) -> Result<ZkImportRow, Failure> {
 
 /// Fails unless the migration still follows its source.
 fn require_following(row: ZkImportRow) -> Result<ZkImportRow, Failure> {
-    if row.phase == "following" {
+    if row.phase == MigrationPhase::Following {
         return Ok(row);
     }
     let why = match row.reason.as_str() {
-        "" => format!("the migration {} is {}", row.name, row.phase.replace('_', " ")),
+        "" => format!("the migration {} is {}", row.name, row.phase.as_str().replace('_', " ")),
         reason => {
-            format!("the migration {} is {}: {reason}", row.name, row.phase.replace('_', " "))
+            format!(
+                "the migration {} is {}: {reason}",
+                row.name,
+                row.phase.as_str().replace('_', " ")
+            )
         }
     };
     Err(Failure::new(Exit::REFUSED, why))

@@ -15,7 +15,7 @@ use crate::jute::file::{NodeRow, OPEN_ACL_KEY};
 use crate::jute::rows::SnapshotRow;
 use crate::jute::{StatPersisted, path};
 use crate::output::note;
-use crate::view::zk::ZkStep;
+use crate::view::zk::{MigrationPhase, ZkStep};
 use crate::zookeeper::client::{Client, Ensemble, Options};
 use crate::zookeeper::observer::{Observer, ids};
 use orch_migrate::zookeeper::chunks::RowChunker;
@@ -138,7 +138,7 @@ async fn as_client(
 ) -> Result<StagedCopy, Failure> {
     let step = ZkStep::Start { source: source.to_owned(), live: false, again };
     let before = feed.step(&step).await?;
-    if before.phase == "copying" && before.next_chunk > 0 {
+    if before.phase == MigrationPhase::Copying && before.next_chunk > 0 {
         note("an earlier copy was interrupted; a copy as a client starts again from the beginning");
     }
     // A second read may return other rows, and chunks of the first may still arrive.

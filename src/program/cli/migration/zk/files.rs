@@ -11,7 +11,7 @@ use crate::failure::{Exit, Failure};
 use crate::limits::ZK_EXAMPLES_MAX;
 use crate::output::format::count;
 use crate::output::note;
-use crate::view::zk::{ZkImportRow, ZkStep};
+use crate::view::zk::{MigrationPhase, ZkImportRow, ZkStep};
 use crate::zookeeper::data_dir::{DataDir, DataDirError};
 use orch_migrate::zookeeper::files::{CopySummary, DataDirSource, FilesError, TransactionChunk};
 
@@ -49,7 +49,11 @@ pub(super) async fn copy(
     let path = path.to_owned();
     let logs = logs.map(Path::to_owned);
     let begun = feed.find().await?.filter(|row| {
-        !again && matches!(row.phase.as_str(), "copying" | "catching_up" | "following")
+        !again
+            && matches!(
+                row.phase,
+                MigrationPhase::Copying | MigrationPhase::CatchingUp | MigrationPhase::Following
+            )
     });
     let begun = begun.map(|row| row.source);
     let opened = tokio::task::spawn_blocking(move || {
@@ -68,8 +72,8 @@ pub(super) async fn copy(
     let source = files.identity.clone();
     let start = feed.step(&ZkStep::Start { source, live: false, again }).await?;
     let (row, copied) = rows(&files, &start, feed).await?;
-    let row = match row.phase.as_str() {
-        "copying" => {
+    let row = match row.phase {
+        MigrationPhase::Copying => {
             let zxid = format!("{:#x}", files.snapshot_zxid());
             let generation = row.generation;
             feed.step(&ZkStep::Copied { generation, zxid, fuzzy: true }).await?
@@ -143,7 +147,7 @@ async fn rows(
 ) -> Result<(ZkImportRow, CopySummary), Failure> {
     // Chunks the import already has are read again too: their counts and the digest are needed, and
     // reading is much faster than sending.
-    let first = if start.phase == "copying" { start.next_chunk } else { u64::MAX };
+    let first = if start.phase == MigrationPhase::Copying { start.next_chunk } else { u64::MAX };
     if first > 0 {
         note(&format!("resuming at chunk {}", start.next_chunk));
     }
@@ -192,7 +196,7 @@ async fn transactions(
     });
     let generation = row.generation;
     let exact = async |row: ZkImportRow| {
-        if row.phase != "catching_up" {
+        if row.phase != MigrationPhase::CatchingUp {
             return Ok((row, None));
         }
         let right = snapshot_digest.map(|digest| is_digest_of(&row, digest));

@@ -20,7 +20,7 @@ use crate::failure::{Exit, Failure, Outcome};
 use crate::output::format::{age, bytes, count, or_dash};
 use crate::output::{Cell, note, warn};
 use crate::view::migration::{CUTOVER, has_no_contact, next, problem, reconnected, silence};
-use crate::view::zk::{ZkImportRow, ZkStep};
+use crate::view::zk::{MigrationPhase, ZkImportRow, ZkStep};
 use crate::zookeeper::observer::ids;
 use crate::zookeeper::zoo_cfg::Settings;
 use orch_migrate::zookeeper::link::{LinkError, LiveSource};
@@ -113,7 +113,8 @@ pub(super) async fn run(args: ZkMigrateArgs, context: &Context) -> Outcome {
                 MigrationStatus::of(read(&ImportClient::new(&name, context)).await?, context)
                     .await?;
             context.output.value(&status, || describe(&status))?;
-            let fails = status.row.phase == "stopped" || (check && status.problem.is_some());
+            let fails =
+                status.row.phase == MigrationPhase::Stopped || (check && status.problem.is_some());
             return Ok(if fails { Exit::FAILED } else { Exit::DONE });
         }
         MigrateVerb::Cutover(args) => return cutover::run(args, context).await,
@@ -173,7 +174,11 @@ struct StartedMigration {
 }
 
 fn is_before_cutover(row: &ZkImportRow) -> bool {
-    row.live && matches!(row.phase.as_str(), "copying" | "catching_up" | "following")
+    row.live
+        && matches!(
+            row.phase,
+            MigrationPhase::Copying | MigrationPhase::CatchingUp | MigrationPhase::Following
+        )
 }
 
 /// `orch zk migrate check`, of a migration by its name, of a source, or of the active migration.
@@ -196,7 +201,10 @@ async fn compare(what: &str, file: Option<Settings>, context: &Context) -> Outco
             name => read(&ImportClient::new(name, context)).await?,
         };
         if !is_before_cutover(&row) {
-            let why = format!("{what} is {}, and follows no ensemble", row.phase.replace('_', " "));
+            let why = format!(
+                "{what} is {}, and follows no ensemble",
+                row.phase.as_str().replace('_', " ")
+            );
             return Err(Failure::new(Exit::REFUSED, why).hint(next(&row)));
         }
         check::check(Some(&row), &check::client_ports(&row), file, context).await?
@@ -301,7 +309,7 @@ async fn list(check: bool, context: &Context) -> Outcome {
     context.output.rows(&rows, &headers, "no migrations or imports", |row| {
         vec![
             row.name.as_str().into(),
-            Cell::state(&row.phase.replace('_', " ")),
+            Cell::state(&row.phase.as_str().replace('_', " ")),
             or_dash(row.lag_transactions.map_or(String::new(), |lag| lag.to_string())).into(),
             Cell::number(row.proven),
             Cell::number(row.nodes),
@@ -327,10 +335,10 @@ fn describe(MigrationStatus { row, next, check, .. }: &MigrationStatus) -> Strin
     let mut facts = vec![
         ("migration", row.name.clone()),
         ("source", row.source.clone()),
-        ("phase", row.phase.replace('_', " ")),
+        ("phase", row.phase.as_str().replace('_', " ")),
     ];
     // An aborted import has no copy.
-    if row.phase != "aborted" {
+    if row.phase != MigrationPhase::Aborted {
         facts.push((
             "copy",
             format!(
@@ -342,7 +350,13 @@ fn describe(MigrationStatus { row, next, check, .. }: &MigrationStatus) -> Strin
             ),
         ));
     }
-    if matches!(row.phase.as_str(), "copying" | "catching_up" | "following" | "stopped") {
+    if matches!(
+        row.phase,
+        MigrationPhase::Copying
+            | MigrationPhase::CatchingUp
+            | MigrationPhase::Following
+            | MigrationPhase::Stopped
+    ) {
         facts.extend(progress(row));
     }
     if !row.reason.is_empty() {
@@ -405,8 +419,8 @@ fn progress(row: &ZkImportRow) -> [(&'static str, String); 6] {
 async fn finish(name: &str, yes: bool, context: &Context) -> Result<(), Failure> {
     let feed = ImportClient::new(name, context);
     let row = read(&feed).await?;
-    if row.phase != "cut_over" {
-        let phase = row.phase.replace('_', " ");
+    if row.phase != MigrationPhase::CutOver {
+        let phase = row.phase.as_str().replace('_', " ");
         return Err(Failure::new(Exit::REFUSED, format!("the migration {name} is {phase}"))
             .hint(next(&row)));
     }

@@ -180,7 +180,7 @@ pub(super) async fn stat(args: StatArgs, context: &Context) -> Outcome {
         let now = context.output.now;
         let mut facts = vec![
             ("path", printable(&node.path)),
-            ("kind", stat.kind.clone()),
+            ("kind", stat.kind.to_string()),
             (
                 "created",
                 format!(

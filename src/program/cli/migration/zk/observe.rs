@@ -20,7 +20,7 @@ use crate::jute::rows::SnapshotRow;
 use crate::jute::txn::{Transaction, begins_epoch};
 use crate::jute::{Field, Reader, path};
 use crate::output::note;
-use crate::view::zk::{ZkImportRow, ZkStep};
+use crate::view::zk::{MigrationPhase, ZkImportRow, ZkStep};
 use crate::zookeeper::observer::{Event, Observer, ObserverError, ids};
 use orch_migrate::zookeeper::chunks::{TransactionChunker, chunk_of};
 use orch_migrate::zookeeper::inventory::Inventory;
@@ -131,7 +131,7 @@ pub(super) async fn copy(
 ) -> Result<StagedCopy, Failure> {
     let start = ZkStep::Start { source: label.to_owned(), live: false, again };
     let row = feed.step(&start).await?;
-    if row.phase != "copying" {
+    if row.phase != MigrationPhase::Copying {
         note(&format!("resuming after transaction {}", row.zxid));
     }
     let inventory = Inventory::default();
@@ -190,15 +190,15 @@ impl ObserverImport<'_> {
     }
 
     async fn try_catch_up(&mut self) -> Result<(), ReceiveError> {
-        if self.row.phase == "copying" {
+        if self.row.phase == MigrationPhase::Copying {
             // A snapshot's rows have no fixed order, so an incomplete copy can't be resumed. Chunks
             // of an earlier attempt may still arrive, even if none has yet.
             let begun = self.row.next_chunk > 0;
             let why = "the copy was interrupted before it was complete";
             self.restart(if begun { why } else { "" }).await?;
         }
-        let has = match self.row.phase.as_str() {
-            "copying" => None,
+        let has = match self.row.phase {
+            MigrationPhase::Copying => None,
             _ => Some(super::number(&self.row.zxid).map_err(ReceiveError::Failed)?),
         };
         let joined = wait::join(self.source, ids::IMPORTING, has).await;
@@ -214,7 +214,7 @@ impl ObserverImport<'_> {
         loop {
             match observer.next().await.map_err(interrupted)? {
                 Event::Snapshot { .. } => {
-                    if self.row.phase != "copying" {
+                    if self.row.phase != MigrationPhase::Copying {
                         let why = "the source no longer has the transactions that come next";
                         self.restart(why).await?;
                     }

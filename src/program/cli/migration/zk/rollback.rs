@@ -18,7 +18,7 @@ use crate::context::Context;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::output::format::count;
 use crate::output::note;
-use crate::view::zk::{ZkImportRow, ZkStep};
+use crate::view::zk::{MigrationPhase, ZkImportRow, ZkStep};
 use crate::zookeeper::data_dir::snapshot_name;
 use crate::zookeeper::snapshot_file::verify;
 
@@ -61,10 +61,10 @@ pub(super) async fn run(args: ZkRollbackArgs, context: &Context) -> Outcome {
             .hint("use a new directory for --to"));
     }
     let row = read(&feed).await?;
-    let row = match row.phase.as_str() {
+    let row = match row.phase {
         // A repeated rollback: the exported data is kept until the migration is aborted.
-        "rolled_back" => row,
-        "cut_over" => {
+        MigrationPhase::RolledBack => row,
+        MigrationPhase::CutOver => {
             confirm(
                 yes,
                 "This closes orch to ZooKeeper clients: they have no server until the ensemble \
@@ -75,8 +75,8 @@ pub(super) async fn run(args: ZkRollbackArgs, context: &Context) -> Outcome {
             tempfile::tempfile_in(&to).map_err(|error| write_failure(&to, &error))?;
             feed.step(&ZkStep::RolledBack).await?
         }
-        phase => {
-            let phase = phase.replace('_', " ");
+        _ => {
+            let phase = row.phase.as_str().replace('_', " ");
             return Err(Failure::new(Exit::REFUSED, format!("the migration {name} is {phase}"))
                 .hint(format!("orch zk migrate abort {name}, if it is not cut over yet")));
         }

@@ -10,7 +10,7 @@ use crate::model::time::Millis;
 use crate::output::Cell;
 use crate::output::format::{count, or_dash, printable};
 use crate::view::query::ListZkSessions;
-use crate::view::zk::{ZkClients, ZkSession};
+use crate::view::zk::{ZkClients, ZkSession, ZkSessionState};
 
 /// Paths that are named for one session, unless the output is wide.
 const PATHS_SHOWN: usize = 3;
@@ -84,7 +84,7 @@ async fn list(waiting: bool, context: &Context) -> Result<(), Failure> {
     context.output.rows(&rows, &headers, nothing, |row| {
         vec![
             row.id.as_str().into(),
-            Cell::state(&row.state),
+            Cell::state(row.state.as_str()),
             Millis(row.timeout_ms.unsigned_abs().into()).to_string().into(),
             or_dash(row.time_left_ms.map(seconds).unwrap_or_default()).into(),
             Cell::number(row.ephemerals),
@@ -101,7 +101,7 @@ fn paths(row: &ZkSession, max: usize) -> String {
     let shown = &row.ephemeral_paths[..max.min(row.ephemeral_paths.len())];
     let all = row.ephemerals.max(row.ephemeral_paths.len() as u64);
     let more = if (shown.len() as u64) < all { ", …" } else { "" };
-    let blocks = if row.state == "revoked" { "blocks new ones below " } else { "" };
+    let blocks = if row.state == ZkSessionState::Revoked { "blocks new ones below " } else { "" };
     printable(&format!("{blocks}{}{more}", shown.join(", ")))
 }
 

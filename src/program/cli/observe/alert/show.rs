@@ -89,7 +89,7 @@ pub(super) async fn alerts(project: Option<String>, context: &Context) -> Outcom
             vec![
                 printable(&row.name).into(),
                 row.project.as_deref().unwrap_or("-").into(),
-                Cell::state(&row.state),
+                Cell::state(row.state.as_str()),
                 or_dash(printable(&row.severity)).into(),
                 since(row, output).into(),
                 summary(row).into(),
@@ -119,7 +119,7 @@ pub(super) async fn rules(project: Option<String>, context: &Context) -> Outcome
             printable(&row.name).into(),
             row.project.as_deref().unwrap_or("-").into(),
             Cell::from(if row.file.is_empty() { "(built in)" } else { row.file.as_str() }),
-            Cell::state(&row.state),
+            Cell::state(row.state.as_str()),
             Cell::number(row.alerts),
             Cell::state(&row.health),
             or_dash(printable(&row.last_error)).into(),

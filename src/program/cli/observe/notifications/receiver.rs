@@ -22,7 +22,9 @@ use crate::own_projects::has_alert_owner;
 use crate::target::ProjectFlag;
 use crate::verbs::check_new;
 use crate::view::Page;
-use crate::view::notification::{NotificationOwner, PutReceiver, ReceiverDestination, ReceiverRow};
+use crate::view::notification::{
+    NotificationOwner, PutReceiver, ReceiverDestination, ReceiverRow, ReceiverType,
+};
 use crate::view::query::ProjectRead;
 use crate::view::time::Time;
 
@@ -165,21 +167,24 @@ fn headers(flags: Vec<String>) -> Result<BTreeMap<String, String>, Failure> {
 
 fn request(args: PutReceiverArgs) -> Result<PutReceiver, Failure> {
     let urls = [
-        ("webhook", args.webhook),
-        ("pagerduty", args.pagerduty.as_ref().map(|_| args.pagerduty_url.unwrap_or_default())),
-        ("slack", args.slack),
-        ("alertmanager", args.alertmanager),
-        ("heartbeat", args.heartbeat),
+        (ReceiverType::Webhook, args.webhook),
+        (
+            ReceiverType::PagerDuty,
+            args.pagerduty.as_ref().map(|_| args.pagerduty_url.unwrap_or_default()),
+        ),
+        (ReceiverType::Slack, args.slack),
+        (ReceiverType::Alertmanager, args.alertmanager),
+        (ReceiverType::Heartbeat, args.heartbeat),
     ];
     let given = urls.into_iter().find_map(|(kind, url)| url.map(|url| (kind, url)));
-    let (kind, url) = given.unwrap_or(("email", String::new()));
+    let (kind, url) = given.unwrap_or((ReceiverType::Email, String::new()));
     let (matchers, filters) = matchers(&args.matchers)?;
     let template = args.template.map(|path| read_credential("template", &path));
     let password = args.smtp_password_file.map(|path| read_credential("smtp-password-file", &path));
     Ok(PutReceiver {
         destination: ReceiverDestination {
-            kind: kind.to_owned(),
-            url: value_or_file(kind, Some(url))?,
+            url: value_or_file(kind.as_str(), Some(url))?,
+            kind,
             routing_key: value_or_file("pagerduty", args.pagerduty)?,
             headers: headers(args.headers)?,
             template: template.transpose()?.unwrap_or_default(),
@@ -254,9 +259,9 @@ pub(super) async fn run(verb: ReceiverVerb, context: &Context) -> Result<(), Fai
                 vec![
                     row.name.clone().into(),
                     or_dash(row.project.clone().unwrap_or_default()).into(),
-                    row.kind.clone().into(),
+                    row.kind.as_str().into(),
                     or_dash(format_matchers(&row.matchers, &row.filters)).into(),
-                    Cell::state(&row.state),
+                    Cell::state(row.state.as_str()),
                     Cell::number(row.queued),
                     age_or_dash(output.now, row.delivered_at).into(),
                     or_dash(row.error.clone().unwrap_or_default()).into(),
@@ -291,8 +296,8 @@ fn describe(row: &ReceiverRow, now: Timestamp) -> String {
     let fields = [
         ("Receiver", row.name.clone()),
         ("Project", row.project.clone().unwrap_or_default()),
-        ("Type", row.kind.clone()),
-        ("State", row.state.clone()),
+        ("Type", row.kind.to_string()),
+        ("State", row.state.to_string()),
         ("Match", format_matchers(&row.matchers, &row.filters)),
         ("Group by", row.group_by.join(", ")),
         ("Group wait", row.group_wait.clone()),

@@ -17,7 +17,9 @@ use crate::output::format::{age, bytes, count, printable};
 use crate::output::{Cell, note, warn};
 use crate::view::Page;
 use crate::view::volume::matches_name;
-use crate::view::volume_move::{MovePlan, MoveProject, MoveRequest, VolumeMoveRow};
+use crate::view::volume_move::{
+    MovePlan, MoveProject, MoveRequest, VolumeMoveRow, VolumeMoveState,
+};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 /// Time for which no server may answer while a move is followed.
@@ -66,7 +68,7 @@ pub(super) async fn list(project: Option<String>, context: &Context) -> Result<(
             row.project.clone().into(),
             row.from.clone().into(),
             row.to.clone().into(),
-            Cell::state(&row.status),
+            Cell::state(row.status.as_str()),
             age(context.output.now, row.started_at).into(),
             row.message.clone().into(),
         ]
@@ -104,7 +106,7 @@ pub(super) async fn run(args: MoveArgs, context: &Context) -> Result<(), Failure
             return Err(failure.hint("orch volume moves"));
         }
     };
-    if row.status != "done" || row.error.is_some() {
+    if row.status != VolumeMoveState::Done || row.error.is_some() {
         return Err(Failure::failed(row.message).hint("orch status"));
     }
     context.output.value(&row, || printable(&row.message))

@@ -13,7 +13,7 @@ use crate::context::Context;
 use crate::failure::Failure;
 use crate::output::warn;
 use crate::view::node::NodeRow;
-use crate::view::volume::{RestoreVolume, VolumeRestored, matches_name};
+use crate::view::volume::{RestoreVolume, VolumeCopyState, VolumeRestored, matches_name};
 
 fn read_origin(file: &Path) -> io::Result<VolumeOrigin> {
     // It is read twice.
@@ -35,7 +35,12 @@ pub(super) async fn run(
     let found = scope.find(&name, context).await?;
     let process = found.as_ref().is_some_and(|volume| volume.process);
     let (name, project, node) = match found {
-        Some(volume) if volume.record.as_ref().is_some_and(|one| one.status == "node_removed") => {
+        Some(volume)
+            if volume
+                .record
+                .as_ref()
+                .is_some_and(|one| one.status == VolumeCopyState::NodeRemoved) =>
+        {
             let why = format!("node {} was removed; name another with --node", volume.node);
             return Err(Failure::usage(why));
         }
