@@ -69,6 +69,11 @@ pub fn problem(row: &ZkImportRow) -> Option<String> {
 
 /// The operator's next step.
 pub fn next(row: &ZkImportRow) -> String {
+    next_after_check(row, false)
+}
+
+/// The operator's next step; `has_losses` if a check has found what a cutover would lose.
+pub fn next_after_check(row: &ZkImportRow, has_losses: bool) -> String {
     let name = &row.name;
     match row.phase {
         MigrationPhase::Copying if row.live && row.next_chunk == 0 => {
@@ -102,6 +107,9 @@ pub fn next(row: &ZkImportRow) -> String {
             if row.lag_transactions.is_none_or(|lag| lag > ZK_CUTOVER_LAG_MAX) =>
         {
             "wait: the copy is too far behind the ensemble".to_owned()
+        }
+        MigrationPhase::Following if has_losses => {
+            format!("resolve each LOSS, then: {CUTOVER} {name}")
         }
         MigrationPhase::Following => format!("when you are ready: {CUTOVER} {name}"),
         MigrationPhase::Stopped => format!(
@@ -146,7 +154,7 @@ pub fn next(row: &ZkImportRow) -> String {
 const EXPIRY_ALERT: Millis = Millis(3_600_000);
 
 /// The command that starts a cutover.
-pub const CUTOVER: &str = "orch zk migrate cutover";
+const CUTOVER: &str = "orch zk migrate cutover";
 
 /// After this time without contact, the source counts as lost, whatever the state says. Internal.
 pub const SILENCE_MAX: Millis = Millis(10_000);

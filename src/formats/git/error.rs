@@ -1,6 +1,6 @@
 //! Why a repository can't be read.
 
-use crate::env::egress::{EgressError, FORBIDDEN};
+use crate::env::egress::{EgressError, causes};
 use crate::limits::GIT_TEXT_CHARS_MAX;
 use crate::model::time::Millis;
 
@@ -32,11 +32,19 @@ pub enum GitError {
     Signature(String),
 }
 
+impl GitError {
+    /// Whether the server refuses to send a commit by its ID, in the words of Git or of JGit.
+    pub fn is_unavailable_commit(&self) -> bool {
+        let Self::Refused(why) = self else { return false };
+        why.contains("not our ref") || why.ends_with("not valid")
+    }
+}
+
 impl From<EgressError> for GitError {
     fn from(error: EgressError) -> Self {
         match error {
             EgressError::TooLarge(max) => Self::TooLarge(max, "bytes to download"),
-            other if other.to_string() == FORBIDDEN => Self::Settings(
+            EgressError::Forbidden | EgressError::LeadsToForbidden => Self::Settings(
                 "the Git server has an address that only this host can reach; use another one"
                     .to_owned(),
             ),
@@ -47,17 +55,16 @@ impl From<EgressError> for GitError {
 
 /// Replaces the TLS library's words for a refused certificate, and adds the remedy.
 fn explain_certificate(cause: String) -> String {
-    let Some((_, why)) = cause.split_once("invalid peer certificate: ") else { return cause };
-    let has = |words: &[&str]| words.iter().any(|word| why.contains(word));
-    let explained = if has(&["NotValidForName", "not valid for name"]) {
+    let Some(why) = causes::certificate_refusal(&cause) else { return cause };
+    let explained = if causes::is_for_other_host(why) {
         "is not for the URL's host; use a host that it names, or add this one to its subjectAltName"
-    } else if has(&["Expired", "expired"]) {
+    } else if causes::is_expired(why) {
         "has expired; renew it"
-    } else if has(&["NotValidYet", "not valid yet"]) {
+    } else if causes::is_not_valid_yet(why) {
         "is not valid yet; check the clocks"
-    } else if has(&["UnknownIssuer", "CaUsedAsEndEntity", "BadSignature"]) {
+    } else if causes::is_untrusted(why) {
         "is not trusted; pass it, or that of its authority, as --ca"
-    } else if has(&["UnsupportedCertVersion"]) {
+    } else if causes::is_version_1(why) {
         "has X.509 version 1; issue one with a subjectAltName"
     } else {
         return format!("its certificate can't be used ({why}); issue a new one for a TLS server");

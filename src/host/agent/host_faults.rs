@@ -4,6 +4,7 @@ use std::path::Path;
 
 use rustix::fs::{StatVfs, StatVfsMountFlags};
 
+use crate::agent::docker::is_network_fault;
 use crate::limits::DISK_FREE_BYTES_MIN;
 
 /// How errors of the kernel end that no job file causes.
@@ -14,13 +15,6 @@ const HOST_ERRORS: [&str; 5] = [
     "structure needs cleaning",
     "too many open files in system",
 ];
-/// Parts of such errors of a container engine.
-const ENGINE_ERRORS: [&str; 4] = [
-    "no available ipv4 addresses on this network",
-    "could not find an available, non-overlapping ipv4 address pool",
-    "all predefined address pools have been fully subnetted",
-    "iptables failed: ",
-];
 const FREE_INODES_MIN: u64 = 1000;
 
 /// Whether the same start would probably work on another node.
@@ -28,10 +22,7 @@ pub(crate) fn is_host_error(error: &str) -> bool {
     let error = error.to_lowercase();
     let end = error.rsplit_once(" (os error ").map_or(error.as_str(), |(text, _)| text);
     let end = end.trim_end().trim_end_matches(": unknown");
-    // Errors about the command repeat it.
-    let is_of_engine = !error.contains("exec: ") && !error.contains("(os error ");
-    HOST_ERRORS.iter().any(|known| end.ends_with(known))
-        || (is_of_engine && ENGINE_ERRORS.iter().any(|known| error.contains(known)))
+    HOST_ERRORS.iter().any(|known| end.ends_with(known)) || is_network_fault(&error)
 }
 
 /// Why the disk of `dir` can take no more. The text has no figures, since it enters the log.

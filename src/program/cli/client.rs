@@ -34,6 +34,7 @@ use crate::client::connection::{ApiServer, ClusterConnection, certificate};
 use crate::client::hosts::HostResolver;
 use crate::clock::SharedClock;
 use crate::config::BenchApi;
+use crate::env::egress::causes;
 use crate::env::retry::Backoff;
 use crate::env::root_cause;
 use crate::jobs::job_file::problem_lines;
@@ -503,8 +504,7 @@ fn is_not_http(error: &reqwest::Error) -> bool {
     let mut cause = std::error::Error::source(error);
     while let Some(deeper) = cause {
         if let Some(error) = deeper.downcast_ref::<hyper::Error>() {
-            // The server sent data before it got a request.
-            let unasked = error.to_string().starts_with("received unexpected message");
+            let unasked = causes::is_unrequested_data(&error.to_string());
             if error.is_parse() || unasked {
                 return true;
             }

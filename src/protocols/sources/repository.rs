@@ -69,14 +69,12 @@ pub(super) fn describe(error: impl ToString) -> String {
 }
 
 fn describe_fetch(error: GitError) -> String {
-    match &error {
-        // The words of Git and of JGit.
-        GitError::Refused(why) if why.contains("not our ref") || why.ends_with("not valid") => {
-            "the Git server no longer has the commit, or serves only the tips of branches and \
-             tags; push a branch at it, or set uploadpack.allowReachableSHA1InWant there"
-                .to_owned()
-        }
-        _ => describe(error),
+    if error.is_unavailable_commit() {
+        "the Git server no longer has the commit, or serves only the tips of branches and \
+         tags; push a branch at it, or set uploadpack.allowReachableSHA1InWant there"
+            .to_owned()
+    } else {
+        describe(error)
     }
 }
 

@@ -25,8 +25,6 @@ pub(super) const FORWARDED: &str = "orch-passed-on";
 /// Metadata of an error: nothing was done, and a retry is safe.
 pub(super) const NOT_DONE: &str = "orch-not-done";
 pub(super) use crate::rpc::RETIRED;
-/// The answer to a caller of another cluster, in all releases.
-pub(super) const OTHER_CLUSTER: &str = "this server belongs to another cluster";
 
 /// Short, so that a hanging peer delays nothing else.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);

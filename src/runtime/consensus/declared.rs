@@ -17,6 +17,7 @@ use super::handle::Consensus;
 use super::membership::{CATCH_UP_ENTRIES, Change, is_voter};
 use super::peers::{CallError, PeerCall, PeerReply};
 use super::types::{Member, StoredMembership};
+use crate::model::reason::legacy::{self, STANDBY};
 use crate::model::server::{Founders, Server};
 use crate::state::Command;
 use crate::state::access::AccessChange;
@@ -24,8 +25,6 @@ use crate::state::access::AccessChange;
 /// While a learner waits, a member that does not answer for this long loses its place.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(10);
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
-/// The beginning of the answer to a server for which there is no place.
-const STANDBY: &str = "this server does not vote";
 
 /// What a server with `--expect` knows at its start.
 #[derive(Debug)]
@@ -67,7 +66,7 @@ impl Core {
     /// Remembers whether the answer to a request to join says that there is no place; returns that.
     pub(super) fn record_standby(&self, answer: &Result<PeerReply, CallError>) -> bool {
         let Err(CallError::NotDone(why)) = answer else { return false };
-        let is_standby = why.starts_with(STANDBY);
+        let is_standby = legacy::is_standby(why);
         if is_standby && self.join_refusal.send_replace(Some(why.clone())).as_ref() != Some(why) {
             tracing::warn!("{why}");
         }

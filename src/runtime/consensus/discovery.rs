@@ -13,9 +13,9 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::background::{LEADERLESS_MAX, Ticker};
-use super::channels::OTHER_CLUSTER;
 use super::core::Core;
 use super::peers::{CallError, PeerCall, PeerReply, PeerStatus};
+use crate::model::reason::legacy;
 use crate::model::server::Server;
 use crate::net::{OtherClusterError, all_addresses};
 
@@ -109,7 +109,7 @@ impl Core {
 
     async fn is_foreign(&self, addr: &str, error: &CallError) -> bool {
         match error {
-            CallError::Refused(message) => message == OTHER_CLUSTER,
+            CallError::Refused(message) => legacy::is_other_cluster(message),
             // gRPC hides why a connection has failed.
             CallError::NotDone(_) => {
                 let connected = self.env.members.connect(addr.to_owned(), CALL_TIMEOUT).await;

@@ -13,7 +13,7 @@ use serde::de::DeserializeOwned;
 use tonic::service::Routes;
 use tonic::{Code, Request, Response, Status, Streaming};
 
-use super::channels::{CLUSTER, FORWARDED, NOT_DONE, OTHER_CLUSTER, RETIRED, TO, number};
+use super::channels::{CLUSTER, FORWARDED, NOT_DONE, RETIRED, TO, number};
 use super::core::Core;
 use super::fast_failover::LeaderConnection;
 use super::peers::{CallError, JoinCall, PeerCall, PeerReply};
@@ -21,6 +21,7 @@ use super::snapshot_store::SnapshotData;
 use super::types::{SnapshotMeta, TypeConfig, Vote};
 use crate::fault::{self, Point};
 use crate::limits::RPC_MESSAGE_BYTES_MAX;
+use crate::model::reason::legacy::OTHER_CLUSTER;
 use crate::model::server::Server;
 use crate::rpc::v1::answer::To;
 use crate::rpc::v1::cluster_server::{Cluster, ClusterServer};

@@ -4,6 +4,7 @@
 //! Start at [`EgressClient`].
 
 mod addresses;
+pub mod causes;
 mod mail;
 mod message;
 mod os;
@@ -15,7 +16,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 pub use reqwest::{StatusCode, Url, header};
 
-pub use self::addresses::{FORBIDDEN, Loopback, is_forbidden};
+pub use self::addresses::{Loopback, is_forbidden};
 pub use self::mail::{Mail, MailEncryption, is_mail_address};
 pub use self::message::{EgressError, EgressRequest, EgressResponse};
 pub(crate) use self::os::OsEgress;

@@ -5,6 +5,7 @@
 
 use super::Reason;
 use crate::model::allocation::ReportKind;
+use crate::model::name::JobId;
 use crate::model::run::StepStatus;
 
 const REVERTING: &str = "; going back to version";
@@ -14,6 +15,12 @@ const OUTDATED: &str = "apps have changed while the request was checked; try aga
 
 /// How the stored warning about a port of an app that is not exposed begins.
 pub const NOT_EXPOSED: &str = "labels (lost): orch's proxies don't serve port";
+
+/// The answer of a server to a caller of another cluster, in all releases.
+pub const OTHER_CLUSTER: &str = "this server belongs to another cluster";
+
+/// How the answer to a server that can't become a voter begins, in all releases.
+pub const STANDBY: &str = "this server does not vote";
 
 /// The text that formats 1 and 2 store for a reason.
 pub fn text(reason: &Reason) -> String {
@@ -315,6 +322,21 @@ pub fn rejection_code(message: &str) -> Option<&'static str> {
 /// Whether a member was refused because its certificate was revoked.
 pub fn is_revocation(message: &str) -> bool {
     message.contains("revoked")
+}
+
+/// Whether a server has refused a call because it belongs to another cluster.
+pub fn is_other_cluster(message: &str) -> bool {
+    message == OTHER_CLUSTER
+}
+
+/// Whether the answer to a request to join says that the cluster has all its voters.
+pub fn is_standby(message: &str) -> bool {
+    message.starts_with(STANDBY)
+}
+
+/// The job that a server has not found, if that is its error.
+pub fn missing_job(message: &str) -> Option<JobId> {
+    message.strip_prefix("there is no job ")?.parse().ok()
 }
 
 /// Whether a stored warning about an app says that a port is not exposed.

@@ -11,6 +11,16 @@ use orch_zookeeper::client::{WireError, four_letter};
 /// How long a server may take to report its status.
 pub const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// Whether a server answers that its `4lw.commands.whitelist` lacks the command.
+pub(super) fn is_not_allowed(answer: &str) -> bool {
+    answer.contains("not in the whitelist")
+}
+
+/// Whether a server answers that it is not part of a working ensemble.
+pub(super) fn is_not_serving(answer: &str) -> bool {
+    answer.contains("not currently serving")
+}
+
 /// What a server reports about itself.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct ServerStatus {
@@ -84,7 +94,7 @@ fn parse_status(address: &str, answer: &str) -> ServerStatus {
     let mode = field("Mode:");
     let problem = match mode {
         Some(_) => None,
-        None if answer.contains("not in the whitelist") => Some(
+        None if is_not_allowed(answer) => Some(
             "srvr is not in its 4lw.commands.whitelist; add it to see the server's state"
                 .to_owned(),
         ),

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::servers::{STATUS_TIMEOUT, ServerStatus, query_status};
+use super::servers::{STATUS_TIMEOUT, ServerStatus, is_not_allowed, is_not_serving, query_status};
 use crate::jute::path::CONFIG;
 use crate::limits::{ZK_LISTED_WATCHES_MAX, ZK_SERVED_REQUEST_BYTES_MAX};
 use crate::net::{OsNet, SharedNet};
@@ -140,8 +140,7 @@ async fn of_server(address: &str, max_request: usize, with_watchers: bool) -> En
 /// The output of a four-letter command, if the server allows it.
 pub(crate) async fn query_if_allowed(net: &SharedNet, address: &str, word: &str) -> Option<String> {
     let text = four_letter(net, address, word, STATUS_TIMEOUT).await.ok()?;
-    let is_refused =
-        text.contains("not in the whitelist") || text.contains("not currently serving");
+    let is_refused = is_not_allowed(&text) || is_not_serving(&text);
     (!text.is_empty() && !is_refused).then_some(text)
 }
 

@@ -16,6 +16,7 @@ use serde::Deserialize;
 use tokio::io::AsyncWriteExt as _;
 use tokio::process::Command;
 
+use super::messages::has_no_credentials;
 use super::registry::registry_of;
 use crate::limits::DOCKER_CONFIG_BYTES_MAX;
 use crate::model::job::RegistryAuth;
@@ -24,8 +25,6 @@ use crate::model::job::RegistryAuth;
 pub(super) const HUB: &str = "https://index.docker.io/v1/";
 /// Timeout of a credential helper, which may query a cloud service.
 const HELPER_TIMEOUT: Duration = Duration::from_secs(30);
-/// A helper's output if it has no credentials.
-const NOT_FOUND: &str = "credentials not found";
 /// The user name that marks a token instead of a password.
 const TOKEN_USER: &str = "<token>";
 
@@ -212,7 +211,7 @@ async fn run_helper(helper: &str, registry: &str) -> Result<Option<DockerCredent
     if !output.status.success() {
         let said = [output.stdout, output.stderr].concat();
         let said = String::from_utf8_lossy(&said[..said.len().min(400)]).trim().to_owned();
-        return if said.contains(NOT_FOUND) { Ok(None) } else { Err(said) };
+        return if has_no_credentials(&said) { Ok(None) } else { Err(said) };
     }
     let reply: HelperOutput = serde_json::from_slice(&output.stdout)
         .map_err(|error| format!("can't decode its answer: {error}"))?;

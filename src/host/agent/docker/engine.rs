@@ -19,6 +19,7 @@ use super::cluster_network::{self, CLUSTER};
 use super::config_files::ConfigFiles;
 use super::credentials::NodeCredentials;
 use super::inspection::ContainerState;
+use super::messages::is_missing_image;
 use super::networks::{self, SharedNetworks};
 use super::options::HostAccess;
 use super::pulled::PulledImages;
@@ -700,7 +701,7 @@ pub(super) fn error(error: EngineError) -> RuntimeError {
     let text = text(&error);
     match error {
         EngineError::DockerResponseServerError { status_code: 404, .. }
-            if text.to_ascii_lowercase().contains("no such image") =>
+            if is_missing_image(&text) =>
         {
             RuntimeError::ImageMissing(text)
         }

@@ -12,6 +12,7 @@ use futures::StreamExt as _;
 use tokio::sync::mpsc;
 
 use super::client::Client as Engine;
+use super::messages::is_missing_container;
 use crate::agent::launch_spec::{LaunchSpec, StepInputs};
 use crate::agent::process::user::ContainerUsers;
 use crate::agent::runtime::{ExecInput, ExecOutput, RuntimeError};
@@ -34,7 +35,7 @@ fn failed(path: &str, error: bollard::errors::Error) -> RuntimeError {
     use bollard::errors::Error::DockerResponseServerError;
     match error {
         DockerResponseServerError { status_code: 404, message } => {
-            if message.contains("No such container") {
+            if is_missing_container(&message) {
                 RuntimeError::NotFound(message)
             } else {
                 RuntimeError::NotFound(format!("{path} does not exist in the container"))

@@ -24,6 +24,7 @@ mod engine;
 mod exec;
 mod files;
 mod logs;
+mod messages;
 mod networks;
 mod one_off;
 mod options;
@@ -37,4 +38,5 @@ mod warm;
 
 pub(super) use credentials::credentials_in;
 pub(super) use engine::{Docker, DockerSettings, EngineFacts};
+pub(super) use messages::is_network_fault;
 pub(super) use volumes::{ChannelWriter, ContainerPause, VolumeOperation};

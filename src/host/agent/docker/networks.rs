@@ -15,6 +15,7 @@ use tokio::sync::{Mutex, MutexGuard};
 use super::client::Client as Engine;
 use super::cluster_network::{self, ClusterMember};
 use super::engine::{LABEL_CLUSTER, LABEL_JOB, LABEL_NODE, error};
+use super::messages::is_out_of_subnets;
 use super::{owners, reuse};
 use crate::agent::launch_spec::{LaunchSpec, TaskOwner};
 use crate::agent::overlay::ClusterNetwork;
@@ -27,10 +28,6 @@ use crate::network::dns::Bridge;
 
 /// The network that containers have by default; Podman has another name for it.
 const DEFAULT_NETWORKS: [&str; 2] = ["bridge", "podman"];
-
-/// Parts of what older Docker, newer Docker and Podman answer if no subnet is free.
-const NO_SUBNET: [&str; 3] =
-    ["address pool among the defaults", "have been fully subnetted", "could not find free subnet"];
 
 /// Guards the networks of this agent.
 #[derive(Debug, Default)]
@@ -229,8 +226,7 @@ async fn remove_outdated(
 
 /// Adds the remedy if the engine has run out of subnets, whatever status it gives that.
 pub(super) fn not_created(name: &str, error: RuntimeError) -> RuntimeError {
-    let text = error.to_string();
-    if !NO_SUBNET.iter().any(|part| text.contains(part)) {
+    if !is_out_of_subnets(&error.to_string()) {
         return error;
     }
     RuntimeError::Failed(format!(

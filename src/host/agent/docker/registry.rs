@@ -7,6 +7,7 @@ use futures::StreamExt as _;
 use super::client::Client as Engine;
 use super::credentials::{HUB, NodeCredentials};
 use super::engine::error;
+use super::messages::{self, PullFailure};
 use crate::agent::runtime::RuntimeError;
 use crate::model::job::{TaskRuntime, TaskSpec};
 
@@ -88,46 +89,24 @@ pub(super) async fn pull(
     Ok(())
 }
 
-/// Explains a failed pull in one sentence. Engines and registries describe the same few causes in
-/// many ways, and have no error codes for them.
+/// Explains a failed pull in one sentence.
 fn pull_problem(image: &str, text: &str) -> String {
-    const ABSENT: &str = "does not exist in its registry; check its name and tag";
-    const REASONS: [(&[&str], &str); 7] = [
-        (&["no matching manifest"], "has no variant for this node's architecture"),
-        (&["manifest unknown", "name unknown", "not found: manifest", "manifest for "], ABSENT),
-        (
-            &["no basic auth", "unauthorized", "denied", "authentication required"],
+    let known = messages::pull_failure(text).map(|failure| match failure {
+        PullFailure::Architecture => "has no variant for this node's architecture",
+        PullFailure::Absent => "does not exist in its registry; check its name and tag",
+        PullFailure::Denied => {
             "needs credentials, or does not exist; set registry in the job file, or run docker login on \
-             the node",
-        ),
-        (
-            &["toomanyrequests", "too many requests"],
-            "can't be pulled: the registry's rate limit is exceeded",
-        ),
-        (&["no space left"], "does not fit on this node's disk"),
-        (
-            &[
-                "no such host",
-                "connection refused",
-                "i/o timeout",
-                "timeout exceeded",
-                "deadline exceeded",
-                "unreachable",
-                "dial tcp",
-                "lookup ",
-            ],
-            "can't be pulled: its registry does not answer",
-        ),
-        // From engines with containerd's image store.
-        (&[": not found"], ABSENT),
-    ];
-    let lower = text.to_ascii_lowercase();
-    let known = REASONS.iter().find(|(marks, _)| marks.iter().any(|mark| lower.contains(mark)));
+             the node"
+        }
+        PullFailure::RateLimit => "can't be pulled: the registry's rate limit is exceeded",
+        PullFailure::DiskFull => "does not fit on this node's disk",
+        PullFailure::Unreachable => "can't be pulled: its registry does not answer",
+    });
     // The last part of an error chain is closest to the cause.
     let cause = text.rsplit(": ").next().unwrap_or(text).trim();
     let shown = &cause[..cause.floor_char_boundary(PULL_CAUSE_LENGTH)];
     match known {
-        Some((_, reason)) => format!("image {image} {reason} ({shown})"),
+        Some(reason) => format!("image {image} {reason} ({shown})"),
         None => {
             let text = text.trim();
             format!("image {image}: {}", &text[..text.floor_char_boundary(2 * PULL_CAUSE_LENGTH)])

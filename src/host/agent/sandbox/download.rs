@@ -8,8 +8,8 @@ use tokio::time::Instant;
 
 use super::Progress;
 use crate::env::egress::{
-    EgressClient, EgressError, EgressRequest, EgressRoute, EgressRules, FORBIDDEN, Loopback,
-    SharedEgress, StatusCode, Url,
+    EgressClient, EgressError, EgressRequest, EgressRoute, EgressRules, Loopback, SharedEgress,
+    StatusCode, Url, causes,
 };
 use crate::limits::FETCH_BYTES_MAX;
 use crate::model::fetch::Fetch;
@@ -98,12 +98,12 @@ fn check_redirect(to: &Url, previous: &[Url]) -> Result<(), String> {
 }
 
 fn reason(error: &EgressError, loopback: Loopback) -> String {
-    match error.to_string() {
-        cause if cause == FORBIDDEN => refusal(loopback),
-        cause if cause.contains("InvalidContentType") => {
+    match error {
+        EgressError::Forbidden | EgressError::LeadsToForbidden => refusal(loopback),
+        EgressError::Failed(cause) if causes::is_not_tls(cause) => {
             "the server does not speak TLS on this port; try http://".to_owned()
         }
-        cause => cause,
+        other => other.to_string(),
     }
 }
 

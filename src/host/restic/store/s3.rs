@@ -131,7 +131,10 @@ impl S3Store {
                 Err(EgressError::Forbidden) => {
                     ("only this host can reach its address; use another one".to_owned(), false)
                 }
-                Err(error) => (error.to_string(), matches!(error, EgressError::Failed(_))),
+                Err(error) => (
+                    error.to_string(),
+                    matches!(error, EgressError::Failed(_) | EgressError::LeadsToForbidden),
+                ),
             };
             let delay = match delays.next() {
                 Some(delay) if may_retry => delay,

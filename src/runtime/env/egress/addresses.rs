@@ -4,6 +4,8 @@ use std::net::{IpAddr, SocketAddr};
 
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 
+use super::EgressError;
+
 /// Whether the loopback interface of this host may be called.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Loopback {
@@ -26,10 +28,6 @@ pub fn is_forbidden(url: &str, loopback: Loopback) -> bool {
     });
     literal.is_some_and(|address| !loopback.may_reach(address))
 }
-
-/// Why an address is not called.
-pub const FORBIDDEN: &str = "its address is one that only this host can reach; use another \
-    one, or for a webhook at a loopback address set local: true";
 
 /// Whether jobs may have a server call an address. Clouds give out credentials at link-local ones.
 fn may_reach(address: IpAddr) -> bool {
@@ -60,7 +58,7 @@ impl Resolve for EgressResolver {
             let allowed: Vec<SocketAddr> =
                 found.filter(|address| loopback.may_reach(address.ip())).collect();
             if allowed.is_empty() {
-                return Err(FORBIDDEN.into());
+                return Err(EgressError::LeadsToForbidden.into());
             }
             Ok(Box::new(allowed.into_iter()) as Addrs)
         })

@@ -7,8 +7,11 @@ use bytes::Bytes;
 use reqwest::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use reqwest::{Method, StatusCode};
 
-use super::FORBIDDEN;
-use crate::root_cause;
+use crate::{root_cause, root_source};
+
+/// Why an address is not called.
+const FORBIDDEN: &str = "its address is one that only this host can reach; use another \
+    one, or for a webhook at a loopback address set local: true";
 
 /// Why a request has failed. It never has the URL.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -19,6 +22,9 @@ pub enum EgressError {
     /// The URL has a literal address that the client must not reach.
     #[error("{FORBIDDEN}")]
     Forbidden,
+    /// The URL's host resolves to such an address, or redirects to one.
+    #[error("{FORBIDDEN}")]
+    LeadsToForbidden,
     #[error("the answer has more than {0} bytes")]
     TooLarge(usize),
     /// A retry may work.
@@ -28,6 +34,10 @@ pub enum EgressError {
 
 impl From<reqwest::Error> for EgressError {
     fn from(error: reqwest::Error) -> Self {
+        // The resolver and the redirect policy return their errors through the library.
+        if let Some(own) = root_source(&error).downcast_ref::<Self>() {
+            return own.clone();
+        }
         Self::Failed(root_cause(&error.without_url()))
     }
 }

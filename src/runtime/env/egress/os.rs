@@ -80,8 +80,10 @@ fn connection_pool(rules: &EgressRules) -> Result<Client, EgressError> {
 fn redirect_policy(rules: &EgressRules) -> Policy {
     let (Some(check), route) = (rules.redirects, rules.route) else { return Policy::none() };
     Policy::custom(move |attempt| {
-        let allowed = route.check(attempt.url().as_str()).map_err(|error| error.to_string());
-        match allowed.and_then(|()| check(attempt.url(), attempt.previous())) {
+        if route.check(attempt.url().as_str()).is_err() {
+            return attempt.error(EgressError::LeadsToForbidden);
+        }
+        match check(attempt.url(), attempt.previous()) {
             Ok(()) => attempt.follow(),
             Err(why) => attempt.error(why),
         }

@@ -11,7 +11,7 @@ use crate::auth::oauth::OauthError;
 use crate::env::egress::header::{ACCEPT, WWW_AUTHENTICATE};
 use crate::env::egress::{
     EgressClient, EgressError, EgressRequest, EgressRoute, EgressRules, SharedEgress, StatusCode,
-    Url,
+    Url, causes,
 };
 use crate::limits::{ISSUER_ANSWER_BYTES_MAX, ISSUER_REDIRECTS_MAX};
 use crate::model::issuer::OidcProvider;
@@ -49,12 +49,11 @@ fn rules(provider: &OidcProvider, request: &EgressRequest) -> Result<EgressRules
 /// The cause of a failed request, with the remedy for a certificate that is refused.
 fn cause(error: &EgressError) -> String {
     let cause = error.to_string();
-    let has = |words: &[&str]| words.iter().any(|word| cause.contains(word));
-    if has(&["UnknownIssuer", "CaUsedAsEndEntity", "BadSignature"]) {
+    if causes::is_untrusted(&cause) {
         "its certificate is not trusted; set --ca to a file with the certificate of its authority, \
          or with its own if that is self-signed"
             .to_owned()
-    } else if has(&["not valid for name", "NotValidForName"]) {
+    } else if causes::is_for_other_host(&cause) {
         format!("{cause}; use a name of the certificate, or add this one to its subjectAltName")
     } else {
         cause

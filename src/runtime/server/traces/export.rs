@@ -11,6 +11,7 @@ use super::otlp::{self, TraceSpan};
 use crate::auth::client::is_loopback;
 use crate::consensus::Consensus;
 use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope, Supervisor};
+use crate::env::egress::causes;
 use crate::env::egress::header::CONTENT_TYPE;
 use crate::env::egress::{EgressClient, EgressRequest, EgressRoute, EgressRules, StatusCode, Url};
 use crate::env::retry::Backoff;
@@ -142,10 +143,11 @@ impl SpanExporter {
 }
 
 fn no_response(error: &str) -> ExportError {
-    // A gRPC server answers HTTP/1.1 with frames of HTTP/2, or closes the connection.
-    let signs = ["HTTP", "closed", "reset", "pipe", "unexpected message"];
-    let may_be_grpc = signs.iter().any(|sign| error.contains(sign));
-    let remedy = if may_be_grpc { GRPC_HINT } else { "check the collector and --otlp-endpoint" };
+    let remedy = if causes::may_be_grpc(error) {
+        GRPC_HINT
+    } else {
+        "check the collector and --otlp-endpoint"
+    };
     ExportError::Retryable(format!("no response from the collector: {error}; {remedy}"))
 }
 

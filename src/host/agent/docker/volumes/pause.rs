@@ -6,6 +6,7 @@ use tokio::sync::OwnedRwLockWriteGuard;
 
 use super::VolumeOperation;
 use crate::agent::docker::engine::{LABEL_ALLOC, LABEL_CLUSTER, LABEL_NODE, error};
+use crate::agent::docker::messages::is_freeze_failure;
 use crate::agent::docker::temporary::{CleanupActions, TemporaryContainer, is_paused, name_of};
 use crate::agent::locks::{self, LockKey};
 use crate::agent::probe::Suspension;
@@ -56,7 +57,7 @@ impl<'p> ContainerPause<'p> {
             let mut paused = Ok(());
             for _ in 0..FREEZE_ATTEMPTS {
                 paused = self.first.engine().pause_container(id).await;
-                if !paused.as_ref().is_err_and(|why| why.to_string().contains("unable to freeze")) {
+                if !paused.as_ref().is_err_and(|why| is_freeze_failure(&why.to_string())) {
                     break;
                 }
             }

@@ -19,7 +19,9 @@ use crate::context::Context;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::output::format::{age, bytes, count, or_dash};
 use crate::output::{Cell, note, warn};
-use crate::view::migration::{CUTOVER, has_no_contact, next, problem, reconnected, silence};
+use crate::view::migration::{
+    has_no_contact, next, next_after_check, problem, reconnected, silence,
+};
 use crate::view::zk::{MigrationPhase, ZkImportRow, ZkStep};
 use crate::zookeeper::observer::ids;
 use crate::zookeeper::zoo_cfg::Settings;
@@ -156,10 +158,7 @@ impl MigrationStatus {
             .as_ref()
             .and_then(CheckReport::losses)
             .map(|losses| format!("known losses: {losses}"));
-        let mut next = next(&row);
-        if note.is_some() && next.contains(CUTOVER) {
-            next = format!("resolve each LOSS, then: {CUTOVER} {}", row.name);
-        }
+        let next = next_after_check(&row, note.is_some());
         let problem = problem(&row).or_else(|| note.clone());
         Ok(Self { row, next, note, problem, check })
     }
