@@ -17,7 +17,7 @@ use crate::env::Env;
 use crate::env::disk::replace;
 use crate::model::agent::Config;
 use crate::model::time::Millis;
-use crate::net::SharedNet;
+use crate::net::{DialError, SharedNet};
 use crate::rpc::v1::agents_client::AgentsClient;
 use crate::rpc::v1::leave_request::Step;
 use crate::rpc::v1::{LeaveReply, LeaveRequest};
@@ -30,6 +30,21 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 const SERVER_TIMEOUT: Duration = Duration::from_secs(10);
 /// After the deadline, the leader has this long to stop what is left, before the agent does.
 const DEADLINE_MARGIN: Duration = Duration::from_secs(5);
+
+/// Why a server has not confirmed a step of the drain.
+#[derive(Debug, thiserror::Error)]
+enum DrainCallError {
+    #[error("no server is known")]
+    NoServer,
+    #[error("{server}: {source}")]
+    Unreachable { server: String, source: DialError },
+    #[error("{server}: timed out")]
+    Timeout { server: String },
+    #[error("{server}: this server is too old for --drain-on-stop; upgrade it")]
+    TooOld { server: String },
+    #[error("{server}: {message}")]
+    Failed { server: String, message: String },
+}
 
 /// The agent's side of its node's drain.
 pub(super) struct SelfDrain {
@@ -138,7 +153,10 @@ impl SelfDrain {
             match self.call(step, deadline).await {
                 Ok(reply) => break reply,
                 Err(why) if began.elapsed() > SERVER_TIMEOUT => {
-                    return Err(AgentError::NotRemoved { node: self.node.clone(), why });
+                    return Err(AgentError::NotRemoved {
+                        node: self.node.clone(),
+                        why: why.to_string(),
+                    });
                 }
                 Err(_) => sleep(POLL_INTERVAL).await,
             }
@@ -157,9 +175,10 @@ impl SelfDrain {
         Ok(())
     }
 
-    async fn call(&mut self, step: Step, deadline: Millis) -> Result<LeaveReply, String> {
+    async fn call(&mut self, step: Step, deadline: Millis) -> Result<LeaveReply, DrainCallError> {
         let servers = self.servers.borrow().clone();
-        let server = servers.get(self.turn % servers.len().max(1)).ok_or("no server is known")?;
+        let server =
+            servers.get(self.turn % servers.len().max(1)).ok_or(DrainCallError::NoServer)?;
         let request = LeaveRequest {
             node: self.node.clone(),
             agent_id: self.agent_id,
@@ -167,21 +186,32 @@ impl SelfDrain {
             deadline_millis: deadline.0,
         };
         let reply = timeout(CALL_TIMEOUT, send(&self.net, server, request)).await;
-        reply.unwrap_or_else(|_| Err("timed out".to_owned())).map_err(|why| {
+        let reply =
+            reply.unwrap_or_else(|_| Err(DrainCallError::Timeout { server: server.clone() }));
+        if reply.is_err() {
             self.turn += 1;
-            format!("{server}: {why}")
-        })
+        }
+        reply
     }
 }
 
-async fn send(net: &SharedNet, server: &str, request: LeaveRequest) -> Result<LeaveReply, String> {
-    let channel = super::link::connect(net, server).await?;
+async fn send(
+    net: &SharedNet,
+    server: &str,
+    request: LeaveRequest,
+) -> Result<LeaveReply, DrainCallError> {
+    let connected = super::link::connect(net, server).await;
+    let channel = connected
+        .map_err(|source| DrainCallError::Unreachable { server: server.to_owned(), source })?;
     match AgentsClient::new(channel).leave(request).await {
         Ok(reply) => Ok(reply.into_inner()),
         Err(status) if status.code() == Code::Unimplemented => {
-            Err("this server is too old for --drain-on-stop; upgrade it".to_owned())
+            Err(DrainCallError::TooOld { server: server.to_owned() })
         }
-        Err(status) => Err(status.message().to_owned()),
+        Err(status) => Err(DrainCallError::Failed {
+            server: server.to_owned(),
+            message: status.message().to_owned(),
+        }),
     }
 }
 

@@ -29,7 +29,7 @@ pub(super) enum Event {
     /// A leader has registered the agent; its tasks get this owner.
     Welcome(TaskOwner),
     /// The result of a listing that started after operation `since`.
-    Listed { runtime: &'static str, since: u64, found: Result<Vec<ListedTask>, String> },
+    Listed { runtime: &'static str, since: u64, found: Result<Vec<ListedTask>, RuntimeError> },
     /// A runtime answers.
     Up { runtime: Arc<dyn Runtime>, engine: Option<EngineFacts> },
     /// A runtime does not answer.

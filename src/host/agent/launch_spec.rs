@@ -7,6 +7,7 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
+use super::runtime::RuntimeError;
 use super::sandbox::SandboxPaths;
 use super::secrets::TaskSecretInputs;
 use crate::model::allocation::Assignment;
@@ -90,7 +91,7 @@ impl PublishedPort {
 ///
 /// # Errors
 /// If it may not.
-pub(super) fn check_addresses(order: &LaunchSpec) -> Result<(), String> {
+pub(super) fn check_addresses(order: &LaunchSpec) -> Result<(), RuntimeError> {
     let own = order.bind_address;
     let allowed = |address: IpAddr| own.is_unspecified() || address == own || address.is_loopback();
     let refused = order.opened_ports().find_map(|port| {
@@ -98,9 +99,9 @@ pub(super) fn check_addresses(order: &LaunchSpec) -> Result<(), String> {
         Some((&port.name, addresses.find(|address| !allowed(*address))?))
     });
     match refused {
-        Some((port, address)) => Err(format!(
+        Some((port, address)) => Err(RuntimeError::Failed(format!(
             "port {port} can't be published on {address}: this node publishes on {own} only (--bind-address)"
-        )),
+        ))),
         None => Ok(()),
     }
 }

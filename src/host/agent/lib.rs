@@ -80,7 +80,7 @@ pub use launch_spec::{LaunchSpec, PublishedPort, TaskKey, TaskOwner, VolumeScope
 pub use log_files::LogFiles;
 pub use model::agent::{Config, ResourceOverrides, RuntimeChoice};
 pub use recovery::{StartupInfo, startup_info};
-pub use runs::parse_outputs;
+pub use runs::{StepOutputsError, parse_outputs};
 pub use runtimes::Runtimes;
 pub use sandbox::SandboxPaths;
 pub use secrets::TaskSecretInputs;

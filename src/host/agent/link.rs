@@ -30,10 +30,10 @@ use crate::limits::{
 };
 use crate::model::agent::Config;
 use crate::model::allocation::{AllocReport, Assignment};
-use crate::model::name::{AllocId, NodeName};
+use crate::model::name::{AllocId, NameError, NodeName};
 use crate::model::node::NodeSpec;
 use crate::model::time::Millis;
-use crate::net::{MemberClient, SharedNet};
+use crate::net::{DialError, MemberClient, SharedNet};
 use crate::rpc;
 use crate::rpc::v1::agents_client::AgentsClient;
 use crate::rpc::v1::{
@@ -100,6 +100,28 @@ impl ServerErrorThrottle {
         self.0.insert(server.to_owned(), (why.to_owned(), Instant::now()));
         true
     }
+}
+
+/// Why the agent does not accept a message of a server.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum LeaderMessageError {
+    #[error(
+        "the server belongs to another cluster ({theirs:016x}) than this agent ({own:016x}); to \
+         move the node, start the agent with a new --data-dir"
+    )]
+    OtherCluster { theirs: u64, own: u64 },
+    #[error("stale leader: it is in term {theirs}, but this agent has orders from term {own}")]
+    StaleLeader { theirs: u64, own: u64 },
+    #[error("unexpected second welcome from the server")]
+    SecondWelcome,
+    #[error("the server named an unknown assignment")]
+    UnknownAssignment,
+    #[error("can't decode an order ({0}); is this agent older than the leader?")]
+    MalformedOrder(rpc::Malformed),
+    #[error("unknown job: {0}")]
+    InvalidJob(NameError),
+    #[error("can't decode a job's images ({0})")]
+    MalformedImages(rpc::Malformed),
 }
 
 /// Why an agent stream ended.
@@ -366,7 +388,8 @@ impl LeaderLink {
         let net = self.net.clone();
         let channel = match self.drain_while(CONNECT_TIMEOUT, connect(&net, address)).await {
             Ok(Ok(channel)) => channel,
-            Ok(Err(why)) | Err(why) => return StreamEnd::Broken(why),
+            Ok(Err(error)) => return StreamEnd::Broken(error.to_string()),
+            Err(end) => return end,
         };
         let client = AgentsClient::new(channel)
             .max_decoding_message_size(RPC_MESSAGE_BYTES_MAX)
@@ -392,16 +415,15 @@ impl LeaderLink {
         let mut stream = match self.drain_while(WELCOME_TIMEOUT, attach).await {
             Ok(Ok(answer)) => answer.into_inner(),
             Ok(Err(status)) => return status.into(),
-            Err(why) => return StreamEnd::Broken(why),
+            Err(end) => return end,
         };
         let first = match self.drain_while(WELCOME_TIMEOUT, receive_welcome(&mut stream)).await {
             Ok(Ok(first)) => first,
-            Ok(Err(end)) => return end,
-            Err(why) => return StreamEnd::Broken(why),
+            Ok(Err(end)) | Err(end) => return end,
         };
         let heartbeat = match self.handle_welcome(&first) {
             Ok(heartbeat) => heartbeat,
-            Err(why) => return StreamEnd::Broken(why),
+            Err(why) => return StreamEnd::Broken(why.to_string()),
         };
         let owner = TaskOwner { cluster_id: first.cluster_id, node: self.name.clone() };
         tracing::info!(server = address, term = first.term, "node registered with the leader");
@@ -427,14 +449,15 @@ impl LeaderLink {
         &mut self,
         limit: Duration,
         work: impl Future<Output = T>,
-    ) -> Result<T, String> {
+    ) -> Result<T, StreamEnd> {
         let mut work = std::pin::pin!(work);
         let end = Instant::now() + limit;
         loop {
             tokio::select! {
                 done = &mut work => return Ok(done),
                 () = tokio::time::sleep_until(end) => {
-                    return Err(format!("no answer within {}s", limit.as_secs()));
+                    let why = format!("no answer within {}s", limit.as_secs());
+                    return Err(StreamEnd::Broken(why));
                 }
                 Some(message) = self.from_event_loop.recv() => self.enqueue(message),
             }
@@ -442,20 +465,16 @@ impl LeaderLink {
     }
 
     /// Checks that the server is the leader of the right cluster, and saves what it sent.
-    fn handle_welcome(&mut self, welcome: &Welcome) -> Result<Duration, String> {
+    fn handle_welcome(&mut self, welcome: &Welcome) -> Result<Duration, LeaderMessageError> {
         let known = &self.identity;
         if known.cluster_id != 0 && known.cluster_id != welcome.cluster_id {
-            return Err(format!(
-                "the server belongs to another cluster ({:016x}) than this agent ({:016x}); to \
-                 move the node, start the agent with a new --data-dir",
-                welcome.cluster_id, known.cluster_id
-            ));
+            return Err(LeaderMessageError::OtherCluster {
+                theirs: welcome.cluster_id,
+                own: known.cluster_id,
+            });
         }
         if welcome.term < known.term {
-            return Err(format!(
-                "stale leader: it is in term {}, but this agent has orders from term {}",
-                welcome.term, known.term
-            ));
+            return Err(LeaderMessageError::StaleLeader { theirs: welcome.term, own: known.term });
         }
         let servers: Vec<_> = welcome.servers.iter().take(AGENT_SERVERS_MAX).cloned().collect();
         let identity = AgentIdentity {
@@ -481,11 +500,8 @@ impl LeaderLink {
     }
 }
 
-pub(super) async fn connect(net: &SharedNet, address: &str) -> Result<Channel, String> {
-    MemberClient::new(net, CONNECT_TIMEOUT)
-        .connect(address)
-        .await
-        .map_err(|error| error.to_string())
+pub(super) async fn connect(net: &SharedNet, address: &str) -> Result<Channel, DialError> {
+    MemberClient::new(net, CONNECT_TIMEOUT).connect(address).await
 }
 
 pub(super) async fn receive_welcome(stream: &mut Streaming<ToAgent>) -> Result<Welcome, StreamEnd> {
@@ -547,7 +563,7 @@ impl LeaderStream {
                         Ok(Some(message)) => {
                             self.received_at = Instant::now();
                             if let Err(why) = self.handle_message(link, message) {
-                                return StreamEnd::Broken(why);
+                                return StreamEnd::Broken(why.to_string());
                             }
                         }
                         Ok(None) => {
@@ -627,10 +643,14 @@ impl LeaderStream {
         Ok(())
     }
 
-    fn handle_message(&mut self, link: &mut LeaderLink, message: ToAgent) -> Result<(), String> {
+    fn handle_message(
+        &mut self,
+        link: &mut LeaderLink,
+        message: ToAgent,
+    ) -> Result<(), LeaderMessageError> {
         match message.message {
             Some(to_agent::Message::Welcome(_)) => {
-                return Err("unexpected second welcome from the server".to_owned());
+                return Err(LeaderMessageError::SecondWelcome);
             }
             Some(to_agent::Message::Heartbeat(_)) | None => {}
             Some(to_agent::Message::ReportsAck(ack)) => {
@@ -638,7 +658,7 @@ impl LeaderStream {
             }
             Some(to_agent::Message::Sync(Sync { mut run, stop, ended, more, kept })) => {
                 let kept = link.assignments.resolve(&kept);
-                run.extend(kept.ok_or("the server named an unknown assignment")?);
+                run.extend(kept.ok_or(LeaderMessageError::UnknownAssignment)?);
                 self.snapshot.run.extend(decode_assignments(&run, &mut link.assignments)?);
                 self.snapshot.stop.extend(decode_stops(stop)?);
                 self.snapshot.ended.extend(ended.into_iter().map(AllocId));
@@ -664,9 +684,8 @@ impl LeaderStream {
             }
             Some(to_agent::Message::OpenSession(open)) => self.open_session(link, open),
             Some(to_agent::Message::FetchImages(fetch)) => {
-                let job = fetch.job.parse().map_err(|error| format!("unknown job: {error}"))?;
-                let spec = rpc::unpack(&fetch.spec)
-                    .map_err(|error| format!("can't decode a job's images ({error})"))?;
+                let job = fetch.job.parse().map_err(LeaderMessageError::InvalidJob)?;
+                let spec = rpc::unpack(&fetch.spec).map_err(LeaderMessageError::MalformedImages)?;
                 let choices = rpc::unpack(&fetch.choices).unwrap_or_default();
                 let fetch =
                     ImagePrefetch { job, version: fetch.version, spec: Box::new(spec), choices };
@@ -692,19 +711,17 @@ impl LeaderStream {
 fn decode_assignments(
     run: &[bytes::Bytes],
     cache: &mut AssignmentCache,
-) -> Result<Vec<Assignment>, String> {
+) -> Result<Vec<Assignment>, LeaderMessageError> {
     run.iter()
         .map(|bytes| decode_assignment(bytes).inspect(|order| cache.insert(order.id, bytes)))
         .collect()
 }
 
-pub(super) fn decode_assignment(bytes: &bytes::Bytes) -> Result<Assignment, String> {
-    rpc::unpack(bytes).map_err(|error| {
-        format!("can't decode an order ({error}); is this agent older than the leader?")
-    })
+pub(super) fn decode_assignment(bytes: &bytes::Bytes) -> Result<Assignment, LeaderMessageError> {
+    rpc::unpack(bytes).map_err(LeaderMessageError::MalformedOrder)
 }
 
-fn decode_stops(stop: Vec<StopOrder>) -> Result<Vec<converge::StopOrder>, String> {
+fn decode_stops(stop: Vec<StopOrder>) -> Result<Vec<converge::StopOrder>, LeaderMessageError> {
     let read = |order: StopOrder| {
         let known = Some(&order.assignment).filter(|bytes| !bytes.is_empty());
         Ok(converge::StopOrder {

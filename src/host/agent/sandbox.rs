@@ -8,6 +8,7 @@
 
 mod cache;
 mod download;
+mod error;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, Permissions};
@@ -21,6 +22,7 @@ use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 
 use self::cache::FetchCache;
+use self::error::SandboxFileError;
 use super::docker::credentials_in;
 use super::launch_spec::{LaunchSpec, TaskKey};
 use super::process::{ProcessVolumes, remove_tree, size_of};
@@ -236,7 +238,7 @@ impl Sandboxes {
         fetch: &Fetch,
         request: FetchContext<'_>,
         loopback: Loopback,
-    ) -> Result<File, String> {
+    ) -> Result<File, SandboxFileError> {
         let key = request.key(fetch);
         let _lock = self.cache.lock(&key).await;
         if request.is_prefetched {
@@ -246,9 +248,8 @@ impl Sandboxes {
             return Ok(file);
         }
         let _permit = self.downloads.acquire().await;
-        let text = |error: io::Error| error.to_string();
-        let partial = self.cache.begin().map_err(text)?;
-        let mut to = tokio::fs::File::from_std(partial.reopen().map_err(text)?);
+        let partial = self.cache.begin()?;
+        let mut to = tokio::fs::File::from_std(partial.reopen()?);
         let credentials = fetch.secret.as_ref().and_then(|name| request.credentials.get(name));
         download::download(
             &self.egress,
@@ -260,8 +261,8 @@ impl Sandboxes {
         )
         .await?;
         // After a crash, a name must not stand for an incomplete file.
-        to.sync_data().await.map_err(text)?;
-        self.cache.store(&key, partial).map_err(text)
+        to.sync_data().await?;
+        Ok(self.cache.store(&key, partial)?)
     }
 
     /// Creates the directories of a launch spec; with `files`, a new sandbox too. Blocks.
@@ -347,18 +348,17 @@ impl Sandboxes {
 }
 
 /// Opens a file below a volume root. Blocks.
-fn open_local(fetch: &Fetch, roots: &[PathBuf]) -> Result<File, String> {
+fn open_local(fetch: &Fetch, roots: &[PathBuf]) -> Result<File, SandboxFileError> {
     let path = checked_path(fetch.local_path().unwrap_or_default(), roots, None).map_err(|_| {
         let roots: Vec<_> = roots.iter().map(|root| root.display().to_string()).collect();
-        match roots.as_slice() {
-            [] => {
-                "the node has no --volume-root; start its agent with one for this file".to_owned()
-            }
-            _ => format!("the node has no such file below a --volume-root ({})", roots.join(", ")),
+        if roots.is_empty() {
+            SandboxFileError::NoVolumeRoot
+        } else {
+            SandboxFileError::NotBelowRoots { roots }
         }
     })?;
     if path.is_dir() {
-        return Err("it is a directory; fetch an archive of it, or use a volume".to_owned());
+        return Err(SandboxFileError::Directory);
     }
     let read = || {
         let mut file = open_file(&path)?;
@@ -369,7 +369,7 @@ fn open_local(fetch: &Fetch, roots: &[PathBuf]) -> Result<File, String> {
         }
         file.rewind().map(|()| (file, digest))
     };
-    let (file, digest) = read().map_err(|error: io::Error| error.to_string())?;
+    let (file, digest) = read()?;
     download::check_digest(fetch, digest).map(|()| file)
 }
 

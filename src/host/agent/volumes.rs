@@ -2,6 +2,33 @@
 
 use std::path::{Component, Path, PathBuf};
 
+/// Why a host path can't be mounted. `roots` lists the allowed roots.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum HostPathError {
+    #[error("volume path {path} must be absolute")]
+    Relative { path: String },
+    #[error(
+        "volume path {path} is refused: this node allows no host paths (start its agent with \
+         --volume-root)"
+    )]
+    NoRoots { path: String },
+    #[error("volume path {path} can't be mounted: {source} (allowed roots: {roots})")]
+    Io { path: String, source: std::io::Error, roots: String },
+    #[error(
+        "volume path {path} can't be mounted: {} does not exist on this node; copy it there, or \
+         keep the job on the node that has it with placement.require",
+        parent.display()
+    )]
+    ParentMissing { path: String, parent: PathBuf },
+    #[error("volume path {path} is outside the allowed roots: {roots}")]
+    Outside { path: String, roots: String },
+    #[error(
+        "volume path {path} resolves to {}, outside the allowed roots: {roots}",
+        real.display()
+    )]
+    LeadsOutside { path: String, real: PathBuf, roots: String },
+}
+
 /// Resolves `path`, and returns the result if it is allowed. A missing directory is made
 /// if it lies below `create`, and that exists.
 ///
@@ -15,24 +42,23 @@ pub(super) fn checked_path(
     path: &str,
     roots: &[PathBuf],
     create: Option<&str>,
-) -> Result<PathBuf, String> {
+) -> Result<PathBuf, HostPathError> {
     let given = Path::new(path);
     if !given.is_absolute() {
-        return Err(format!("volume path {path} must be absolute"));
+        return Err(HostPathError::Relative { path: path.to_owned() });
     }
     if roots.is_empty() {
-        return Err(format!(
-            "volume path {path} is refused: this node allows no host paths (start its agent with \
-             --volume-root)"
-        ));
+        return Err(HostPathError::NoRoots { path: path.to_owned() });
     }
     let named = roots.iter().map(|root| root.display().to_string()).collect::<Vec<_>>().join(", ");
     let is_allowed = |real: &Path| {
         let mut roots = roots.iter().filter_map(|root| std::fs::canonicalize(root).ok());
         roots.any(|root| real.starts_with(&root))
     };
-    let failed = |error: std::io::Error| {
-        format!("volume path {path} can't be mounted: {error} (allowed roots: {named})")
+    let failed = |source: std::io::Error| HostPathError::Io {
+        path: path.to_owned(),
+        source,
+        roots: named.clone(),
     };
     if let Some(below) = create.map(Path::new)
         && given.starts_with(below)
@@ -42,11 +68,10 @@ pub(super) fn checked_path(
         // The part that exists decides: what is missing can't lead elsewhere, except upwards.
         let above = given.ancestors().find_map(|above| std::fs::canonicalize(above).ok());
         if !below.exists() {
-            let below = below.display();
-            return Err(format!(
-                "volume path {path} can't be mounted: {below} does not exist on this node; copy it there, \
-                 or keep the job on the node that has it with placement.require"
-            ));
+            return Err(HostPathError::ParentMissing {
+                path: path.to_owned(),
+                parent: below.to_owned(),
+            });
         }
         let goes_up = given.components().any(|part| part == Component::ParentDir);
         if above.is_some_and(|above| is_allowed(&above)) && !goes_up {
@@ -57,12 +82,9 @@ pub(super) fn checked_path(
     if is_allowed(&real) {
         Ok(real)
     } else if real == given {
-        Err(format!("volume path {path} is outside the allowed roots: {named}"))
+        Err(HostPathError::Outside { path: path.to_owned(), roots: named })
     } else {
-        Err(format!(
-            "volume path {path} resolves to {}, outside the allowed roots: {named}",
-            real.display()
-        ))
+        Err(HostPathError::LeadsOutside { path: path.to_owned(), real, roots: named })
     }
 }
 
@@ -81,10 +103,10 @@ mod tests {
         let path = |name: &str| root.join(name).display().to_string();
 
         let real = std::fs::canonicalize(root.join("data")).unwrap();
-        assert_eq!(checked_path(&path("data"), &roots, None), Ok(real.clone()));
-        assert_eq!(checked_path(&path("data/../data"), &roots, None), Ok(real));
+        assert_eq!(checked_path(&path("data"), &roots, None).unwrap(), real);
+        assert_eq!(checked_path(&path("data/../data"), &roots, None).unwrap(), real);
         for bad in ["out", "out/ssl", "../root-not", "missing"] {
-            let error = checked_path(&path(bad), &roots, None).unwrap_err();
+            let error = checked_path(&path(bad), &roots, None).unwrap_err().to_string();
             assert!(error.contains(&root.display().to_string()), "{error}");
         }
         let new = checked_path(&path("new/er"), &roots, Some("/")).unwrap();
@@ -94,9 +116,10 @@ mod tests {
         }
         assert!(!dir.path().join("new").exists());
         let other = path("shop");
-        let elsewhere = checked_path(&path("shop/data"), &roots, Some(&other)).unwrap_err();
+        let elsewhere =
+            checked_path(&path("shop/data"), &roots, Some(&other)).unwrap_err().to_string();
         assert!(elsewhere.contains("shop does not exist on this node"), "{elsewhere}");
-        assert!(checked_path("data", &roots, None).unwrap_err().contains("absolute"));
-        assert!(checked_path("/etc", &[], None).unwrap_err().contains("--volume-root"));
+        assert!(checked_path("data", &roots, None).unwrap_err().to_string().contains("absolute"));
+        assert!(checked_path("/etc", &[], None).unwrap_err().to_string().contains("--volume-root"));
     }
 }

@@ -26,7 +26,10 @@ pub fn feed(data: &[u8]) {
     match choice % 4 {
         0 => match measurements::parse(&String::from_utf8_lossy(data), 20) {
             Ok(samples) => assert!(samples.len() <= 40),
-            Err(error) => assert!(error.lines().count() == 1 && error.len() < 1000, "{error}"),
+            Err(error) => {
+                let error = error.to_string();
+                assert!(error.lines().count() == 1 && error.len() < 1000, "{error}");
+            }
         },
         1 => {
             let Ok(batch) = SampleBatch::unpack(data) else { return };

@@ -246,7 +246,7 @@ fn body(
     engine: &Engine,
 ) -> Result<ContainerCreateBody, RuntimeError> {
     allowed.check(order)?;
-    check_addresses(order).map_err(RuntimeError::Failed)?;
+    check_addresses(order)?;
     let spec = &order.spec;
     let TaskRuntime::Docker { image, .. } = &spec.runtime else {
         return Err(RuntimeError::Failed("the task has no image".to_owned()));
@@ -351,7 +351,7 @@ fn mounts(order: &LaunchSpec, allowed: &HostAccess) -> Result<Vec<Mount>, Runtim
             VolumeSource::Path(path) if volume.is_public() => (MountType::BIND, Some(path.clone())),
             VolumeSource::Path(path) => {
                 let real = checked_path(path, &allowed.volume_roots, how.create.as_deref())
-                    .map_err(RuntimeError::Failed)?;
+                    .map_err(|error| RuntimeError::Failed(error.to_string()))?;
                 (MountType::BIND, Some(real.display().to_string()))
             }
             VolumeSource::Named(name) => (MountType::VOLUME, Some(name.clone())),

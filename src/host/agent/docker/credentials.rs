@@ -57,6 +57,53 @@ struct HelperOutput {
     secret: String,
 }
 
+/// Why the node's credentials can't be read.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum NodeCredentialsError {
+    #[error("{}: {source}", path.display())]
+    Read { path: PathBuf, source: std::io::Error },
+    #[error("{}: {source}", path.display())]
+    Json { path: PathBuf, source: serde_json::Error },
+    #[error("{}: {source}", path.display())]
+    Entry { path: PathBuf, source: AuthEntryError },
+    #[error("docker-credential-{helper}: {source}")]
+    Helper { helper: String, source: CredentialHelperError },
+}
+
+/// The entry of a registry can't be decoded.
+#[derive(Debug, thiserror::Error)]
+#[error("auths.{server:?}: auth is not user:password in base64")]
+pub(super) struct AuthEntryError {
+    server: String,
+}
+
+/// Why a credential helper has not answered.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum CredentialHelperError {
+    #[error("the helper's name must not contain a slash")]
+    InvalidName,
+    #[error("{0}; is it on the agent's PATH?")]
+    NotStarted(std::io::Error),
+    #[error(transparent)]
+    Wait(std::io::Error),
+    #[error("no answer within {}s", HELPER_TIMEOUT.as_secs())]
+    Timeout,
+    /// It has failed with this output.
+    #[error("{0}")]
+    Failed(String),
+    #[error("can't decode its answer: {0}")]
+    Malformed(serde_json::Error),
+}
+
+/// Why a secret has no login for an image. The text follows the secret's name.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum RegistrySecretError {
+    #[error("is not Docker's config.json")]
+    NotConfig,
+    #[error("has no user and password for {host} under auths")]
+    NoLogin { host: String },
+}
+
 /// Credentials from the file at this path.
 #[derive(Debug, Clone)]
 pub(super) struct NodeCredentials(pub(super) Option<PathBuf>);
@@ -66,33 +113,44 @@ impl NodeCredentials {
     ///
     /// # Errors
     /// If they can't be read.
-    pub(super) async fn of(&self, registry: &str) -> Result<Option<DockerCredentials>, String> {
+    pub(super) async fn of(
+        &self,
+        registry: &str,
+    ) -> Result<Option<DockerCredentials>, NodeCredentialsError> {
         let Some(path) = &self.0 else { return Ok(None) };
         let text = match read(path) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
-            read => read.map_err(|error| format!("{}: {error}", path.display()))?,
+            read => {
+                read.map_err(|source| NodeCredentialsError::Read { path: path.clone(), source })?
+            }
         };
-        let file = parse(&text).map_err(|error| format!("{}: {error}", path.display()))?;
+        let file = parse(&text)
+            .map_err(|source| NodeCredentialsError::Json { path: path.clone(), source })?;
         match file.helper(registry) {
             Some(helper) => {
                 let reply = run_helper(helper, registry).await;
-                reply.map_err(|error| format!("docker-credential-{helper}: {error}"))
+                reply.map_err(|source| NodeCredentialsError::Helper {
+                    helper: helper.to_owned(),
+                    source,
+                })
             }
-            None => file.entry(registry).map_err(|error| format!("{}: {error}", path.display())),
+            None => file
+                .entry(registry)
+                .map_err(|source| NodeCredentialsError::Entry { path: path.clone(), source }),
         }
     }
 }
 
 /// The credentials for an image in the text of such a file, which is a secret: errors repeat nothing
 /// of it, and its helpers are not run.
-pub(crate) fn credentials_in(text: &str, image: &str) -> Result<RegistryAuth, String> {
+pub(crate) fn credentials_in(text: &str, image: &str) -> Result<RegistryAuth, RegistrySecretError> {
     let registry = registry_of(image);
-    let file = parse(text.as_bytes()).map_err(|_| "is not Docker's config.json")?;
+    let file = parse(text.as_bytes()).map_err(|_| RegistrySecretError::NotConfig)?;
     let found = file.entry(registry).ok().flatten();
     let auth = found.and_then(|found| {
         Some(RegistryAuth { username: found.username?, password: found.password? })
     });
-    auth.ok_or_else(|| format!("has no user and password for {} under auths", host(registry)))
+    auth.ok_or_else(|| RegistrySecretError::NoLogin { host: host(registry).to_owned() })
 }
 
 fn read(path: &std::path::Path) -> std::io::Result<Vec<u8>> {
@@ -106,13 +164,13 @@ fn read(path: &std::path::Path) -> std::io::Result<Vec<u8>> {
     }
 }
 
-fn parse(text: &[u8]) -> Result<DockerConfigFile, String> {
+fn parse(text: &[u8]) -> serde_json::Result<DockerConfigFile> {
     // Some editors write a byte order mark.
     let text = text.strip_prefix(b"\xef\xbb\xbf").unwrap_or(text);
     if text.trim_ascii().is_empty() {
         return Ok(DockerConfigFile::default());
     }
-    serde_json::from_slice(text).map_err(|error| error.to_string())
+    serde_json::from_slice(text)
 }
 
 /// The host in `https://host:5000/v1/`.
@@ -131,14 +189,14 @@ impl DockerConfigFile {
         named.or(self.store.as_ref()).map(String::as_str).filter(|name| !name.is_empty())
     }
 
-    fn entry(&self, registry: &str) -> Result<Option<DockerCredentials>, String> {
+    fn entry(&self, registry: &str) -> Result<Option<DockerCredentials>, AuthEntryError> {
         let Some(auths) = &self.auths else { return Ok(None) };
         let found = auths.get(registry).map(|entry| (registry, entry)).or_else(|| {
             let mut all = auths.iter().map(|(server, entry)| (server.as_str(), entry));
             all.find(|(server, _)| is_same_registry(server, registry))
         });
         let Some((server, entry)) = found else { return Ok(None) };
-        entry.credentials(registry).map_err(|what| format!("auths.{server:?}: {what}"))
+        entry.credentials(server, registry)
     }
 }
 
@@ -152,12 +210,16 @@ fn is_same_registry(server: &str, registry: &str) -> bool {
 }
 
 impl AuthEntry {
-    fn credentials(&self, registry: &str) -> Result<Option<DockerCredentials>, String> {
+    fn credentials(
+        &self,
+        server: &str,
+        registry: &str,
+    ) -> Result<Option<DockerCredentials>, AuthEntryError> {
         let text = |text: &Option<String>| text.clone().filter(|text| !text.is_empty());
         let mut username = text(&self.username);
         let mut password = text(&self.password);
         if let Some(auth) = text(&self.auth) {
-            let wrong = || "auth is not user:password in base64".to_owned();
+            let wrong = || AuthEntryError { server: server.to_owned() };
             let bytes = STANDARD_NO_PAD.decode(auth.trim().trim_end_matches('='));
             let pair = String::from_utf8(bytes.map_err(|_| wrong())?).map_err(|_| wrong())?;
             let (user, secret) = pair.split_once(':').ok_or_else(wrong)?;
@@ -183,9 +245,12 @@ impl AuthEntry {
 }
 
 /// Runs `docker-credential-HELPER` to get the credentials for `registry`.
-async fn run_helper(helper: &str, registry: &str) -> Result<Option<DockerCredentials>, String> {
+async fn run_helper(
+    helper: &str,
+    registry: &str,
+) -> Result<Option<DockerCredentials>, CredentialHelperError> {
     if helper.contains('/') {
-        return Err("the helper's name must not contain a slash".to_owned());
+        return Err(CredentialHelperError::InvalidName);
     }
     let mut child = Command::new(format!("docker-credential-{helper}"))
         .arg("get")
@@ -194,7 +259,7 @@ async fn run_helper(helper: &str, registry: &str) -> Result<Option<DockerCredent
         .stderr(Stdio::piped())
         .kill_on_drop(true)
         .spawn()
-        .map_err(|error| format!("{error}; is it on the agent's PATH?"))?;
+        .map_err(CredentialHelperError::NotStarted)?;
     let mut stdin = child.stdin.take();
     let talk = async {
         if let Some(stdin) = &mut stdin {
@@ -205,16 +270,20 @@ async fn run_helper(helper: &str, registry: &str) -> Result<Option<DockerCredent
         child.wait_with_output().await
     };
     let output = match tokio::time::timeout(HELPER_TIMEOUT, talk).await {
-        Ok(output) => output.map_err(|error| error.to_string())?,
-        Err(_) => return Err(format!("no answer within {}s", HELPER_TIMEOUT.as_secs())),
+        Ok(output) => output.map_err(CredentialHelperError::Wait)?,
+        Err(_) => return Err(CredentialHelperError::Timeout),
     };
     if !output.status.success() {
         let said = [output.stdout, output.stderr].concat();
         let said = String::from_utf8_lossy(&said[..said.len().min(400)]).trim().to_owned();
-        return if has_no_credentials(&said) { Ok(None) } else { Err(said) };
+        return if has_no_credentials(&said) {
+            Ok(None)
+        } else {
+            Err(CredentialHelperError::Failed(said))
+        };
     }
-    let reply: HelperOutput = serde_json::from_slice(&output.stdout)
-        .map_err(|error| format!("can't decode its answer: {error}"))?;
+    let reply: HelperOutput =
+        serde_json::from_slice(&output.stdout).map_err(CredentialHelperError::Malformed)?;
     let is_token = reply.username == TOKEN_USER;
     Ok(Some(DockerCredentials {
         username: (!is_token).then_some(reply.username),
@@ -230,7 +299,8 @@ mod tests {
     use super::*;
 
     fn user(text: &str, registry: &str) -> Result<Option<String>, String> {
-        let found = parse(text.as_bytes())?.entry(registry)?;
+        let file = parse(text.as_bytes()).map_err(|error| error.to_string())?;
+        let found = file.entry(registry).map_err(|error| error.to_string())?;
         Ok(found.map(|found| {
             let words = [found.username, found.password, found.identitytoken, found.registrytoken];
             words.map(Option::unwrap_or_default).join("|")

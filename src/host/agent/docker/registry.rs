@@ -5,7 +5,7 @@ use bollard::query_parameters::CreateImageOptionsBuilder;
 use futures::StreamExt as _;
 
 use super::client::Client as Engine;
-use super::credentials::{HUB, NodeCredentials};
+use super::credentials::{HUB, NodeCredentials, NodeCredentialsError};
 use super::engine::error;
 use super::messages::{self, PullFailure};
 use crate::agent::runtime::RuntimeError;
@@ -18,7 +18,7 @@ const PULL_CAUSE_LENGTH: usize = 120;
 async fn credentials(
     own: &NodeCredentials,
     task: &TaskSpec,
-) -> Result<Option<DockerCredentials>, String> {
+) -> Result<Option<DockerCredentials>, NodeCredentialsError> {
     match &task.runtime {
         TaskRuntime::Docker { image, registry: Some(auth), .. } => Ok(Some(DockerCredentials {
             username: Some(auth.username.clone()),

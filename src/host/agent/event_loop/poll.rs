@@ -11,7 +11,7 @@ use crate::agent::converge;
 use crate::agent::launch_spec::{TaskKey, published_ports};
 use crate::agent::log_store::LogMeta;
 use crate::agent::measurements::MeasureTarget;
-use crate::agent::runtime::ListedTask;
+use crate::agent::runtime::{ListedTask, RuntimeError};
 use crate::agent::view::TaskView;
 use crate::model::name::{AllocId, TaskName};
 use crate::model::time::Timestamp;
@@ -49,11 +49,11 @@ impl EventLoop {
         let since = self.converge.listing_sequence();
         self.spawn(async move {
             let found = match tokio::time::timeout(LIST_TIMEOUT, runtime.list(&owner)).await {
-                Ok(found) => found.map_err(|error| error.to_string()),
-                Err(_) => Err(format!(
+                Ok(found) => found,
+                Err(_) => Err(RuntimeError::Unavailable(format!(
                     "the {word} runtime did not answer within {}s",
                     LIST_TIMEOUT.as_secs()
-                )),
+                ))),
             };
             Some(Event::Listed { runtime: word, since, found })
         });
@@ -63,7 +63,7 @@ impl EventLoop {
         &mut self,
         runtime: &'static str,
         since: u64,
-        found: Result<Vec<ListedTask>, String>,
+        found: Result<Vec<ListedTask>, RuntimeError>,
     ) {
         let again = self.listing.remove(runtime).unwrap_or_default();
         if !self.runtimes.contains_key(runtime) {
@@ -79,11 +79,12 @@ impl EventLoop {
                 }
                 self.reconcile(converge::Event::Listed { runtime, since, found }).await;
             }
-            Err(message) => {
+            Err(error) => {
                 // A hanging engine keeps its event stream open, so `runtime_monitor` misses it.
                 if is_engine && self.spec.borrow().runtimes.contains(runtime) {
                     self.engine_down_since.get_or_insert_with(Instant::now);
                 }
+                let message = error.to_string();
                 self.reconcile(converge::Event::Down { runtime, message }).await;
             }
         }

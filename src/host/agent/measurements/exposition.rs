@@ -6,12 +6,28 @@ use super::series::Sample;
 use super::series::names::METRIC_INFO;
 use crate::limits::SCRAPE_HELP_BYTES_MAX;
 
+/// Why a page of metrics is refused.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ExpositionError {
+    /// A line is neither a sample nor a comment.
+    #[error(
+        "a line that begins with {start:?} is not in Prometheus' text format; correct it, or set \
+         metrics.path to the right page"
+    )]
+    InvalidLine { start: String },
+    /// The page exceeds the agent's limit.
+    #[error(
+        "the page has more than {max} series; export fewer, or raise the agent's --scrape-series"
+    )]
+    TooManySeries { max: usize },
+}
+
 /// The samples of a page, then one of [`METRIC_INFO`] for each metric that it describes; up to `max`
 /// of either.
 ///
 /// # Errors
 /// A line is not valid, or there are too many. The text does not change with the page's numbers.
-pub fn parse(text: &str, max: usize) -> Result<Vec<Sample>, String> {
+pub fn parse(text: &str, max: usize) -> Result<Vec<Sample>, ExpositionError> {
     let mut samples = Vec::new();
     let mut described: BTreeMap<String, BTreeMap<&str, String>> = BTreeMap::new();
     let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
@@ -27,16 +43,10 @@ pub fn parse(text: &str, max: usize) -> Result<Vec<Sample>, String> {
         let sample = sample(line).ok_or_else(|| {
             let start = line.char_indices().skip(1).find(|(_, c)| !is_name_part(*c));
             let start = &line[..line.floor_char_boundary(start.map_or(60, |(at, _)| at.min(60)))];
-            format!(
-                "a line that begins with {start:?} is not in Prometheus' text format; correct it, \
-                 or set metrics.path to the right page"
-            )
+            ExpositionError::InvalidLine { start: start.to_owned() }
         })?;
         if samples.len() >= max {
-            return Err(format!(
-                "the page has more than {max} series; export fewer, or raise the agent's \
-                 --scrape-series"
-            ));
+            return Err(ExpositionError::TooManySeries { max });
         }
         samples.push(sample);
     }
@@ -169,11 +179,13 @@ mod tests {
             "a b",
             "a{b=\"c",
         ] {
-            let error = parse(&format!("ok 1\n{text}\n"), 9).unwrap_err();
+            let error = parse(&format!("ok 1\n{text}\n"), 9).unwrap_err().to_string();
             assert!(error.starts_with("a line that begins with"), "{text}: {error}");
         }
         assert_eq!(parse("a 1,5", 9), parse("b 1\na 2,5", 9));
-        assert!(parse("a 1\nb 1\nc 1\n", 2).unwrap_err().contains("more than 2 series"));
+        assert!(
+            parse("a 1\nb 1\nc 1\n", 2).unwrap_err().to_string().contains("more than 2 series")
+        );
     }
 
     #[test]

@@ -24,7 +24,7 @@ mod connections;
 mod target;
 mod task_history;
 
-pub use self::exposition::parse;
+pub use self::exposition::{ExpositionError, parse};
 pub use self::proc_files::parse_proc;
 pub(super) use self::round::MeasurementLoop;
 pub use self::round::next_point;

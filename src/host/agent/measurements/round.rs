@@ -99,6 +99,7 @@ impl MeasurementLoop {
                 let Some((group, outcome)) = page else { continue };
                 groups.push(group);
                 let key = target.key.clone();
+                let outcome = outcome.map_err(|error| error.to_string());
                 let error = outcome.clone().err().unwrap_or_default();
                 let scraped = Event::Reconcile(converge::Event::Scraped { key, error });
                 if self.events.send(scraped).await.is_err() {

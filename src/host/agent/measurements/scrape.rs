@@ -17,11 +17,12 @@ use hyper_util::rt::TokioIo;
 use tokio::net::TcpStream;
 use tokio::time::Instant;
 
-use super::exposition::parse;
+use super::exposition::{ExpositionError, parse};
 use super::series::names::{JOB, METRIC_INFO, PROJECT};
 use super::series::{Sample, SampleGroup};
 use super::target::MeasureTarget;
 use crate::limits::{SCRAPE_BYTES_MAX, SCRAPE_REDIRECTS_MAX};
+use crate::model::name::PortName;
 
 /// Timeout for one scrape: it has to finish before the next is due.
 const SCRAPE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -29,19 +30,54 @@ const SCRAPE_TIMEOUT: Duration = Duration::from_secs(10);
 const NO_RESPONSE: &str = "no HTTP response; serve plain HTTP on this port, not only on localhost, or correct metrics.port";
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 
+/// A failed scrape, with the path and the port of the job file.
+#[derive(Debug, thiserror::Error)]
+#[error("GET {path} on port {port}: {cause}")]
+pub(super) struct ScrapeError {
+    path: String,
+    port: PortName,
+    cause: MetricsPageError,
+}
+
+/// Why a task's page gives no samples.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+enum MetricsPageError {
+    #[error("the path is not valid in a URL; percent-encode it")]
+    InvalidPath,
+    #[error("{NO_RESPONSE}")]
+    NoResponse,
+    #[error("timed out after {} s; make the page faster", SCRAPE_TIMEOUT.as_secs())]
+    Timeout,
+    #[error("HTTP status {status}; {remedy}")]
+    Status { status: u16, remedy: &'static str },
+    #[error(
+        "redirected to another host or port, or to HTTPS; set metrics.port and metrics.path to the \
+         page itself"
+    )]
+    RedirectedAway,
+    #[error("more than {SCRAPE_REDIRECTS_MAX} redirects; set metrics.path to the page itself")]
+    TooManyRedirects,
+    #[error("the page has more than {} MiB; export fewer series", SCRAPE_BYTES_MAX >> 20)]
+    TooLarge,
+    #[error("the page is cut off; look for the cause in the task's output")]
+    Truncated,
+    #[error("the page is not valid gzip; serve it uncompressed")]
+    InvalidGzip,
+    #[error(transparent)]
+    Format(ExpositionError),
+}
+
 /// Scrapes a task's metrics, adding `up` and the duration; also returns the error of a failed
 /// scrape.
 pub(super) async fn scrape(
     target: &MeasureTarget,
     series_max: usize,
-) -> Option<(SampleGroup, Result<(), String>)> {
+) -> Option<(SampleGroup, Result<(), ScrapeError>)> {
     let (source, address) = target.metrics.as_ref()?;
     let began = Instant::now();
     let read = tokio::time::timeout(SCRAPE_TIMEOUT, fetch_page(*address, &source.path)).await;
-    let read = read.unwrap_or_else(|_| {
-        Err(format!("timed out after {} s; make the page faster", SCRAPE_TIMEOUT.as_secs()))
-    });
-    let samples = read.and_then(|text| parse(&text, series_max));
+    let read = read.unwrap_or(Err(MetricsPageError::Timeout));
+    let samples = read.and_then(|text| parse(&text, series_max).map_err(MetricsPageError::Format));
     let mut group = target.scrape_group();
     group.add("up", f64::from(u8::from(samples.is_ok())));
     group.add("scrape_duration_seconds", began.elapsed().as_millis() as f64 / 1000.0);
@@ -51,7 +87,8 @@ pub(super) async fn scrape(
             .samples
             .extend(samples.into_iter().map(|sample| rename_conflicting_labels(sample, &known)));
     });
-    let describe = |why| format!("GET {} on port {}: {why}", source.path, source.port);
+    let describe =
+        |cause| ScrapeError { path: source.path.clone(), port: source.port.clone(), cause };
     Some((group, outcome.map_err(describe)))
 }
 
@@ -88,7 +125,7 @@ fn rename_conflicting_labels(mut sample: Sample, known: &[String]) -> Sample {
 }
 
 /// Never connects to another address, whatever the task answers.
-async fn fetch_page(address: SocketAddr, path: &str) -> Result<String, String> {
+async fn fetch_page(address: SocketAddr, path: &str) -> Result<String, MetricsPageError> {
     let mut path = path.to_owned();
     for _ in 0..=SCRAPE_REDIRECTS_MAX {
         let response = get(address, &path).await?;
@@ -97,19 +134,17 @@ async fn fetch_page(address: SocketAddr, path: &str) -> Result<String, String> {
         let remedy = match (status, location) {
             (200..=299, _) => return decode(response.body()),
             (301..=303 | 307 | 308, Some(location)) => {
-                path = redirect_path(address, &path, location).ok_or(
-                    "redirected to another host or port, or to HTTPS; set metrics.port and \
-                     metrics.path to the page itself",
-                )?;
+                path = redirect_path(address, &path, location)
+                    .ok_or(MetricsPageError::RedirectedAway)?;
                 continue;
             }
             (401 | 403, _) => "serve the page without authentication",
             (500.., _) => "look for the cause in the task's output",
             _ => "check metrics.port and metrics.path",
         };
-        return Err(format!("HTTP status {status}; {remedy}"));
+        return Err(MetricsPageError::Status { status, remedy });
     }
-    Err(format!("more than {SCRAPE_REDIRECTS_MAX} redirects; set metrics.path to the page itself"))
+    Err(MetricsPageError::TooManyRedirects)
 }
 
 /// The path and query to which a redirect leads; none if it leaves this port.
@@ -137,27 +172,23 @@ fn redirect_path(address: SocketAddr, from: &str, location: &str) -> Option<Stri
     Some(format!("{directory}/{path}{query}"))
 }
 
-fn too_large() -> String {
-    format!("the page has more than {} MiB; export fewer series", SCRAPE_BYTES_MAX >> 20)
-}
-
 /// The text of a body. Compression is not asked for, but some tasks always use it.
-fn decode(body: &[u8]) -> Result<String, String> {
+fn decode(body: &[u8]) -> Result<String, MetricsPageError> {
     if !body.starts_with(&GZIP_MAGIC) {
         return Ok(String::from_utf8_lossy(body).into_owned());
     }
     let mut page = Vec::new();
     match MultiGzDecoder::new(body).take(SCRAPE_BYTES_MAX as u64 + 1).read_to_end(&mut page) {
-        Ok(bytes) if bytes > SCRAPE_BYTES_MAX => Err(too_large()),
+        Ok(bytes) if bytes > SCRAPE_BYTES_MAX => Err(MetricsPageError::TooLarge),
         Ok(_) => Ok(String::from_utf8_lossy(&page).into_owned()),
-        Err(_) => Err("the page is not valid gzip; serve it uncompressed".to_owned()),
+        Err(_) => Err(MetricsPageError::InvalidGzip),
     }
 }
 
-async fn get(address: SocketAddr, path: &str) -> Result<Response<Bytes>, String> {
-    let stream = TcpStream::connect(address).await.map_err(|_| NO_RESPONSE)?;
+async fn get(address: SocketAddr, path: &str) -> Result<Response<Bytes>, MetricsPageError> {
+    let stream = TcpStream::connect(address).await.map_err(|_| MetricsPageError::NoResponse)?;
     let (mut client, connection) =
-        http1::handshake(TokioIo::new(stream)).await.map_err(|_| NO_RESPONSE)?;
+        http1::handshake(TokioIo::new(stream)).await.map_err(|_| MetricsPageError::NoResponse)?;
     let request = Request::get(path)
         .header("host", address.to_string())
         .header("user-agent", "orch")
@@ -165,10 +196,10 @@ async fn get(address: SocketAddr, path: &str) -> Result<Response<Bytes>, String>
         .header("accept", "text/plain;version=0.0.4,*/*;q=0.1")
         .header("x-prometheus-scrape-timeout-seconds", SCRAPE_TIMEOUT.as_secs())
         .body(Empty::<Bytes>::new())
-        .map_err(|_| "the path is not valid in a URL; percent-encode it")?;
+        .map_err(|_| MetricsPageError::InvalidPath)?;
     let ask = async {
         let Ok(response) = client.send_request(request).await else {
-            return Err(NO_RESPONSE.to_owned());
+            return Err(MetricsPageError::NoResponse);
         };
         let (head, body) = response.into_parts();
         if !head.status.is_success() {
@@ -176,10 +207,8 @@ async fn get(address: SocketAddr, path: &str) -> Result<Response<Bytes>, String>
         }
         match Limited::new(body, SCRAPE_BYTES_MAX).collect().await {
             Ok(body) => Ok(Response::from_parts(head, body.to_bytes())),
-            Err(error) if error.is::<LengthLimitError>() => Err(too_large()),
-            Err(_) => {
-                Err("the page is cut off; look for the cause in the task's output".to_owned())
-            }
+            Err(error) if error.is::<LengthLimitError>() => Err(MetricsPageError::TooLarge),
+            Err(_) => Err(MetricsPageError::Truncated),
         }
     };
     // The connection has to be driven until the answer is here; its errors reach the request.
@@ -200,7 +229,7 @@ mod tests {
     const OK: &str = "HTTP/1.1 200 OK\r\ncontent-length: 4\r\n\r\na 1\n";
 
     /// Reads `/metrics` from a server that has this answer for every path but `/metrics/`.
-    async fn answered(answer: &'static str) -> Result<String, String> {
+    async fn answered(answer: &'static str) -> Result<String, MetricsPageError> {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         tokio::spawn(async move {
@@ -228,7 +257,7 @@ mod tests {
             ("what?", NO_RESPONSE),
             ("", NO_RESPONSE),
         ] {
-            let error = answered(answer).await.unwrap_err();
+            let error = answered(answer).await.unwrap_err().to_string();
             assert!(error.starts_with(problem), "{answer}: {error}");
         }
     }
@@ -259,7 +288,7 @@ mod tests {
             out.finish().unwrap()
         };
         assert_eq!(decode(&gzip(b"# \xe4\na 1")).unwrap(), "# \u{fffd}\na 1");
-        assert_eq!(decode(&gzip(&vec![0; SCRAPE_BYTES_MAX + 1])), Err(too_large()));
+        assert_eq!(decode(&gzip(&vec![0; SCRAPE_BYTES_MAX + 1])), Err(MetricsPageError::TooLarge));
         assert!(decode(&GZIP_MAGIC).is_err());
     }
 

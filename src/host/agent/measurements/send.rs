@@ -15,7 +15,7 @@ use super::series::{BatchError, GRID_MS, SampleBatch};
 use crate::env::Env;
 use crate::limits::{RPC_MESSAGE_BYTES_MAX, SERIES_WAITING_BYTES_MAX};
 use crate::model::name::NodeName;
-use crate::net::MemberClient;
+use crate::net::{DialError, MemberClient};
 use crate::rpc::v1::PushRequest;
 use crate::rpc::v1::history_client::HistoryClient;
 
@@ -136,7 +136,7 @@ impl MeasurementQueue {
     async fn send_to(&self, server: &str, rank: usize, env: &Env, number: &mut u64) -> String {
         let mut client = match connect(server, env).await {
             Ok(client) => client,
-            Err(error) => return error,
+            Err(error) => return error.to_string(),
         };
         let mut last_logged = String::new();
         loop {
@@ -174,9 +174,8 @@ impl MeasurementQueue {
     }
 }
 
-async fn connect(server: &str, env: &Env) -> Result<HistoryClient<Channel>, String> {
-    let channel = MemberClient::new(&env.members, REQUEST_TIMEOUT).connect(server).await;
-    let channel = channel.map_err(|error| error.to_string())?;
+async fn connect(server: &str, env: &Env) -> Result<HistoryClient<Channel>, DialError> {
+    let channel = MemberClient::new(&env.members, REQUEST_TIMEOUT).connect(server).await?;
     Ok(HistoryClient::new(channel).max_encoding_message_size(RPC_MESSAGE_BYTES_MAX))
 }
 

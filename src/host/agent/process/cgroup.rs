@@ -24,6 +24,14 @@ const PIDS: &str = "pids";
 const TASK: &str = "task";
 const SHIM: &str = "shim";
 
+/// A control group can't be created or entered.
+#[derive(Debug, thiserror::Error)]
+#[error("{}: {source}", group.display())]
+pub(super) struct CgroupError {
+    group: PathBuf,
+    source: io::Error,
+}
+
 /// The limits of a task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(super) struct CgroupLimits {
@@ -78,7 +86,7 @@ impl TaskGroups {
     ///
     /// # Errors
     /// If one can't be created.
-    pub(super) fn create(&self, limits: CgroupLimits) -> Result<Vec<PathBuf>, String> {
+    pub(super) fn create(&self, limits: CgroupLimits) -> Result<Vec<PathBuf>, CgroupError> {
         enable_controllers("");
         create(PARENT, &self.0, limits)
     }
@@ -87,11 +95,14 @@ impl TaskGroups {
     ///
     /// # Errors
     /// If one can't be created.
-    pub(super) fn create_in_scope(&self, limits: CgroupLimits) -> Result<Vec<PathBuf>, String> {
+    pub(super) fn create_in_scope(
+        &self,
+        limits: CgroupLimits,
+    ) -> Result<Vec<PathBuf>, CgroupError> {
         // A group with processes of its own can't enable controllers.
         let own = self.shim_dirs();
         own.iter().try_for_each(|group| make(group))?;
-        enter(&own).map_err(|error| format!("{}: {error}", self.scope()))?;
+        enter(&own).map_err(|source| CgroupError { group: self.scope().into(), source })?;
         create(&self.scope(), TASK, limits)
     }
 
@@ -133,7 +144,7 @@ fn dirs(group: &str, controllers: &[&str]) -> Vec<PathBuf> {
 pub(crate) fn limits_missing() -> Option<String> {
     let parent = if systemd::is_used() { "" } else { PARENT };
     if let Err(error) = dirs(parent, &REQUIRED).iter().try_for_each(|parent| make(parent)) {
-        return Some(error);
+        return Some(error.to_string());
     }
     if !systemd::is_used() {
         enable_controllers("");
@@ -149,9 +160,9 @@ pub(crate) fn limits_missing() -> Option<String> {
         .then(|| format!("this host's kernel can't limit {}", missing.join(" or ")))
 }
 
-fn make(dir: &Path) -> Result<(), String> {
+fn make(dir: &Path) -> Result<(), CgroupError> {
     match fs::create_dir(dir) {
-        Err(error) if !dir.is_dir() => Err(format!("{}: {error}", dir.display())),
+        Err(source) if !dir.is_dir() => Err(CgroupError { group: dir.to_owned(), source }),
         _ => Ok(()),
     }
 }
@@ -168,7 +179,7 @@ fn enable_controllers(group: &str) {
 }
 
 /// Creates the groups of a task, which measure its usage, and sets its limits as far as possible.
-fn create(parent: &str, name: &str, limits: CgroupLimits) -> Result<Vec<PathBuf>, String> {
+fn create(parent: &str, name: &str, limits: CgroupLimits) -> Result<Vec<PathBuf>, CgroupError> {
     let is_needed = |controller: &&str| *controller != PIDS || limits.pids.is_some();
     let controllers: Vec<_> = CONTROLLERS.into_iter().filter(is_needed).collect();
     let group = format!("{parent}/{name}");

@@ -43,8 +43,6 @@ use crate::model::job::TaskSpec;
 use crate::model::time::Timestamp;
 use crate::rpc::v1::{EngineVolume, FileInfo, FoundContainer};
 
-/// Timeout for looking up a user.
-const USER_LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for a shim to report that the task runs.
 const START_TIMEOUT: Duration = Duration::from_secs(20);
 /// Timeout for a killed process to exit.
@@ -65,22 +63,6 @@ pub(crate) struct ProcessRuntime {
     program: PathBuf,
     /// Started tasks, for [`Runtime::watch`].
     started: broadcast::Sender<(TaskKey, RunningRecord)>,
-}
-
-/// Looks up the IDs of a task's `user` and `group_add`, possibly at a directory service; none if it
-/// has neither.
-async fn ids_of(name: Option<&str>, groups: &[String]) -> Result<Option<user::UserIds>, String> {
-    let user = name.map(str::to_owned);
-    let groups = groups.to_vec();
-    let found = tokio::task::spawn_blocking(move || user::ids(user.as_deref(), &groups));
-    match tokio::time::timeout(USER_LOOKUP_TIMEOUT, found).await {
-        Ok(found) => found.map_err(|error| error.to_string())?,
-        Err(_) => Err(format!(
-            "the lookup of user {:?} timed out after {}s; check /etc/nsswitch.conf",
-            name.unwrap_or_default(),
-            USER_LOOKUP_TIMEOUT.as_secs()
-        )),
-    }
 }
 
 impl ProcessRuntime {
@@ -146,7 +128,8 @@ impl ProcessRuntime {
             (Vec::new(), Some((groups, limits)))
         } else {
             // Without control groups, the task runs without limits; the node's attributes show that.
-            let cgroups = groups.create(limits).unwrap_or_else(|why| {
+            let cgroups = groups.create(limits).unwrap_or_else(|error| {
+                let why = error.to_string();
                 tracing::debug!(task = %order.key, why, "running without CPU and memory limits");
                 Vec::new()
             });
@@ -210,8 +193,8 @@ impl ProcessRuntime {
         if let Some(held) = host_ports::check_in_use(order) {
             return Err(held);
         }
-        let ids = ids_of(order.spec.user.as_deref(), &order.spec.options.group_add).await;
-        let ids = ids.map_err(RuntimeError::Failed)?;
+        let ids = user::ids_of(order.spec.user.as_deref(), &order.spec.options.group_add).await;
+        let ids = ids.map_err(|error| RuntimeError::Failed(error.to_string()))?;
         let job = self.job(order, ids, &dir).map_err(RuntimeError::Failed)?;
         make_dirs(&dir, &job).and_then(|()| write_config(&dir, &job, &order.spec)).map_err(
             |error| RuntimeError::Failed(format!("{} can't be created: {error}", dir.0.display())),
@@ -695,7 +678,9 @@ impl Runtime for ProcessRuntime {
             let overrides = order.environment.clone();
             let mut command = ExecEnv { words, overrides, ..job.command };
             if let Some(user) = &order.user
-                && let Some(ids) = ids_of(Some(user), &[]).await.map_err(RuntimeError::Refused)?
+                && let Some(ids) = user::ids_of(Some(user), &[])
+                    .await
+                    .map_err(|error| RuntimeError::Refused(error.to_string()))?
             {
                 (command.ids, command.groups) = (Some((ids.uid, ids.gid)), ids.groups);
             }

@@ -76,7 +76,9 @@ fn supervise(dir: &TaskDir, job: &TaskJob) -> Result<(), String> {
         .map_err(|error| format!("its log can't be written: {error}"))?;
     let stop_requests = stop_requests().map_err(|error| format!("signals: {error}"))?;
     let cgroups = match &job.scope {
-        Some((groups, limits)) => groups.create_in_scope(*limits)?,
+        Some((groups, limits)) => {
+            groups.create_in_scope(*limits).map_err(|error| error.to_string())?
+        }
         None => job.cgroups.clone(),
     };
     let kills_before = cgroup::oom_kills(&cgroups);

@@ -2,8 +2,30 @@
 
 use std::fs;
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use rustix::process::{Gid, getegid, geteuid, getgroups};
+
+/// Timeout for looking up a user.
+const USER_LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Why the IDs of a task's user and groups are not known.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum UserLookupError {
+    #[error("user {name:?} is not known on this host")]
+    UnknownUser { name: String },
+    #[error("group {name:?} is not known on this host")]
+    UnknownGroup { name: String },
+    #[error("the agent's own groups: {0}")]
+    OwnGroups(rustix::io::Errno),
+    #[error(
+        "the lookup of user {name:?} timed out after {}s; check /etc/nsswitch.conf",
+        USER_LOOKUP_TIMEOUT.as_secs()
+    )]
+    Timeout { name: String },
+    #[error(transparent)]
+    Interrupted(tokio::task::JoinError),
+}
 
 /// The user and groups of a process.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -14,12 +36,27 @@ pub(super) struct UserIds {
     pub(super) groups: Vec<u32>,
 }
 
+/// Looks up the IDs of a task's `user` and `group_add`, possibly at a directory service; none if it
+/// has neither.
+pub(super) async fn ids_of(
+    name: Option<&str>,
+    groups: &[String],
+) -> Result<Option<UserIds>, UserLookupError> {
+    let user = name.map(str::to_owned);
+    let groups = groups.to_vec();
+    let found = tokio::task::spawn_blocking(move || ids(user.as_deref(), &groups));
+    match tokio::time::timeout(USER_LOOKUP_TIMEOUT, found).await {
+        Ok(found) => found.map_err(UserLookupError::Interrupted)?,
+        Err(_) => Err(UserLookupError::Timeout { name: name.unwrap_or_default().to_owned() }),
+    }
+}
+
 /// Looks up `name`, `uid`, `uid:gid` or `name:group`, and adds further groups. Without a user, those
 /// are added to the groups of this process; none without both.
 ///
 /// # Errors
 /// If the user or a group does not exist.
-pub(super) fn ids(user: Option<&str>, groups: &[String]) -> Result<Option<UserIds>, String> {
+fn ids(user: Option<&str>, groups: &[String]) -> Result<Option<UserIds>, UserLookupError> {
     let mut ids = match user {
         Some(user) => find(user, &HostUsers)?,
         None if groups.is_empty() => return Ok(None),
@@ -35,8 +72,8 @@ pub(super) fn ids(user: Option<&str>, groups: &[String]) -> Result<Option<UserId
 }
 
 /// The user and groups of this process.
-fn own() -> Result<UserIds, String> {
-    let groups = getgroups().map_err(|error| format!("the agent's own groups: {error}"))?;
+fn own() -> Result<UserIds, UserLookupError> {
+    let groups = getgroups().map_err(UserLookupError::OwnGroups)?;
     let uid = geteuid().as_raw();
     let gid = getegid().as_raw();
     Ok(UserIds { uid, gid, groups: groups.into_iter().map(Gid::as_raw).collect() })
@@ -117,13 +154,13 @@ fn entry(users: &dyn UserDatabase, database: &str, key: &str) -> Option<Vec<Stri
 }
 
 /// The number of a group with that name or number.
-fn group(name: &str, users: &dyn UserDatabase) -> Result<u32, String> {
+fn group(name: &str, users: &dyn UserDatabase) -> Result<u32, UserLookupError> {
     let known = || entry(users, "group", name)?.get(2)?.parse().ok();
     let gid = name.parse().ok().or_else(known);
-    gid.ok_or_else(|| format!("group {name:?} is not known on this host"))
+    gid.ok_or_else(|| UserLookupError::UnknownGroup { name: name.to_owned() })
 }
 
-fn find(text: &str, users: &dyn UserDatabase) -> Result<UserIds, String> {
+fn find(text: &str, users: &dyn UserDatabase) -> Result<UserIds, UserLookupError> {
     let (user, wanted_group) = match text.split_once(':') {
         Some((user, group)) => (user, Some(group)),
         None => (text, None),
@@ -131,7 +168,7 @@ fn find(text: &str, users: &dyn UserDatabase) -> Result<UserIds, String> {
     let number = |fields: &Vec<String>, at: usize| fields.get(at)?.parse::<u32>().ok();
     let known = entry(users, "passwd", user);
     let uid = user.parse().ok().or_else(|| known.as_ref().and_then(|fields| number(fields, 2)));
-    let uid = uid.ok_or_else(|| format!("user {user:?} is not known on this host"))?;
+    let uid = uid.ok_or_else(|| UserLookupError::UnknownUser { name: user.to_owned() })?;
     if let Some(name) = wanted_group {
         return Ok(UserIds { uid, gid: group(name, users)?, groups: Vec::new() });
     }
@@ -206,11 +243,11 @@ mod tests {
                 ("www:adm", 33, 4, &[]),
             ] {
                 let ids = UserIds { uid, gid, groups: groups.to_vec() };
-                assert_eq!(find(text, &users), Ok(ids), "{text}");
+                assert_eq!(find(text, &users).unwrap(), ids, "{text}");
             }
-            assert!(find("nobody-here", &users).unwrap_err().contains("nobody-here"));
-            assert!(find("-x", &users).unwrap_err().contains("-x"));
-            assert!(find("www:none", &users).unwrap_err().contains("none"));
+            assert!(find("nobody-here", &users).unwrap_err().to_string().contains("nobody-here"));
+            assert!(find("-x", &users).unwrap_err().to_string().contains("-x"));
+            assert!(find("www:none", &users).unwrap_err().to_string().contains("none"));
         }
     }
 

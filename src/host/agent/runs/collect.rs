@@ -9,6 +9,7 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
+use super::error::StepFilesError;
 use super::spool::{Spool, SpoolWriter};
 use super::step::blocking;
 use crate::agent::launch_spec::TaskKey;
@@ -47,9 +48,8 @@ impl ArtifactCollector<'_> {
     pub(super) async fn collect(
         &self,
         paths: &[String],
-    ) -> Result<(Spool, Option<ArtifactPathError>), String> {
-        let work = self.runtime.working_dir(self.key, self.handle).await;
-        let work = work.map_err(|error| error.to_string())?;
+    ) -> Result<(Spool, Option<ArtifactPathError>), StepFilesError> {
+        let work = self.runtime.working_dir(self.key, self.handle).await?;
         let mut bundle = TarBundle::new(SpoolWriter::create(self.dir, self.cancel.clone())?);
         let mut problems = Vec::new();
         for path in paths {
@@ -65,18 +65,16 @@ impl ArtifactCollector<'_> {
             problems.extend(found);
             bundle = blocking(self.offload, move || {
                 for part in parts {
-                    let file = part.file.reopen().map_err(|error| error.to_string())?;
-                    let added = bundle.add(BufReader::new(file), Path::new(""));
-                    added.map_err(|error| error.to_string())?;
+                    bundle.add(BufReader::new(part.file.reopen()?), Path::new(""))?;
                 }
                 Ok(bundle)
             })
             .await?;
         }
-        let finish = move || bundle.finish().map_err(|error| error.to_string())?.finish();
+        let spool = blocking(self.offload, move || Ok(bundle.finish()?.finish()?)).await?;
         let worst =
             problems.into_iter().min_by_key(|one| matches!(one, ArtifactPathError::Missing(_)));
-        Ok((blocking(self.offload, finish).await?, worst))
+        Ok((spool, worst))
     }
 
     /// Adds an archive to `parts` for each read that has found something.
@@ -142,13 +140,13 @@ impl ArtifactCollector<'_> {
             path.push('/');
         }
         let writer = SpoolWriter::create(self.dir, self.cancel.clone());
-        let writer = writer.map_err(RuntimeError::Failed)?;
+        let writer = writer.map_err(|error| RuntimeError::Failed(error.to_string()))?;
         let (output, mut pieces) = mpsc::channel(SESSION_QUEUE_MAX);
         let (feed, chunks) = mpsc::channel(SESSION_QUEUE_MAX);
         let repack = self
             .offload
             .consume(chunks, move |chunks| root.repack(ChunkReader::new(chunks), writer));
-        let repack = async { repack.await.map_err(|error| error.to_string())? };
+        let repack = async { repack.await.unwrap_or_else(|error| Err(StepFilesError::Io(error))) };
         let forward = async move {
             while let Some(piece) = timeout(STALL_TIMEOUT, pieces.recv()).await.map_err(|_| {
                 RuntimeError::Unavailable(format!("no progress for {}s", STALL_TIMEOUT.as_secs()))
@@ -163,7 +161,9 @@ impl ArtifactCollector<'_> {
         };
         let read = self.runtime.read_files(self.key, self.handle, &path, output);
         match tokio::join!(async move { tokio::try_join!(read, forward) }, repack) {
-            (Ok(_) | Err(RuntimeError::Cancelled), Err(why)) => Err(RuntimeError::Failed(why)),
+            (Ok(_) | Err(RuntimeError::Cancelled), Err(why)) => {
+                Err(RuntimeError::Failed(why.to_string()))
+            }
             (Err(error), _) => Err(error),
             (Ok(_), Ok(found)) => Ok(found),
         }
@@ -176,7 +176,7 @@ impl ReadRoot {
         &self,
         from: impl Read,
         to: SpoolWriter,
-    ) -> Result<(Option<Spool>, Vec<PathBuf>), String> {
+    ) -> Result<(Option<Spool>, Vec<PathBuf>), StepFilesError> {
         let has_entries = std::cell::Cell::new(false);
         let place = |name: &Path| {
             let path: PathBuf = self.path.iter().chain(name.iter().skip(1)).collect();
@@ -186,8 +186,8 @@ impl ReadRoot {
             is_wanted.then_some(path)
         };
         let mut bundle = TarBundle::new(to);
-        let hard_links = bundle.add_selected(from, place).map_err(|error| error.to_string())?;
-        let spool = bundle.finish().map_err(|error| error.to_string())?.finish()?;
+        let hard_links = bundle.add_selected(from, place)?;
+        let spool = bundle.finish()?.finish()?;
         Ok((has_entries.get().then_some(spool), hard_links))
     }
 }

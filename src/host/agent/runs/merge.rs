@@ -8,6 +8,8 @@ use std::path::{Path, PathBuf};
 
 use tempfile::TempPath;
 
+use super::error::StepFilesError;
+use crate::archive::ArchiveError;
 use crate::archive::bundle::TarBundle;
 use crate::archive::index::{self, Content};
 use crate::limits::FILE_CHUNK_BYTES;
@@ -29,12 +31,16 @@ pub(super) fn origin(files: &StepArtifacts) -> String {
 
 impl MergeInput {
     #[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
-    fn open(&self) -> Result<File, String> {
-        File::open(&self.archive).map_err(|error| self.invalid(&error))
+    fn open(&self) -> Result<File, StepFilesError> {
+        File::open(&self.archive).map_err(|error| self.unreadable(error))
     }
 
-    fn invalid(&self, error: &dyn std::fmt::Display) -> String {
-        format!("the artifacts of {} can't be read: {error}", origin(&self.files))
+    fn unreadable(&self, source: io::Error) -> StepFilesError {
+        StepFilesError::ArtifactsUnreadable { origin: origin(&self.files), source }
+    }
+
+    fn invalid(&self, source: ArchiveError) -> StepFilesError {
+        StepFilesError::ArtifactsInvalid { origin: origin(&self.files), source }
     }
 
     fn may_replace(&self, earlier: &Self) -> bool {
@@ -46,10 +52,10 @@ impl MergeInput {
 
 /// Writes the archives to `to`, in the order of `inputs`, and removes them.
 #[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
-pub(super) fn merge(inputs: Vec<MergeInput>, to: &Path) -> Result<(), String> {
+pub(super) fn merge(inputs: Vec<MergeInput>, to: &Path) -> Result<(), StepFilesError> {
     let displaced = check_conflicts(&inputs)?;
-    let unwritable = |error: &dyn std::fmt::Display| format!("{}: {error}", to.display());
-    let file = File::create(to).map_err(|error| unwritable(&error))?;
+    let unwritable = |source: io::Error| StepFilesError::File { path: to.to_owned(), source };
+    let file = File::create(to).map_err(unwritable)?;
     let mut bundle = TarBundle::new(BufWriter::new(file));
     for (input, displaced) in inputs.into_iter().zip(displaced) {
         let place = |name: &Path| {
@@ -57,22 +63,23 @@ pub(super) fn merge(inputs: Vec<MergeInput>, to: &Path) -> Result<(), String> {
             (!path.ancestors().any(|above| displaced.contains(above))).then_some(path)
         };
         let added = bundle.add_selected(BufReader::new(input.open()?), place);
-        if let Some(link) = added.map_err(|error| input.invalid(&error))?.first() {
-            let why = format!("{} is a hard link to a file that is replaced", link.display());
-            return Err(input.invalid(&why));
+        if let Some(link) = added.map_err(|error| input.invalid(error))?.first() {
+            let origin = origin(&input.files);
+            return Err(StepFilesError::LinkTargetReplaced { origin, link: link.clone() });
         }
     }
-    let mut file = bundle.finish().map_err(|error| unwritable(&error))?;
-    file.flush().map_err(|error| unwritable(&error))
+    let mut file =
+        bundle.finish().map_err(|source| StepFilesError::Merge { path: to.to_owned(), source })?;
+    file.flush().map_err(unwritable)
 }
 
 /// Returns for each input its paths at which a later one has a directory instead of a file, or the
 /// reverse: unpacking replaces only files by files.
-fn check_conflicts(inputs: &[MergeInput]) -> Result<Vec<BTreeSet<PathBuf>>, String> {
+fn check_conflicts(inputs: &[MergeInput]) -> Result<Vec<BTreeSet<PathBuf>>, StepFilesError> {
     let mut claims: BTreeMap<PathBuf, Vec<(usize, Content)>> = BTreeMap::new();
     for (i, input) in inputs.iter().enumerate() {
         let entries = index::read(&input.open()?, usize::MAX);
-        for (name, content) in entries.map_err(|error| input.invalid(&error))? {
+        for (name, content) in entries.map_err(|error| input.invalid(error))? {
             let path = Path::new(&input.files.into).join(name);
             let contents = std::iter::once(content).chain(std::iter::repeat(Content::Directory));
             for (path, content) in path.ancestors().zip(contents) {
@@ -101,20 +108,19 @@ fn check_conflicts(inputs: &[MergeInput]) -> Result<Vec<BTreeSet<PathBuf>>, Stri
                     displaced[*i].insert(path.clone());
                 }
             } else if !is_same((input, content), (last, winner))? {
-                return Err(format!(
-                    "artifact {} differs between steps {} and {}; give one of them another path, \
-                     or make one of the steps need the other",
-                    path.display(),
-                    input.files.step,
-                    last.files.step
-                ));
+                let first = input.files.step.clone();
+                let last = last.files.step.clone();
+                return Err(StepFilesError::ArtifactConflict { path, first, last });
             }
         }
     }
     Ok(displaced)
 }
 
-fn is_same(left: (&MergeInput, &Content), right: (&MergeInput, &Content)) -> Result<bool, String> {
+fn is_same(
+    left: (&MergeInput, &Content),
+    right: (&MergeInput, &Content),
+) -> Result<bool, StepFilesError> {
     let (&Content::File { offset, size }, &Content::File { offset: other, size: other_size }) =
         (left.1, right.1)
     else {
@@ -136,7 +142,7 @@ fn is_same(left: (&MergeInput, &Content), right: (&MergeInput, &Content)) -> Res
         }
         Ok(true)
     };
-    compare().map_err(|error| left.0.invalid(&error))
+    compare().map_err(|error| left.0.unreadable(error))
 }
 
 #[cfg(test)]
@@ -163,7 +169,7 @@ mod tests {
     fn merged<const N: usize>(inputs: [MergeInput; N], path: &str) -> Result<String, String> {
         let dir = tempfile::tempdir().unwrap();
         let all = tempfile::NamedTempFile::new().unwrap();
-        merge(inputs.into(), all.path())?;
+        merge(inputs.into(), all.path()).map_err(|error| error.to_string())?;
         unpack(all.as_file(), dir.path(), &TopLevel::Keep).unwrap();
         Ok(fs::read_to_string(dir.path().join(path)).unwrap())
     }

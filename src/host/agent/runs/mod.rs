@@ -6,6 +6,7 @@
 
 mod watchdog;
 mod collect;
+mod error;
 mod merge;
 mod outputs;
 mod questions;
@@ -20,7 +21,7 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 
-pub use self::outputs::parse_outputs;
+pub use self::outputs::{StepOutputsError, parse_outputs};
 pub(super) use self::step::Step;
 use self::transfer::TransferClient;
 use super::launch_spec::TaskKey;

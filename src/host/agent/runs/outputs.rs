@@ -2,12 +2,26 @@
 
 use std::collections::BTreeMap;
 
+/// Why `$ORCH_OUTPUT` is not valid.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum StepOutputsError {
+    /// A value of several lines lacks its delimiter.
+    #[error("output {name:?} has no end; write a line {delimiter:?} after its value")]
+    NoEnd { name: String, delimiter: String },
+    /// A line has neither form.
+    #[error(
+        "$ORCH_OUTPUT has the line {line:?}; write NAME=VALUE, or for several lines NAME<<END, the \
+         value, and END"
+    )]
+    InvalidLine { line: String },
+}
+
 /// Reads lines of `NAME=VALUE`, and values of several lines between `NAME<<END` and a line `END`.
 /// Of several with the same name, the last one counts.
 ///
 /// # Errors
 /// A line has neither form, or a value has no end.
-pub fn parse_outputs(text: &str) -> Result<BTreeMap<String, String>, String> {
+pub fn parse_outputs(text: &str) -> Result<BTreeMap<String, String>, StepOutputsError> {
     let mut outputs = BTreeMap::new();
     let mut lines = text.split_inclusive('\n');
     while let Some(line) = lines.next().map(without_line_ending) {
@@ -20,20 +34,15 @@ pub fn parse_outputs(text: &str) -> Result<BTreeMap<String, String>, String> {
             (Some((name, delimiter)), _) if !delimiter.trim().is_empty() => {
                 let name = name.trim();
                 let delimiter = delimiter.trim();
-                let value = read_block(&mut lines, delimiter).ok_or_else(|| {
-                    format!(
-                        "output {name:?} has no end; write a line {delimiter:?} after its value"
-                    )
-                })?;
+                let value =
+                    read_block(&mut lines, delimiter).ok_or_else(|| StepOutputsError::NoEnd {
+                        name: name.to_owned(),
+                        delimiter: delimiter.to_owned(),
+                    })?;
                 (name, value)
             }
             (None, Some((name, value))) => (name.trim(), value.to_owned()),
-            _ => {
-                return Err(format!(
-                    "$ORCH_OUTPUT has the line {line:?}; write NAME=VALUE, or for several lines \
-                     NAME<<END, the value, and END"
-                ));
-            }
+            _ => return Err(StepOutputsError::InvalidLine { line: line.to_owned() }),
         };
         outputs.insert(name.to_owned(), value);
     }
@@ -72,9 +81,11 @@ mod tests {
             assert_eq!(parse_outputs(text), Ok([("a".to_owned(), value.to_owned())].into()));
         }
         assert_eq!(parse_outputs("a<<E\n1\nE\nb=2\n").unwrap()["b"], "2");
-        assert!(parse_outputs("a<<END\noneEND\n").unwrap_err().contains("\"a\" has no end"));
+        assert!(
+            parse_outputs("a<<END\noneEND\n").unwrap_err().to_string().contains("\"a\" has no end")
+        );
         for text in ["a<<\n\n", "a=1\ntwo\n"] {
-            assert!(parse_outputs(text).unwrap_err().contains("NAME<<END"), "{text}");
+            assert!(parse_outputs(text).unwrap_err().to_string().contains("NAME<<END"), "{text}");
         }
     }
 }

@@ -9,7 +9,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::time::Duration;
 
-use super::step::{Step, blocking};
+use super::step::Step;
 use crate::agent::launch_spec::LaunchSpec;
 use crate::archive;
 use crate::limits::QUESTION_BYTES_MAX;
@@ -21,11 +21,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(10);
 
 impl Step {
     /// Gives a step with questions its `$ORCH_ASK`; `inside` is the shared directory as it sees it.
-    pub(super) async fn add_ask(
-        &self,
-        order: &mut LaunchSpec,
-        inside: &Path,
-    ) -> Result<(), String> {
+    pub(super) async fn add_ask(&self, order: &mut LaunchSpec, inside: &Path) -> io::Result<()> {
         let names: Vec<_> = order.spec.options.step.questions.keys().map(String::as_str).collect();
         if names.is_empty() {
             return Ok(());
@@ -44,6 +40,7 @@ impl Step {
             let name = format!("answer.{}", answer.number);
             let text = answer.value.as_ref().map(|value| format!("{value}\n")).unwrap_or_default();
             while let Err(why) = self.publish(&name, text.clone(), 0o644).await {
+                let why = why.to_string();
                 tracing::warn!(task = %self.key, why, "can't give a step its answer");
                 tokio::time::sleep(RETRY_DELAY).await;
             }
@@ -66,7 +63,7 @@ impl Step {
 
     /// Moves a complete file into the shared directory, which follows no link of the task's.
     #[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
-    async fn publish(&self, name: &str, text: String, mode: u32) -> Result<(), String> {
+    async fn publish(&self, name: &str, text: String, mode: u32) -> io::Result<()> {
         let from = self.dir.join(name);
         let to = self.shared().0.join(name);
         let write = move || -> io::Result<()> {
@@ -74,6 +71,6 @@ impl Step {
             fs::set_permissions(&from, Permissions::from_mode(mode))?;
             fs::rename(from, to)
         };
-        blocking(self.offload(), move || write().map_err(|error| error.to_string())).await
+        self.offload().run(write).await?
     }
 }

@@ -7,8 +7,9 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
+use super::error::StepFilesError;
 use super::outputs::parse_outputs;
-use crate::archive::{self, TopLevel};
+use crate::archive::{self, ArchiveError, TopLevel};
 use crate::limits::RUN_VALUES_BYTES_MAX;
 
 /// The shared directory of one attempt.
@@ -26,7 +27,7 @@ impl SharedDir {
 
     /// Creates it empty. Any user of the task can write to it; users of the host can't reach it.
     #[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
-    pub(super) fn create(&self, outer: &Path) -> Result<(), String> {
+    pub(super) fn create(&self, outer: &Path) -> Result<(), StepFilesError> {
         let make = || {
             match fs::remove_dir_all(outer) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
@@ -39,17 +40,17 @@ impl SharedDir {
             }
             open_to_all(&self.0)
         };
-        make().map_err(|error| format!("{}: {error}", outer.display()))
+        make().map_err(|source| StepFilesError::File { path: outer.to_owned(), source })
     }
 
     /// Unpacks the checkpoint of an earlier attempt.
     #[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
-    pub(super) fn restore(&self, from: &Path) -> Result<(), String> {
-        let file = File::open(from).map_err(|error| format!("{}: {error}", from.display()))?;
+    pub(super) fn restore(&self, from: &Path) -> Result<(), StepFilesError> {
+        let file = File::open(from)
+            .map_err(|source| StepFilesError::File { path: from.to_owned(), source })?;
         let into = self.0.join("checkpoint");
-        archive::unpack(BufReader::new(file), &into, &TopLevel::Keep)
-            .map_err(|error| error.to_string())?;
-        open_to_all(&into).map_err(|error| error.to_string())
+        archive::unpack(BufReader::new(file), &into, &TopLevel::Keep)?;
+        Ok(open_to_all(&into)?)
     }
 
     /// When a file below a directory was last changed; none if it has none.
@@ -71,29 +72,27 @@ impl SharedDir {
     }
 
     /// Packs the checkpoint; returns whether there is one.
-    pub(super) fn pack_checkpoint(&self, to: impl Write) -> Result<bool, String> {
+    pub(super) fn pack_checkpoint(&self, to: impl Write) -> Result<bool, ArchiveError> {
         if self.last_modified("checkpoint").is_none() {
             return Ok(false);
         }
         let from = self.0.join("checkpoint");
         let packed = archive::pack(&from, Path::new(""), to);
-        packed.map(|()| true).map_err(|error| error.to_string())
+        packed.map(|()| true)
     }
 
     /// The values in `$ORCH_OUTPUT`.
-    pub(super) fn outputs(&self) -> Result<BTreeMap<String, String>, String> {
-        let unreadable = |error: io::Error| format!("its outputs can't be read: {error}");
+    pub(super) fn outputs(&self) -> Result<BTreeMap<String, String>, StepFilesError> {
+        let unreadable = StepFilesError::OutputsUnreadable;
         let path = self.0.join("output");
         let mut text = String::new();
         // A link could lead to a file that the task can't read itself.
         let file = archive::open_file(&path).map_err(unreadable)?;
         file.take(2 * RUN_VALUES_BYTES_MAX as u64).read_to_string(&mut text).map_err(unreadable)?;
         if text.len() > RUN_VALUES_BYTES_MAX {
-            return Err(format!(
-                "its outputs have more than {RUN_VALUES_BYTES_MAX} bytes; use artifacts"
-            ));
+            return Err(StepFilesError::OutputsTooLarge);
         }
-        parse_outputs(&text)
+        Ok(parse_outputs(&text)?)
     }
 }
 
@@ -124,7 +123,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let shared = SharedDir(dir.path().join("x/shared"));
         shared.create(&dir.path().join("x")).unwrap();
-        assert_eq!(shared.outputs(), Ok(BTreeMap::new()));
+        assert_eq!(shared.outputs().unwrap(), BTreeMap::new());
         fs::write(shared.0.join("output"), "a=1\n\nb = x=y\na=2\n").unwrap();
         let found = shared.outputs().unwrap();
         assert_eq!((found["a"].as_str(), found["b"].as_str()), ("2", " x=y"));
@@ -132,7 +131,7 @@ mod tests {
         assert!(shared.outputs().is_err());
         fs::remove_file(shared.0.join("output")).unwrap();
         std::os::unix::fs::symlink("/etc/passwd", shared.0.join("output")).unwrap();
-        assert!(shared.outputs().unwrap_err().contains("can't be read"));
+        assert!(shared.outputs().unwrap_err().to_string().contains("can't be read"));
     }
 
     #[test]
@@ -144,10 +143,10 @@ mod tests {
             shared
         });
         let spool = dir.path().join("spool");
-        assert_eq!(one.pack_checkpoint(File::create(&spool).unwrap()), Ok(false));
+        assert!(!one.pack_checkpoint(File::create(&spool).unwrap()).unwrap());
         fs::create_dir(one.0.join("checkpoint/deep")).unwrap();
         fs::write(one.0.join("checkpoint/deep/at"), "7").unwrap();
-        assert_eq!(one.pack_checkpoint(File::create(&spool).unwrap()), Ok(true));
+        assert!(one.pack_checkpoint(File::create(&spool).unwrap()).unwrap());
         two.restore(&spool).unwrap();
         assert_eq!(fs::read(two.0.join("checkpoint/deep/at")).unwrap(), b"7");
     }

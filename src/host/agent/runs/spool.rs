@@ -25,19 +25,19 @@ pub(super) struct SpoolWriter {
     cancel: CancellationToken,
 }
 
-pub(super) fn temporary_file(dir: &Path) -> Result<NamedTempFile, String> {
-    NamedTempFile::with_suffix_in(".part", dir).map_err(|error| error.to_string())
+pub(super) fn temporary_file(dir: &Path) -> io::Result<NamedTempFile> {
+    NamedTempFile::with_suffix_in(".part", dir)
 }
 
 impl SpoolWriter {
-    pub(super) fn create(dir: &Path, cancel: CancellationToken) -> Result<Self, String> {
+    pub(super) fn create(dir: &Path, cancel: CancellationToken) -> io::Result<Self> {
         Ok(Self { to: ChecksumWriter::new(BufWriter::new(temporary_file(dir)?)), cancel })
     }
 
-    pub(super) fn finish(self) -> Result<Spool, String> {
+    pub(super) fn finish(self) -> io::Result<Spool> {
         let size = self.to.size();
         let checksum = self.to.checksum();
-        let file = self.to.into_inner().into_inner().map_err(|error| error.to_string())?;
+        let file = self.to.into_inner().into_inner()?;
         Ok(Spool { file, size, checksum })
     }
 }

@@ -8,6 +8,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::collect::{ArtifactCollector, ArtifactPathError};
+use super::error::StepFilesError;
 use super::merge::{self, MergeInput};
 use super::shared::SharedDir;
 use super::spool::{SpoolWriter, temporary_file};
@@ -40,9 +41,9 @@ pub(crate) struct Step {
 
 pub(super) async fn blocking<T: Send + 'static>(
     offload: Offload,
-    work: impl FnOnce() -> Result<T, String> + Send + 'static,
-) -> Result<T, String> {
-    offload.run(work).await.map_err(|error| error.to_string())?
+    work: impl FnOnce() -> Result<T, StepFilesError> + Send + 'static,
+) -> Result<T, StepFilesError> {
+    offload.run(work).await?
 }
 
 impl Step {
@@ -63,7 +64,9 @@ impl Step {
     ) -> Result<(LaunchSpec, Option<String>), RuntimeError> {
         let checkout = order.spec.options.step.checkout;
         let (prepared, warning) = tokio::select! {
-            prepared = self.prepare(checkout) => prepared.map_err(RuntimeError::Failed)?,
+            prepared = self.prepare(checkout) => {
+                prepared.map_err(|error| RuntimeError::Failed(error.to_string()))?
+            }
             () = call.cancelled() => return Err(RuntimeError::Cancelled),
         };
         let place = match order.spec.runtime {
@@ -73,12 +76,17 @@ impl Step {
         for (name, file) in SharedDir::VARIABLES {
             order.environment.insert(name.to_owned(), place.join(file).display().to_string());
         }
-        self.add_ask(&mut order, &place).await.map_err(RuntimeError::Failed)?;
+        self.add_ask(&mut order, &place)
+            .await
+            .map_err(|error| RuntimeError::Failed(error.to_string()))?;
         order.step = Some(prepared);
         Ok((order, warning))
     }
 
-    async fn prepare(&self, checkout: bool) -> Result<(StepInputs, Option<String>), String> {
+    async fn prepare(
+        &self,
+        checkout: bool,
+    ) -> Result<(StepInputs, Option<String>), StepFilesError> {
         let shared = self.shared();
         let dir = self.dir.clone();
         blocking(self.offload(), move || shared.create(&dir)).await?;
@@ -102,20 +110,17 @@ impl Step {
     }
 
     /// The files of the commit. They are from no step, so that all artifacts may replace them.
-    async fn fetch_checkout(&self) -> Result<MergeInput, String> {
+    async fn fetch_checkout(&self) -> Result<MergeInput, StepFilesError> {
         let archive = temporary_file(&self.dir)?.into_temp_path();
         // All steps ask the same server first, which fetches the commit once.
         let from = AllocId::default();
         let by = self.key.alloc;
         let wanted =
             DownloadRequest { from, kind: CHECKOUT, by, is_versioned: false, to: &archive };
-        self.transfer.fetch(wanted).await.map_err(|error| {
-            let why = match error {
-                FetchError::Refused(why) => why,
-                FetchError::Unreachable(servers) => describe(&servers),
-                FetchError::Absent | FetchError::Corrupt => "no intact copy; retry the run".into(),
-            };
-            format!("the checkout failed: {why}")
+        self.transfer.fetch(wanted).await.map_err(|error| match error {
+            FetchError::Refused(why) => StepFilesError::CheckoutRefused { why },
+            FetchError::Unreachable(servers) => StepFilesError::CheckoutUnreachable { servers },
+            FetchError::Absent | FetchError::Corrupt => StepFilesError::CheckoutLost,
         })?;
         let (into, step, replaces) = Default::default();
         Ok(MergeInput { files: StepArtifacts { from, into, step, replaces }, archive })
@@ -125,32 +130,29 @@ impl Step {
         &self,
         files: &StepArtifacts,
         is_required: bool,
-    ) -> Result<Option<MergeInput>, String> {
+    ) -> Result<Option<MergeInput>, StepFilesError> {
         let archive = temporary_file(&self.dir)?.into_temp_path();
         let from = files.from;
         let by = self.key.alloc;
         let wanted =
             DownloadRequest { from, kind: ARTIFACTS, by, is_versioned: false, to: &archive };
-        let step = if files.step.is_empty() { "STEP" } else { &files.step };
-        let rerun = format!("run the step again with: orch runs retry RUN --from {step}");
-        let problem = match self.transfer.fetch(wanted).await {
-            Ok(()) => return Ok(Some(MergeInput { files: files.clone(), archive })),
-            Err(FetchError::Absent) if !is_required => return Ok(None),
-            Err(FetchError::Absent) => format!("are on no server; {rerun}"),
-            Err(FetchError::Corrupt) => {
-                format!("are corrupt on all servers that had them; {rerun}")
-            }
+        let step = if files.step.is_empty() { "STEP".to_owned() } else { files.step.clone() };
+        let origin = merge::origin(files);
+        match self.transfer.fetch(wanted).await {
+            Ok(()) => Ok(Some(MergeInput { files: files.clone(), archive })),
+            Err(FetchError::Absent) if !is_required => Ok(None),
+            Err(FetchError::Absent) => Err(StepFilesError::ArtifactsAbsent { origin, step }),
+            Err(FetchError::Corrupt) => Err(StepFilesError::ArtifactsCorrupt { origin, step }),
             Err(FetchError::Unreachable(servers)) => {
-                format!("may be on {}; start it and retry the run", describe(&servers))
+                Err(StepFilesError::ArtifactsUnreachable { origin, servers })
             }
-            Err(FetchError::Refused(why)) => format!("can't be fetched: {why}"),
-        };
-        Err(format!("the artifacts of {} {problem}", merge::origin(files)))
+            Err(FetchError::Refused(why)) => Err(StepFilesError::ArtifactsRefused { origin, why }),
+        }
     }
 
     /// Unpacks the checkpoint of the last attempt that has left one. Returns a warning if an
     /// unreachable server may have a newer one.
-    async fn restore_checkpoint(&self) -> Result<Option<String>, String> {
+    async fn restore_checkpoint(&self) -> Result<Option<String>, StepFilesError> {
         let mut unreachable = BTreeMap::new();
         let mut warning = None;
         for &from in &self.attempt.before {
@@ -171,14 +173,12 @@ impl Step {
                     continue;
                 }
                 Err(FetchError::Unreachable(servers)) => {
-                    format!("may be on {}; start them and retry the run", describe(&servers))
+                    StepFilesError::CheckpointUnreachable { from, servers }
                 }
-                Err(FetchError::Corrupt) => {
-                    "is corrupt on all servers that had it; start a new run".to_owned()
-                }
-                Err(FetchError::Refused(why)) => format!("can't be fetched: {why}"),
+                Err(FetchError::Corrupt) => StepFilesError::CheckpointCorrupt { from },
+                Err(FetchError::Refused(why)) => StepFilesError::CheckpointRefused { from, why },
             };
-            return Err(format!("the checkpoint of {from} {problem}"));
+            return Err(problem);
         }
         Ok(warning)
     }
@@ -221,7 +221,7 @@ impl Step {
             let shared = self.shared();
             match blocking(self.offload(), move || shared.outputs()).await {
                 Ok(outputs) => exit.outputs = outputs,
-                Err(why) => exit.unkept = why,
+                Err(why) => exit.unkept = why.to_string(),
             }
         }
         let (usage, problem) = self.final_usage().await;
@@ -242,6 +242,7 @@ impl Step {
         }
         let has_failed = exit.code != 0 || was_stopped || !exit.unkept.is_empty();
         if has_failed && let Err(why) = self.upload_checkpoint().await {
+            let why = why.to_string();
             tracing::warn!(task = %self.key, why, "can't keep the checkpoint of a step");
             if exit.code != 0 {
                 append(&mut exit.error, &format!("the checkpoint can't be kept: {why}"));
@@ -272,28 +273,29 @@ impl Step {
         };
         let kept = async {
             let (spool, problem) = collector.collect(&self.attempt.artifacts).await?;
-            self.transfer.upload(self.key.alloc, ARTIFACTS, &spool).await.map(|()| problem)
+            self.transfer.upload(self.key.alloc, ARTIFACTS, &spool).await?;
+            Ok::<_, StepFilesError>(problem)
         };
-        let failed = |why| {
+        let failed = |why: StepFilesError| {
             Some(ArtifactPathError::Unreadable(format!("the artifacts can't be kept: {why}")))
         };
         kept.await.unwrap_or_else(failed)
     }
 
     /// Uploads the checkpoint, if there is one. Dropping the future also stops the packing.
-    pub(super) async fn upload_checkpoint(&self) -> Result<(), String> {
+    pub(super) async fn upload_checkpoint(&self) -> Result<(), StepFilesError> {
         let cancel = CancellationToken::new();
         let _cancel_on_drop = cancel.clone().drop_guard();
         let shared = self.shared();
         let dir = self.dir.clone();
-        let pack = move || {
+        let pack = move || -> Result<_, StepFilesError> {
             let mut writer = SpoolWriter::create(&dir, cancel)?;
-            shared.pack_checkpoint(&mut writer)?.then(|| writer.finish()).transpose()
+            if shared.pack_checkpoint(&mut writer)? { Ok(Some(writer.finish()?)) } else { Ok(None) }
         };
-        match blocking(self.offload(), pack).await? {
-            Some(spool) => self.transfer.upload(self.key.alloc, CHECKPOINT, &spool).await,
-            None => Ok(()),
+        if let Some(spool) = blocking(self.offload(), pack).await? {
+            self.transfer.upload(self.key.alloc, CHECKPOINT, &spool).await?;
         }
+        Ok(())
     }
 }
 

@@ -70,6 +70,17 @@ pub(super) struct TransferClient {
     last_version: Arc<AtomicU64>,
 }
 
+/// Why no server has a file.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum StepUploadError {
+    /// A server has sent this reason, which holds for all servers.
+    #[error("{0}")]
+    Refused(String),
+    /// `failures` has the last error of each server.
+    #[error("no server accepted the upload: {}", describe(.failures))]
+    NotAccepted { failures: BTreeMap<String, String> },
+}
+
 /// Why a transfer with one server failed.
 enum TransferError {
     /// A retry may work.
@@ -192,7 +203,7 @@ impl TransferClient {
         alloc: AllocId,
         kind: &str,
         spool: &Spool,
-    ) -> Result<(), String> {
+    ) -> Result<(), StepUploadError> {
         let sha256 = spool.checksum.0.to_vec().into();
         let first = v1::KeepPiece {
             file: Some(v1::KeptFile { alloc: alloc.0, kind: kind.to_owned() }),
@@ -210,7 +221,7 @@ impl TransferClient {
                         copies += 1;
                         continue;
                     }
-                    Err(TransferError::Refused(why)) => return Err(why),
+                    Err(TransferError::Refused(why)) => return Err(StepUploadError::Refused(why)),
                     Err(TransferError::Unavailable(why)) => why,
                     Err(TransferError::Corrupt) => "checksum mismatch".to_owned(),
                     Err(TransferError::Absent { .. }) => "unknown attempt".to_owned(),
@@ -225,7 +236,7 @@ impl TransferClient {
                 break;
             }
         }
-        Err(format!("no server accepted the upload: {}", describe(&failures)))
+        Err(StepUploadError::NotAccepted { failures })
     }
 
     async fn send(

@@ -68,7 +68,10 @@ impl Step {
             if changed > kept {
                 match self.upload_checkpoint().await {
                     Ok(()) => kept = changed,
-                    Err(why) => tracing::warn!(task = %self.key, why, "can't keep a checkpoint"),
+                    Err(why) => {
+                        let why = why.to_string();
+                        tracing::warn!(task = %self.key, why, "can't keep a checkpoint");
+                    }
                 }
             }
         }

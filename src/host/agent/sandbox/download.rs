@@ -7,6 +7,7 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::time::Instant;
 
 use super::Progress;
+use super::error::SandboxFileError;
 use crate::env::egress::{
     EgressClient, EgressError, EgressRequest, EgressRoute, EgressRules, Loopback, SharedEgress,
     StatusCode, Url, causes,
@@ -36,9 +37,10 @@ pub(super) async fn download(
     loopback: Loopback,
     to: &mut tokio::fs::File,
     progress: Progress<'_>,
-) -> Result<(), String> {
-    let url = Url::parse(&fetch.url).map_err(|error| error.to_string())?;
-    let reason = |error| reason(&error, loopback);
+) -> Result<(), SandboxFileError> {
+    let url =
+        Url::parse(&fetch.url).map_err(|error| SandboxFileError::InvalidUrl(error.to_string()))?;
+    let reason = |error| reason(error, loopback);
     let client = EgressClient::new(egress, rules(loopback));
     let request = EgressRequest::get(url).timeout(TOTAL_TIMEOUT);
     let request = match credentials.map(|text| (text, text.split_once(':'))) {
@@ -48,13 +50,13 @@ pub(super) async fn download(
     };
     progress(format!("fetching {}", fetch.redacted_url()));
     let mut response = client.send(request).await.map_err(reason)?;
-    if response.status() != StatusCode::OK {
-        let remedy = match (response.status().as_u16(), &fetch.secret) {
-            (401, Some(secret)) => format!("; check the secret {secret}"),
-            (401, None) => "; set secret".to_owned(),
-            _ => String::new(),
-        };
-        return Err(format!("the server answered {}{remedy}", response.status()));
+    let status = response.status();
+    if status != StatusCode::OK {
+        return Err(match (status.as_u16(), &fetch.secret) {
+            (401, Some(secret)) => SandboxFileError::WrongSecret { status, secret: secret.clone() },
+            (401, None) => SandboxFileError::NoSecret { status },
+            _ => SandboxFileError::Status(status),
+        });
     }
     let total = response.content_length();
     let mut digest = Context::new(&SHA256);
@@ -63,17 +65,17 @@ pub(super) async fn download(
     while let Some(chunk) = response.chunk().await.map_err(reason)? {
         size += chunk.len() as u64;
         if total.unwrap_or(size) > FETCH_BYTES_MAX {
-            return Err(format!("it exceeds the maximum of {}", ByteSize(FETCH_BYTES_MAX)));
+            return Err(SandboxFileError::TooLarge);
         }
         digest.update(&chunk);
-        to.write_all(&chunk).await.map_err(|error| error.to_string())?;
+        to.write_all(&chunk).await?;
         if reported.elapsed() >= PROGRESS_INTERVAL {
             reported = Instant::now();
             let of = total.map(|total| format!(" of {}", ByteSize(total))).unwrap_or_default();
             progress(format!("fetching {}: {}{of}", fetch.redacted_url(), ByteSize(size)));
         }
     }
-    to.flush().await.map_err(|error| error.to_string())?;
+    to.flush().await?;
     check_digest(fetch, digest)
 }
 
@@ -97,25 +99,15 @@ fn check_redirect(to: &Url, previous: &[Url]) -> Result<(), String> {
     }
 }
 
-fn reason(error: &EgressError, loopback: Loopback) -> String {
+fn reason(error: EgressError, loopback: Loopback) -> SandboxFileError {
     match error {
-        EgressError::Forbidden | EgressError::LeadsToForbidden => refusal(loopback),
-        EgressError::Failed(cause) if causes::is_not_tls(cause) => {
-            "the server does not speak TLS on this port; try http://".to_owned()
-        }
-        other => other.to_string(),
+        EgressError::Forbidden | EgressError::LeadsToForbidden => match loopback {
+            Loopback::Allowed => SandboxFileError::LinkLocal,
+            Loopback::Refused => SandboxFileError::LinkLocalOrLoopback,
+        },
+        EgressError::Failed(cause) if causes::is_not_tls(&cause) => SandboxFileError::NotTls,
+        other => SandboxFileError::Request(other),
     }
-}
-
-fn refusal(loopback: Loopback) -> String {
-    match loopback {
-        Loopback::Allowed => "link-local addresses are refused; use another address",
-        Loopback::Refused => {
-            "it has a link-local or loopback address, which the container could not reach; use an \
-             address of the network"
-        }
-    }
-    .to_owned()
 }
 
 pub(super) fn hex(digest: Context) -> String {
@@ -123,10 +115,10 @@ pub(super) fn hex(digest: Context) -> String {
 }
 
 /// Refuses a file whose digest is not the one in the job.
-pub(super) fn check_digest(fetch: &Fetch, digest: Context) -> Result<(), String> {
+pub(super) fn check_digest(fetch: &Fetch, digest: Context) -> Result<(), SandboxFileError> {
     match (&fetch.sha256, hex(digest)) {
         (Some(wanted), found) if *wanted != found => {
-            Err(format!("checksum mismatch: its sha256 is {found}, and the job says {wanted}"))
+            Err(SandboxFileError::Checksum { found, wanted: wanted.clone() })
         }
         _ => Ok(()),
     }

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::limits::{HEARTBEAT_ALLOCS_MAX, KNOWN_ASSIGNMENTS_MAX, REPORTS_PER_MESSAGE_MAX};
-use crate::link::decode_assignment;
+use crate::link::{LeaderMessageError, decode_assignment};
 use crate::model::allocation::{AllocReport, AllocStatus, Health, TaskPhase, TaskState};
 use crate::model::job::JobKind;
 use crate::model::name::{AllocId, TaskName};
@@ -69,7 +69,11 @@ impl SimulatedReplicas {
     }
 
     /// Takes the leader's complete list, and reports all of it again.
-    pub(super) fn sync(&mut self, sync: v1::Sync, now: (Instant, Timestamp)) -> Result<(), String> {
+    pub(super) fn sync(
+        &mut self,
+        sync: v1::Sync,
+        now: (Instant, Timestamp),
+    ) -> Result<(), LeaderMessageError> {
         let kept: BTreeSet<u64> = sync.kept.into_iter().collect();
         let known = self.all.iter().filter(|(_, replica)| kept.contains(&replica.hash));
         self.unreported = known.map(|(id, _)| *id).collect();
@@ -82,7 +86,7 @@ impl SimulatedReplicas {
         &mut self,
         orders: v1::Orders,
         now: (Instant, Timestamp),
-    ) -> Result<(), String> {
+    ) -> Result<(), LeaderMessageError> {
         for encoded in &orders.run {
             self.start(encoded, now)?;
         }
@@ -99,7 +103,11 @@ impl SimulatedReplicas {
         Ok(())
     }
 
-    fn start(&mut self, encoded: &Bytes, now: (Instant, Timestamp)) -> Result<(), String> {
+    fn start(
+        &mut self,
+        encoded: &Bytes,
+        now: (Instant, Timestamp),
+    ) -> Result<(), LeaderMessageError> {
         let order = decode_assignment(encoded)?;
         let id = order.id.0;
         let replica = self.all.entry(id).or_insert_with(|| {

@@ -119,7 +119,7 @@ async fn a_frozen_server_holds_no_transfer() {
         Ok(())
     );
     let failed = transfer(&[Mock::Frozen]).await.upload(AllocId(1), "", &file).await;
-    assert!(failed.unwrap_err().contains("no progress"));
+    assert!(failed.unwrap_err().to_string().contains("no progress"));
     assert_eq!(fetch(&[Mock::Frozen, Mock::Has("a", 1)], false).await.unwrap(), "a");
 }
 
