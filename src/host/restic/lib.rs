@@ -7,6 +7,7 @@
 
 mod backend;
 mod lock;
+mod messages;
 mod outcome;
 mod restore;
 mod save;
@@ -27,7 +28,7 @@ pub fn worker() {
     // Its parent and the host's tasks matter more.
     let _ = std::fs::write("/proc/self/oom_score_adj", "1000");
     let _ = rustls::crypto::ring::default_provider().install_default();
-    let result = run().map_err(|error| error.to_string());
+    let result = run().map_err(|error| outcome::worker_error(&error));
     let (unlocked, waiting) = mpsc::channel();
     std::thread::spawn(move || {
         lock::release();

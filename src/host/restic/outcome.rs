@@ -6,17 +6,30 @@ use std::io;
 use std::sync::{OnceLock, mpsc};
 use std::time::Duration;
 
-use orch_rpc::backup::DAMAGED_DATA;
+use orch_model::reason::legacy::DAMAGED_DATA;
+use orch_rpc::backup::BackupWorkerError;
 use rustic_core::RusticError;
+
+use crate::messages;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 pub(crate) const CHECK: &str = "see \"A damaged repository\" in orch help scheduled-backups";
 
-static FAILURE: OnceLock<String> = OnceLock::new();
+static FAILURE: OnceLock<BackupWorkerError> = OnceLock::new();
 
 /// Only the first one is reported.
+fn fail_with(error: BackupWorkerError) {
+    let _ = FAILURE.set(error);
+}
+
 pub(crate) fn fail(why: impl Display) {
-    let _ = FAILURE.set(why.to_string());
+    fail_with(BackupWorkerError::Failed(why.to_string()));
+}
+
+/// The error for the parent. It keeps the type of one from `check` or `library_error`.
+pub(crate) fn worker_error(error: &io::Error) -> BackupWorkerError {
+    let typed = error.get_ref().and_then(|inner| inner.downcast_ref::<BackupWorkerError>());
+    typed.cloned().unwrap_or_else(|| BackupWorkerError::Failed(error.to_string()))
 }
 
 pub(crate) fn check() -> io::Result<()> {
@@ -26,10 +39,12 @@ pub(crate) fn check() -> io::Result<()> {
 /// The failures of the store are reported by `fail`, so this is about the repository's contents.
 pub(crate) fn library_error(error: impl AsRef<RusticError>) -> io::Error {
     let text = error.as_ref().display_log();
-    let kind = if text.contains("cryptographic") { DAMAGED_DATA } else { "repository" };
-    let text = text.split(" (kind: ").next().unwrap_or_default();
-    let text = Vec::from_iter(text.trim_start_matches("Error: ").split_whitespace()).join(" ");
-    io::Error::other(format!("{kind}: {text}; {CHECK}"))
+    let summary = messages::error_summary(&text);
+    if messages::is_decryption_error(&text) {
+        let why = format!("{DAMAGED_DATA}: {summary}; {CHECK}");
+        return io::Error::other(BackupWorkerError::DamagedData(why));
+    }
+    io::Error::other(format!("repository: {summary}; {CHECK}"))
 }
 
 struct WarningLogger;
@@ -41,9 +56,8 @@ impl log::Log for WarningLogger {
 
     fn log(&self, record: &log::Record<'_>) {
         let text = record.args().to_string();
-        // The host's own labels, such as SELinux', stay on restored files.
-        if self.enabled(record.metadata()) && !text.starts_with("error removing xattr security.") {
-            fail(text.trim_start_matches("ignoring error: "));
+        if self.enabled(record.metadata()) && !messages::is_kept_label_warning(&text) {
+            fail(messages::warning_summary(&text));
         }
     }
 
@@ -56,8 +70,10 @@ pub(crate) fn supervise<T: Send + 'static>(
     log::set_logger(&WarningLogger).map_err(|error| io::Error::other(error.to_string()))?;
     log::set_max_level(log::LevelFilter::Warn);
     std::panic::set_hook(Box::new(|panic| match panic.payload_as_str().unwrap_or_default() {
-        text if text.contains("StorageFull") => fail("not enough free disk space; free some"),
-        text if text.contains("Cryptography") => fail(format!("{DAMAGED_DATA}; {CHECK}")),
+        text if messages::is_full_disk_panic(text) => fail("not enough free disk space; free some"),
+        text if messages::is_decryption_panic(text) => {
+            fail_with(BackupWorkerError::DamagedData(format!("{DAMAGED_DATA}; {CHECK}")));
+        }
         text => fail(format!("{text:.300}; {CHECK}")),
     }));
     let (done, results) = mpsc::channel();
@@ -66,7 +82,7 @@ pub(crate) fn supervise<T: Send + 'static>(
         let result = results.recv_timeout(POLL_INTERVAL);
         check()?;
         if let Ok(result) = result {
-            return result.inspect_err(|error| fail(error));
+            return result.inspect_err(|error| fail_with(worker_error(error)));
         }
     }
 }

@@ -13,6 +13,8 @@ pub enum AgentErrorCode {
     Unreachable,
     /// The work has failed.
     Failed,
+    /// The backup worker can't decrypt data of the repository.
+    DamagedData,
     /// A code of a later release.
     Other(String),
 }
@@ -25,6 +27,7 @@ impl AgentErrorCode {
             Self::Refused => "refused",
             Self::Unreachable => "unreachable",
             Self::Failed => "failed",
+            Self::DamagedData => "damaged_data",
             Self::Other(name) => name,
         }
     }
@@ -43,6 +46,7 @@ impl SessionError {
             "refused" => AgentErrorCode::Refused,
             "unreachable" => AgentErrorCode::Unreachable,
             "failed" => AgentErrorCode::Failed,
+            "damaged_data" => AgentErrorCode::DamagedData,
             other => AgentErrorCode::Other(other.to_owned()),
         }
     }

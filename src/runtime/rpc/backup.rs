@@ -24,8 +24,6 @@ use crate::{pack, unpack};
 pub const WORKER_COMMAND: &str = "backup-worker";
 /// The files of a cluster's backup.
 pub const CLUSTER_FILES: [&str; 2] = ["cluster.snap", "keyring"];
-/// Begins the error for data that can't be decrypted.
-pub const DAMAGED_DATA: &str = "damaged data";
 /// A worker's result. Internal.
 pub const WORKER_REPLY_BYTES_MAX: usize = 256 << 20;
 
@@ -100,6 +98,25 @@ impl WorkerReply {
     }
 }
 
+/// Why a worker has no reply. A worker is always the same program as its parent, so this type is
+/// never read by another release.
+#[derive(Debug, Clone, Serialize, Deserialize, thiserror::Error)]
+pub enum BackupWorkerError {
+    /// Data of the repository can't be decrypted. New snapshots would refer to it.
+    #[error("{0}")]
+    DamagedData(String),
+    /// The task has failed with this message.
+    #[error("{0}")]
+    Failed(String),
+    /// With the error of the operating system.
+    #[error("can't run the backup worker: {0}")]
+    Process(String),
+    #[error("the backup worker has no pipes")]
+    NoPipes,
+    #[error("the backup worker has ended without a result ({status}); check the host's memory")]
+    NoResult { status: String },
+}
+
 /// The request of a session. The agent adds the directories of volumes to the task.
 #[derive(Serialize, Deserialize)]
 pub struct AgentBackupJob {
@@ -127,16 +144,16 @@ pub async fn run_worker(
     job: WorkerJob,
     mut input: mpsc::Receiver<Bytes>,
     output: mpsc::Sender<Bytes>,
-) -> Result<WorkerReply, String> {
-    let packed = pack(&job).map_err(|error| error.to_string())?;
+) -> Result<WorkerReply, BackupWorkerError> {
+    let packed = pack(&job).map_err(|error| BackupWorkerError::Failed(error.to_string()))?;
     drop(job);
     let mut command = tokio::process::Command::new("/proc/self/exe");
     command.arg0("orch").arg(WORKER_COMMAND).process_group(0);
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let failed = |error: std::io::Error| format!("can't run the backup worker: {error}");
+    let failed = |error: std::io::Error| BackupWorkerError::Process(error.to_string());
     let mut child = command.spawn().map_err(failed)?;
     let pipes = child.stdin.take().zip(child.stdout.take()).zip(child.stderr.take());
-    let ((mut stdin, mut stdout), stderr) = pipes.ok_or("the backup worker has no pipes")?;
+    let ((mut stdin, mut stdout), stderr) = pipes.ok_or(BackupWorkerError::NoPipes)?;
     let write = async move {
         stdin.write_u64(packed.len() as u64).await?;
         stdin.write_all(&packed).await?;
@@ -167,7 +184,5 @@ pub async fn run_worker(
     }
     drop(stderr);
     let status = child.wait().await.map_err(failed)?;
-    unpack(&result).map_err(|_| {
-        format!("the backup worker has ended without a result ({status}); check the host's memory")
-    })?
+    unpack(&result).map_err(|_| BackupWorkerError::NoResult { status: status.to_string() })?
 }

@@ -89,7 +89,7 @@ impl Problem {
             AgentErrorCode::NotFound => Self::new(StatusCode::NOT_FOUND, "not_found", message),
             AgentErrorCode::Refused => Self::new(StatusCode::CONFLICT, "agent_refused", message),
             AgentErrorCode::Unreachable => Self::unavailable("agent_unreachable", message),
-            AgentErrorCode::Failed | AgentErrorCode::Other(_) => {
+            AgentErrorCode::Failed | AgentErrorCode::DamagedData | AgentErrorCode::Other(_) => {
                 Self::new(StatusCode::BAD_GATEWAY, "agent_failed", message)
             }
         }

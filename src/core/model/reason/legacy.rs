@@ -22,6 +22,10 @@ pub const OTHER_CLUSTER: &str = "this server belongs to another cluster";
 /// How the answer to a server that can't become a voter begins, in all releases.
 pub const STANDBY: &str = "this server does not vote";
 
+/// How the error for data of a backup that can't be decrypted begins. Older servers recognize that
+/// error by these words alone.
+pub const DAMAGED_DATA: &str = "damaged data";
+
 /// The text that formats 1 and 2 store for a reason.
 pub fn text(reason: &Reason) -> String {
     text_with(reason, text)
@@ -332,6 +336,11 @@ pub fn is_other_cluster(message: &str) -> bool {
 /// Whether the answer to a request to join says that the cluster has all its voters.
 pub fn is_standby(message: &str) -> bool {
     message.starts_with(STANDBY)
+}
+
+/// Whether an older agent, which has no code for it, reports damaged data in a backup.
+pub fn is_damaged_data(message: &str) -> bool {
+    message.starts_with(DAMAGED_DATA)
 }
 
 /// The job that a server has not found, if that is its error.

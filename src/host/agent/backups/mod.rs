@@ -20,8 +20,10 @@ use super::volume_store::blocking;
 use super::volumes::checked_path;
 use crate::limits::{SESSION_CHUNK_BYTES, SESSION_QUEUE_MAX};
 use crate::rpc;
+use crate::rpc::AgentErrorCode;
 use crate::rpc::backup::{
-    AgentBackupJob, RepositoryLocation, VolumeStep, WorkerJob, WorkerReply, run_worker,
+    AgentBackupJob, BackupWorkerError, RepositoryLocation, VolumeStep, WorkerJob, WorkerReply,
+    run_worker,
 };
 use crate::rpc::v1::SessionFrame;
 use crate::rpc::v1::session_frame::Frame;
@@ -35,7 +37,10 @@ struct PendingWorker {
 
 impl PendingWorker {
     async fn run(self) -> Result<WorkerReply, SessionFailure> {
-        run_worker(self.job, self.input, self.output).await.map_err(failed)
+        run_worker(self.job, self.input, self.output).await.map_err(|error| match error {
+            BackupWorkerError::DamagedData(why) => SessionFailure(AgentErrorCode::DamagedData, why),
+            other => failed(other),
+        })
     }
 }
 

@@ -30,7 +30,8 @@ pub(super) async fn run(
         if let WorkerTask::Restore { into, .. } = &mut worker.job.task {
             *into = directory;
         }
-        let unchanged = |SessionFailure(_, why)| failed(format!("{why}; nothing was changed"));
+        let unchanged =
+            |SessionFailure(code, why)| SessionFailure(code, format!("{why}; nothing was changed"));
         worker.run().await.map(|_| restored).map_err(unchanged)
     };
     let created = failed(format!("volume {name} was created meanwhile; nothing was changed"));

@@ -17,7 +17,7 @@ use crate::model::name::BackupName;
 use crate::model::project::ISOLATED_VOLUME;
 use crate::model::volume::VolumeId;
 use crate::query::backup::{RestoreChoice, choose_restore, snapshot_rows};
-use crate::rpc::backup::{DAMAGED_DATA, VolumeStep, WorkerReply, WorkerTask};
+use crate::rpc::backup::{VolumeStep, WorkerReply, WorkerTask};
 use crate::server::backups::{BackupRepository, BackupRepositoryError};
 use crate::state::State as ClusterState;
 use crate::state::backups::BackupAction;
@@ -247,7 +247,7 @@ pub(crate) async fn restore_backup(
     };
     let step = VolumeStep::Restore { name: name.clone(), project, may_replace: request.replace };
     let done = repository.run(task, Some((node, step))).await;
-    if done.as_ref().is_err_and(|why| why.to_string().starts_with(DAMAGED_DATA)) {
+    if done.as_ref().is_err_and(BackupRepositoryError::is_damaged_data) {
         // The error of the restore matters more than that of this.
         let _ = context.consensus.propose(BackupAction::Damaged.on(&plan.id).into()).await;
     }

@@ -12,15 +12,16 @@ use crate::model::backup::{BackupPlan, BackupTarget};
 use crate::model::capability::Capability;
 use crate::model::name::NodeName;
 use crate::model::node::NodeState;
+use crate::model::reason::legacy;
 use crate::rpc;
 use crate::rpc::AgentErrorCode;
 use crate::rpc::backup::{
-    AgentBackupJob, RepositoryCredentials, RepositoryLocation, VolumeStep, WORKER_REPLY_BYTES_MAX,
-    WorkerJob, WorkerReply, WorkerTask, run_worker,
+    AgentBackupJob, BackupWorkerError, RepositoryCredentials, RepositoryLocation, VolumeStep,
+    WORKER_REPLY_BYTES_MAX, WorkerJob, WorkerReply, WorkerTask, run_worker,
 };
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::session_request::Kind;
-use crate::rpc::v1::{SessionFrame, SessionRequest};
+use crate::rpc::v1::{self, SessionFrame, SessionRequest};
 use crate::secrets::vault::{Vault, VaultError};
 use crate::{AgentCallError, SessionChannels, SessionError, SessionOpener};
 
@@ -41,9 +42,9 @@ pub enum BackupRepositoryError {
     /// A short task has not ended in time.
     #[error("timed out after {READ_TIMEOUT:?}; check the target")]
     Timeout,
-    /// The worker on this server has failed with this message.
-    #[error("{0}")]
-    Worker(String),
+    /// The worker on this server has failed, or one on a node has found damaged data.
+    #[error(transparent)]
+    Worker(BackupWorkerError),
     /// The worker on a node has failed, or can't be reached.
     #[error(transparent)]
     Agent(#[from] AgentCallError),
@@ -56,6 +57,26 @@ pub enum BackupRepositoryError {
     /// The input of a worker on a node has ended.
     #[error("cancelled")]
     Cancelled,
+}
+
+impl BackupRepositoryError {
+    /// Whether the task has found data that can't be decrypted.
+    pub fn is_damaged_data(&self) -> bool {
+        matches!(self, Self::Worker(BackupWorkerError::DamagedData(_)))
+    }
+
+    fn of_agent(error: v1::SessionError) -> Self {
+        let is_damaged = match error.code() {
+            AgentErrorCode::DamagedData => true,
+            AgentErrorCode::Failed => legacy::is_damaged_data(&error.message),
+            _ => false,
+        };
+        if is_damaged {
+            Self::Worker(BackupWorkerError::DamagedData(error.message))
+        } else {
+            Self::Agent(AgentCallError::Reported(error.message))
+        }
+    }
 }
 
 pub struct BackupRepository<'r> {
@@ -202,18 +223,42 @@ impl<'r> BackupRepository<'r> {
                         reply.extend(chunk)
                     }
                     Some(Frame::Exit(_)) => {
-                        return rpc::unpack(&reply).map_err(AgentCallError::Malformed);
+                        return rpc::unpack(&reply)
+                            .map_err(|error| BackupRepositoryError::Agent(error.into()));
                     }
                     Some(Frame::Error(error)) => {
-                        return Err(AgentCallError::Reported(error.message));
+                        return Err(BackupRepositoryError::of_agent(error));
                     }
-                    _ => return Err(AgentCallError::Disconnected { node: node.to_string() }),
+                    _ => {
+                        let lost = AgentCallError::Disconnected { node: node.to_string() };
+                        return Err(BackupRepositoryError::Agent(lost));
+                    }
                 }
             }
         };
         tokio::select! {
             ended = send => ended,
-            ended = receive => ended.map_err(BackupRepositoryError::Agent),
+            ended = receive => ended,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn damaged_data_is_known_by_its_code_or_by_the_sentence_of_an_older_agent() {
+        for (code, message, expected) in [
+            ("damaged_data", "in other words", true),
+            ("failed", "damaged data; nothing was changed", true),
+            ("failed", "repository: damaged data", false),
+            ("later", "something new", false),
+        ] {
+            let frame = v1::SessionError { code: code.to_owned(), message: message.to_owned() };
+            let error = BackupRepositoryError::of_agent(frame);
+            assert_eq!(error.is_damaged_data(), expected, "{code}: {message}");
+            assert_eq!(error.to_string(), message);
         }
     }
 }
