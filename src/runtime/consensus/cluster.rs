@@ -90,7 +90,7 @@ impl Core {
             if let Ok(decoded) = &decoded {
                 // The state of this server may lag behind, and have an older format.
                 formats::check_writable(decoded, self.view().state.format())
-                    .map_err(CallError::NotDone)?;
+                    .map_err(|error| CallError::NotDone(error.to_string()))?;
             }
             if !fits || decoded.is_err() {
                 let message =

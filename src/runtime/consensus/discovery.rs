@@ -15,6 +15,7 @@ use tokio::time::Instant;
 use super::background::{LEADERLESS_MAX, Ticker};
 use super::core::Core;
 use super::peers::{CallError, PeerCall, PeerReply, PeerStatus};
+use crate::model::name::ServerName;
 use crate::model::reason::legacy;
 use crate::model::server::Server;
 use crate::net::{OtherClusterError, all_addresses};
@@ -55,12 +56,23 @@ impl Discovery {
 }
 
 /// The refusal of a server that has the ID of the running one at `original`.
-pub(super) fn copy_error(server: &Server, original: &str) -> String {
-    format!(
-        "server {} is already running at {original}, and the one at {} has a copy of its data \
-         directory; to add a server, start it with an empty one and another --name",
-        server.name, server.rpc_addr
-    )
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "server {name} is already running at {original}, and the one at {copy} has a copy of its data \
+     directory; to add a server, start it with an empty one and another --name"
+)]
+pub(super) struct CopiedServerError {
+    name: ServerName,
+    original: String,
+    copy: String,
+}
+
+pub(super) fn copy_error(server: &Server, original: &str) -> CopiedServerError {
+    CopiedServerError {
+        name: server.name.clone(),
+        original: original.to_owned(),
+        copy: server.rpc_addr.clone(),
+    }
 }
 
 pub(super) async fn run(core: Arc<Core>) {
@@ -91,7 +103,7 @@ impl Core {
     }
 
     /// Fails if another process answers with this server's ID at the address of `stored`.
-    pub(super) async fn check_not_copy(&self, stored: &Server) -> Result<(), String> {
+    pub(super) async fn check_not_copy(&self, stored: &Server) -> Result<(), CopiedServerError> {
         match self.status_at(&stored.rpc_addr, self.me.id).await {
             Ok(status) if status.process_id != self.discovery.process_id => {
                 Err(copy_error(&self.me, &stored.rpc_addr))
@@ -165,7 +177,7 @@ impl Core {
         let at_stored = answers.get(&member.rpc_addr).filter(is_it);
         if member.id == self.me.id {
             if at_stored.is_some_and(|other| other.process_id != self.discovery.process_id) {
-                self.fail(copy_error(&self.me, &member.rpc_addr));
+                self.fail(copy_error(&self.me, &member.rpc_addr).to_string());
             }
             return;
         }

@@ -18,23 +18,32 @@ use crate::state::{Command, Request};
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// A format that not every server supports.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ClusterFormatError {
+    #[error(
+        "not all servers support this request yet ({command} needs format {needed}, and the cluster \
+         uses {format}); upgrade every server to this release (see `orch server ls -o wide`), \
+         then try again"
+    )]
+    RequestTooNew { command: &'static str, needed: u32, format: u32 },
+    #[error(
+        "the cluster uses format {format}, but this release ({}) supports formats up to {known}; \
+         start this server with the release that the others run, or a newer one",
+        env!("CARGO_PKG_VERSION")
+    )]
+    ReleaseTooOld { format: u32, known: u32 },
+}
+
 /// Checks that a cluster whose servers all support `format` can apply the request.
-///
-/// # Errors
-/// A message with the remedy.
-pub(super) fn check_writable(request: &Request, format: u32) -> Result<(), String> {
+pub(super) fn check_writable(request: &Request, format: u32) -> Result<(), ClusterFormatError> {
     let command = &request.command;
     let needed =
         if fault::names("NEW_COMMAND", command.as_str()) { FORMAT + 1 } else { command.format() };
     if needed <= format {
         return Ok(());
     }
-    let word = command.as_str();
-    Err(format!(
-        "not all servers support this request yet ({word} needs format {needed}, and the cluster \
-         uses {format}); upgrade every server to this release (see `orch server ls -o wide`), \
-         then try again"
-    ))
+    Err(ClusterFormatError::RequestTooNew { command: command.as_str(), needed, format })
 }
 
 /// Why a request of this size can't be sent in parts: not all servers support them.
@@ -47,18 +56,11 @@ pub(super) fn parts_unsupported(bytes: usize) -> String {
 }
 
 /// Checks that a server that supports formats up to `known` can run in a cluster of that format.
-///
-/// # Errors
-/// A message with the remedy.
-pub(super) fn check_supported(format: u32, known: u32) -> Result<(), String> {
+pub(super) fn check_supported(format: u32, known: u32) -> Result<(), ClusterFormatError> {
     if format <= known {
         return Ok(());
     }
-    Err(format!(
-        "the cluster uses format {format}, but this release ({}) supports formats up to {known}; \
-         start this server with the release that the others run, or a newer one",
-        env!("CARGO_PKG_VERSION")
-    ))
+    Err(ClusterFormatError::ReleaseTooOld { format, known })
 }
 
 /// On the leader: raises the cluster's format to the newest that all members support.

@@ -245,8 +245,9 @@ impl Consensus {
         encode: impl FnOnce(&Request) -> Result<Vec<u8>, codec::CodecError>,
         request: &Request,
     ) -> Result<Bytes, ProposeError> {
-        formats::check_writable(request, self.core.view().state.format())
-            .map_err(|why| ProposeError::Rejected(Rejected::new(RejectedCode::Conflict, why)))?;
+        formats::check_writable(request, self.core.view().state.format()).map_err(|why| {
+            ProposeError::Rejected(Rejected::new(RejectedCode::Conflict, why.to_string()))
+        })?;
         let bytes = encode(request);
         bytes.map(Bytes::from).map_err(|error| ProposeError::TooLarge(error.to_string()))
     }

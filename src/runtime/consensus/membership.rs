@@ -36,6 +36,18 @@ const RETRY_DELAY: Duration = Duration::from_millis(20);
 
 pub(super) type Change = ChangeMembers<u64, Member>;
 
+/// Why the cluster can't do without a server.
+#[derive(Debug, thiserror::Error)]
+enum MajorityError {
+    #[error("server {name} is the only voter and can't be removed")]
+    OnlyVoter { name: String },
+    #[error(
+        "without server {name}, only {up} of {voters} voters would be up, which is no majority; \
+         start another server first"
+    )]
+    TooFewUp { name: String, up: usize, voters: usize },
+}
+
 /// The member with that name.
 fn by_name(membership: &StoredMembership, name: &str) -> Option<(u64, Member)> {
     let mut nodes = membership.nodes();
@@ -163,7 +175,7 @@ impl Core {
             && let Ok(status) = self.status_at(&old, id).await
             && status.server.rpc_addr != server.rpc_addr
         {
-            let why = copy_error(&server, &old);
+            let why = copy_error(&server, &old).to_string();
             tracing::warn!("{why}");
             return Err(CallError::Retired(why));
         }
@@ -207,7 +219,9 @@ impl Core {
             status.map_err(|error| {
                 CallError::NotDone(format!("{error}; check --advertise-rpc of server {name}"))
             })?;
-            self.check_majority_without(&membership, id, name).await.map_err(CallError::NotDone)?;
+            self.check_majority_without(&membership, id, name)
+                .await
+                .map_err(|error| CallError::NotDone(error.to_string()))?;
             self.write_one(Command::RetireServer { id, name: server.name.clone() }).await?;
             tracing::warn!(server = name, "replaced a server that lost its data");
         }
@@ -312,7 +326,9 @@ impl Core {
             self.remove_from_membership(id).await?;
             return Ok(PeerReply::Removed);
         }
-        self.check_majority_without(&membership, id, name).await.map_err(CallError::Refused)?;
+        self.check_majority_without(&membership, id, name)
+            .await
+            .map_err(|error| CallError::Refused(error.to_string()))?;
         if id == self.me.id {
             // The next leader completes it.
             self.transfer("").await?;
@@ -334,19 +350,18 @@ impl Core {
         membership: &StoredMembership,
         id: u64,
         name: &str,
-    ) -> Result<(), String> {
+    ) -> Result<(), MajorityError> {
         let staying: BTreeSet<u64> = membership.voter_ids().filter(|voter| *voter != id).collect();
         if staying.is_empty() {
-            return Err(format!("server {name} is the only voter and can't be removed"));
+            return Err(MajorityError::OnlyVoter { name: name.to_owned() });
         }
         let up = self.reachable(membership, &staying).await;
         if up.len() * 2 <= staying.len() {
-            return Err(format!(
-                "without server {name}, only {} of {} voters would be up, which is no majority; \
-                 start another server first",
-                up.len(),
-                staying.len()
-            ));
+            return Err(MajorityError::TooFewUp {
+                name: name.to_owned(),
+                up: up.len(),
+                voters: staying.len(),
+            });
         }
         Ok(())
     }
@@ -359,7 +374,7 @@ impl Core {
             && is_voter(&membership, id)
         {
             let able = self.check_majority_without(&membership, id, &member.name).await;
-            able.map_err(CallError::NotDone)?;
+            able.map_err(|error| CallError::NotDone(error.to_string()))?;
         }
         self.change_members(false, |membership| {
             Ok(if is_voter(membership, id) {

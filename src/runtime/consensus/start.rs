@@ -301,7 +301,9 @@ impl Core {
         if !self.log.is_pristine() && !was_joining {
             let stored = self.members().into_iter().find(|one| one.id == self.me.id);
             if let Some(stored) = stored.filter(|stored| stored.rpc_addr != self.me.rpc_addr) {
-                self.check_not_copy(&stored).await.map_err(StartError::Refused)?;
+                self.check_not_copy(&stored)
+                    .await
+                    .map_err(|error| StartError::Refused(error.to_string()))?;
             }
             return Ok(());
         }

@@ -447,12 +447,13 @@ fn is_damage(error: &io::Error) -> bool {
 }
 
 /// Every committed entry must be there.
-fn check_end(loaded: &LoadedLog) -> Result<(), String> {
+fn check_end(loaded: &LoadedLog) -> Result<(), OpenFailure> {
     let last = loaded.entries.last().map(|entry| entry.log_id).or(loaded.last_purged);
     match loaded.committed {
         Some(committed) if last.is_none_or(|last: LogId| last.index < committed.index) => {
             let from = last.map_or(0, |last| last.index + 1);
-            Err(format!("entries {from} to {} are missing at the end", committed.index))
+            let what = format!("entries {from} to {} are missing at the end", committed.index);
+            Err(OpenFailure::Damaged(what))
         }
         _ => Ok(()),
     }
