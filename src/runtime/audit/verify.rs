@@ -174,11 +174,11 @@ fn check_after(mut input: impl BufRead, before: Option<ChainLink>) -> io::Result
             if digest(&last.hash, &torn, row.body) == row.link.hash {
                 Ok(())
             } else {
-                Err(changed(&row))
+                Err(ChainLinkError::Changed { row: row.link.number })
             }
         });
-        if let Err(what) = fits {
-            checked.fault = Some(ChainFault { line, what });
+        if let Err(error) = fits {
+            checked.fault = Some(ChainFault { line, what: error.to_string() });
             return Ok(checked);
         }
         torn.clear();
@@ -198,8 +198,21 @@ fn check_after(mut input: impl BufRead, before: Option<ChainLink>) -> io::Result
 
 const NO_ROW: &str = "not a row of the audit log";
 
-fn changed(row: &ParsedRow<'_>) -> String {
-    format!("hash mismatch: row {} or the one before it was changed", row.link.number)
+/// Why a row does not continue the chain.
+#[derive(Debug, thiserror::Error)]
+enum ChainLinkError {
+    #[error("hash mismatch: row {row} or the one before it was changed")]
+    Changed { row: u64 },
+    #[error("hash mismatch: the end of the file before it was changed")]
+    PreviousFileChanged,
+    #[error("the beginning of the file is missing: it begins with row {row}")]
+    MissingBeginning { row: u64 },
+    #[error("row {row} is missing")]
+    MissingRow { row: u64 },
+    #[error("rows {first} to {last} are missing")]
+    MissingRows { first: u64, last: u64 },
+    #[error("row {row} is out of order: it follows row {before}")]
+    OutOfOrder { row: u64, before: u64 },
 }
 
 /// The row before the first one of a file, as that one names it.
@@ -210,27 +223,27 @@ fn previous(first: &ParsedRow<'_>) -> Option<ChainLink> {
 }
 
 /// The row before the first one of a file, if that continues after `before`.
-fn begins(first: &ParsedRow<'_>, before: Option<ChainLink>) -> Result<ChainLink, String> {
+fn begins(first: &ParsedRow<'_>, before: Option<ChainLink>) -> Result<ChainLink, ChainLinkError> {
     let number = first.link.number;
     let Some(previous) = previous(first) else {
-        return Err(format!("the beginning of the file is missing: it begins with row {number}"));
+        return Err(ChainLinkError::MissingBeginning { row: number });
     };
     if let Some(before) = before {
         follows(before, first)?;
         if before.hash != previous.hash {
-            return Err("hash mismatch: the end of the file before it was changed".to_owned());
+            return Err(ChainLinkError::PreviousFileChanged);
         }
     }
     Ok(previous)
 }
 
-fn follows(before: ChainLink, row: &ParsedRow<'_>) -> Result<(), String> {
+fn follows(before: ChainLink, row: &ParsedRow<'_>) -> Result<(), ChainLinkError> {
     let before = before.number;
     let number = row.link.number;
     match number.checked_sub(before) {
         Some(1) => Ok(()),
-        Some(2) => Err(format!("row {} is missing", before + 1)),
-        Some(3..) => Err(format!("rows {} to {} are missing", before + 1, number - 1)),
-        Some(0) | None => Err(format!("row {number} is out of order: it follows row {before}")),
+        Some(2) => Err(ChainLinkError::MissingRow { row: before + 1 }),
+        Some(3..) => Err(ChainLinkError::MissingRows { first: before + 1, last: number - 1 }),
+        Some(0) | None => Err(ChainLinkError::OutOfOrder { row: number, before }),
     }
 }
