@@ -35,6 +35,7 @@ pub mod varint;
 pub use self::batch::{BatchError, Sample, SampleBatch, SampleGroup};
 pub use self::budget::{BudgetError, QueryBudget, QueryMemory};
 pub use self::labels::Labels;
+pub use self::pattern::LabelPatternError;
 pub use self::points::{Points, Rollup, Series};
 pub use self::select::{Matcher, MatcherError, SeriesSelection};
 pub use self::series_set::SeriesSet;

@@ -19,6 +19,26 @@ const CACHE_BYTES: usize = 64 << 10;
 /// Groups whose positions are copied in the time of one step.
 const GROUPS_PER_STEP: usize = 8;
 
+/// Why a regular expression can't be used.
+#[derive(Debug, thiserror::Error)]
+pub enum LabelPatternError {
+    #[error("the pattern has more than {SERIES_PATTERN_BYTES_MAX} bytes")]
+    TooLong,
+    #[error("the pattern {pattern:?} has an invalid escape or character class")]
+    InvalidEscape { pattern: String },
+    #[error("{0}")]
+    Syntax(Box<ast::Error>),
+    #[error("{0}")]
+    Compile(regex::Error),
+    #[error("the compiled pattern is too large; use fewer or smaller repetitions")]
+    CompiledTooLarge,
+    #[error(
+        "patterns with (?i) have more than {QUERY_FOLDED_CLASSES_MAX} classes beyond ASCII; use \
+         fewer, or remove (?i)"
+    )]
+    TooManyFoldedClasses,
+}
+
 /// A regular expression that has to match the whole value.
 #[derive(Debug, Clone)]
 pub(crate) struct LabelPattern {
@@ -31,12 +51,14 @@ pub(crate) struct LabelPattern {
 
 impl LabelPattern {
     /// From the syntax of `regex`, to which `re2` translates and which servers send each other.
-    pub(crate) fn new(text: &str) -> Result<Self, String> {
+    pub(crate) fn new(text: &str) -> Result<Self, LabelPatternError> {
         if text.len() > GROWTH * SERIES_PATTERN_BYTES_MAX {
-            return Err(format!("the pattern has more than {SERIES_PATTERN_BYTES_MAX} bytes"));
+            return Err(LabelPatternError::TooLong);
         }
         let whole = format!("^(?s:{text})$");
-        let tree = ast::parse::Parser::new().parse(&whole).map_err(|error| error.to_string())?;
+        let tree = ast::parse::Parser::new()
+            .parse(&whole)
+            .map_err(|error| LabelPatternError::Syntax(Box::new(error)))?;
         let Ok(folded_classes) = ast::visit(&tree, FoldedClasses::default());
         check_folded_classes(folded_classes)?;
         let mut builder = RegexBuilder::new(&whole);
@@ -44,10 +66,10 @@ impl LabelPattern {
             match builder.size_limit(size).dfa_size_limit(size.max(CACHE_BYTES)).build() {
                 Ok(regex) => return Ok(Self { regex, size, folded_classes }),
                 Err(regex::Error::CompiledTooBig(_)) => {}
-                Err(error) => return Err(error.to_string()),
+                Err(error) => return Err(LabelPatternError::Compile(error)),
             }
         }
-        Err("the compiled pattern is too large; use fewer or smaller repetitions".to_owned())
+        Err(LabelPatternError::CompiledTooLarge)
     }
 
     /// Memory of the automata for both directions, and of their caches.
@@ -81,12 +103,9 @@ impl LabelPattern {
     }
 }
 
-pub(crate) fn check_folded_classes(count: usize) -> Result<(), String> {
+pub(crate) fn check_folded_classes(count: usize) -> Result<(), LabelPatternError> {
     if count > QUERY_FOLDED_CLASSES_MAX {
-        return Err(format!(
-            "patterns with (?i) have more than {QUERY_FOLDED_CLASSES_MAX} classes beyond ASCII; use \
-             fewer, or remove (?i)"
-        ));
+        return Err(LabelPatternError::TooManyFoldedClasses);
     }
     Ok(())
 }

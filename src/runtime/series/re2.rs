@@ -8,6 +8,7 @@ use regex_syntax::ast::ClassAsciiKind;
 use regex_syntax::escape_into;
 
 use crate::limits::SERIES_PATTERN_BYTES_MAX;
+use crate::pattern::LabelPatternError;
 
 /// A translation is at most this many times as long as its source.
 pub const GROWTH: usize = 7;
@@ -16,14 +17,14 @@ pub const GROWTH: usize = 7;
 ///
 /// # Errors
 /// It is too long, or has an invalid escape or class.
-pub fn translate(pattern: &str) -> Result<String, String> {
+pub fn translate(pattern: &str) -> Result<String, LabelPatternError> {
     if pattern.len() > SERIES_PATTERN_BYTES_MAX {
-        return Err(format!("the pattern has more than {SERIES_PATTERN_BYTES_MAX} bytes"));
+        return Err(LabelPatternError::TooLong);
     }
     let mut translator = Re2Translator { rest: pattern, out: String::new() };
-    translator.expression().ok_or_else(|| {
-        format!("the pattern {pattern:?} has an invalid escape or character class")
-    })?;
+    translator
+        .expression()
+        .ok_or_else(|| LabelPatternError::InvalidEscape { pattern: pattern.to_owned() })?;
     Ok(translator.out)
 }
 

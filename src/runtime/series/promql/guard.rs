@@ -46,8 +46,9 @@ pub(super) fn check(text: &str, budget: &QueryBudget) -> Result<String, QueryErr
         let text = lexer.span_str(token.span());
         match (before, token.tok_id()) {
             (Some(T_EQL_REGEX | T_NEQ_REGEX), T_STRING) => {
-                let pattern = unquote_string(text).and_then(|pattern| re2::translate(&pattern));
-                let pattern = pattern.map_err(|error| invalid(&error))?;
+                let pattern = unquote_string(text).map_err(|error| invalid(&error))?;
+                let pattern =
+                    re2::translate(&pattern).map_err(|error| invalid(&error.to_string()))?;
                 let escaped = escape_string(&pattern);
                 translated.extend([
                     &query[copied..token.span().start()],
@@ -56,9 +57,11 @@ pub(super) fn check(text: &str, budget: &QueryBudget) -> Result<String, QueryErr
                     "\"",
                 ]);
                 copied = token.span().end();
-                let pattern = LabelPattern::new(&pattern).map_err(|error| invalid(&error))?;
+                let pattern =
+                    LabelPattern::new(&pattern).map_err(|error| invalid(&error.to_string()))?;
                 folded_classes += pattern.folded_classes;
-                check_folded_classes(folded_classes).map_err(QueryError::Invalid)?;
+                check_folded_classes(folded_classes)
+                    .map_err(|error| QueryError::Invalid(error.to_string()))?;
                 // Once in the tree, and once in its selection.
                 budget.reserve(2 * pattern.bytes())?;
             }
