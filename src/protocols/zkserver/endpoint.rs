@@ -292,16 +292,25 @@ struct ConnPermit {
     from: IpAddr,
 }
 
+/// The limit that another connection would exceed.
+#[derive(Debug, thiserror::Error)]
+enum ConnLimitError {
+    #[error("the server has its maximum of {ZK_CONNECTIONS_MAX} connections")]
+    Server,
+    #[error("too many connections from this address ({max})")]
+    Address { max: usize },
+}
+
 impl ConnCounter {
     /// Counts a connection, or returns why it exceeds a limit.
-    fn try_acquire(&self, from: IpAddr, max: usize) -> Result<ConnPermit, String> {
+    fn try_acquire(&self, from: IpAddr, max: usize) -> Result<ConnPermit, ConnLimitError> {
         let mut counter = self.0.lock();
         let here = counter.1.get(&from).copied().unwrap_or(0);
         if counter.0 >= ZK_CONNECTIONS_MAX {
-            return Err(format!("the server has its maximum of {ZK_CONNECTIONS_MAX} connections"));
+            return Err(ConnLimitError::Server);
         }
         if max > 0 && here >= max {
-            return Err(format!("too many connections from this address ({max})"));
+            return Err(ConnLimitError::Address { max });
         }
         counter.0 += 1;
         counter.1.insert(from, here + 1);

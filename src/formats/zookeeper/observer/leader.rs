@@ -1,6 +1,7 @@
 //! Finds the leader of an ensemble and its quorum port.
 
 use std::fmt;
+use std::io;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -103,14 +104,14 @@ pub async fn find_leader(
                 let client = (*mode == ServerMode::Leader).then(|| server.clone());
                 return Ok(EnsembleLeader { client, quorum });
             }
-            Err(answer) => asked.push(ServerResponse { address: quorum, answer }),
+            Err(error) => asked.push(unreachable_port(quorum, &error)),
         }
     }
     if quorum_port.is_none() {
         for quorum in configured_quorum_ports(net, servers, wait).await {
             match listens(net, &quorum, wait).await {
                 Ok(()) => return Ok(EnsembleLeader { client: None, quorum }),
-                Err(answer) => asked.push(ServerResponse { address: quorum, answer }),
+                Err(error) => asked.push(unreachable_port(quorum, &error)),
             }
         }
     }
@@ -141,10 +142,13 @@ async fn mode(net: &SharedNet, server: &str, wait: Duration) -> ServerMode {
     }
 }
 
-/// Checks whether a port accepts connections; returns the reason if not.
-async fn listens(net: &SharedNet, address: &str, wait: Duration) -> Result<(), String> {
-    let connected = net.connect(address.to_owned(), wait).await;
-    connected.map(drop).map_err(|error| format!("can't be reached ({error})"))
+/// Checks whether a port accepts connections.
+async fn listens(net: &SharedNet, address: &str, wait: Duration) -> io::Result<()> {
+    net.connect(address.to_owned(), wait).await.map(drop)
+}
+
+fn unreachable_port(address: String, error: &io::Error) -> ServerResponse {
+    ServerResponse { address, answer: format!("can't be reached ({error})") }
 }
 
 /// The quorum ports in the ensemble's own configuration.

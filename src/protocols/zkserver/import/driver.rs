@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::uploader::ChunkUploader;
-use super::verify::{ComparisonResult, compare};
+use super::verify::{ComparisonError, ComparisonResult, compare};
 use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope};
 use crate::consensus::{Consensus, Consistency, ProposeError};
 use crate::env::retry::Backoff;
@@ -100,7 +100,11 @@ async fn follow(consensus: &Consensus, term: u64, name: &str, source: &str) {
         Err(error) => {
             let unfit = MigrationDriver { consensus, term, name, source: LiveSource::default() };
             if let Err(why) = unfit.stop(format!("can't follow the source: {error}")).await {
-                tracing::warn!(name, why, "can't record that the migration has stopped");
+                tracing::warn!(
+                    name,
+                    why = why.to_string(),
+                    "can't record that the migration has stopped"
+                );
                 tokio::time::sleep(MAX_RETRY_DELAY).await;
             }
             return;
@@ -126,7 +130,11 @@ async fn follow(consensus: &Consensus, term: u64, name: &str, source: &str) {
             match driver.stop(why).await {
                 Ok(()) => return,
                 Err(why) => {
-                    tracing::warn!(name, why, "can't record that the migration has stopped");
+                    tracing::warn!(
+                        name,
+                        why = why.to_string(),
+                        "can't record that the migration has stopped"
+                    );
                 }
             }
         } else {
@@ -156,6 +164,15 @@ enum FollowError {
     SourceBehind(String),
     /// Permanent error; stop for the operator.
     Fatal(String),
+}
+
+/// Why the state does not show that a migration has stopped.
+#[derive(Debug, thiserror::Error)]
+enum RecordStopError {
+    #[error("the import was removed")]
+    Removed,
+    #[error(transparent)]
+    Propose(ProposeError),
 }
 
 fn transient(error: impl std::fmt::Display) -> FollowError {
@@ -207,7 +224,7 @@ struct FollowState {
     chunker: TransactionChunker,
     source_zxid: Option<i64>,
     source_zxid_recorded_at: Option<Instant>,
-    verifying: Option<AbortOnDropHandle<Result<ComparisonResult, String>>>,
+    verifying: Option<AbortOnDropHandle<Result<ComparisonResult, ComparisonError>>>,
     compare_at: Instant,
     /// The last comparison found a difference, which another one has to confirm.
     differed: bool,
@@ -224,13 +241,14 @@ impl MigrationDriver<'_> {
     }
 
     /// Records that the migration has stopped.
-    async fn stop(&self, reason: String) -> Result<(), String> {
+    async fn stop(&self, reason: String) -> Result<(), RecordStopError> {
         let Some(ZkImportStatus { generation, .. }) = self.status() else {
-            return Err("the import was removed".to_owned());
+            return Err(RecordStopError::Removed);
         };
         let step = ZkImportStep::Stop { generation, reason };
-        let taken = propose_step(self.consensus, self.term, self.name, step).await;
-        taken.map_err(|error| error.to_string())
+        propose_step(self.consensus, self.term, self.name, step)
+            .await
+            .map_err(RecordStopError::Propose)
     }
 
     fn status(&self) -> Option<ZkImportStatus> {
@@ -491,7 +509,7 @@ impl MigrationDriver<'_> {
     async fn handle_comparison(
         &self,
         flow: &mut FollowState,
-        outcome: Result<ComparisonResult, String>,
+        outcome: Result<ComparisonResult, ComparisonError>,
     ) -> Result<(), FollowError> {
         let ComparisonResult { zxid, outcome: TreeComparison { difference, pzxids } } =
             match outcome {
@@ -499,7 +517,7 @@ impl MigrationDriver<'_> {
                 Err(why) => {
                     tracing::warn!(
                         name = self.name,
-                        why,
+                        why = why.to_string(),
                         "can't compare the copy; trying again soon"
                     );
                     return Ok(());
@@ -521,12 +539,12 @@ impl MigrationDriver<'_> {
 
 /// Waits for the running comparison, if any.
 async fn wait_for_comparison(
-    verifying: &mut Option<AbortOnDropHandle<Result<ComparisonResult, String>>>,
-) -> Result<ComparisonResult, String> {
+    verifying: &mut Option<AbortOnDropHandle<Result<ComparisonResult, ComparisonError>>>,
+) -> Result<ComparisonResult, ComparisonError> {
     let Some(task) = verifying else { return std::future::pending().await };
     let outcome = task.await;
     *verifying = None;
-    outcome.unwrap_or_else(|error| Err(error.to_string()))
+    outcome.unwrap_or_else(|error| Err(ComparisonError::Task(error)))
 }
 
 #[cfg(test)]

@@ -5,15 +5,17 @@ use std::io::Seek as _;
 use std::path::Path;
 
 use bytes::Bytes;
+use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use futures::{FutureExt as _, TryFutureExt as _};
 
 use super::reference_copy::{ReferenceCopy, difference};
 use crate::env::Env;
 use crate::migrate::marathon::{NodeFuture, NodeSource};
 use crate::migrate::zookeeper::files::DataDirSource;
 use crate::migrate::zookeeper::link::LiveSource;
-use crate::migrate::zookeeper::tree_builder::{ReferenceTree, TreeBuilder};
+use crate::migrate::zookeeper::tree_builder::{
+    DirectoryTreeError, ReferenceCopyError, ReferenceTree, TreeBuilder,
+};
 use crate::state::znodes::{ZkImport, ZnodeTree};
 
 /// Builds trees with the code that servers use for imports.
@@ -25,7 +27,7 @@ impl TreeBuilder for LocalTrees {
         &self,
         directory: &Path,
         logs: Option<&Path>,
-    ) -> Result<Box<dyn NodeSource>, String> {
+    ) -> Result<Box<dyn NodeSource>, DirectoryTreeError> {
         Ok(Box::new(DirectoryTree(copy(directory, logs)?.tree)))
     }
 
@@ -33,10 +35,10 @@ impl TreeBuilder for LocalTrees {
         &self,
         source: &'a LiveSource,
         server_id: i64,
-    ) -> BoxFuture<'a, Result<Box<dyn ReferenceTree>, String>> {
+    ) -> BoxFuture<'a, Result<Box<dyn ReferenceTree>, ReferenceCopyError>> {
         Box::pin(async move {
-            let copy = ReferenceCopy::take(&Env::machine(), source, server_id).await;
-            Ok(Box::new(copy.map_err(|error| error.to_string())?) as Box<dyn ReferenceTree>)
+            let copy = ReferenceCopy::take(&Env::machine(), source, server_id).await?;
+            Ok(Box::new(copy) as Box<dyn ReferenceTree>)
         })
     }
 }
@@ -46,28 +48,28 @@ impl ReferenceTree for ReferenceCopy {
         ReferenceCopy::zxid(self)
     }
 
-    fn follow_to(&mut self, zxid: i64) -> BoxFuture<'_, Result<(), String>> {
-        ReferenceCopy::follow_to(self, zxid).map_err(|error| error.to_string()).boxed()
+    fn follow_to(&mut self, zxid: i64) -> BoxFuture<'_, Result<(), ReferenceCopyError>> {
+        ReferenceCopy::follow_to(self, zxid).boxed()
     }
 
     #[expect(clippy::disallowed_methods, reason = "only the command line calls this")]
     fn difference(
         self: Box<Self>,
         mut snapshot: File,
-    ) -> BoxFuture<'static, Result<Option<String>, String>> {
+    ) -> BoxFuture<'static, Result<Option<String>, ReferenceCopyError>> {
         Box::pin(async move {
-            let reference = self.finish().await.map_err(|error| error.to_string())?;
+            let reference = self.finish().await?;
             let compared = tokio::task::spawn_blocking(move || {
-                snapshot.rewind().map_err(|error| error.to_string())?;
-                difference(snapshot, &reference).map_err(|error| error.to_string())
+                snapshot.rewind().map_err(ReferenceCopyError::Rewind)?;
+                difference(snapshot, &reference)
             });
-            compared.await.map_err(|error| error.to_string())?
+            compared.await.map_err(|error| ReferenceCopyError::Build(error.to_string()))?
         })
     }
 }
 
-fn copy(directory: &Path, logs: Option<&Path>) -> Result<ZkImport, String> {
-    let files = DataDirSource::open(directory, logs).map_err(|error| error.to_string())?;
+fn copy(directory: &Path, logs: Option<&Path>) -> Result<ZkImport, DirectoryTreeError> {
+    let files = DataDirSource::open(directory, logs)?;
     let mut copy = ZkImport::standalone();
     // The first change that the copy could not apply.
     let mut fault = None;
@@ -77,8 +79,8 @@ fn copy(directory: &Path, logs: Option<&Path>) -> Result<ZkImport, String> {
     };
     let read = files.read_snapshot(|chunk| keep(copy.add_rows(&chunk)));
     let mut copied = match (fault.take(), read) {
-        (Some(fault), _) => return Err(fault),
-        (None, read) => read.map_err(|error| error.to_string())?,
+        (Some(fault), _) => return Err(DirectoryTreeError::Apply(fault)),
+        (None, read) => read?,
     };
     copy.record_copied(copied.zxid);
     let mut keep = |added: Result<(), String>| {
@@ -88,15 +90,12 @@ fn copy(directory: &Path, logs: Option<&Path>) -> Result<ZkImport, String> {
     let read =
         files.read_transactions(&mut copied, 0, |chunk| keep(copy.add_transactions(&chunk.bytes)));
     match (fault, read) {
-        (Some(fault), _) => return Err(fault),
-        (None, read) => read.map_err(|error| error.to_string())?,
+        (Some(fault), _) => return Err(DirectoryTreeError::Apply(fault)),
+        (None, read) => read?,
     }
     // Without the newest transactions, the apps would be outdated.
-    match files.missing(&copied).map_err(|error| error.to_string())? {
-        Some(what) => {
-            let hint = "add --log-dir if zoo.cfg sets dataLogDir";
-            Err(format!("{what}; {hint}"))
-        }
+    match files.missing(&copied)? {
+        Some(missing) => Err(DirectoryTreeError::Incomplete { missing }),
         None => Ok(copy),
     }
 }

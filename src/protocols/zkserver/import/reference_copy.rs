@@ -10,34 +10,15 @@ use tokio::task::JoinHandle;
 use crate::env::Env;
 use crate::jute::Field;
 use crate::jute::txn::begins_epoch;
-use crate::migrate::zookeeper::chunks::{RowChunk, RowChunker, RowTooLarge, chunk_of};
-use crate::migrate::zookeeper::link::{LinkError, LiveSource};
+use crate::migrate::zookeeper::chunks::{RowChunk, RowChunker, chunk_of};
+use crate::migrate::zookeeper::link::LiveSource;
+use crate::migrate::zookeeper::tree_builder::ReferenceCopyError;
 use crate::state::znodes::{TreeComparison, ZkImport};
-use crate::zookeeper::observer::{Event, Observer, ObserverError};
-use crate::zookeeper::snapshot_file::{SnapshotError, SnapshotReader};
+use crate::zookeeper::observer::{Event, Observer};
+use crate::zookeeper::snapshot_file::SnapshotReader;
 
 /// Number of inputs buffered for the task that builds the tree.
 const QUEUE_CAPACITY: usize = 16;
-
-/// Why a reference copy could not be made or compared.
-#[derive(Debug, thiserror::Error)]
-pub enum ReferenceCopyError {
-    /// No server accepted the observer.
-    #[error(transparent)]
-    Link(#[from] LinkError),
-    /// The connection to the source failed.
-    #[error(transparent)]
-    Observer(#[from] ObserverError),
-    /// A row exceeds the size limit.
-    #[error(transparent)]
-    TooLarge(#[from] RowTooLarge),
-    /// The tree could not be built.
-    #[error("{0}")]
-    Build(String),
-    /// The other copy is unreadable.
-    #[error("can't read orch's copy: {0}")]
-    Snapshot(#[from] SnapshotError),
-}
 
 /// Input for building the tree.
 enum BuilderInput {

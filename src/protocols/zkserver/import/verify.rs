@@ -5,15 +5,18 @@
 //! ahead. When they exceed a limit they are applied after all, and the other copy has to reach that
 //! zxid: nothing is lost, and memory is bounded.
 
+use std::io;
 use std::sync::Arc;
 
 use tokio::sync::watch;
+use tokio::task::JoinError;
 
-use super::reference_copy::{ReferenceCopy, ReferenceCopyError};
+use super::reference_copy::ReferenceCopy;
 use crate::consensus::View;
 use crate::env::Env;
 use crate::limits::ZK_HELD_BYTES_MAX;
 use crate::migrate::zookeeper::link::LiveSource;
+use crate::migrate::zookeeper::tree_builder::ReferenceCopyError;
 use crate::state::format::Rule;
 use crate::state::znodes::{TreeComparison, ZkImport};
 use crate::zookeeper::observer::ids;
@@ -27,6 +30,22 @@ pub(super) struct ComparisonResult {
     pub(super) zxid: i64,
     /// The outcome.
     pub(super) outcome: TreeComparison,
+}
+
+/// Why a comparison is not possible now.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ComparisonError {
+    #[error(transparent)]
+    Reference(#[from] ReferenceCopyError),
+    #[error("this server is stopping")]
+    Stopping,
+    #[error("the import was removed")]
+    Removed,
+    /// The thread that compares the trees has failed.
+    #[error(transparent)]
+    Thread(io::Error),
+    #[error(transparent)]
+    Task(JoinError),
 }
 
 /// Buffered transactions, in order.
@@ -52,17 +71,13 @@ impl TransactionBuffer {
 }
 
 /// Makes a reference copy of the source and compares the import's copy with it.
-///
-/// # Errors
-/// Why the comparison is not possible now.
 pub(super) async fn compare(
     env: Env,
     source: LiveSource,
     name: String,
     mut views: watch::Receiver<View>,
-) -> Result<ComparisonResult, String> {
-    let said = |error: ReferenceCopyError| error.to_string();
-    let mut fresh = ReferenceCopy::take(&env, &source, ids::COMPARING).await.map_err(said)?;
+) -> Result<ComparisonResult, ComparisonError> {
+    let mut fresh = ReferenceCopy::take(&env, &source, ids::COMPARING).await?;
     // The second copy is exact from here on. The import's copy may be ahead of it or behind.
     let is_at = |view: &View, zxid| {
         view.state.zk_import(&name).is_none_or(|import| import.has_all_up_to(zxid))
@@ -73,25 +88,25 @@ pub(super) async fn compare(
         let full = tokio::select! {
             view = views.wait_for(|view| is_at(view, has)) => match view {
                 Ok(view) => break view.clone(),
-                Err(_) => return Err("this server is stopping".to_owned()),
+                Err(_) => return Err(ComparisonError::Stopping),
             },
-            next = fresh.next() => match next.map_err(said)? {
+            next = fresh.next() => match next? {
                 Some((zxid, transaction)) => held.add(zxid, transaction),
                 None => Vec::new(),
             },
         };
         for (zxid, transaction) in full {
-            fresh.apply(zxid, transaction).await.map_err(said)?;
+            fresh.apply(zxid, transaction).await?;
         }
     };
     let import = view.state.zk_import(&name).cloned();
-    let import: Arc<ZkImport> = import.ok_or_else(|| "the import was removed".to_owned())?;
+    let import: Arc<ZkImport> = import.ok_or(ComparisonError::Removed)?;
     let target = import.tree.zxid();
     for (zxid, transaction) in held.up_to(target) {
-        fresh.apply(zxid, transaction).await.map_err(said)?;
+        fresh.apply(zxid, transaction).await?;
     }
-    fresh.follow_to(target).await.map_err(said)?;
-    let fresh = fresh.finish().await.map_err(said)?;
+    fresh.follow_to(target).await?;
+    let fresh = fresh.finish().await?;
     // Servers of release 0.1.0 can't correct the copy.
     let corrects = view.state.has(Rule::ZkCorrections);
     let outcome = env.offload.run(move || {
@@ -102,7 +117,7 @@ pub(super) async fn compare(
             TreeComparison { difference, pzxids: Vec::new() }
         }
     });
-    let outcome = outcome.await.map_err(|error| error.to_string())?;
+    let outcome = outcome.await.map_err(ComparisonError::Thread)?;
     Ok(ComparisonResult { zxid: target, outcome })
 }
 
