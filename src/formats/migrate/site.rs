@@ -2,7 +2,7 @@
 //! the ensemble. Writes nothing.
 
 use std::collections::BTreeMap;
-use std::io::Read as _;
+use std::io::{self, Read as _};
 
 use reqwest::{Client, Url};
 use serde::{Deserialize, Serialize};
@@ -15,6 +15,28 @@ use crate::zookeeper::survey::{connections_in, query_if_allowed};
 
 /// The candidates for orch's host ports, outside those that Linux gives to outgoing connections.
 const PORT_RANGES: [(u16, u16); 3] = [(20_000, 30_999), (32_001, 32_767), (61_000, 65_535)];
+
+/// Why the state of a master or the jobs of Chronos can't be read.
+#[derive(Debug, thiserror::Error)]
+pub enum SiteError {
+    #[error("can't read {file}: {error}; a URL begins with http://")]
+    Read { file: String, error: io::Error },
+    #[error("{file}: {error}")]
+    Json { file: String, error: serde_json::Error },
+    /// Has the text of the URL parser.
+    #[error("invalid URL: {0}")]
+    InvalidUrl(String),
+    #[error(transparent)]
+    Request(SourceError),
+    #[error("not the /state of a Mesos master: {0}")]
+    NotMaster(serde_json::Error),
+    #[error("this master does not lead; use {leader}")]
+    NotLeader { leader: String },
+    #[error("the masters have no leader; try again")]
+    NoLeader,
+    #[error("not a list of Chronos' jobs")]
+    NotChronos,
+}
 
 /// The response of `/state`.
 #[derive(Debug, Deserialize)]
@@ -123,36 +145,35 @@ impl MesosAgent {
 
 /// Reads a file, or from a URL the first of two paths that exists.
 #[expect(clippy::disallowed_methods, reason = "only the command line calls this")]
-async fn read_json(http: &Client, source: &str, paths: [&str; 2]) -> Result<Value, String> {
+async fn read_json(http: &Client, source: &str, paths: [&str; 2]) -> Result<Value, SiteError> {
     if !source.contains("://") {
         let mut text = String::new();
         let file = std::fs::File::open(source);
         let read =
             file.and_then(|file| file.take(MARATHON_SOURCE_BYTES_MAX).read_to_string(&mut text));
-        read.map_err(|error| format!("can't read {source}: {error}; a URL begins with http://"))?;
+        read.map_err(|error| SiteError::Read { file: source.to_owned(), error })?;
         let json = serde_json::from_str(text.trim_start_matches('\u{feff}'));
-        return json.map_err(|error| format!("{source}: {error}"));
+        return json.map_err(|error| SiteError::Json { file: source.to_owned(), error });
     }
-    let url: Url = source.parse().map_err(|error| format!("invalid URL: {error}"))?;
+    let url = Url::parse(source).map_err(|error| SiteError::InvalidUrl(error.to_string()))?;
     match get(http, &url, paths[0]).await {
         Err(SourceError::NotMarathon(_)) => get(http, &url, paths[1]).await,
         first => first,
     }
-    .map_err(|error| error.to_string())
+    .map_err(SiteError::Request)
 }
 
 /// Reads the leading master's state from its URL or a file.
 ///
 /// # Errors
 /// It can't be read, or is that of another master, which would look like an empty site.
-pub async fn read_master(http: &Client, source: &str) -> Result<MasterState, String> {
+pub async fn read_master(http: &Client, source: &str) -> Result<MasterState, SiteError> {
     let json = read_json(http, source, ["master/state", "master/state.json"]).await?;
-    let state: MasterState = serde_json::from_value(json)
-        .map_err(|error| format!("not the /state of a Mesos master: {error}"))?;
+    let state: MasterState = serde_json::from_value(json).map_err(SiteError::NotMaster)?;
     match &state.leader {
         leader if *leader == state.pid => Ok(state),
-        Some(leader) => Err(format!("this master does not lead; use {leader}")),
-        None => Err("the masters have no leader; try again".to_owned()),
+        Some(leader) => Err(SiteError::NotLeader { leader: leader.clone() }),
+        None => Err(SiteError::NoLeader),
     }
 }
 
@@ -160,11 +181,9 @@ pub async fn read_master(http: &Client, source: &str) -> Result<MasterState, Str
 ///
 /// # Errors
 /// They can't be read.
-pub async fn read_chronos(http: &Client, source: &str) -> Result<String, String> {
+pub async fn read_chronos(http: &Client, source: &str) -> Result<String, SiteError> {
     let json = read_json(http, source, ["v1/scheduler/jobs", "scheduler/jobs"]).await?;
-    json.is_array()
-        .then(|| json.to_string())
-        .ok_or_else(|| "not a list of Chronos' jobs".to_owned())
+    if json.is_array() { Ok(json.to_string()) } else { Err(SiteError::NotChronos) }
 }
 
 /// Who uses an ensemble.

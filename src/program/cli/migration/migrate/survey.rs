@@ -54,7 +54,9 @@ pub(super) async fn run(
     trees: &'static dyn TreeBuilder,
 ) -> Outcome {
     let http = context.client.external_http()?;
-    let mut master = site::read_master(&http, &args.master).await.map_err(Failure::failed)?;
+    let mut master = site::read_master(&http, &args.master)
+        .await
+        .map_err(|error| Failure::failed(error.to_string()))?;
     master.frameworks.sort_by(|a, b| a.name.cmp(&b.name));
     let mut survey = SiteSurvey::default();
     let client = context.client.quietly();
@@ -277,7 +279,8 @@ impl Cluster<'_> {
     }
 
     async fn chronos_jobs(&self, http: &reqwest::Client, source: &str) -> Contents {
-        let text = site::read_chronos(http, named(source)?).await?;
+        let text =
+            site::read_chronos(http, named(source)?).await.map_err(|error| error.to_string())?;
         let now = self.context.clock.now();
         let options = cron::Options { now: self.now(), ..Default::default() };
         let found = cron::translate(&text, &options).map_err(|error| error.to_string())?;
