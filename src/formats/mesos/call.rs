@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
+use crate::error::{MesosError, MesosFieldFault};
 use crate::limits::{MESOS_ACCEPT_TASKS_MAX, MESOS_ROLES_MAX};
 use crate::message::Message;
 use crate::model::framework::FrameworkInfo;
@@ -64,8 +65,8 @@ pub enum CallKind {
 ///
 /// # Errors
 /// The field that is malformed or not supported, with a remedy.
-pub fn parse(body: &[u8]) -> Result<Call, String> {
-    let text = str::from_utf8(body).map_err(|_| "the body is not UTF-8; send JSON")?;
+pub fn parse(body: &[u8]) -> Result<Call, MesosError> {
+    let text = str::from_utf8(body).map_err(|_| MesosError::NotUtf8)?;
     let call = Message::parse(text)?;
     let mut framework_id = call.id("framework_id")?;
     let name = call.required_name("type")?;
@@ -96,7 +97,8 @@ pub fn parse(body: &[u8]) -> Result<Call, String> {
             // Python's encoders append a line break.
             let uuid = STANDARD.decode(arguments.text("uuid")?.trim()).unwrap_or_default();
             if uuid.is_empty() {
-                return Err(arguments.error("uuid", "must be that of the update, in Base64"));
+                return Err(arguments
+                    .error("uuid", MesosFieldFault::Expected("that of the update, in Base64")));
             }
             CallKind::Acknowledge { task: arguments.required_id("task_id")?, uuid }
         }
@@ -112,7 +114,7 @@ pub fn parse(body: &[u8]) -> Result<Call, String> {
     Ok(Call { framework_id, kind })
 }
 
-fn task_ref(task: Message<'_>) -> Result<TaskRef, String> {
+fn task_ref(task: Message<'_>) -> Result<TaskRef, MesosError> {
     // Only a hint, which some clients send in other forms.
     let agent = ["agent_id", "slave_id"].into_iter().find_map(|key| task.id(key).ok()?);
     Ok(TaskRef { id: task.required_id("task_id")?, agent })
@@ -122,20 +124,20 @@ fn task_ref(task: Message<'_>) -> Result<TaskRef, String> {
 fn declaration(
     outer_id: &mut Option<String>,
     arguments: &Message<'_>,
-) -> Result<(FrameworkInfo, FrameworkRoles), String> {
+) -> Result<(FrameworkInfo, FrameworkRoles), MesosError> {
     if !arguments.has("framework_info") {
         return Err(arguments.missing("framework_info"));
     }
     let given = arguments.message("framework_info")?;
     let id = given.id("id")?;
     if id.is_some() && outer_id.is_some() && id != *outer_id {
-        return Err(given.error("id", "differs from framework_id; use the same in both"));
+        return Err(given.error("id", MesosFieldFault::OtherFrameworkId));
     }
     let mut names = given.texts("roles")?;
     if names.is_empty() {
         names.push(given.text("role")?);
     } else if names.len() > MESOS_ROLES_MAX {
-        return Err(given.error("roles", format!("more than {MESOS_ROLES_MAX}; use fewer")));
+        return Err(given.error("roles", MesosFieldFault::TooManyRoles));
     }
     let checked =
         |name: String| given.checked_name("roles", if name.is_empty() { "*".into() } else { name });
@@ -164,17 +166,17 @@ fn declaration(
     Ok((info, roles))
 }
 
-fn offers(arguments: &Message<'_>) -> Result<Vec<String>, String> {
+fn offers(arguments: &Message<'_>) -> Result<Vec<String>, MesosError> {
     arguments.each("offer_ids", |id| id.required_name("value"))
 }
 
 /// As in Mesos, an invalid time means the default, and a year is the longest.
-fn refuse(arguments: &Message<'_>) -> Result<Millis, String> {
+fn refuse(arguments: &Message<'_>) -> Result<Millis, MesosError> {
     let time = arguments.message("filters")?.seconds("refuse_seconds", REFUSE_SECONDS);
     Ok(time.unwrap_or(Millis::from_secs(REFUSE_SECONDS)).min(Millis::from_secs(YEAR_SECONDS)))
 }
 
-fn tasks(accept: &Message<'_>) -> Result<Vec<TaskInfo>, String> {
+fn tasks(accept: &Message<'_>) -> Result<Vec<TaskInfo>, MesosError> {
     let mut tasks = Vec::new();
     accept.each("operations", |operation| {
         let name = operation.required_name("type")?;
@@ -184,8 +186,7 @@ fn tasks(accept: &Message<'_>) -> Result<Vec<TaskInfo>, String> {
         }
         operation.message("launch")?.each("task_infos", |task| {
             if tasks.len() == MESOS_ACCEPT_TASKS_MAX {
-                let problem = format!("more than {MESOS_ACCEPT_TASKS_MAX} tasks; launch fewer");
-                return Err(accept.error("operations", problem));
+                return Err(accept.error("operations", MesosFieldFault::TooManyTasks));
             }
             tasks.push(TaskInfo::read(&task)?);
             Ok(())

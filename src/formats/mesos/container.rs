@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
+use crate::error::{MesosError, MesosFieldFault};
 use crate::message::Message;
 use crate::model::fetch::MESOS_SANDBOX;
 use crate::model::job::NetworkMode;
@@ -28,7 +29,7 @@ pub(super) fn read(
     container: &Message<'_>,
     ports: &BTreeSet<u16>,
     keys: &mut TaskKeys,
-) -> Result<Containerizer, String> {
+) -> Result<Containerizer, MesosError> {
     container.refuse(&["tty_info"], "use orch exec -it for a terminal")?;
     let docker = container.message("docker")?;
     let mesos = container.message("mesos")?;
@@ -67,7 +68,7 @@ pub(super) fn push(keys: &mut TaskKeys, key: &str, item: Value) {
     }
 }
 
-fn read_docker(docker: &Message<'_>, keys: &mut TaskKeys) -> Result<(), String> {
+fn read_docker(docker: &Message<'_>, keys: &mut TaskKeys) -> Result<(), MesosError> {
     keys.insert("image".into(), docker.text("image")?.into());
     if docker.boolean("force_pull_image", false)? {
         keys.insert("pull_policy".into(), json!("always"));
@@ -78,7 +79,7 @@ fn read_docker(docker: &Message<'_>, keys: &mut TaskKeys) -> Result<(), String> 
     Ok(())
 }
 
-fn read_image(image: &Message<'_>, keys: &mut TaskKeys) -> Result<(), String> {
+fn read_image(image: &Message<'_>, keys: &mut TaskKeys) -> Result<(), MesosError> {
     image.refuse(&["appc"], "use a Docker image")?;
     let docker = image.message("docker")?;
     docker.refuse(&["credential", "config"], LOGIN_REMEDY)?;
@@ -89,7 +90,7 @@ fn read_image(image: &Message<'_>, keys: &mut TaskKeys) -> Result<(), String> {
     Ok(())
 }
 
-fn read_linux(container: &Message<'_>, keys: &mut TaskKeys) -> Result<(), String> {
+fn read_linux(container: &Message<'_>, keys: &mut TaskKeys) -> Result<(), MesosError> {
     let linux = container.message("linux_info")?;
     let remedy = "use type DOCKER, with the parameters cap-add, cap-drop, security-opt, pid or ipc";
     linux.refuse(
@@ -121,7 +122,7 @@ fn read_network(
     containerizer: Containerizer,
     ports: &BTreeSet<u16>,
     keys: &mut TaskKeys,
-) -> Result<(), String> {
+) -> Result<(), MesosError> {
     let is_docker = containerizer == Containerizer::Docker;
     let given = match parameter.as_deref() {
         Some(mode @ ("host" | "bridge" | "none")) => mode.to_ascii_uppercase(),
@@ -144,14 +145,14 @@ fn read_network(
     if mode == NetworkMode::Bridge {
         map_ports(docker, &mut unmapped, keys)?;
     } else if is_docker && docker.has("port_mappings") {
-        return Err(docker.error("port_mappings", "need a network; set network to BRIDGE"));
+        return Err(docker.error("port_mappings", MesosFieldFault::NoNetwork));
     }
     container.each("network_infos", |network| {
         network.each("ip_addresses", |address| address.refuse(&["ip_address"], "remove it"))?;
         match (network.name("name")?.as_str(), containerizer) {
             (_, Containerizer::Docker) if given == "USER" => {
                 if keys.contains_key("networks") {
-                    return Err(container.error("network_infos", "has several networks; keep one"));
+                    return Err(container.error("network_infos", MesosFieldFault::SeveralNetworks));
                 }
                 let name = network.required_name("name")?;
                 entry(keys, "networks")["user"] = json!({ "external": name });
@@ -188,7 +189,7 @@ fn map_ports(
     parent: &Message<'_>,
     unmapped: &mut BTreeSet<u16>,
     keys: &mut TaskKeys,
-) -> Result<(), String> {
+) -> Result<(), MesosError> {
     parent.each("port_mappings", |mapping| {
         let host = mapping.port("host_port")?;
         let inside = mapping.port("container_port")?;
@@ -205,7 +206,7 @@ fn read_volume(
     containerizer: Containerizer,
     default_driver: &str,
     keys: &mut TaskKeys,
-) -> Result<(), String> {
+) -> Result<(), MesosError> {
     let remedy = "use an absolute host_path, or a source of type DOCKER_VOLUME";
     let source = volume.message("source")?;
     volume.refuse(&["image"], remedy)?;
@@ -216,7 +217,7 @@ fn read_volume(
     let read_only = match volume.name("mode")?.as_str() {
         "RO" => true,
         "" | "RW" => false,
-        _ => return Err(volume.error("mode", "must be RW or RO")),
+        _ => return Err(volume.error("mode", MesosFieldFault::Expected("RW or RO"))),
     };
     let mut target = volume.text("container_path")?.trim_start_matches("./").to_owned();
     match containerizer {

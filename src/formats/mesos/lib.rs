@@ -10,6 +10,7 @@ use orch_view as view;
 
 pub mod limits;
 pub mod call;
+pub mod error;
 pub mod event;
 pub mod protobuf;
 pub mod status;

@@ -4,11 +4,11 @@
 //! Only the levels that are read are parsed, so that unknown fields cost no memory.
 
 use std::collections::BTreeMap;
-use std::fmt::Display;
 
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
+use crate::error::{MesosError, MesosFieldFault};
 use crate::limits::MESOS_ID_BYTES_MAX;
 use crate::model::time::Millis;
 
@@ -34,19 +34,21 @@ fn is_unset(json: &str) -> bool {
 
 impl<'a> Message<'a> {
     /// Parses a whole document.
-    pub(super) fn parse(json: &'a str) -> Result<Self, String> {
+    pub(super) fn parse(json: &'a str) -> Result<Self, MesosError> {
         Self::at(String::new(), json)
     }
 
-    fn at(path: String, json: &'a str) -> Result<Self, String> {
+    fn at(path: String, json: &'a str) -> Result<Self, MesosError> {
         match serde_json::from_str::<BTreeMap<String, &RawValue>>(json) {
             Ok(mut fields) => {
                 fields.retain(|_, value| !is_unset(value.get()));
                 Ok(Self { path, json, fields })
             }
-            Err(_) if !path.is_empty() => Err(format!("{path}: must be an object")),
-            Err(error) if error.is_data() => Err("the body must be a JSON object".into()),
-            Err(error) => Err(format!("the body is not valid JSON: {error}")),
+            Err(_) if !path.is_empty() => {
+                Err(MesosError::Field { path, fault: MesosFieldFault::Expected("an object") })
+            }
+            Err(error) if error.is_data() => Err(MesosError::NotObject),
+            Err(error) => Err(MesosError::NotJson(error)),
         }
     }
 
@@ -62,28 +64,32 @@ impl<'a> Message<'a> {
         self.fields.contains_key(key)
     }
 
-    pub(super) fn error(&self, key: &str, problem: impl Display) -> String {
-        format!("{}: {problem}", self.path_of(key))
+    pub(super) fn error(&self, key: &str, fault: MesosFieldFault) -> MesosError {
+        MesosError::Field { path: self.path_of(key), fault }
     }
 
     /// The error for a value that orch has no equivalent for.
-    pub(super) fn unsupported(&self, key: &str, value: &str, remedy: &str) -> String {
-        self.error(key, format!("{value:?} is not supported; {remedy}"))
+    pub(super) fn unsupported(&self, key: &str, value: &str, remedy: &'static str) -> MesosError {
+        self.error(key, MesosFieldFault::UnsupportedValue { value: value.to_owned(), remedy })
     }
 
     /// Fails if one of the fields is set.
-    pub(super) fn refuse(&self, keys: &[&str], remedy: &str) -> Result<(), String> {
+    pub(super) fn refuse(&self, keys: &[&str], remedy: &'static str) -> Result<(), MesosError> {
         let found = keys.iter().find(|key| self.has(key));
-        found.map_or(Ok(()), |key| Err(self.error(key, format!("is not supported; {remedy}"))))
+        found.map_or(Ok(()), |key| Err(self.error(key, MesosFieldFault::Unsupported { remedy })))
     }
 
-    fn typed<T: Deserialize<'a>>(&self, key: &str, kind: &str) -> Result<Option<T>, String> {
+    fn typed<T: Deserialize<'a>>(
+        &self,
+        key: &str,
+        kind: &'static str,
+    ) -> Result<Option<T>, MesosError> {
         let value = self.raw(key).map(serde_json::from_str::<T>).transpose();
-        value.map_err(|_| self.error(key, format!("must be {kind}")))
+        value.map_err(|_| self.error(key, MesosFieldFault::Expected(kind)))
     }
 
     /// A nested message; without fields if it is unset.
-    pub(super) fn message(&self, key: &str) -> Result<Self, String> {
+    pub(super) fn message(&self, key: &str) -> Result<Self, MesosError> {
         Self::at(self.path_of(key), self.raw(key).unwrap_or("{}"))
     }
 
@@ -91,8 +97,8 @@ impl<'a> Message<'a> {
     pub(super) fn each<T>(
         &self,
         key: &str,
-        mut read: impl FnMut(Self) -> Result<T, String>,
-    ) -> Result<Vec<T>, String> {
+        mut read: impl FnMut(Self) -> Result<T, MesosError>,
+    ) -> Result<Vec<T>, MesosError> {
         let items: Vec<&'a RawValue> = match self.fields.get(key) {
             None => return Ok(Vec::new()),
             Some(one) if one.get().starts_with('{') => vec![*one],
@@ -104,56 +110,55 @@ impl<'a> Message<'a> {
     }
 
     /// A string; empty if it is unset.
-    pub(super) fn text(&self, key: &str) -> Result<String, String> {
+    pub(super) fn text(&self, key: &str) -> Result<String, MesosError> {
         Ok(self.typed(key, "a string")?.unwrap_or_default())
     }
 
-    pub(super) fn texts(&self, key: &str) -> Result<Vec<String>, String> {
+    pub(super) fn texts(&self, key: &str) -> Result<Vec<String>, MesosError> {
         Ok(self.typed(key, "a list of strings")?.unwrap_or_default())
     }
 
     /// A short string of one line, or the value of an enum; empty if it is unset.
-    pub(super) fn name(&self, key: &str) -> Result<String, String> {
+    pub(super) fn name(&self, key: &str) -> Result<String, MesosError> {
         self.checked_name(key, self.text(key)?)
     }
 
-    pub(super) fn checked_name(&self, key: &str, name: String) -> Result<String, String> {
+    pub(super) fn checked_name(&self, key: &str, name: String) -> Result<String, MesosError> {
         if name.len() > MESOS_ID_BYTES_MAX || name.contains(char::is_control) {
-            let problem =
-                format!("must have at most {MESOS_ID_BYTES_MAX} bytes, and no control characters");
-            return Err(self.error(key, problem));
+            return Err(self.error(key, MesosFieldFault::InvalidName));
         }
         Ok(name)
     }
 
-    pub(super) fn required_name(&self, key: &str) -> Result<String, String> {
+    pub(super) fn required_name(&self, key: &str) -> Result<String, MesosError> {
         if self.has(key) { self.name(key) } else { Err(self.missing(key)) }
     }
 
-    pub(super) fn missing(&self, key: &str) -> String {
-        self.error(key, "is required; set it")
+    pub(super) fn missing(&self, key: &str) -> MesosError {
+        self.error(key, MesosFieldFault::Missing)
     }
 
     /// An ID: `{ "value": "…" }`.
-    pub(super) fn id(&self, key: &str) -> Result<Option<String>, String> {
+    pub(super) fn id(&self, key: &str) -> Result<Option<String>, MesosError> {
         Ok(Some(self.message(key)?.name("value")?).filter(|id| !id.is_empty()))
     }
 
-    pub(super) fn required_id(&self, key: &str) -> Result<String, String> {
+    pub(super) fn required_id(&self, key: &str) -> Result<String, MesosError> {
         self.message(key)?.required_name("value")
     }
 
-    pub(super) fn boolean(&self, key: &str, default: bool) -> Result<bool, String> {
+    pub(super) fn boolean(&self, key: &str, default: bool) -> Result<bool, MesosError> {
         match self.raw(key) {
             None => Ok(default),
-            Some(raw) => {
-                raw.trim_matches('"').parse().map_err(|_| self.error(key, "must be true or false"))
-            }
+            Some(raw) => raw
+                .trim_matches('"')
+                .parse()
+                .map_err(|_| self.error(key, MesosFieldFault::Expected("true or false"))),
         }
     }
 
     /// A number that is not negative, or `"Infinity"`.
-    pub(super) fn number(&self, key: &str) -> Result<Option<f64>, String> {
+    pub(super) fn number(&self, key: &str) -> Result<Option<f64>, MesosError> {
         let Some(raw) = self.raw(key) else { return Ok(None) };
         let number = raw.trim_matches('"').parse::<f64>().ok().or_else(|| {
             let SplitInteger { low, high } = serde_json::from_str(raw).ok()?;
@@ -161,18 +166,18 @@ impl<'a> Message<'a> {
         });
         match number {
             Some(number) if number >= 0.0 => Ok(Some(number)),
-            _ => Err(self.error(key, "must be a number, 0 or more")),
+            _ => Err(self.error(key, MesosFieldFault::Expected("a number, 0 or more"))),
         }
     }
 
-    pub(super) fn seconds(&self, key: &str, default: u64) -> Result<Millis, String> {
+    pub(super) fn seconds(&self, key: &str, default: u64) -> Result<Millis, MesosError> {
         let given = self.number(key)?.map(|seconds| Millis((seconds * 1000.0).round() as u64));
         Ok(given.unwrap_or(Millis::from_secs(default)))
     }
 
-    pub(super) fn port(&self, key: &str) -> Result<u16, String> {
+    pub(super) fn port(&self, key: &str) -> Result<u16, MesosError> {
         let is_port = |number: &f64| number.fract() == 0.0 && (1.0..=65_535.0).contains(number);
         let port = self.number(key)?.filter(is_port).map(|port| port as u16);
-        port.ok_or_else(|| self.error(key, "must be a port from 1 to 65535"))
+        port.ok_or_else(|| self.error(key, MesosFieldFault::Expected("a port from 1 to 65535")))
     }
 }

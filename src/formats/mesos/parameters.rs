@@ -4,6 +4,7 @@
 use serde_json::{Value, json};
 
 use crate::container::push;
+use crate::error::{MesosError, MesosFieldFault};
 use crate::marathon::add_docker_parameter;
 use crate::message::Message;
 use crate::model::framework::LABEL_IGNORED;
@@ -30,7 +31,10 @@ pub(super) struct DockerParameters {
     pub(super) volume_driver: Option<String>,
 }
 
-pub(super) fn read(docker: &Message<'_>, keys: &mut TaskKeys) -> Result<DockerParameters, String> {
+pub(super) fn read(
+    docker: &Message<'_>,
+    keys: &mut TaskKeys,
+) -> Result<DockerParameters, MesosError> {
     let mut found = DockerParameters::default();
     let mut ignored = Vec::new();
     let mut quota = 0.0;
@@ -38,7 +42,9 @@ pub(super) fn read(docker: &Message<'_>, keys: &mut TaskKeys) -> Result<DockerPa
     for (key, value) in pairs(docker, "parameters")? {
         let number = || {
             let number = value.parse().ok().filter(|number: &f64| number.is_finite());
-            number.ok_or_else(|| docker.error("parameters", format!("{key} must be a number")))
+            number.ok_or_else(|| {
+                docker.error("parameters", MesosFieldFault::NotNumber { parameter: key.clone() })
+            })
         };
         match key.as_str() {
             "hostname" | "pid" | "ipc" | "runtime" => *entry(keys, &key) = value.into(),

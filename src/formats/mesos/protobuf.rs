@@ -10,6 +10,7 @@ use prost::encoding::{WireType, decode_key, decode_varint, encode_key, encode_va
 use serde_json::{Value, json};
 
 use self::schema::{CALL, EVENT, FieldType, Schema};
+use crate::error::MesosError;
 
 /// A field's number, and its value as an integer or as bytes.
 fn next_field<'a>(input: &mut &'a [u8]) -> Option<(u32, WireType, u64, &'a [u8])> {
@@ -75,10 +76,8 @@ fn read_value(kind: FieldType, integer: u64, bytes: &[u8]) -> Option<String> {
 ///
 /// # Errors
 /// The body is malformed.
-pub fn call_to_json(body: &[u8]) -> Result<String, String> {
-    read_message(body, CALL).ok_or_else(|| {
-        "the body is not a mesos.v1.scheduler.Call in protobuf; check its Content-Type".to_owned()
-    })
+pub fn call_to_json(body: &[u8]) -> Result<String, MesosError> {
+    read_message(body, CALL).ok_or(MesosError::NotProtobuf)
 }
 
 fn write_message(message: &Value, schema: Schema) -> Vec<u8> {

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
+use crate::error::{MesosError, MesosFieldFault};
 use crate::limits::{PORTS_MAX, TASK_MEMORY_BYTES_MIN};
 use crate::message::Message;
 use crate::task::{TaskKeys, entry};
@@ -12,7 +13,7 @@ use crate::task::{TaskKeys, entry};
 const MEM_DEFAULT: f64 = 32.0;
 
 /// Sets `resources` and `limits`, and returns the task's host ports.
-pub(super) fn read(task: &Message<'_>, keys: &mut TaskKeys) -> Result<BTreeSet<u16>, String> {
+pub(super) fn read(task: &Message<'_>, keys: &mut TaskKeys) -> Result<BTreeSet<u16>, MesosError> {
     if !task.has("resources") {
         return Err(task.missing("resources"));
     }
@@ -49,7 +50,7 @@ pub(super) fn read(task: &Message<'_>, keys: &mut TaskKeys) -> Result<BTreeSet<u
         amounts["disk"] = bytes(disk).into();
     }
     if gpus.fract() != 0.0 {
-        return Err(task.error("resources", "gpus must be a whole number"));
+        return Err(task.error("resources", MesosFieldFault::FractionalGpus));
     }
     if gpus > 0.0 {
         amounts["gpu"] = (gpus as u64).into();
@@ -79,18 +80,18 @@ pub(super) fn bytes(mib: f64) -> u64 {
     (mib * f64::from(1 << 20)) as u64
 }
 
-fn add_ports(ranges: &Message<'_>, ports: &mut BTreeSet<u16>) -> Result<(), String> {
+fn add_ports(ranges: &Message<'_>, ports: &mut BTreeSet<u16>) -> Result<(), MesosError> {
     ranges.each("range", |range| {
         let begin = range.port("begin")?;
         let end = range.port("end")?;
         if begin > end {
-            return Err(range.error("begin", "is above end; swap them"));
+            return Err(range.error("begin", MesosFieldFault::ReversedRange));
         }
         if ports.len() + usize::from(end - begin) >= PORTS_MAX {
-            return Err(ranges.error("range", format!("more than {PORTS_MAX} ports; use fewer")));
+            return Err(ranges.error("range", MesosFieldFault::TooManyPorts));
         }
         match (begin..=end).find(|port| !ports.insert(*port)) {
-            Some(port) => Err(ranges.error("range", format!("has {port} twice; remove one"))),
+            Some(port) => Err(ranges.error("range", MesosFieldFault::DuplicatePort(port))),
             None => Ok(()),
         }
     })?;

@@ -6,6 +6,7 @@
 use serde_json::{Map, Value, json};
 
 use crate::container::{self, Containerizer};
+use crate::error::{MesosError, MesosFieldFault};
 use crate::limits::{CHECK_RETRIES_MAX, MESOS_TASK_BYTES_MAX};
 use crate::message::Message;
 use crate::model::fetch::{Fetch, MESOS_SANDBOX};
@@ -31,7 +32,7 @@ pub struct TaskInfo {
 }
 
 impl TaskInfo {
-    pub(super) fn read(task: &Message<'_>) -> Result<Self, String> {
+    pub(super) fn read(task: &Message<'_>) -> Result<Self, MesosError> {
         let agent = task.id(if task.has("agent_id") { "agent_id" } else { "slave_id" })?;
         let id = task.required_id("task_id")?;
         Ok(Self { id, agent: agent.unwrap_or_default(), json: task.json.to_owned() })
@@ -42,11 +43,13 @@ impl TaskInfo {
 ///
 /// # Errors
 /// The message of its `TASK_ERROR`.
-pub fn translate(info: &TaskInfo, framework: &Framework, node: &Node) -> Result<JobSpec, String> {
+pub fn translate(
+    info: &TaskInfo,
+    framework: &Framework,
+    node: &Node,
+) -> Result<JobSpec, MesosError> {
     if info.json.len() > MESOS_TASK_BYTES_MAX {
-        return Err(format!(
-            "the task has more than {MESOS_TASK_BYTES_MAX} bytes; pass large data in command.uris"
-        ));
+        return Err(MesosError::TaskTooLarge);
     }
     let given = Message::parse(&info.json)?;
     let name = framework.job.name.as_str();
@@ -54,25 +57,24 @@ pub fn translate(info: &TaskInfo, framework: &Framework, node: &Node) -> Result<
     file["tasks"][name] = keys(&given, framework)?.into();
     let mut spec = jobfile::read_value(file, &framework.job.project).map_err(|problems| {
         let first = problems.first().map(ToString::to_string).unwrap_or_default();
-        first.trim_start_matches(&format!("tasks.{name}.")).to_owned()
+        MesosError::JobFile(first.trim_start_matches(&format!("tasks.{name}.")).to_owned())
     })?;
     spec.labels.insert(LABEL_TASK_NAME.into(), given.name("name")?);
     for task in &mut spec.tasks {
         task.legacy_environment = Some(LegacyEnvironment::Mesos);
         name_checked_port(task);
         let runtime = task.runtime.as_str();
-        let name = &node.name;
         if !node.runtimes.contains(runtime) {
-            return Err(format!("node {name} has no {runtime} runtime; use another offer"));
+            return Err(MesosError::NoRuntime { node: node.name.clone(), runtime });
         }
         if let Some((option, needs)) = node.unsupported_option(task) {
-            return Err(format!("{option}: node {name} needs {needs}; use another offer"));
+            return Err(MesosError::UnsupportedOption { node: node.name.clone(), option, needs });
         }
     }
     Ok(spec)
 }
 
-fn keys(task: &Message<'_>, framework: &Framework) -> Result<TaskKeys, String> {
+fn keys(task: &Message<'_>, framework: &Framework) -> Result<TaskKeys, MesosError> {
     task.refuse(&["executor"], "use command or container instead of a custom executor")?;
     task.refuse(&["check"], "use health_check")?;
     task.refuse(&["max_completion_time"], "send KILL when the time has passed")?;
@@ -119,7 +121,7 @@ pub(super) fn entry<'k>(keys: &'k mut TaskKeys, key: &str) -> &'k mut Value {
 }
 
 /// Reads a list of labels or parameters.
-pub(super) fn pairs(parent: &Message<'_>, key: &str) -> Result<Vec<(String, String)>, String> {
+pub(super) fn pairs(parent: &Message<'_>, key: &str) -> Result<Vec<(String, String)>, MesosError> {
     parent.each(key, |pair| Ok((pair.required_name("key")?, pair.text("value")?)))
 }
 
@@ -127,7 +129,7 @@ fn duration(time: Millis) -> String {
     format!("{}ms", time.0)
 }
 
-fn environment(command: &Message<'_>) -> Result<Vec<(String, String)>, String> {
+fn environment(command: &Message<'_>) -> Result<Vec<(String, String)>, MesosError> {
     command.message("environment")?.each("variables", |variable| {
         variable.refuse(&["secret"], "set value")?;
         Ok((variable.required_name("name")?, variable.text("value")?))
@@ -138,7 +140,7 @@ fn environment(command: &Message<'_>) -> Result<Vec<(String, String)>, String> {
 fn program(
     command: &Message<'_>,
     containerizer: Containerizer,
-) -> Result<(String, Vec<String>), String> {
+) -> Result<(String, Vec<String>), MesosError> {
     let value = command.text("value")?;
     let arguments = command.texts("arguments")?;
     if value.is_empty() {
@@ -159,7 +161,7 @@ fn read_command(
     command: &Message<'_>,
     containerizer: Containerizer,
     keys: &mut TaskKeys,
-) -> Result<(), String> {
+) -> Result<(), MesosError> {
     let (program, mut words) = program(command, containerizer)?;
     if containerizer == Containerizer::Process {
         words.insert(0, program);
@@ -170,7 +172,7 @@ fn read_command(
     Ok(())
 }
 
-fn read_uris(command: &Message<'_>, keys: &mut TaskKeys) -> Result<(), String> {
+fn read_uris(command: &Message<'_>, keys: &mut TaskKeys) -> Result<(), MesosError> {
     let mut entries = Vec::new();
     command.each("uris", |uri| {
         let file = Fetch {
@@ -182,7 +184,8 @@ fn read_uris(command: &Message<'_>, keys: &mut TaskKeys) -> Result<(), String> {
             ..Fetch::default()
         };
         if !["http://", "https://", "file:///"].iter().any(|scheme| file.url.starts_with(scheme)) {
-            return Err(uri.error("value", "is not supported; use http, https or an absolute path"));
+            let remedy = "use http, https or an absolute path";
+            return Err(uri.error("value", MesosFieldFault::Unsupported { remedy }));
         }
         marathon::add_fetch_entries(file, &mut entries);
         Ok(())
@@ -193,7 +196,7 @@ fn read_uris(command: &Message<'_>, keys: &mut TaskKeys) -> Result<(), String> {
     Ok(())
 }
 
-fn health_check(check: &Message<'_>) -> Result<Value, String> {
+fn health_check(check: &Message<'_>) -> Result<Value, MesosError> {
     // Before Mesos 1.1, a check had no type.
     let mut kind = check.name("type")?.to_ascii_lowercase();
     if matches!(kind.as_str(), "" | "unknown") {
@@ -222,7 +225,7 @@ fn health_check(check: &Message<'_>) -> Result<Value, String> {
             words.extend(arguments);
             json!({ "command": words })
         }
-        _ => return Err(check.error("type", "must be COMMAND, HTTP or TCP")),
+        _ => return Err(check.error("type", MesosFieldFault::Expected("COMMAND, HTTP or TCP"))),
     };
     // Both count from the start. orch checks at once, and ignores failures for that long.
     let start = check.seconds("delay_seconds", 15)?.max(check.seconds("grace_period_seconds", 10)?);

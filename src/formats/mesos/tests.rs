@@ -44,7 +44,7 @@ fn merged(mut base: Value, more: Value) -> Value {
 fn parse(kind: &str, arguments: Value) -> Result<Call, String> {
     let mut call = json!({ "type": kind, "framework_id": { "value": "f1" } });
     call[kind.to_lowercase()] = arguments;
-    call::parse(format!("{call:#}").as_bytes())
+    call::parse(format!("{call:#}").as_bytes()).map_err(|error| error.to_string())
 }
 
 fn launch(tasks: Vec<Value>) -> Value {
@@ -66,7 +66,7 @@ fn spec_on(node: &Node, more: Value) -> Result<JobSpec, String> {
     let call = parse("ACCEPT", launch(vec![merged(task, more)])).unwrap();
     let CallKind::Accept { tasks, .. } = call.kind else { panic!() };
     assert_eq!((tasks[0].id.as_str(), tasks[0].agent.as_str()), ("t1", "n1"));
-    translate(&tasks[0], &framework(), node)
+    translate(&tasks[0], &framework(), node).map_err(|error| error.to_string())
 }
 
 fn task(more: Value) -> TaskSpec {

@@ -37,7 +37,7 @@ fn feed_json(data: &[u8]) {
     node.version = "0.3.0".into();
     node.attributes.insert(NodeSpec::OPTIONS.into(), "true".into());
     for task in tasks {
-        match translate(&task, &framework, &node) {
+        match translate(&task, &framework, &node).map_err(|error| error.to_string()) {
             Ok(spec) => {
                 assert_eq!((spec.kind, spec.tasks.len()), (JobKind::once(None), 1));
                 assert!(spec.ports().all(|port| port.host.is_some()));

@@ -170,7 +170,8 @@ impl Scheduler {
         }
         let node =
             state.node(name).ok_or_else(|| Unavailable(format!("node {name} was removed")))?;
-        let spec = task::translate(task, &own.framework, node).map_err(Invalid)?;
+        let spec = task::translate(task, &own.framework, node)
+            .map_err(|error| Invalid(error.to_string()))?;
         // The leader knows the format, for which admission would otherwise read once for each task.
         let spec = format::to_stored(spec, state.format());
         let spec = admission::admit_one(&self.context, caller, state, spec, MissingSecret::Refuse)

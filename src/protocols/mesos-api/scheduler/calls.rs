@@ -108,7 +108,7 @@ impl Scheduler {
         } else {
             self.context.work.parse(bytes, parse).await?
         };
-        let call = call.map_err(Problem::bad_request)?;
+        let call = call.map_err(|error| Problem::bad_request(error.to_string()))?;
         if let CallKind::Subscribe { info, roles, secret } = call.kind {
             // A server without tokens tracks no connections, and ignores the secret.
             let connection = parts.extensions.get::<Arc<TrackedConnection>>().cloned();
