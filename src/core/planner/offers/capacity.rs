@@ -1,5 +1,6 @@
 //! Arithmetic on the resources and ports of one node.
 
+use super::error::OfferError;
 use crate::model::framework::{Offer, PortRanges};
 use crate::model::job::JobSpec;
 use crate::model::node::Node;
@@ -48,18 +49,13 @@ impl Capacity {
     ///
     /// # Errors
     /// What the task needs beyond them.
-    pub fn take(&mut self, task: &JobSpec) -> Result<(), String> {
+    pub fn take(&mut self, task: &JobSpec) -> Result<(), OfferError> {
         if let Some(kind) = self.resources.lacks(task.reserved()) {
-            return Err(format!(
-                "resources: the task uses more {kind} than its offers have left; use a larger offer"
-            ));
+            return Err(OfferError::TooSmall { kind });
         }
         let ports = || task.ports().filter_map(|port| port.host);
         if let Some(port) = ports().find(|port| !self.ports.contains(*port)) {
-            return Err(format!(
-                "resources: port {port} is not offered, or another task has it; use one of the \
-                 offer's ports"
-            ));
+            return Err(OfferError::PortNotOffered { port });
         }
         self.resources = self.resources.minus(task.reserved());
         ports().for_each(|port| self.ports.remove((port, port)));

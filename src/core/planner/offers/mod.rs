@@ -4,8 +4,10 @@
 //! whose capacity went elsewhere is rescinded. They only keep two frameworks from getting the same.
 
 mod capacity;
+mod error;
 mod pool;
 mod subscriber;
 
 pub use self::capacity::Capacity;
+pub use self::error::OfferError;
 pub use self::pool::{OfferChanges, OfferPool};

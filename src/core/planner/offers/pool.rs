@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::capacity::{Capacity, SMALLEST_OFFER};
+use super::error::OfferError;
 use super::subscriber::{HeldOffer, Subscriber};
 use crate::model::capability::Capability;
 use crate::model::framework::{Framework, Offer, OfferId};
@@ -126,20 +127,22 @@ impl OfferPool {
     ///
     /// # Errors
     /// Why they are not valid; nothing has changed then.
-    pub fn accept(&mut self, epoch: u64, ids: &[OfferId]) -> Result<(NodeName, Capacity), String> {
+    pub fn accept(
+        &mut self,
+        epoch: u64,
+        ids: &[OfferId],
+    ) -> Result<(NodeName, Capacity), OfferError> {
         let mut node = None;
         let mut capacity = Capacity::default();
         for id in ids.iter().collect::<BTreeSet<_>>() {
             let held = self.held(*id).filter(|held| id.epoch == epoch && !held.is_accepted);
-            let held = held.ok_or_else(|| {
-                format!("offer {id} is no longer valid: it was used or rescinded; use a newer one")
-            })?;
+            let held = held.ok_or(OfferError::NoLongerValid { id: *id })?;
             if *node.get_or_insert(&held.offer.node) != &held.offer.node {
-                return Err("offer_ids: they are of several agents; send an ACCEPT for each".into());
+                return Err(OfferError::SeveralNodes);
             }
             capacity.add(&held.offer);
         }
-        let node = node.cloned().ok_or("offer_ids: missing; name an offer")?;
+        let node = node.cloned().ok_or(OfferError::NoOffer)?;
         self.set_accepted(ids, true);
         if let Some(own) = self.subscribers.get_mut(&epoch) {
             (own.last_until, own.idle_until) = Default::default();

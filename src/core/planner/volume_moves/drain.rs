@@ -120,10 +120,11 @@ fn choose_node(
             bandwidth: None,
             is_for_drain: true,
         };
-        let checked = check_suitable(state, &order, members).and_then(|()| {
+        let suitable = check_suitable(state, &order, members).map_err(|error| error.to_string());
+        let checked = suitable.and_then(|()| {
             state.check_move(&order, None)?;
             trials += 1;
-            check_fit(state, &order, members)
+            check_fit(state, &order, members).map_err(|error| error.to_string())
         });
         match checked {
             Ok(()) => return Ok(order),

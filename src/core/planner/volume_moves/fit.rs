@@ -1,15 +1,27 @@
 //! Whether the replicas of a move could start on its new node.
 
 use crate::model::job::JobSpec;
-use crate::model::name::JobId;
+use crate::model::name::{JobId, NodeName};
 use crate::model::volume_move::{MoveMembers, MoveOrder};
 use crate::scheduler::{Fleet, NodeRefusal, PlacementRequest, PreparedNodes, refusal_when_empty};
 use crate::state::State;
 use crate::state::volumes::job_in_words;
 
-fn refused(order: &MoveOrder, job: &JobId, why: &NodeRefusal) -> String {
+/// Why the replicas of a move could not start on its new node.
+#[derive(Debug, thiserror::Error)]
+pub enum MoveFitError {
+    #[error("node {to} is not eligible for new work; see: orch node status {to}")]
+    NotEligible { to: NodeName },
+    /// `job` is its name as the project of the move may see it.
+    #[error("{job} can't run on {to} ({why}); change that, or choose another node")]
+    Refused { job: String, to: NodeName, why: Box<NodeRefusal> },
+    #[error("another job has taken port {port} on {to}; choose another node")]
+    PortTaken { port: u16, to: NodeName },
+}
+
+fn refused(order: &MoveOrder, job: &JobId, why: &NodeRefusal) -> MoveFitError {
     let job = job_in_words(job, &order.project);
-    format!("{job} can't run on {} ({why}); change that, or choose another node", order.to)
+    MoveFitError::Refused { job, to: order.to.clone(), why: Box::new(why.clone()) }
 }
 
 /// Checks the new node as if it were empty, also for jobs that don't run now.
@@ -17,11 +29,11 @@ pub(super) fn check_suitable(
     state: &State,
     order: &MoveOrder,
     members: &MoveMembers,
-) -> Result<(), String> {
+) -> Result<(), MoveFitError> {
     let to = &order.to;
     let Some(node) = state.node(to).filter(|node| node.eligible && node.blocking_fault().is_none())
     else {
-        return Err(format!("node {to} is not eligible for new work; see: orch node status {to}"));
+        return Err(MoveFitError::NotEligible { to: to.clone() });
     };
     members.jobs().into_iter().try_for_each(|id| {
         let mut parts = state.job(id).into_iter().flat_map(|job| job.spec().parts());
@@ -35,7 +47,7 @@ pub fn check_still_free(
     state: &State,
     order: &MoveOrder,
     members: &MoveMembers,
-) -> Result<(), String> {
+) -> Result<(), MoveFitError> {
     check_suitable(state, order, members)?;
     let to = &order.to;
     let used = state.node_use(&order.to);
@@ -44,7 +56,7 @@ pub fn check_still_free(
     for (id, _, spec) in state.moved_services(members) {
         let mut ports = spec.ports().filter_map(|port| port.host.zip(Some(port.protocol)));
         if let Some((port, _)) = ports.find(|port| used.ports.contains(port)) {
-            return Err(format!("another job has taken port {port} on {to}; choose another node"));
+            return Err(MoveFitError::PortTaken { port, to: to.clone() });
         }
         if let Some(resource) = free.lacks(spec.reserved()) {
             return Err(refused(order, id, &NodeRefusal::NoCapacity { resource }));
@@ -55,7 +67,11 @@ pub fn check_still_free(
 }
 
 /// Also places the replicas of services there, on trial. They must not have been stopped yet.
-pub fn check_fit(state: &State, order: &MoveOrder, members: &MoveMembers) -> Result<(), String> {
+pub fn check_fit(
+    state: &State,
+    order: &MoveOrder,
+    members: &MoveMembers,
+) -> Result<(), MoveFitError> {
     check_suitable(state, order, members)?;
     let jobs = members.jobs();
     let alone = |spec: &JobSpec| {

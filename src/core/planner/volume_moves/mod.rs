@@ -6,5 +6,5 @@ mod fit;
 mod steps;
 
 pub use self::drain::{DrainedVolume, drained_volumes};
-pub use self::fit::{check_fit, check_still_free};
+pub use self::fit::{MoveFitError, check_fit, check_still_free};
 pub use self::steps::{copying_moves, expired_copies, is_caught_up, plan_moves};

@@ -138,7 +138,7 @@ pub(crate) async fn move_volume(
     let trial = (state.clone(), order.clone(), members.clone());
     blocking(&context, move || check_fit(&trial.0, &trial.1, &trial.2))
         .await?
-        .map_err(Problem::conflict)?;
+        .map_err(|error| Problem::conflict(error.to_string()))?;
     let _slot = context.stream_slot(&caller)?;
     let found = inspect_move(&context, state, (&order, &members, None), request.dry_run).await;
     let found = found.map_err(|error| Problem::conflict(error.to_string()))?;

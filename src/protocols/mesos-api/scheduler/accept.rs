@@ -17,7 +17,7 @@ use crate::listener::audit_denial;
 use crate::model::framework::OfferId;
 use crate::model::name::NodeName;
 use crate::model::time::Millis;
-use crate::planner::offers::Capacity;
+use crate::planner::offers::{Capacity, OfferError};
 use crate::planner::scheduler::refusal_when_empty;
 use crate::state::frameworks::{FrameworkChange, LaunchRefusal, TaskLaunch};
 use crate::state::{Reply, State, format};
@@ -44,8 +44,7 @@ impl Scheduler {
         mut refuse: Millis,
     ) -> Result<(), Problem> {
         let launching = own.launches.read().await;
-        let parse =
-            |id: &String| id.parse().map_err(|_| format!("offer {id} is unknown; use a newer one"));
+        let parse = |id: &String| id.parse().map_err(|_| OfferError::Unknown { id: id.clone() });
         let ids: Result<Vec<OfferId>, _> = offers.iter().map(parse).collect();
         let accepted =
             ids.and_then(|ids| Ok((self.lock().pool.accept(own.framework.epoch, &ids)?, ids)));
@@ -54,7 +53,7 @@ impl Scheduler {
             Err(why) => {
                 drop(launching);
                 self.decline(own, offers, Millis(0));
-                return self.drop_tasks(own, &tasks, &why).await;
+                return self.drop_tasks(own, &tasks, &why.to_string()).await;
             }
         };
         let mut guard = LaunchGuard(Some(own));
@@ -185,7 +184,7 @@ impl Scheduler {
                 }
             })?;
         let mut rest = left.clone();
-        rest.take(&spec).map_err(Invalid)?;
+        rest.take(&spec).map_err(|error| Invalid(error.to_string()))?;
         if let Some(refusal) = refusal_when_empty(state, &spec, node) {
             return Err(Invalid(format!("node {name} can't run the task: {refusal}")));
         }

@@ -95,13 +95,15 @@ impl MoveAttempt<'_> {
             }
         }
         self.require_target()?;
-        check_fit(&self.leader.state(), order, members).map_err(MoveError::Failed)?;
+        check_fit(&self.leader.state(), order, members)
+            .map_err(|error| MoveError::Failed(error.to_string()))?;
         self.step(MoveStep::Stop).await?;
         self.wait_for(|state, one| state.move_holders(one).next().is_none()).await?;
         self.step(MoveStep::Verify).await?;
         futures::future::try_join(self.run_passes(&mut sessions, true), self.check_anonymous())
             .await?;
-        check_still_free(&self.leader.state(), order, members).map_err(MoveError::Failed)?;
+        check_still_free(&self.leader.state(), order, members)
+            .map_err(|error| MoveError::Failed(error.to_string()))?;
         self.step(MoveStep::Switch(self.progress())).await
     }
 

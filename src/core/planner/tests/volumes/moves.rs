@@ -224,7 +224,8 @@ fn both_nodes_keep_capacity_for_stopped_replicas() {
     site.run(plain("other", &format!("{large}, placement: {{ require: ['node.name == n2'] }}")));
     let state = &site.cluster.state;
     let members = state.check_move(&order("n0", "n2"), None).unwrap();
-    assert!(check_fit(state, &order("n0", "n2"), &members).unwrap_err().contains("memory"));
+    let error = check_fit(state, &order("n0", "n2"), &members).unwrap_err();
+    assert!(error.to_string().contains("memory"));
 
     site.begin("n0", "n1");
     site.pause();
@@ -307,7 +308,8 @@ fn a_port_that_is_taken_during_the_pause_prevents_the_switch() {
     site.pause();
     site.run(plain("other", &format!("{port}, placement: {{ require: ['node.name == n1'] }}")));
     let VolumeMove { order, members, .. } = site.last_move();
-    assert!(check_still_free(&site.cluster.state, &order, &members).unwrap_err().contains("5432"));
+    let error = check_still_free(&site.cluster.state, &order, &members).unwrap_err();
+    assert!(error.to_string().contains("5432"));
 }
 
 #[test]
