@@ -4,6 +4,7 @@
 //! has the subject. In another project, a granted topic must have the subject.
 
 use crate::client::Client;
+use crate::error::NatsOperationError;
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::name::ProjectName;
 use crate::model::topic::{TopicId, TopicRight};
@@ -71,38 +72,39 @@ fn check(client: &Client, written: &str, right: TopicRight) -> Result<(), String
     Err(login.refuse(&format!("{can} {written}"), why))
 }
 
-pub(crate) fn check_publish(client: &Client, written: &str) -> Result<(), String> {
+pub(crate) fn check_publish(client: &Client, written: &str) -> Result<(), NatsOperationError> {
     check(client, written, TopicRight::Publish)
-        .map_err(|why| format!("Permissions Violation for Publish to \"{written}\": {why}"))
+        .map_err(|why| NatsOperationError::PublishDenied { subject: written.to_owned(), why })
 }
 
 /// A reply subject is in the requester's own project.
-pub(crate) fn check_reply(written: &str, reply: &str) -> Result<(), String> {
+pub(crate) fn check_reply(written: &str, reply: &str) -> Result<(), NatsOperationError> {
     if subject::is_literal(reply) && !reply.starts_with(['@', '$']) {
         return Ok(());
     }
-    Err(format!(
-        "Permissions Violation for Publish to \"{written}\": reply subject not valid; use one \
-         without wildcards that begins with neither @ nor $"
-    ))
+    Err(NatsOperationError::InvalidReply { subject: written.to_owned() })
 }
 
 pub(crate) fn check_subscribe(
     client: &Client,
     written: &str,
     queue: Option<&str>,
-) -> Result<(), String> {
+) -> Result<(), NatsOperationError> {
     // Every client needs an inbox. Its second token is random, and no wildcard here.
     if subject::literal_prefix(written).starts_with(INBOX) {
         return Ok(());
     }
-    let checked = if written.starts_with("$SYS.") || written.starts_with("$JS.") {
-        Err("system events and advisories are not supported".to_owned())
-    } else {
-        check(client, written, TopicRight::Subscribe)
-    };
-    checked.map_err(|why| {
-        let queue = queue.map(|queue| format!(" using queue \"{queue}\"")).unwrap_or_default();
-        format!("Permissions Violation for Subscription to \"{written}\"{queue}: {why}")
+    if written.starts_with("$SYS.") || written.starts_with("$JS.") {
+        return Err(NatsOperationError::SystemSubject {
+            subject: written.to_owned(),
+            queue: queue.map(str::to_owned),
+        });
+    }
+    check(client, written, TopicRight::Subscribe).map_err(|why| {
+        NatsOperationError::SubscribeDenied {
+            subject: written.to_owned(),
+            queue: queue.map(str::to_owned),
+            why,
+        }
     })
 }

@@ -13,6 +13,7 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::client::Client;
 use crate::control::Context;
 use crate::endpoint::NatsEndpoint;
+use crate::error::NatsOperationError;
 use crate::handshake::{self, Handshake};
 use crate::jetstream::{JetStream, Pushes};
 use crate::limits::HANDSHAKE_TIMEOUT_MS;
@@ -148,21 +149,26 @@ impl ClientSession {
         }
     }
 
-    fn answer(&self, result: Result<(), String>) {
+    fn answer(&self, result: Result<(), NatsOperationError>) {
         match result {
             Ok(()) if self.options.verbose => self.client.output.line("+OK\r\n"),
             Ok(()) => {}
-            Err(error) => self.client.output.line(error_line(&error)),
+            Err(error) => self.client.output.line(error_line(&error.to_string())),
         }
     }
 
-    fn subscribe(&self, sid: String, written: &str, queue: Option<&str>) -> Result<(), String> {
+    fn subscribe(
+        &self,
+        sid: String,
+        written: &str,
+        queue: Option<&str>,
+    ) -> Result<(), NatsOperationError> {
         if !subject::is_pattern(written) {
-            return Err("Invalid Subject".to_owned());
+            return Err(NatsOperationError::InvalidSubject);
         }
         access::check_subscribe(&self.client, written, queue)?;
         if !self.client.endpoint.router().subscribe(&self.client.output, sid, written, queue) {
-            return Err("Maximum Subscriptions Exceeded".to_owned());
+            return Err(NatsOperationError::TooManySubscriptions);
         }
         self.pushes.start(&self.client, written);
         Ok(())
@@ -173,11 +179,11 @@ impl ClientSession {
         message: Message,
         jetstream: &mut JetStream,
         congested_bytes: &mut usize,
-    ) -> Result<(), String> {
+    ) -> Result<(), NatsOperationError> {
         let client = &self.client;
         let is_api = message.subject.starts_with("$JS.");
         if !is_api && !subject::is_literal(&message.subject) {
-            return Err("Invalid Publish Subject".to_owned());
+            return Err(NatsOperationError::InvalidPublishSubject);
         }
         if let Some(reply) = &message.reply {
             access::check_reply(&message.subject, reply)?;
@@ -228,7 +234,7 @@ impl ClientSession {
         for (sid, written, queue) in subscriptions {
             if let Err(error) = access::check_subscribe(&self.client, &written, queue.as_deref()) {
                 endpoint.router().unsubscribe(output.id, &sid, 0);
-                output.line(error_line(&error));
+                output.line(error_line(&error.to_string()));
             }
         }
     }

@@ -12,6 +12,7 @@ use crate::auth::sniff::sniff;
 use crate::client::Client;
 use crate::control::{Context, Login};
 use crate::endpoint::NatsEndpoint;
+use crate::error::NatsConnectError;
 use crate::limits::{NATS_LINE_BYTES_MAX, NATS_PAYLOAD_BYTES_MAX};
 use crate::model::name::ProjectName;
 use crate::net::Connection;
@@ -77,29 +78,23 @@ pub(crate) async fn accept(
                     return Err(io::ErrorKind::UnexpectedEof.into());
                 }
             }
-            _ if !is_tls && requires_tls(&context) => {
-                break "Secure Connection - TLS Required".to_owned();
-            }
+            _ if !is_tls && requires_tls(&context) => break NatsConnectError::TlsRequired,
             Ok(Some(Operation::Connect(mut options))) => {
                 match log_in(endpoint, context, from, is_tls, &mut options).await {
                     Ok(client) => return Ok(Handshake { stream, parser, options, client }),
                     Err(error) => break error,
                 }
             }
-            Ok(_) => break violation("CONNECT missing; send it first"),
-            Err(error) => break error.to_owned(),
+            Ok(_) => break NatsConnectError::ConnectMissing,
+            Err(error) => break NatsConnectError::Protocol(error),
         }
     };
-    stream.write_all(error_line(&error).as_bytes()).await?;
+    stream.write_all(error_line(&error.to_string()).as_bytes()).await?;
     stream.shutdown().await?;
     // Closing with unread input resets the connection, and the client may lose the error.
     let mut rest = stream.take(NATS_LINE_BYTES_MAX as u64);
     let _ = rest.read_to_end(&mut Vec::new()).await;
     Err(io::Error::other(error))
-}
-
-fn violation(why: &str) -> String {
-    format!("Authorization Violation: {why}")
 }
 
 async fn log_in(
@@ -108,16 +103,14 @@ async fn log_in(
     from: SocketAddr,
     is_tls: bool,
     options: &mut ConnectOptions,
-) -> Result<Client, String> {
+) -> Result<Client, NatsConnectError> {
     let take = |field: &mut Option<String>| field.take().filter(|text| !text.is_empty());
     if take(&mut options.nkey).is_some() || take(&mut options.jwt).is_some() {
-        return Err(violation("NKeys and credentials files are not supported; use an API token"));
+        return Err(NatsConnectError::UnsupportedCredentials);
     }
     let token = take(&mut options.auth_token);
     let project: Option<ProjectName> = match take(&mut options.user) {
-        Some(user) => Some(user.parse().map_err(|_| {
-            violation("user not valid; use a project's name, and the token as password")
-        })?),
+        Some(user) => Some(user.parse().map_err(|_| NatsConnectError::InvalidUser)?),
         None if is_tls => None,
         // Clients send the `shop` of `nats://shop@host` as a token.
         None => token.as_ref().and_then(|text| text.parse().ok()),
@@ -125,8 +118,8 @@ async fn log_in(
     let secret = take(&mut options.pass).or(token);
     let (login, project) = Login::open(&context, (from, is_tls), secret, project, PERMISSIONS)
         .await
-        .map_err(|why| violation(&why))?;
+        .map_err(NatsConnectError::Login)?;
     let output = endpoint.router().connect(&project, options.headers);
-    let output = output.ok_or("Maximum Account Active Connections Exceeded")?;
+    let output = output.ok_or(NatsConnectError::TooManyConnections)?;
     Ok(Client { context, project, login, endpoint: endpoint.clone(), output })
 }

@@ -17,6 +17,7 @@ mod access;
 mod client;
 mod connection;
 mod endpoint;
+mod error;
 mod handshake;
 mod jetstream;
 mod link;
