@@ -11,6 +11,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use super::error::ServerLinkError;
 use super::services::Services;
 use crate::clock::SharedClock;
 use crate::limits::{RPC_MESSAGE_BYTES_MAX, SERVICES_BYTES};
@@ -66,7 +67,10 @@ pub fn follow(
                     ended = follow_server(&source, &services, server, &mut save_at) => ended,
                     () = stop.cancelled() => break,
                 };
-                let why = ended.err().unwrap_or_else(|| "the server ended the stream".to_owned());
+                let why = match ended {
+                    Ok(()) => "the server ended the stream".to_owned(),
+                    Err(error) => error.to_string(),
+                };
                 tracing::debug!(server, why, "services are not followed");
                 // There may be no server when this process starts again.
                 if save_at.take().is_some() {
@@ -89,17 +93,17 @@ async fn follow_server(
     services: &Services,
     server: &str,
     save_at: &mut Option<Instant>,
-) -> Result<(), String> {
+) -> Result<(), ServerLinkError> {
     let members = MemberClient::new(&source.net, CONNECT_TIMEOUT)
         .keep_alive(KeepAlive::every(KEEP_ALIVE_INTERVAL));
-    let channel = members.connect(server).await.map_err(|error| error.to_string())?;
+    let channel = members.connect(server).await?;
     let mut client = EndpointsClient::new(channel)
         .max_decoding_message_size(RPC_MESSAGE_BYTES_MAX.max(4 * SERVICES_BYTES));
     let request = {
         let known = services.read();
         FollowRequest { position: known.position, cluster_id: known.cluster_id }
     };
-    let stream = client.follow(request).await.map_err(|status| status.message().to_owned())?;
+    let stream = client.follow(request).await?;
     let mut stream = stream.into_inner();
     services.discard_partial();
     let mut look_up_at = Instant::now();
@@ -119,7 +123,7 @@ async fn follow_server(
                     }
                 }
                 Ok(None) => return Ok(()),
-                Err(status) => return Err(status.message().to_owned()),
+                Err(status) => return Err(ServerLinkError::Call(status)),
             },
             () = tokio::time::sleep_until(due), if save_at.is_some() => {
                 *save_at = None;

@@ -12,10 +12,12 @@ use orch_rpc as rpc;
 pub mod limits;
 pub mod access_log;
 pub mod dns;
+mod error;
 mod follow;
 pub mod proxy;
 mod services;
 mod udp;
 
+pub use self::error::ServerLinkError;
 pub use self::follow::{ServiceSource, follow};
 pub use self::services::{CatalogPort, ReadyReplica, Service, Services};

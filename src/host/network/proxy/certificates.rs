@@ -24,6 +24,8 @@ use tokio_rustls::server::TlsStream;
 use super::Shared;
 use super::cert_cache::CertCache;
 use super::table::{RoutingTable, normalize_host};
+use crate::auth::authority::AuthorityError;
+use crate::error::ServerLinkError;
 use crate::model::expose::HostPattern;
 use crate::model::htpasswd::PasswordFile;
 use crate::net::Connection;
@@ -42,18 +44,40 @@ const WILDCARD_NAMES_MAX: usize = 100;
 /// A certificate that is ready for use.
 type LoadedCert = Arc<CertifiedKey>;
 
+/// Why the key of a certificate can't be used.
+#[derive(Debug, thiserror::Error)]
+enum CertKeyError {
+    #[error("{0}")]
+    Malformed(&'static str),
+    #[error(transparent)]
+    Unsupported(rustls::Error),
+}
+
 /// Reads a certificate with its key.
-fn load_cert(of: &HostCertificate) -> Result<LoadedCert, String> {
-    let key = PrivateKeyDer::try_from(&*of.key).map_err(str::to_owned)?;
-    let key = ring::sign::any_supported_type(&key).map_err(|error| error.to_string())?;
+fn load_cert(of: &HostCertificate) -> Result<LoadedCert, CertKeyError> {
+    let key = PrivateKeyDer::try_from(&*of.key).map_err(CertKeyError::Malformed)?;
+    let key = ring::sign::any_supported_type(&key).map_err(CertKeyError::Unsupported)?;
     let chain = of.chain.iter().map(|der| der.to_vec().into()).collect();
     Ok(Arc::new(CertifiedKey::new(chain, key)))
+}
+
+/// Why an [`Issuer`] has issued no certificate.
+#[derive(Debug, thiserror::Error)]
+pub enum CertIssueError {
+    #[error(transparent)]
+    Authority(#[from] AuthorityError),
+    #[error("no server is known")]
+    NoServer,
+    #[error("{server} does not answer")]
+    Timeout { server: String },
+    #[error(transparent)]
+    Link(ServerLinkError),
 }
 
 /// Issues certificates for host names for which the cluster has none.
 pub trait Issuer: fmt::Debug + Send + Sync {
     /// Issues a certificate for a host name.
-    fn issue(&self, host: String) -> BoxFuture<'static, Result<HostCertificate, String>>;
+    fn issue(&self, host: String) -> BoxFuture<'static, Result<HostCertificate, CertIssueError>>;
 }
 
 #[derive(Debug)]

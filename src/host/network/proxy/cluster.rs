@@ -6,16 +6,18 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::SinkExt;
+use futures::channel::mpsc::TrySendError;
 use futures::future::{BoxFuture, join_all};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::transport::Channel;
 
 use super::Proxy;
-use super::certificates::{Certificates, Issuer};
+use super::certificates::{CertIssueError, Certificates, Issuer};
 use crate::access_log::AccessLog;
 use crate::auth::authority::{CertificateAuthority, MemberKey};
 use crate::clock::SharedClock;
+use crate::error::ServerLinkError;
 use crate::limits::RPC_MESSAGE_BYTES_MAX;
 use crate::model::proxy::ProxyStatus;
 use crate::net::{KeepAlive, MemberClient, SharedNet};
@@ -57,10 +59,10 @@ pub struct ProxyRpcClient {
     pub services: Services,
 }
 
-async fn client(net: &SharedNet, server: &str) -> Result<ProxiesClient<Channel>, String> {
+async fn client(net: &SharedNet, server: &str) -> Result<ProxiesClient<Channel>, ServerLinkError> {
     let members =
         MemberClient::new(net, RPC_TIMEOUT).keep_alive(KeepAlive::every(KEEP_ALIVE_INTERVAL));
-    let channel = members.connect(server).await.map_err(|error| error.to_string())?;
+    let channel = members.connect(server).await?;
     Ok(ProxiesClient::new(channel).max_decoding_message_size(RPC_MESSAGE_BYTES_MAX))
 }
 
@@ -88,7 +90,7 @@ impl ProxyRpcClient {
                     link = ConnectionState::Down;
                     tracing::warn!(
                         server,
-                        why,
+                        why = why.to_string(),
                         "the proxy is not connected to this server; it goes on with what it knows, and \
                          keeps trying"
                     );
@@ -106,16 +108,15 @@ impl ProxyRpcClient {
         server: &str,
         certificates: &Certificates,
         link: &mut ConnectionState,
-    ) -> Result<(), String> {
-        let refused = |status: tonic::Status| status.message().to_owned();
+    ) -> Result<(), ServerLinkError> {
         let mut client = client(&self.net, server).await?;
-        let lists = client.certificates(CertificatesRequest {}).await.map_err(refused)?;
+        let lists = client.certificates(CertificatesRequest {}).await?;
         let mut lists = lists.into_inner();
         if std::mem::replace(link, ConnectionState::Up) != ConnectionState::Up {
             tracing::info!(server, "the proxy is connected");
         }
         let mut all = rpc::v1::CertificateList::default();
-        while let Some(list) = lists.message().await.map_err(refused)? {
+        while let Some(list) = lists.message().await? {
             all.certificates.extend(list.certificates);
             all.password_files.extend(list.password_files);
             if list.more {
@@ -140,7 +141,7 @@ impl ProxyRpcClient {
             let sending = self.servers().into_iter().map(|server| async move {
                 let sending = async {
                     let mut client = client(net, &server).await?;
-                    client.report_checks(report.clone()).await.map_err(|status| status.to_string())
+                    client.report_checks(report.clone()).await.map_err(ServerLinkError::Report)
                 };
                 if let Ok(Err(why)) = tokio::time::timeout(CHECK_REPORT_TIMEOUT, sending).await {
                     tracing::debug!(%server, "can't report the counts of checks: {why}");
@@ -184,7 +185,11 @@ impl ProxyRpcClient {
         let sending = servers.iter().map(|server| async move {
             let request = ProxyReport { report: packed.clone().into(), access_log };
             let sending = async {
-                client(&self.net, server).await?.report(request).await.map_err(|s| s.to_string())
+                client(&self.net, server)
+                    .await?
+                    .report(request)
+                    .await
+                    .map_err(ServerLinkError::Report)
             };
             if let Ok(Err(why)) = tokio::time::timeout(RPC_TIMEOUT, sending).await {
                 tracing::debug!(server, "can't report: {why}");
@@ -201,16 +206,15 @@ async fn answer_searches(
     proxy: String,
     log: &AccessLog,
     all_routes: bool,
-) -> Result<(), String> {
-    let refused = |status: tonic::Status| status.message().to_owned();
+) -> Result<(), ServerLinkError> {
     let (mut pages, outgoing) = futures::channel::mpsc::channel::<AccessLogPage>(1);
     let first = AccessLogPage { proxy, ..AccessLogPage::default() };
-    pages.try_send(first).map_err(|error| error.to_string())?;
+    pages.try_send(first).map_err(TrySendError::into_send_error)?;
     let mut client = client(net, server).await?;
-    let mut queries = client.access_log(outgoing).await.map_err(refused)?.into_inner();
-    while let Some(query) = queries.message().await.map_err(refused)? {
+    let mut queries = client.access_log(outgoing).await?.into_inner();
+    while let Some(query) = queries.message().await? {
         let page = AccessLogPage { all_routes, ..log.search(query).await };
-        pages.send(page).await.map_err(|error| error.to_string())?;
+        pages.send(page).await?;
     }
     Ok(())
 }
@@ -221,24 +225,21 @@ fn issued(chain: Vec<Bytes>, key: &MemberKey) -> HostCertificate {
 }
 
 impl Issuer for ProxyRpcClient {
-    fn issue(&self, host: String) -> BoxFuture<'static, Result<HostCertificate, String>> {
+    fn issue(&self, host: String) -> BoxFuture<'static, Result<HostCertificate, CertIssueError>> {
         let this = self.clone();
         Box::pin(async move {
-            let key = MemberKey::generate().map_err(|error| error.to_string())?;
+            let key = MemberKey::generate()?;
             let request = CertifyRequest { host, public_key: key.public().into() };
-            let mut why = "no server is known".to_owned();
+            let mut why = CertIssueError::NoServer;
             for server in this.servers() {
                 let answer = async {
                     let mut client = client(&this.net, &server).await?;
-                    client
-                        .certify(request.clone())
-                        .await
-                        .map_err(|status| status.message().to_owned())
+                    client.certify(request.clone()).await.map_err(ServerLinkError::Call)
                 };
                 match tokio::time::timeout(RPC_TIMEOUT, answer).await {
                     Ok(Ok(reply)) => return Ok(issued(reply.into_inner().chain, &key)),
-                    Ok(Err(error)) => why = error,
-                    Err(_) => why = format!("{server} does not answer"),
+                    Ok(Err(error)) => why = CertIssueError::Link(error),
+                    Err(_) => why = CertIssueError::Timeout { server: server.clone() },
                 }
             }
             Err(why)
@@ -251,18 +252,12 @@ impl Issuer for ProxyRpcClient {
 pub struct UntrustedIssuer(pub SharedClock);
 
 impl Issuer for UntrustedIssuer {
-    fn issue(&self, host: String) -> BoxFuture<'static, Result<HostCertificate, String>> {
+    fn issue(&self, host: String) -> BoxFuture<'static, Result<HostCertificate, CertIssueError>> {
         let now = self.0.now();
         Box::pin(async move {
-            let signed = || {
-                let key = MemberKey::generate()?;
-                let authority = CertificateAuthority::generate(now)?;
-                Ok::<_, crate::auth::authority::AuthorityError>((
-                    authority.sign_for_host(&key.public(), &host, now)?,
-                    key,
-                ))
-            };
-            let (certificate, key) = signed().map_err(|error| error.to_string())?;
+            let key = MemberKey::generate()?;
+            let authority = CertificateAuthority::generate(now)?;
+            let certificate = authority.sign_for_host(&key.public(), &host, now)?;
             Ok(issued(vec![certificate.to_vec().into()], &key))
         })
     }

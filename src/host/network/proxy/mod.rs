@@ -47,7 +47,7 @@ mod workers;
 mod write_batch;
 
 pub use self::callers::CallerMetrics;
-pub use self::certificates::{Certificates, Issuer};
+pub use self::certificates::{CertIssueError, Certificates, Issuer};
 pub use self::cluster::{ProxyRpcClient, UntrustedIssuer};
 pub use self::handle::Proxy;
 use self::handle::Shared;
