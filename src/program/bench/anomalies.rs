@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 
 use self::score::Tally;
 use crate::config::BenchContext;
+use crate::recording_error::{RecordingError, RecordingFault, RecordingLineError};
 use crate::tables::{Outcome, failed, object};
 
 /// Where a directory may have its windows; the last as in NAB's repository.
@@ -44,35 +45,37 @@ pub(crate) fn run(dir: &Path, context: &BenchContext<'_>) -> Outcome {
 }
 
 /// The result of each series, and of all.
-fn score_directory(dir: &Path) -> Result<(Vec<(String, Tally)>, Tally), String> {
+fn score_directory(dir: &Path) -> Result<(Vec<(String, Tally)>, Tally), RecordingError> {
     let read = |path: &Path| {
-        std::fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()))
+        std::fs::read_to_string(path)
+            .map_err(|error| RecordingError::Read { path: path.to_owned(), error })
     };
     let Some(file) = WINDOW_FILES.iter().map(|name| dir.join(name)).find(|path| path.exists())
     else {
-        return Err(format!(
-            "{}: no windows.json; name a directory with that file and the series that it lists",
-            dir.display()
-        ));
+        return Err(RecordingError::NoWindowFile { dir: dir.to_owned() });
     };
-    let invalid = |why: String| format!("{}: {why}", file.display());
     let labels: BTreeMap<String, Vec<[String; 2]>> = serde_json::from_str(&read(&file)?)
-        .map_err(|error| invalid(format!(r#"{error}; use {{"a.csv": [["START", "END"]]}}"#)))?;
+        .map_err(|error| RecordingError::WindowFile { path: file.clone(), error })?;
     let mut series = Vec::new();
     let mut total = Tally::default();
     for (name, windows) in labels {
-        let windows = parse_windows(&windows).map_err(|why| invalid(format!("{name}: {why}")))?;
+        let windows = parse_windows(&windows).map_err(|fault| RecordingError::Windows {
+            path: file.clone(),
+            name: name.clone(),
+            fault,
+        })?;
         let paths = [dir.join(&name), dir.join("data").join(&name)];
         let path = paths.iter().find(|path| path.exists()).ok_or_else(|| {
-            invalid(format!("{name} not found; add the file, or remove it from the list"))
+            RecordingError::MissingSeries { path: file.clone(), name: name.clone() }
         })?;
-        let rows = parse_series(&read(path)?).map_err(|why| format!("{}:{why}", path.display()))?;
+        let rows = parse_series(&read(path)?)
+            .map_err(|error| RecordingError::Line { path: path.clone(), error })?;
         let tally = score_series(&rows, &windows);
         total.include(tally);
         series.push((name, tally));
     }
     if total.windows == 0 {
-        return Err(invalid("no window to score; add one after the first 15 % of a series".into()));
+        return Err(RecordingError::NoWindow { path: file });
     }
     Ok((series, total))
 }
@@ -95,24 +98,24 @@ fn score_series(rows: &[(Timestamp, f64)], windows: &[[Timestamp; 2]]) -> Tally 
 }
 
 /// A date and time, in UTC unless it has an offset, or seconds since 1970.
-fn parse_time(text: &str) -> Result<Timestamp, String> {
+fn parse_time(text: &str) -> Result<Timestamp, RecordingFault> {
     let time = match text.parse::<i64>() {
         Ok(seconds) => Timestamp::from_second(seconds),
         Err(_) => text.parse::<Timestamp>().or_else(|_| {
             jiff::tz::Offset::UTC.to_timestamp(text.parse::<jiff::civil::DateTime>()?)
         }),
     };
-    time.map_err(|_| format!("{text:?} is not a valid time; use for example 2014-02-26 13:45:00"))
+    time.map_err(|_| RecordingFault::InvalidTime { text: text.to_owned() })
 }
 
-fn parse_windows(texts: &[[String; 2]]) -> Result<Vec<[Timestamp; 2]>, String> {
+fn parse_windows(texts: &[[String; 2]]) -> Result<Vec<[Timestamp; 2]>, RecordingFault> {
     let mut windows = Vec::new();
     for [start, end] in texts {
         windows.push([parse_time(start)?, parse_time(end)?]);
     }
     windows.sort_unstable();
     if !windows.as_flattened().is_sorted() {
-        return Err("a window ends before its start, or overlaps another; correct its times".into());
+        return Err(RecordingFault::WindowOrder);
     }
     Ok(windows)
 }
@@ -121,26 +124,26 @@ fn parse_windows(texts: &[[String; 2]]) -> Result<Vec<[Timestamp; 2]>, String> {
 ///
 /// # Errors
 /// The number of an invalid line, and why.
-pub fn parse_series(text: &str) -> Result<Vec<(Timestamp, f64)>, String> {
+pub fn parse_series(text: &str) -> Result<Vec<(Timestamp, f64)>, RecordingLineError> {
     let mut rows = Vec::new();
     for (index, line) in text.trim_start_matches('\u{feff}').lines().enumerate() {
-        let invalid = |why: String| format!("{}: {why}", index + 1);
+        let invalid = |fault| RecordingLineError { line: index + 1, fault };
         let mut fields = line.split(',').map(|field| field.trim().trim_matches('"'));
         let time = fields.next().unwrap_or_default();
         if line.trim().is_empty() || (index == 0 && time.starts_with(char::is_alphabetic)) {
             continue;
         }
         let value = match fields.next() {
-            None => return Err(invalid("no value; use the columns timestamp,value".into())),
+            None => return Err(invalid(RecordingFault::NoValue)),
             Some("") => f64::NAN,
-            Some(value) => value.parse().map_err(|_| {
-                invalid(format!("{value:?} is not a valid number; leave a missing value empty"))
-            })?,
+            Some(value) => value
+                .parse()
+                .map_err(|_| invalid(RecordingFault::InvalidValue { text: value.to_owned() }))?,
         };
         rows.push((parse_time(time).map_err(invalid)?, value));
     }
     if rows.is_empty() {
-        return Err("1: no rows; add rows of timestamp,value".into());
+        return Err(RecordingLineError { line: 1, fault: RecordingFault::NoRows });
     }
     Ok(rows)
 }
@@ -173,7 +176,8 @@ mod tests {
             std::fs::create_dir_all(path.parent().unwrap()).unwrap();
             std::fs::write(path, text).unwrap();
         }
-        score_directory(dir.path()).map(|(_, total)| total.score().unwrap())
+        let (_, total) = score_directory(dir.path()).map_err(|error| error.to_string())?;
+        Ok(total.score().unwrap())
     }
 
     #[test]

@@ -7,6 +7,7 @@ use orch_series::analysis::forecast::backtest;
 use serde::Serialize;
 
 use crate::config::BenchContext;
+use crate::recording_error::{RecordingError, RecordingFault, RecordingLineError};
 use crate::tables::{Outcome, failed, list};
 
 const STEP_MS: i64 = 300_000;
@@ -29,38 +30,48 @@ struct ForecastRow {
 ///
 /// # Errors
 /// The number of the line that is not valid, and why.
-pub fn parse_columns(text: &str) -> Result<Vec<(&str, Vec<f64>)>, String> {
+pub fn parse_columns(text: &str) -> Result<Vec<(&str, Vec<f64>)>, RecordingLineError> {
     let mut lines = text.trim_end().lines();
     let names = lines.next().unwrap_or_default().split(',');
     let mut columns: Vec<(&str, Vec<f64>)> = names.map(|name| (name.trim(), Vec::new())).collect();
     for (number, line) in (2_usize..).zip(lines) {
+        let invalid = |fault| RecordingLineError { line: number, fault };
         if line.split(',').count() != columns.len() {
-            return Err(format!("{number}: expected {} cells, as in the header", columns.len()));
+            return Err(invalid(RecordingFault::CellCount { expected: columns.len() }));
         }
         for ((name, values), cell) in columns.iter_mut().zip(line.split(',').map(str::trim)) {
             let value =
                 if cell.is_empty() || *name == "timestamp" { Ok(f64::NAN) } else { cell.parse() };
-            values.push(value.map_err(|_| format!("{number}: {cell:?} is not a valid number"))?);
+            values.push(
+                value
+                    .map_err(|_| invalid(RecordingFault::InvalidCell { text: cell.to_owned() }))?,
+            );
         }
     }
     columns.retain(|(name, _)| *name != "timestamp");
     Ok(columns)
 }
 
-fn measure(dir: &Path) -> Result<Vec<ForecastRow>, String> {
-    let entries = fs::read_dir(dir).map_err(|error| format!("{}: {error}", dir.display()))?;
+fn measure(dir: &Path) -> Result<Vec<ForecastRow>, RecordingError> {
+    let entries =
+        fs::read_dir(dir).map_err(|error| RecordingError::Read { path: dir.to_owned(), error })?;
     let mut paths: Vec<_> = entries.flatten().map(|entry| entry.path()).collect();
     paths.retain(|path| path.extension().is_some_and(|ending| ending == "csv"));
     paths.sort();
     let mut rows = Vec::new();
     for path in paths {
-        let file = path.display();
         let stem = path.file_stem().unwrap_or_default().to_string_lossy();
-        let text = fs::read_to_string(&path).map_err(|error| format!("{file}: {error}"))?;
-        for (name, values) in parse_columns(&text).map_err(|error| format!("{file}:{error}"))? {
+        let text = fs::read_to_string(&path)
+            .map_err(|error| RecordingError::Read { path: path.clone(), error })?;
+        let columns = parse_columns(&text)
+            .map_err(|error| RecordingError::Line { path: path.clone(), error })?;
+        for (name, values) in columns {
             let all = backtest(&values, STEP_MS, STRIDE, &HORIZONS.map(|(_, steps)| steps));
             if all.iter().all(|errors| errors.origins == 0) {
-                return Err(format!("{file}: column {name} is too short; use more than 14 days"));
+                return Err(RecordingError::ShortColumn {
+                    path: path.clone(),
+                    name: name.to_owned(),
+                });
             }
             let tested = HORIZONS.into_iter().zip(all).filter(|(_, errors)| errors.origins > 0);
             rows.extend(tested.map(|((horizon, _), errors)| ForecastRow {
@@ -74,7 +85,7 @@ fn measure(dir: &Path) -> Result<Vec<ForecastRow>, String> {
         }
     }
     if rows.is_empty() {
-        return Err(format!("{}: no series; name a directory with *.csv files", dir.display()));
+        return Err(RecordingError::NoSeries { dir: dir.to_owned() });
     }
     Ok(rows)
 }
@@ -98,7 +109,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let of = |rows: &str| {
             fs::write(dir.path().join("a.csv"), format!("timestamp,cpu\n{rows}")).unwrap();
-            measure(dir.path())
+            measure(dir.path()).map_err(|error| error.to_string())
         };
         assert!(of("0,x").unwrap_err().contains("a.csv:2: \"x\""));
         assert!(of("0,1").unwrap_err().contains("too short"));

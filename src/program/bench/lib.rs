@@ -42,6 +42,7 @@ pub mod nodes;
 pub mod planner_passes;
 pub mod projects;
 pub mod proxy;
+pub mod recording_error;
 mod runner;
 pub mod schedule;
 pub mod series;

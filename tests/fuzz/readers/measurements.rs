@@ -12,7 +12,7 @@ pub fn feed(data: &[u8]) {
     let host = measurements::parse_proc(&|_: &str| String::from_utf8_lossy(data).into_owned());
     assert!(host.samples.iter().all(|sample| !sample.name.is_empty()));
     if let Err(error) = orch::bench::anomalies::parse_series(&String::from_utf8_lossy(data)) {
-        assert_eq!(error.lines().count(), 1, "{error}");
+        assert_eq!(error.to_string().lines().count(), 1, "{error}");
     }
     if let Ok(columns) = orch::bench::forecast::parse_columns(&String::from_utf8_lossy(data)) {
         assert!(columns.windows(2).all(|pair| pair[0].1.len() == pair[1].1.len()));
@@ -20,7 +20,7 @@ pub fn feed(data: &[u8]) {
     for parse in [files::parse_nodes, files::parse_pods] {
         match parse(&String::from_utf8_lossy(data)) {
             Ok(rows) => assert!(rows.iter().any(|row| row.gpu_milli > 0)),
-            Err(error) => assert_eq!(error.lines().count(), 1, "{error}"),
+            Err(error) => assert_eq!(error.to_string().lines().count(), 1, "{error}"),
         }
     }
     match choice % 4 {

@@ -14,6 +14,7 @@ use crate::config::BenchContext;
 use crate::forecast::parse_columns;
 use crate::model::autoscale::ScalingPace;
 use crate::planner::autoscale::pace_limit;
+use crate::recording_error::RecordingError;
 use crate::tables::{Outcome, failed, list};
 
 /// The values of a column that are replayed: 60 days.
@@ -37,25 +38,27 @@ fn compare(load: &str, demand: &[f64]) -> [AutoscaleRow; 3] {
 }
 
 /// Replays the first column of each file.
-fn compare_files(dir: &Path) -> Result<Vec<AutoscaleRow>, String> {
-    let entries = fs::read_dir(dir).map_err(|error| format!("{}: {error}", dir.display()))?;
+fn compare_files(dir: &Path) -> Result<Vec<AutoscaleRow>, RecordingError> {
+    let entries =
+        fs::read_dir(dir).map_err(|error| RecordingError::Read { path: dir.to_owned(), error })?;
     let mut paths: Vec<_> = entries.flatten().map(|entry| entry.path()).collect();
     paths.retain(|path| path.extension().is_some_and(|ending| ending == "csv"));
     paths.sort();
     let mut rows = Vec::new();
     for path in paths {
-        let file = path.display();
-        let text = fs::read_to_string(&path).map_err(|error| format!("{file}: {error}"))?;
-        let columns = parse_columns(&text).map_err(|error| format!("{file}:{error}"))?;
+        let text = fs::read_to_string(&path)
+            .map_err(|error| RecordingError::Read { path: path.clone(), error })?;
+        let columns = parse_columns(&text)
+            .map_err(|error| RecordingError::Line { path: path.clone(), error })?;
         let values = columns.iter().take(1).flat_map(|(_, values)| present(values));
         let demand = recorded(&values.take(VALUES_USED).collect::<Vec<_>>());
         if demand.len() < 3 * DAY {
-            return Err(format!("{file}: too short; use at least 3 days"));
+            return Err(RecordingError::ShortLoad { path });
         }
         rows.extend(compare(&path.file_stem().unwrap_or_default().to_string_lossy(), &demand));
     }
     if rows.is_empty() {
-        return Err(format!("{}: no series; name a directory with *.csv files", dir.display()));
+        return Err(RecordingError::NoSeries { dir: dir.to_owned() });
     }
     Ok(rows)
 }

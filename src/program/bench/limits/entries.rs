@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use super::{Case, CaseOutcome};
+use super::{Case, CaseOutcome, LimitsBenchError};
 use crate::model::limits::{REQUEST_BYTES_MAX, REQUEST_PART_BYTES};
 use crate::state::codec::{self, BatchWriter};
 use crate::state::{Command, Rejected, RejectedCode, Reply, Stamp, State};
@@ -13,7 +13,7 @@ pub(super) fn apply(
     state: &State,
     commands: &[Command],
     mut each: impl FnMut(&mut dyn FnMut()),
-) -> Result<State, String> {
+) -> Result<State, LimitsBenchError> {
     let mut state = state.clone();
     let mut refusal = None;
     let mut max = usize::MAX;
@@ -42,15 +42,17 @@ pub(super) fn apply(
             reply.as_ref().err().is_none_or(|one| one.code != RejectedCode::Postponed)
         });
         if replies.is_empty() {
-            return Err(format!("{}: its log entry can't be read", case.input));
+            return Err(LimitsBenchError::UnreadableEntry { input: case.input });
         }
         max = if replies.len() < count { 2 * replies.len() } else { max };
         waiting.drain(..replies.len());
         refusal = refusal.or(replies.into_iter().find_map(Result::err));
     }
     match (refusal, case.outcome == CaseOutcome::Refused) {
-        (Some(refusal), false) => Err(format!("{}: {refusal}", case.input)),
-        (None, true) => Err(format!("{}: it was not refused", case.input)),
+        (Some(refusal), false) => {
+            Err(LimitsBenchError::Refused { input: case.input, refusal: Box::new(refusal) })
+        }
+        (None, true) => Err(LimitsBenchError::NotRefused { input: case.input }),
         _ => Ok(state),
     }
 }

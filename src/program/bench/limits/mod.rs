@@ -8,6 +8,7 @@ mod case;
 mod cluster;
 mod configuration;
 mod entries;
+mod error;
 mod frameworks;
 mod jobs;
 mod others;
@@ -28,6 +29,7 @@ pub use self::case::CaseOutcome;
 use self::case::{Case, case};
 use self::cluster::StateBuilder;
 use self::entries::apply;
+pub use self::error::LimitsBenchError;
 use crate::state::Command;
 
 /// With 0, the allocator returns freed memory at once. Otherwise an entry would reuse what the
@@ -85,11 +87,11 @@ pub struct LimitsRow {
 ///
 /// # Errors
 /// An input was refused that should not be, or the reverse; or memory can't be measured.
-pub fn run(options: &Options) -> Result<Vec<LimitsRow>, String> {
+pub fn run(options: &Options) -> Result<Vec<LimitsRow>, LimitsBenchError> {
     if std::env::var_os(PURGE_DELAY).is_none() {
         let mut again = std::process::Command::new("/proc/self/exe");
         let error = again.args(std::env::args_os().skip(1)).env(PURGE_DELAY, "0").exec();
-        return Err(format!("can't start this program again: {error}"));
+        return Err(LimitsBenchError::Restart(error));
     }
     let mut cluster = StateBuilder::new(options.divisor);
     let mut rows = Vec::new();
@@ -119,13 +121,15 @@ pub fn run(options: &Options) -> Result<Vec<LimitsRow>, String> {
 }
 
 /// The milliseconds of some work, and the megabytes by which it has raised resident memory.
-fn measure(work: &mut dyn FnMut()) -> Result<(f64, f64), String> {
-    let failed = |error| format!("can't measure memory through /proc/self: {error}");
+fn measure(work: &mut dyn FnMut()) -> Result<(f64, f64), LimitsBenchError> {
+    let failed = LimitsBenchError::Memory;
     let peak = || {
         let status = std::fs::read_to_string("/proc/self/status").map_err(failed)?;
         let kib =
             status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.split_whitespace().next());
-        Ok::<_, String>(kib.and_then(|kib| kib.parse::<f64>().ok()).unwrap_or(0.0) * 1024e-6)
+        Ok::<_, LimitsBenchError>(
+            kib.and_then(|kib| kib.parse::<f64>().ok()).unwrap_or(0.0) * 1024e-6,
+        )
     };
     // Resets the peak to what is resident now.
     let before = std::fs::write("/proc/self/clear_refs", "5").map_err(failed).and_then(|()| peak());

@@ -32,6 +32,17 @@ pub(super) fn check_complete(state: &State, complete: &[JobSpec]) -> Result<u64,
     })
 }
 
+/// The first broken rule that the check has found.
+#[derive(Debug, thiserror::Error)]
+enum PlacementFault {
+    #[error("{job}.{index} on {node}: {what}")]
+    Allocation { job: JobId, index: u32, node: NodeName, what: &'static str },
+    #[error("job {id}: {what}")]
+    Job { id: JobId, what: &'static str },
+    #[error("job {id}: {placed} of {all} replicas are placed")]
+    Incomplete { id: JobId, placed: u64, all: u64 },
+}
+
 /// What the allocations on a node add up to.
 #[derive(Default)]
 struct NodeTally {
@@ -57,7 +68,7 @@ fn verify(
     jobs: &[&JobSpec],
     allocs: &[&Allocation],
     complete: &[JobSpec],
-) -> Result<u64, String> {
+) -> Result<u64, PlacementFault> {
     let positions: BTreeMap<&NodeName, usize> =
         nodes.iter().map(|node| &node.spec.name).zip(0..).collect();
     let mut used: Vec<NodeTally> = nodes.iter().map(|_| NodeTally::default()).collect();
@@ -79,7 +90,12 @@ fn verify(
     let replaced: BTreeSet<_> = replaced.map(|alloc| alloc.id).collect();
     let mut checked = 0;
     for alloc in allocs.iter().filter(|alloc| live.contains(&alloc.status)) {
-        let fault = |what: &str| format!("{}.{} on {}: {what}", alloc.job, alloc.index, alloc.node);
+        let fault = |what: &'static str| PlacementFault::Allocation {
+            job: alloc.job.clone(),
+            index: alloc.index,
+            node: alloc.node.clone(),
+            what,
+        };
         let position = *positions.get(&alloc.node).ok_or_else(|| fault("unknown node"))?;
         let job = tallies.get_mut(&alloc.job).ok_or_else(|| fault("unknown job"))?;
         let node = nodes[position];
@@ -93,14 +109,15 @@ fn verify(
         checked += 1;
     }
     for (id, job) in &tallies {
-        job.check_neighbours(nodes, &tallies).map_err(|what| format!("job {id}: {what}"))?;
+        job.check_neighbours(nodes, &tallies)
+            .map_err(|what| PlacementFault::Job { id: id.clone(), what })?;
     }
     for spec in complete {
         let id = spec.id();
         let all = wanted(spec);
         let placed = tallies.get(&id).map_or(0, |job| job.replicas.len() as u64);
         if placed != all {
-            return Err(format!("job {id}: {placed} of {all} replicas are placed"));
+            return Err(PlacementFault::Incomplete { id, placed, all });
         }
     }
     Ok(checked)

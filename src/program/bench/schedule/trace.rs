@@ -13,7 +13,7 @@ use std::time::Duration;
 use serde::Serialize;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use self::files::{TraceRow, parse_nodes, parse_pods};
+use self::files::{TraceFileError, TraceRow, parse_nodes, parse_pods};
 use super::harness::MemoryCluster;
 use super::{check, workload};
 use crate::error::BenchError;
@@ -114,12 +114,13 @@ pub fn run(file: &Path, seed: u64, runs: Option<u32>) -> Result<TraceReport, Ben
 fn read(
     path: &Path,
     what: &str,
-    parse: fn(&str) -> Result<Vec<TraceRow>, String>,
+    parse: fn(&str) -> Result<Vec<TraceRow>, TraceFileError>,
 ) -> Result<Vec<TraceRow>, BenchError> {
-    let text = fs::read_to_string(path).map_err(|error| error.to_string());
-    text.and_then(|text| parse(&text)).map_err(|problem| {
+    let unreadable = |problem: String| {
         BenchError::Schedule(format!("can't read the list of {what} {}: {problem}", path.display()))
-    })
+    };
+    let text = fs::read_to_string(path).map_err(|error| unreadable(error.to_string()))?;
+    parse(&text).map_err(|error| unreadable(error.to_string()))
 }
 
 /// Random numbers that depend on the seed only.

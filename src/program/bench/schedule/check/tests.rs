@@ -46,6 +46,7 @@ impl Tables {
         let nodes = Vec::from_iter(&self.nodes);
         let jobs = Vec::from_iter(&self.jobs);
         verify(&nodes, &jobs, &Vec::from_iter(&self.allocs), &self.jobs)
+            .map_err(|fault| fault.to_string())
     }
 
     fn require(&mut self, rule: &str) {

@@ -15,11 +15,37 @@ pub struct TraceRow {
     pub models: Vec<String>,
 }
 
+/// Why a list of nodes or pods can't be used.
+#[derive(Debug, thiserror::Error)]
+pub enum TraceFileError {
+    #[error("line {number}: {fault}")]
+    Line { number: usize, fault: TraceLineFault },
+    #[error("no row has a GPU; use a trace of a GPU cluster")]
+    NoGpu,
+}
+
+/// What is wrong with a line of such a list.
+#[derive(Debug, thiserror::Error)]
+pub enum TraceLineFault {
+    #[error("expected a CSV header with the column cpu_milli")]
+    NoHeader,
+    #[error("the header has no column {column}")]
+    MissingColumn { column: &'static str },
+    #[error("expected {expected} cells, as in the header")]
+    CellCount { expected: usize },
+    #[error("this is a row of totals; remove it")]
+    Totals,
+    #[error("{column} is {cell:?}; use a whole number from 0 to {max}")]
+    InvalidNumber { column: &'static str, cell: String, max: u32 },
+    #[error("gpu_milli is 0 although num_gpu is 1; use 1 to 1000")]
+    EmptyShare,
+}
+
 /// Reads a list of nodes.
 ///
 /// # Errors
 /// The first problem, with its line.
-pub fn parse_nodes(text: &str) -> Result<Vec<TraceRow>, String> {
+pub fn parse_nodes(text: &str) -> Result<Vec<TraceRow>, TraceFileError> {
     parse(text, "model", |line| Ok(line.number("gpu", NODE_GPUS_MAX)? * 1000))
 }
 
@@ -27,10 +53,10 @@ pub fn parse_nodes(text: &str) -> Result<Vec<TraceRow>, String> {
 ///
 /// # Errors
 /// The first problem, with its line.
-pub fn parse_pods(text: &str) -> Result<Vec<TraceRow>, String> {
+pub fn parse_pods(text: &str) -> Result<Vec<TraceRow>, TraceFileError> {
     parse(text, "gpu_spec", |line| match line.number("num_gpu", NODE_GPUS_MAX)? {
         1 => match line.number("gpu_milli", 1000)? {
-            0 => Err("gpu_milli is 0 although num_gpu is 1; use 1 to 1000".to_owned()),
+            0 => Err(TraceLineFault::EmptyShare),
             share => Ok(share),
         },
         devices => Ok(devices * 1000),
@@ -47,10 +73,10 @@ impl CsvLine<'_> {
         self.cells.get(self.header.iter().position(|name| name == column)?).copied()
     }
 
-    fn number(&self, column: &str, max: u32) -> Result<u64, String> {
-        let cell = self.cell(column).ok_or_else(|| format!("the header has no column {column}"))?;
+    fn number(&self, column: &'static str, max: u32) -> Result<u64, TraceLineFault> {
+        let cell = self.cell(column).ok_or(TraceLineFault::MissingColumn { column })?;
         let number = cell.parse::<u64>().ok().filter(|number| *number <= u64::from(max));
-        number.ok_or_else(|| format!("{column} is {cell:?}; use a whole number from 0 to {max}"))
+        number.ok_or_else(|| TraceLineFault::InvalidNumber { column, cell: cell.to_owned(), max })
     }
 }
 
@@ -61,23 +87,23 @@ fn cells(line: &str) -> impl Iterator<Item = &str> {
 fn parse(
     text: &str,
     models_column: &str,
-    gpu_milli: fn(&CsvLine<'_>) -> Result<u64, String>,
-) -> Result<Vec<TraceRow>, String> {
+    gpu_milli: fn(&CsvLine<'_>) -> Result<u64, TraceLineFault>,
+) -> Result<Vec<TraceRow>, TraceFileError> {
     let line_end = if text.contains('\n') { '\n' } else { '\r' };
     let lines = (1_usize..).zip(text.trim_start_matches('\u{feff}').split(line_end));
     let mut lines = lines.filter(|(_, line)| cells(line).any(|cell| !cell.is_empty()));
     let (number, header) = lines.next().unwrap_or((1, ""));
     let header: Vec<String> = cells(header).map(str::to_lowercase).collect();
     if !header.iter().any(|name| name == "cpu_milli") {
-        return Err(format!("line {number}: expected a CSV header with the column cpu_milli"));
+        return Err(TraceFileError::Line { number, fault: TraceLineFault::NoHeader });
     }
-    let row = |text: &str| -> Result<TraceRow, String> {
+    let row = |text: &str| -> Result<TraceRow, TraceLineFault> {
         let line = CsvLine { header: &header, cells: cells(text).collect() };
         if line.cells.len() != header.len() {
-            return Err(format!("expected {} cells, as in the header", header.len()));
+            return Err(TraceLineFault::CellCount { expected: header.len() });
         }
         if line.cells[0].eq_ignore_ascii_case("total") {
-            return Err("this is a row of totals; remove it".to_owned());
+            return Err(TraceLineFault::Totals);
         }
         let models = line.cell(models_column).unwrap_or_default().split('|').map(str::trim);
         let mut models: Vec<String> =
@@ -92,10 +118,10 @@ fn parse(
         })
     };
     let rows = lines
-        .map(|(number, text)| row(text).map_err(|problem| format!("line {number}: {problem}")))
+        .map(|(number, text)| row(text).map_err(|fault| TraceFileError::Line { number, fault }))
         .collect::<Result<Vec<_>, _>>()?;
     if rows.iter().all(|row| row.gpu_milli == 0) {
-        return Err("no row has a GPU; use a trace of a GPU cluster".to_owned());
+        return Err(TraceFileError::NoGpu);
     }
     Ok(rows)
 }
@@ -127,10 +153,11 @@ mod tests {
             ("1,1,1", "line 2: expected 5 cells"),
             ("1,1,0,0,", "no row has a GPU"),
         ] {
-            let error = parse_pods(&format!("{HEADER}{rows}")).unwrap_err();
+            let error = parse_pods(&format!("{HEADER}{rows}")).unwrap_err().to_string();
             assert!(error.starts_with(expected), "{error}");
         }
-        assert!(parse_nodes("").unwrap_err().contains("expected a CSV header"));
-        assert!(parse_nodes(&format!("{HEADER}1,1,1,1,")).unwrap_err().ends_with("no column gpu"));
+        assert!(parse_nodes("").unwrap_err().to_string().contains("expected a CSV header"));
+        let error = parse_nodes(&format!("{HEADER}1,1,1,1,")).unwrap_err();
+        assert!(error.to_string().ends_with("no column gpu"));
     }
 }
