@@ -55,11 +55,11 @@ impl FromStr for Since {
 
 impl Since {
     /// The point in time in the time zone of this machine.
-    pub(super) fn at(self, now: Timestamp) -> Result<Time, String> {
+    pub(super) fn at(self, now: Timestamp) -> Result<Time, jiff::Error> {
         self.at_in(now, TimeZone::system())
     }
 
-    fn at_in(self, now: Timestamp, zone: TimeZone) -> Result<Time, String> {
+    fn at_in(self, now: Timestamp, zone: TimeZone) -> Result<Time, jiff::Error> {
         let millis = i64::try_from(now.0).unwrap_or(i64::MAX);
         let here = || jiff::Timestamp::from_millisecond(millis).map(|at| at.to_zoned(zone.clone()));
         let at = match self {
@@ -78,7 +78,6 @@ impl Since {
         at.map(|at: Zoned| {
             Time(Timestamp(u64::try_from(at.timestamp().as_millisecond()).unwrap_or_default()))
         })
-        .map_err(|error| error.to_string())
     }
 }
 

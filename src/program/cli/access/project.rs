@@ -243,8 +243,11 @@ pub(crate) async fn run(args: ProjectArgs, context: &Context) -> Outcome {
             names::change("unshare", name, Some(with), context).await?
         }
         ProjectVerb::Usage { named, since, until, csv } => {
-            let time =
-                |at: Since| at.at(output.now).map(|at| at.to_string()).map_err(Failure::usage);
+            let time = |at: Since| {
+                at.at(output.now)
+                    .map(|at| at.to_string())
+                    .map_err(|error| Failure::usage(error.to_string()))
+            };
             let query = ProjectUsageQuery {
                 since: Some(time(since)?),
                 until: until.map(time).transpose()?,

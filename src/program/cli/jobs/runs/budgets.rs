@@ -82,8 +82,11 @@ pub(super) async fn costs(
 ) -> Outcome {
     let output = &context.output;
     let id = job.map(|job| job.id(project)).transpose()?;
-    let since =
-        flags.since.map(|since| since.at(output.now)).transpose().map_err(Failure::usage)?;
+    let since = flags
+        .since
+        .map(|since| since.at(output.now))
+        .transpose()
+        .map_err(|error| Failure::usage(error.to_string()))?;
     let query = CostQuery {
         project: id.as_ref().map_or_else(|| project.name(), |id| Some(id.project.to_string())),
         job: id.as_ref().map(|id| id.name.to_string()),

@@ -11,7 +11,7 @@ use serde::Serialize;
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 use super::check::{self, ZooCfgFlag};
-use super::endpoints::ZkEndpoints;
+use super::endpoints::{EndpointWaitError, ZkEndpoints};
 use super::import_client::ImportClient;
 use super::migrate::read;
 use super::nodes::lines;
@@ -423,7 +423,7 @@ impl CutoverAttempt<'_> {
     ) -> Outcome {
         let accepted = tokio::select! {
             accepted = endpoints.accept(Instant::now() + OPEN_TIMEOUT) => accepted,
-            _ = tokio::signal::ctrl_c() => Err("interrupted".to_owned()),
+            _ = tokio::signal::ctrl_c() => Err(EndpointWaitError::Interrupted),
         };
         let outage = |accepted: &Instant| {
             let closed = self.closed.get()?;

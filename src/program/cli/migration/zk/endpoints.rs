@@ -1,5 +1,6 @@
 //! Lists the servers' ZooKeeper endpoints, and detects when one of them accepts a session.
 
+use std::io;
 use std::time::Duration;
 
 use tokio::net::TcpStream;
@@ -11,11 +12,26 @@ use crate::failure::{Exit, Failure};
 use crate::output::note;
 use crate::view::Page;
 use crate::view::server::ServerRow;
-use crate::zookeeper::client::{Client, Ensemble, Options};
+use crate::zookeeper::client::{Client, ClientError, Ensemble, Options};
 
 const RETRY_DELAY: Duration = Duration::from_millis(20);
 /// Timeout of the test session; servers may negotiate a longer one.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// Why no endpoint is known to accept clients.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum EndpointWaitError {
+    #[error("no endpoint was tried")]
+    NoEndpoint,
+    #[error("{address}: {error}")]
+    Connect { address: String, error: io::Error },
+    #[error("{address}: no answer")]
+    Timeout { address: String },
+    #[error(transparent)]
+    Session(ClientError),
+    #[error("interrupted")]
+    Interrupted,
+}
 
 /// The cluster's ZooKeeper endpoints, each as `host:port`.
 #[derive(Debug, Default)]
@@ -67,17 +83,19 @@ impl ZkEndpoints {
     ///
     /// # Errors
     /// No endpoint accepted one before `deadline`.
-    pub(super) async fn accept(&self, deadline: Instant) -> Result<Instant, String> {
+    pub(super) async fn accept(&self, deadline: Instant) -> Result<Instant, EndpointWaitError> {
         if !self.plain.is_empty() {
             return self.session(deadline).await;
         }
-        let mut why = "no endpoint was tried".to_owned();
+        let mut why = EndpointWaitError::NoEndpoint;
         loop {
             for address in &self.tls {
                 match timeout_at(deadline, TcpStream::connect(address)).await {
                     Ok(Ok(_)) => return Ok(Instant::now()),
-                    Ok(Err(error)) => why = format!("{address}: {error}"),
-                    Err(_) => why = format!("{address}: no answer"),
+                    Ok(Err(error)) => {
+                        why = EndpointWaitError::Connect { address: address.clone(), error }
+                    }
+                    Err(_) => why = EndpointWaitError::Timeout { address: address.clone() },
                 }
             }
             if Instant::now() >= deadline {
@@ -87,7 +105,7 @@ impl ZkEndpoints {
         }
     }
 
-    async fn session(&self, deadline: Instant) -> Result<Instant, String> {
+    async fn session(&self, deadline: Instant) -> Result<Instant, EndpointWaitError> {
         let ensemble = Ensemble { servers: self.plain.clone(), chroot: String::new() };
         let give_up = deadline.saturating_duration_since(Instant::now());
         let options = Options {
@@ -97,7 +115,7 @@ impl ZkEndpoints {
             ..Options::default()
         };
         let (client, _events) =
-            Client::connect(&ensemble, options).await.map_err(|error| error.to_string())?;
+            Client::connect(&ensemble, options).await.map_err(EndpointWaitError::Session)?;
         let accepted = Instant::now();
         // Errors don't matter: the session holds no data.
         let _ = timeout(SESSION_TIMEOUT, client.close()).await;

@@ -9,7 +9,7 @@ use tokio::sync::mpsc;
 use super::import::{CopyVerification, StagedCopy};
 use super::import_client::{ImportClient, progress};
 use super::observe;
-use super::wait::{self, RETRY_TIMEOUT, with_wait_notice};
+use super::wait::{self, ObserverProbeError, RETRY_TIMEOUT, with_wait_notice};
 use crate::failure::Failure;
 use crate::jute::file::{NodeRow, OPEN_ACL_KEY};
 use crate::jute::rows::SnapshotRow;
@@ -63,7 +63,7 @@ pub(super) async fn connect(
 
 /// Joins the ensemble as an observer, if its leader's quorum port accepts one. Otherwise returns why
 /// not.
-pub(super) async fn observer(source: &LiveSource) -> Result<Observer, String> {
+pub(super) async fn observer(source: &LiveSource) -> Result<Observer, ObserverProbeError> {
     wait::probe(source, ids::PROBING, PROBE_MAX).await
 }
 

@@ -43,17 +43,26 @@ pub(super) async fn join(
         .await
 }
 
+/// Why joining as an observer is not possible.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ObserverProbeError {
+    #[error(transparent)]
+    Link(LinkError),
+    #[error("no server accepted an observer within {seconds} s")]
+    Timeout { seconds: u64 },
+}
+
 /// Tries to join for at most `max_wait`, to find out whether it is possible.
 pub(super) async fn probe(
     source: &LiveSource,
     server_id: i64,
     max_wait: Duration,
-) -> Result<Observer, String> {
+) -> Result<Observer, ObserverProbeError> {
     let what = format!("a quorum port of {source}");
     let joining = timeout(max_wait, join_with_retries(source, server_id, None));
     match with_wait_notice(&what, max_wait, joining).await {
-        Ok(joined) => joined.map_err(|error| error.to_string()),
-        Err(_) => Err(format!("no server accepted an observer within {} s", max_wait.as_secs())),
+        Ok(joined) => joined.map_err(ObserverProbeError::Link),
+        Err(_) => Err(ObserverProbeError::Timeout { seconds: max_wait.as_secs() }),
     }
 }
 

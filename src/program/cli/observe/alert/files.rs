@@ -72,7 +72,7 @@ pub(super) async fn put(source: &RuleFileArgs, name: Option<&str>, context: &Con
 
 pub(super) async fn test(source: &RuleFileArgs, since: Since, context: &Context) -> Outcome {
     let output = &context.output;
-    let since = since.at(output.now).map_err(Failure::usage)?;
+    let since = since.at(output.now).map_err(|error| Failure::usage(error.to_string()))?;
     let query = RuleTestQuery { project: source.owner.query().project, since: Some(since) };
     let call = ApiCall::new(Method::POST, ["rule-tests"]).query(&query).without_key();
     let call = call.with_timeout(Duration::from_millis(2 * API_READ_TIMEOUT_MS));
