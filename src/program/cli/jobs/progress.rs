@@ -27,6 +27,13 @@ const LAST_LINES: u32 = 10;
 /// Minimum time between two status requests.
 const POLL_DELAY: Duration = Duration::from_millis(25);
 
+/// Why a wait ends before all jobs have a result.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum WaitEnd {
+    Timeout,
+    Interrupt,
+}
+
 /// A job and the version to wait for.
 #[derive(Debug, Clone)]
 pub(crate) struct WaitTarget {
@@ -139,18 +146,22 @@ pub(crate) async fn wait(
             ended?;
             None
         }
-        () = limit => Some("timed out"),
-        _ = tokio::signal::ctrl_c() => Some("interrupted"),
+        () = limit => Some(WaitEnd::Timeout),
+        _ = tokio::signal::ctrl_c() => Some(WaitEnd::Interrupt),
     };
     board.clear();
-    if let Some(why) = interrupted {
+    if let Some(end) = interrupted {
+        let why = match end {
+            WaitEnd::Timeout => "timed out",
+            WaitEnd::Interrupt => "interrupted",
+        };
         for (goal, verdict) in goals.iter().zip(&verdicts) {
             if let JobVerdict::Waiting(how) = verdict {
                 note(&format!("{why}; {} continues in the background ({how})", goal.id));
                 note(&format!("  try: orch status {}", goal.id));
             }
         }
-        if timeout.is_some() && why != "interrupted" {
+        if end == WaitEnd::Timeout {
             for verdict in verdicts.iter_mut().filter(|verdict| !verdict.is_final()) {
                 *verdict = JobVerdict::TimedOut;
             }
