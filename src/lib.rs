@@ -53,23 +53,25 @@ pub use orch_planner as planner;
 pub use orch_state as state;
 pub use orch_view as view;
 
-// Formats: the protocols and files of other systems.
-pub use orch_backup as backup;
+// Formats: the messages and definitions of other systems, translated without I/O.
 pub use orch_cron as cron;
-pub use orch_git as git;
 pub use orch_marathon as marathon;
 pub use orch_mesos as mesos;
-pub use orch_migrate as migrate;
-pub use orch_zookeeper as zookeeper;
 
 // Runtime: clocks, disks, sockets, Raft and the work of a server.
 pub use orch_audit as audit;
 pub use orch_auth as auth;
+pub use orch_backup as backup;
 pub use orch_consensus as consensus;
 pub use orch_env::{self as env, archive, clock, fault, net, observe};
+pub use orch_git as git;
 pub use orch_rpc as rpc;
 pub use orch_series as series;
 pub use orch_server as server;
+
+// Interop: the connections and files of the systems that orch replaces.
+pub use orch_migrate as migrate;
+pub use orch_zookeeper as zookeeper;
 
 // Serving: what all protocols share.
 pub use orch_control as control;

@@ -39,12 +39,13 @@ const ABSENCES: &[(&[&str], &[&str], &str)] = &[
 /// The folders of `src`, each with the others that its packages may build on.
 const FOLDERS: &[(&str, &[&str])] = &[
     ("core", &[]),
-    ("formats", &["core", "runtime"]),
-    ("runtime", &["core", "formats"]),
+    ("formats", &["core"]),
+    ("runtime", &["core"]),
+    ("interop", &["core", "formats", "runtime"]),
     ("serving", &["core", "formats", "runtime"]),
-    ("protocols", &["core", "formats", "runtime", "serving"]),
+    ("protocols", &["core", "formats", "runtime", "interop", "serving"]),
     ("host", &["core", "runtime"]),
-    ("program", &["core", "formats", "runtime", "serving", "protocols", "host"]),
+    ("program", &["core", "formats", "runtime", "interop", "serving", "protocols", "host"]),
 ];
 
 /// These packages don't build on those, not even by way of others.
