@@ -227,10 +227,8 @@ fn packages_that_must_not_know_each_other_do_not() {
             let package = entry.unwrap().file_name().into_string().unwrap();
             for other in names(&package) {
                 let Some(theirs) = folder_of(&other) else { continue };
-                // The routes below /v1/zk are those of ZooKeeper's import.
-                let is_allowed = allowed.contains(&theirs)
-                    || (theirs == *folder && theirs != "protocols")
-                    || (package == "api" && other == "zkserver");
+                let is_allowed =
+                    allowed.contains(&theirs) || (theirs == *folder && theirs != "protocols");
                 if !is_allowed {
                     faults.push(format!("src/{folder}/{package}: builds on {theirs}/{other}"));
                 }

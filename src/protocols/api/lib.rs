@@ -32,7 +32,6 @@ use orch_series as series;
 use orch_server as server;
 use orch_state as state;
 use orch_view as view;
-use orch_zkserver as zkserver;
 use orch_zookeeper as zookeeper;
 
 pub mod limits;

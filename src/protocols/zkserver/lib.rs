@@ -5,6 +5,7 @@
 //! `expiry` ends sessions, and `members` publishes the cluster's servers to clients.
 
 use orch_consensus as consensus;
+use orch_control as control;
 use orch_env::{self as env, clock, net, observe};
 use orch_jute as jute;
 use orch_migrate as migrate;

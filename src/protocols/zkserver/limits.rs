@@ -65,7 +65,5 @@ pub const ZK_REAPED_PER_COMMAND_MAX: usize = 1024;
 /// How long the digests of a copy may differ before it is compared completely, in milliseconds.
 /// Internal.
 pub const ZK_UNVERIFIED_MS: u64 = 20_000;
-/// Chunks of one import that are in flight into the log. Internal.
-pub const ZK_CHUNKS_IN_FLIGHT: usize = 32;
 /// Bytes of transactions that a second copy buffers until the first one has caught up. Internal.
 pub const ZK_HELD_BYTES_MAX: usize = 32 << 20;

@@ -36,6 +36,7 @@ pub mod rate_limit;
 pub mod revocation;
 pub mod trace;
 pub mod work_queues;
+pub mod zk_uploader;
 
 pub use self::caller::Caller;
 pub use self::context::{

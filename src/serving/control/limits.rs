@@ -71,3 +71,8 @@ pub const NATS_AUDITED_REFUSALS_MAX: usize = 16;
 
 /// Diffs of sources that one server computes at once.
 pub const SOURCE_DIFFS_MAX: usize = 4;
+
+// --- imports and tools for ZooKeeper ---
+
+/// Chunks of one import that are in flight into the log. Internal.
+pub const ZK_CHUNKS_IN_FLIGHT: usize = 32;

@@ -13,6 +13,7 @@ use super::view::{self, number};
 use crate::api::page;
 use crate::api::streamed_body::from_writer;
 use crate::consensus::View;
+use crate::control::zk_uploader::ChunkUploader;
 use crate::control::{Caller, Context, Problem, blocking};
 use crate::http::extract::{
     IdempotencyKey, JsonBody, NoIdempotencyKey, NoParams, Params, PathParam, media_type,
@@ -27,7 +28,6 @@ use crate::state::znodes::{CONFIG, ZkExisting, ZkImport, ZkImportPhase, ZkImport
 use crate::view::Page;
 use crate::view::query::{List, Read, WriteHeaders, ZkRowsQuery, ZkTransactionsQuery};
 use crate::view::zk::{ZkImportRow, ZkMerged, ZkStep};
-use crate::zkserver::import::uploader::ChunkUploader;
 use crate::zookeeper::snapshot_file::{SnapshotTrailer, SnapshotWriter};
 
 pub(crate) const ROUTES: &[Route] = &[

@@ -6,9 +6,9 @@ use axum::body::Body;
 use futures::StreamExt;
 
 use crate::control::Problem;
+use crate::control::zk_uploader::ChunkUploader;
 use crate::limits::{API_BODY_TIMEOUT_MS, ZK_CHUNK_BYTES_MAX};
 use crate::migrate::zookeeper::chunks::RowChunk;
-use crate::zkserver::import::uploader::ChunkUploader;
 
 const BODY_TIMEOUT: Duration = Duration::from_millis(API_BODY_TIMEOUT_MS);
 
@@ -35,7 +35,8 @@ pub(super) async fn propose_chunks(body: Body, mut pipe: ChunkUploader) -> Resul
                 )));
             }
             let Some(row_chunk) = held.get(used + 4..used + 4 + length) else { break };
-            pipe.send(RowChunk::from(row_chunk)).await?;
+            let (buffer, begin) = RowChunk::from(row_chunk).into_parts();
+            pipe.send(buffer, begin).await?;
             used += 4 + length;
         }
         held.drain(..used);

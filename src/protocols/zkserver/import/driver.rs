@@ -10,10 +10,10 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::uploader::ChunkUploader;
 use super::verify::{ComparisonError, ComparisonResult, compare};
 use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope};
 use crate::consensus::{Consensus, Consistency, ProposeError};
+use crate::control::zk_uploader::ChunkUploader;
 use crate::env::retry::Backoff;
 use crate::jute::txn::begins_epoch;
 use crate::limits::ZK_UNVERIFIED_MS;
@@ -435,7 +435,8 @@ impl MigrationDriver<'_> {
                     let chunk = chunk_of(rows).map_err(|error| {
                         FollowError::Fatal(format!("{error}; make it smaller in the ensemble"))
                     })?;
-                    pipe.send(chunk).await.map_err(classify_propose_error)?;
+                    let (bytes, begin) = chunk.into_parts();
+                    pipe.send(bytes, begin).await.map_err(classify_propose_error)?;
                 }
                 Event::SnapshotEnd { zxid } => break zxid,
                 _ => {}

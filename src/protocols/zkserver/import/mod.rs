@@ -1,11 +1,10 @@
 //! Builds trees of znodes from what `migrate` reads: in the replicated state, or in memory.
 //!
-//! Start at `driver` for the live migration, at `uploader` for how chunks enter the log.
+//! Start at `driver` for the live migration, at `control/zk_uploader` for how chunks enter the log.
 
 mod driver;
 mod local_trees;
 pub mod reference_copy;
-pub mod uploader;
 mod verify;
 
 pub use self::driver::LiveMigration;

@@ -1,4 +1,5 @@
-//! Proposes chunks of rows to the Raft log, several in flight at once, and resends lost chunks.
+//! Proposes the rows of a ZooKeeper import in chunks, several in flight at once, and resends lost
+//! chunks. Uploads to the API and live migrations both use it.
 
 use std::collections::VecDeque;
 
@@ -9,7 +10,6 @@ use futures::{FutureExt, StreamExt};
 
 use crate::consensus::{CommittedReply, Consensus, Consistency, ProposeError};
 use crate::limits::{REQUEST_BYTES_MAX, ZK_CHUNKS_IN_FLIGHT};
-use crate::migrate::zookeeper::chunks::RowChunk;
 use crate::state::znodes::ZkImportStep;
 use crate::state::{Command, Rejected, RejectedCode, Request, codec};
 
@@ -46,11 +46,12 @@ impl ChunkUploader {
         Self { consensus, name: name.to_owned(), generation, next, sent, in_flight }
     }
 
-    /// Sends the next chunk; waits while too many are in flight.
+    /// Sends the next chunk; waits while too many are in flight. Its rows start at `begin`; the
+    /// space before them saves a copy.
     ///
     /// # Errors
     /// An earlier chunk was rejected or lost, or this one is too large.
-    pub async fn send(&mut self, rows: RowChunk) -> Result<(), ProposeError> {
+    pub async fn send(&mut self, bytes: Vec<u8>, begin: usize) -> Result<(), ProposeError> {
         while self.sent.len() >= ZK_CHUNKS_IN_FLIGHT {
             self.wait_for_first().await?;
         }
@@ -59,7 +60,6 @@ impl ChunkUploader {
         let step = Box::new(ZkImportStep::Rows { generation, chunk, bytes: Vec::new() });
         let request = Request::from(Command::ImportZk { name: self.name.clone(), step });
         let now = self.consensus.log_time();
-        let (bytes, begin) = rows.into_parts();
         let (entry, begin) = codec::encode_around(now, &request, bytes, begin)
             .map_err(|error| ProposeError::TooLarge(error.to_string()))?;
         let entry = Bytes::from(entry).slice(begin..);
