@@ -240,6 +240,23 @@ fn packages_that_must_not_know_each_other_do_not() {
     assert!(!names("backup").contains("jute") && builds_on("backup").contains("jute"));
 }
 
+/// `zkserver` is exempt: it has no `Context`, and its commands contain no jobs.
+#[test]
+fn protocols_propose_only_through_control() {
+    let mut faults = Vec::new();
+    for file in sources() {
+        let is_exempt = ["control", "zkserver"].contains(&file.package.as_str());
+        if is_exempt || !matches!(folder_of(&file.package), Some("serving" | "protocols")) {
+            continue;
+        }
+        // The type that can propose, and the method of `Vault` that returns it.
+        for word in ["Consensus", "consensus()"] {
+            faults.extend(file.find(word).map(|at| format!("{at}: {word}: use control's Context")));
+        }
+    }
+    none(&faults);
+}
+
 #[test]
 fn few_modules_of_a_protocol_use_each_other() {
     let mut uses: BTreeMap<(String, String), BTreeSet<String>> = BTreeMap::new();

@@ -17,8 +17,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::view::endpoint::{Endpoint, Endpoints};
 use super::view::query::ReadEndpoints;
-use crate::consensus::{Consensus, View};
-use crate::control::{Caller, Context, Problem, StreamSlot, project};
+use crate::consensus::View;
+use crate::control::{Caller, ConsensusReader, Context, Problem, StreamSlot, project};
 use crate::http::extract::{Params, PathParam};
 use crate::http::reply::{Indexed, ProblemResponse};
 use crate::http::routes::{Route, route};
@@ -101,7 +101,7 @@ fn list(view: &View, id: &JobId, port: Option<&PortName>) -> Result<Endpoints, P
 /// The position of one reader.
 struct EndpointWatcher {
     views: watch::Receiver<View>,
-    consensus: Consensus,
+    consensus: ConsensusReader,
     stop: CancellationToken,
     id: JobId,
     port: Option<PortName>,

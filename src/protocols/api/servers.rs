@@ -103,7 +103,7 @@ pub(super) async fn remove_server(
     let is_secure = context.security.is_some();
     let admitted = || context.consensus.views().borrow().state.access().has_admitted(&member);
     match found {
-        Ok(()) => context.consensus.remove_server(name.as_str()).await?,
+        Ok(()) => context.remove_server(name.as_str()).await?,
         // An earlier request has removed it, and could not revoke its certificate.
         Err(_) if is_secure && admitted() => {}
         Err(unknown) => return Err(unknown.into()),
@@ -148,7 +148,7 @@ pub(super) async fn transfer_leadership(
         let to = to.parse().map_err(|error| Problem::invalid(format!("to: {error}")))?;
         check_exists(&context, &to).await?;
     }
-    let leader = context.consensus.transfer_leadership(ask.to.as_deref()).await?;
+    let leader = context.transfer_leadership(ask.to.as_deref()).await?;
     caller.audit.describe(json!({ "to": leader }));
     Ok(Json(TransferReply { leader }))
 }

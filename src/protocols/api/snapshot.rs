@@ -60,7 +60,6 @@ pub(super) async fn save_snapshot(
         None => (*view.state).clone(),
     };
     let slot = (context.stream_slot(&caller)?, context.work.download().await?);
-    let consensus = context.consensus.clone();
     let body = from_writer(move |out| {
         let _slot = slot;
         orch_backup::write(&state, &mut *out).map_err(io::Error::other)?;
@@ -68,7 +67,7 @@ pub(super) async fn save_snapshot(
         if is_backup {
             // Not awaited: a snapshot can also be saved without a leader.
             tokio::spawn(async move {
-                if let Err(error) = consensus.propose(Command::RecordBackup.into()).await {
+                if let Err(error) = context.propose_internal(Command::RecordBackup).await {
                     tracing::info!(%error, "the time of the snapshot was not recorded");
                 }
             });

@@ -66,7 +66,7 @@ pub(super) async fn abdicate(call: MarathonCall) -> MarathonResult {
     let consensus = &call.context().consensus;
     // A single Marathon was elected again.
     if consensus.members().len() > 1 {
-        consensus.transfer_leadership(None).await.map_err(Problem::from)?;
+        call.context().transfer_leadership(None).await.map_err(Problem::from)?;
     }
     Ok(json(&json!({ "message": "Leadership abdicated" })))
 }

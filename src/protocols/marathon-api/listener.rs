@@ -96,16 +96,16 @@ impl Controller for Announcement {
 }
 
 async fn announce(shared: &MarathonListener) -> ControllerResult {
-    let consensus = &shared.context.consensus;
+    let context = &shared.context;
     let address = &shared.address;
-    let server = consensus.me().name;
+    let server = context.consensus.me().name;
     loop {
-        if let Ok(view) = shared.context.newest().await
+        if let Ok(view) = context.newest().await
             && view.state.has(Rule::MarathonApi)
         {
             let serve = MarathonChange::Serve { server: server.clone(), address: address.clone() };
             let is_known = view.state.marathon().address(&server) == Some(address);
-            if is_known || consensus.propose(Command::from(serve).into()).await.is_ok() {
+            if is_known || context.propose_internal(Command::from(serve)).await.is_ok() {
                 return Ok(());
             }
         }
@@ -125,9 +125,7 @@ async fn admit(
         if let Some(note) = shared.anonymous_record(&caller, &request) {
             let context = shared.context.clone();
             // The answer does not wait for the cluster, which may have no leader.
-            tokio::spawn(
-                async move { context.consensus.propose(Command::from(note).into()).await },
-            );
+            tokio::spawn(async move { context.propose_internal(Command::from(note)).await });
         }
         if let Err(problem) = checked {
             let retry = problem.retry_after.map(|seconds| (RETRY_AFTER, seconds.into()));

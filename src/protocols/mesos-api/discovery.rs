@@ -6,9 +6,9 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use serde_json::{Value, json};
 
+use crate::consensus::ProposeError;
 use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope};
-use crate::consensus::{Consensus, ProposeError};
-use crate::control::Problem;
+use crate::control::{ConsensusReader, Context, Problem};
 use crate::model::marathon::uuid;
 use crate::model::mesos::MesosConfig;
 use crate::state::format::Rule;
@@ -23,7 +23,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) struct MasterAddress(pub(super) String);
 
 impl MasterAddress {
-    pub(super) fn own(consensus: &Consensus, config: &MesosConfig) -> Self {
+    pub(super) fn own(consensus: &ConsensusReader, config: &MesosConfig) -> Self {
         if !config.addr.ip().is_unspecified() {
             return Self(config.addr.to_string());
         }
@@ -33,7 +33,7 @@ impl MasterAddress {
     }
 
     /// Mesos' `MasterInfo`. Its `id` changes with each term, and comes first: see [`MasterZnode`].
-    pub(super) fn info(&self, consensus: &Consensus) -> Value {
+    pub(super) fn info(&self, consensus: &ConsensusReader) -> Value {
         let term = consensus.leadership().borrow().term;
         let (host, port) = self.0.rsplit_once(':').unwrap_or_default();
         let host = host.trim_matches(['[', ']']);
@@ -55,7 +55,7 @@ pub(super) fn no_leader() -> Problem {
 }
 
 /// The address that the leader has recorded.
-pub(super) fn leader(consensus: &Consensus) -> Result<MasterAddress, Problem> {
+pub(super) fn leader(consensus: &ConsensusReader) -> Result<MasterAddress, Problem> {
     let name = consensus.leadership().borrow().leader.clone().ok_or_else(no_leader)?.name;
     let address = consensus.views().borrow().state.mesos_addresses().get(&name).cloned();
     address.map(MasterAddress).ok_or_else(|| {
@@ -68,7 +68,7 @@ pub(super) fn leader(consensus: &Consensus) -> Result<MasterAddress, Problem> {
 
 /// Records how this server is found. Runs also without the API, to remove what was recorded before.
 #[derive(Debug)]
-pub(super) struct MesosDiscovery(pub(super) Consensus, pub(super) Option<MesosConfig>);
+pub(super) struct MesosDiscovery(pub(super) Context, pub(super) Option<MesosConfig>);
 
 impl MesosDiscovery {
     fn zk_path(&self) -> Option<&str> {
@@ -76,7 +76,8 @@ impl MesosDiscovery {
     }
 
     fn changes(&self, state: &State, leads: bool) -> Vec<MesosMasterChange> {
-        let Self(consensus, config) = self;
+        let Self(context, config) = self;
+        let consensus = &context.consensus;
         let name = consensus.me().name;
         let members = consensus.members();
         let known = state.mesos_addresses();
@@ -108,11 +109,11 @@ impl Controller for MesosDiscovery {
 
     fn run<'a>(&'a mut self, _: &'a RunContext) -> BoxFuture<'a, ControllerResult> {
         Box::pin(async move {
-            let mut leadership = self.0.leadership();
+            let mut leadership = self.0.consensus.leadership();
             let mut logged = None;
             loop {
                 let now = leadership.borrow_and_update().clone();
-                let state = self.0.views().borrow().state.clone();
+                let state = self.0.consensus.views().borrow().state.clone();
                 let path = if now.ready { self.zk_path() } else { None };
                 let conflict = path.and_then(|path| state.master_znode_conflict(path));
                 if std::mem::replace(&mut logged, conflict) != conflict && conflict.is_some() {
@@ -126,7 +127,7 @@ impl Controller for MesosDiscovery {
                     for change in self.changes(&state, now.ready) {
                         // Other errors come from a change of the leader; the next round repeats it.
                         if let Err(ProposeError::Rejected(error)) =
-                            self.0.propose(Command::from(change).into()).await
+                            self.0.propose_internal(Command::from(change)).await
                         {
                             return Err(error.into());
                         }

@@ -64,7 +64,7 @@ pub fn start(
     supervisor: Supervisor,
 ) -> BoxFuture<'static, ()> {
     let config = port.as_ref().map(|(_, config)| config.clone());
-    supervisor.spawn(MesosDiscovery(context.consensus.clone(), config));
+    supervisor.spawn(MesosDiscovery(context.clone(), config));
     Box::pin(async move {
         let Some((listener, config)) = port else { return };
         let shared = Arc::new(MesosListener {

@@ -7,7 +7,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio_util::sync::CancellationToken;
 
 use crate::access;
-use crate::consensus::Consensus;
+use crate::control::ConsensusReader;
 use crate::link::Link;
 use crate::model::name::ProjectName;
 use crate::push_index::{PushConsumers, PushIndex};
@@ -19,7 +19,7 @@ use crate::state::State;
 /// The NATS endpoint of one server.
 #[derive(Debug)]
 pub(crate) struct NatsEndpoint {
-    pub(crate) consensus: Consensus,
+    pub(crate) consensus: ConsensusReader,
     pub(crate) addr: SocketAddr,
     /// `host:port` at which clients reach this server.
     pub(crate) client_addr: String,
@@ -29,7 +29,11 @@ pub(crate) struct NatsEndpoint {
 }
 
 impl NatsEndpoint {
-    pub(crate) fn new(consensus: &Consensus, addr: SocketAddr, stop: &CancellationToken) -> Self {
+    pub(crate) fn new(
+        consensus: &ConsensusReader,
+        addr: SocketAddr,
+        stop: &CancellationToken,
+    ) -> Self {
         let api_addr = consensus.me().api_addr;
         let client_addr = match api_addr.rsplit_once(':') {
             Some((host, _)) if addr.ip().is_unspecified() => format!("{host}:{}", addr.port()),

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use crate::consensus::CommittedReply;
-use crate::control::admission::{AdmittedJob, require_admitted};
+use crate::control::admission::AdmittedJob;
 use crate::control::{Context, Problem};
 use crate::model::source::SourceId;
 use crate::state::State;
@@ -73,10 +73,8 @@ impl SourceWorker {
         admitted: &[AdmittedJob],
     ) -> Result<CommittedReply, Problem> {
         let action = SourceAction::Step(SyncFence { term: self.term, epoch: source.epoch }, step);
-        let command = action.on(&self.id);
-        require_admitted(&command, admitted)?;
+        let done = self.context.propose_internal_jobs(action.on(&self.id), admitted).await?;
         let consensus = &self.context.consensus;
-        let done = consensus.propose(command.into()).await?;
         drop(consensus.views().wait_for(|view| view.applied_index >= done.index).await);
         Ok(done)
     }

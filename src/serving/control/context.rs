@@ -11,7 +11,9 @@ use tokio_util::sync::CancellationToken;
 use crate::AuditLog;
 use crate::auth::signer::Signer;
 use crate::clock::SharedClock;
-use crate::consensus::{CommittedReply, Consensus, Consistency, ProposeError, ReadError, View};
+use crate::consensus::{
+    CommittedReplies, CommittedReply, Consistency, ProposeError, ReadError, View,
+};
 use crate::control::admission::AdmittedJob;
 use crate::control::agents::Agents;
 use crate::control::caller::https_required;
@@ -20,7 +22,8 @@ use crate::control::idempotency::key_owner;
 use crate::control::rate_limit::RatePermit;
 use crate::control::trace::CommitSpan;
 use crate::control::work_queues::WorkQueues;
-use crate::control::{ApiRateLimiter, Caller, Problem, admission, audit};
+use crate::control::zk_uploader::ChunkUploader;
+use crate::control::{ApiRateLimiter, Caller, ConsensusReader, Problem, admission, audit};
 use crate::env::opaque::Opaque;
 use crate::limits::API_STREAMS_MAX;
 use crate::model::certificate::AcmeConfig;
@@ -31,7 +34,7 @@ use crate::server::secrets::vault::Vault;
 use crate::server::topics::Broker;
 use crate::server::{ArtifactStore, MetricsStore, OfferExchange, ProxyReports, Tracer};
 use crate::state::access::AccessChange;
-use crate::state::{Command, Request};
+use crate::state::{Command, Rejected, RejectedCode, Request};
 use crate::view::query::ConsistencyChoice;
 
 /// How a secure server protects its API.
@@ -74,8 +77,8 @@ impl From<ContextParts> for Context {
 /// The contents of a [`Context`].
 #[derive(Debug)]
 pub struct ContextParts {
-    /// Reads and changes the state.
-    pub consensus: Consensus,
+    /// Reads the state. The methods of [`Context`] change it.
+    pub consensus: ConsensusReader,
     /// Reaches agents.
     pub agents: Arc<dyn Agents>,
     /// Publishes and consumes messages.
@@ -127,7 +130,7 @@ impl ContextParts {
     ) -> Self {
         let streams = Arc::new(Semaphore::new(API_STREAMS_MAX));
         Self {
-            consensus: vault.consensus().clone(),
+            consensus: ConsensusReader::new(vault.consensus().clone()),
             work: WorkQueues::new(vault.consensus().env().offload),
             issuers: Issuers::new(vault.consensus().env().egress.clone()),
             vault,
@@ -233,13 +236,58 @@ impl Context {
             .as_ref()
             .map(|trace| CommitSpan::start(self, trace, &mut request, state.format()));
         drop(state);
-        let committed = self.consensus.propose(request).await;
+        let committed = self.consensus.writer().propose(request).await;
         if let Some(span) = span {
             span.finish(self, &committed);
         }
         let committed = committed?;
         audit::record_commit(&caller.audit, jobs, &committed);
         Ok(committed)
+    }
+
+    /// Proposes a command of the server's own, which has no caller and no audit row, and waits until
+    /// it is applied. A command with a job is refused.
+    pub async fn propose_internal(&self, command: Command) -> Result<CommittedReply, ProposeError> {
+        refuse_jobs(&command)?;
+        self.consensus.writer().propose(command.into()).await
+    }
+
+    /// Like [`Self::propose_internal`], for a command with jobs: each has to be one of `admitted`.
+    pub async fn propose_internal_jobs(
+        &self,
+        command: Command,
+        admitted: &[AdmittedJob],
+    ) -> Result<CommittedReply, Problem> {
+        admission::require_admitted(&command, admitted)?;
+        Ok(self.consensus.writer().propose(command.into()).await?)
+    }
+
+    /// Like [`Self::propose_internal`], for several requests that are valid only while this server
+    /// leads `term`.
+    pub async fn propose_internal_in_term(
+        &self,
+        term: u64,
+        requests: &[Request],
+    ) -> Result<CommittedReplies, ProposeError> {
+        for request in requests {
+            refuse_jobs(&request.command)?;
+        }
+        self.consensus.writer().propose_in_term(term, requests).await
+    }
+
+    /// Proposes rows for the copy `generation` of a ZooKeeper import, from the chunk `next` on.
+    pub fn zk_uploader(&self, import: &str, generation: u64, next: u64) -> ChunkUploader {
+        ChunkUploader::new(self.consensus.writer().clone(), import, generation, next)
+    }
+
+    /// Removes a server permanently.
+    pub async fn remove_server(&self, name: &str) -> Result<(), ProposeError> {
+        self.consensus.writer().remove_server(name).await
+    }
+
+    /// Transfers leadership to a server, by default the most up-to-date one; returns its name.
+    pub async fn transfer_leadership(&self, to: Option<&str>) -> Result<String, ProposeError> {
+        self.consensus.writer().transfer_leadership(to).await
     }
 
     /// Requires a secure server and an authenticated caller, for requests about tokens and
@@ -287,6 +335,12 @@ impl Context {
         self.metrics.api_event_streams.inc();
         Ok(StreamSlot { metrics: self.metrics.clone(), _permit: permit, _rate_permit: held })
     }
+}
+
+fn refuse_jobs(command: &Command) -> Result<(), ProposeError> {
+    admission::require_admitted(command, &[]).map_err(|problem| {
+        ProposeError::Rejected(Rejected::new(RejectedCode::Conflict, problem.detail))
+    })
 }
 
 /// A slot of an open stream, released when dropped.

@@ -24,6 +24,7 @@ pub mod admission;
 pub mod agents;
 pub mod audit;
 pub mod caller;
+mod consensus_reader;
 mod context;
 pub mod federated;
 pub mod gauges;
@@ -39,6 +40,7 @@ pub mod work_queues;
 pub mod zk_uploader;
 
 pub use self::caller::Caller;
+pub use self::consensus_reader::ConsensusReader;
 pub use self::context::{
     ApiSecurity, Context, ContextParts, StreamSlot, blocking, only_project, project,
 };

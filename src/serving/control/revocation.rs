@@ -13,8 +13,8 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
 use crate::auth::client_certs::Chain;
-use crate::consensus::Consensus;
 use crate::control::Caller;
+use crate::control::ConsensusReader;
 use crate::control::federated::is_still_trusted;
 use crate::model::access::{ApiToken, Digest};
 use crate::model::time::Timestamp;
@@ -64,7 +64,7 @@ impl ConnectionRegistry {
     }
 
     /// Periodically closes connections with invalid tokens, until cancelled.
-    pub async fn watch(self, consensus: Consensus) {
+    pub async fn watch(self, consensus: ConsensusReader) {
         let mut back = consensus.views().borrow().state.time_set().back;
         loop {
             tokio::time::sleep(CHECK_INTERVAL).await;

@@ -118,7 +118,7 @@ async fn what_is_no_longer_kept_is_said() {
         };
         command.into()
     });
-    for outcome in within(api.context.consensus.propose_many(puts.collect())).await {
+    for outcome in within(api.context.vault.consensus().propose_many(puts.collect())).await {
         outcome.unwrap();
     }
     let reply = api.get("/v1/events?since=1").await;
@@ -187,7 +187,7 @@ async fn a_reader_that_falls_behind_is_let_go() {
             };
             command.into()
         });
-        for outcome in within(api.context.consensus.propose_many(puts.collect())).await {
+        for outcome in within(api.context.vault.consensus().propose_many(puts.collect())).await {
             outcome.unwrap();
         }
     }

@@ -176,7 +176,7 @@ impl TestApi {
     }
 
     async fn propose(&self, command: Command) {
-        within(self.context.consensus.propose(command.into())).await.unwrap();
+        within(self.context.vault.consensus().propose(command.into())).await.unwrap();
     }
 
     fn state(&self) -> Arc<State> {

@@ -249,7 +249,7 @@ pub(crate) async fn restore_backup(
     let done = repository.run(task, Some((node, step))).await;
     if done.as_ref().is_err_and(BackupRepositoryError::is_damaged_data) {
         // The error of the restore matters more than that of this.
-        let _ = context.consensus.propose(BackupAction::Damaged.on(&plan.id).into()).await;
+        let _ = context.propose_internal(BackupAction::Damaged.on(&plan.id)).await;
     }
     done.map_err(|why| Problem::conflict(format!("can't restore volume {name} on {node}: {why}")))?;
     let from = CopyBackup {

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use crate::consensus::{Consensus, ProposeError, View};
+use crate::consensus::{ProposeError, View};
 use crate::control::{Context, Problem};
 use crate::limits::LAYER_RESERVATION_MS;
 use crate::model::variable::Layer;
@@ -14,7 +14,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A reservation of a layer. It is released when this is dropped, unless its write has done that.
 pub(super) struct ReservationGuard {
-    consensus: Consensus,
+    context: Context,
     id: u64,
 }
 
@@ -22,10 +22,9 @@ impl ReservationGuard {
     /// Reserves a layer, and waits for the writes that are ahead. None if the cluster's format has no
     /// reservations, or there are too many.
     pub(super) async fn wait(context: &Context, layer: &Layer) -> Result<Option<Self>, Problem> {
-        let consensus = context.consensus.clone();
-        let own = Self { id: consensus.env().clock.random(), consensus };
+        let own = Self { id: context.consensus.env().clock.random(), context: context.clone() };
         let reserve = Command::ReserveLayer { id: own.id, layer: layer.clone() };
-        let index = match own.consensus.propose(reserve.into()).await {
+        let index = match context.propose_internal(reserve).await {
             Ok(committed) => committed.index,
             Err(ProposeError::Rejected(_)) => {
                 tokio::time::sleep(POLL_INTERVAL).await;
@@ -33,10 +32,10 @@ impl ReservationGuard {
             }
             Err(error) => return Err(error.into()),
         };
-        let mut views = own.consensus.views();
+        let mut views = context.consensus.views();
         let turn = async {
             loop {
-                let now = own.consensus.state_time();
+                let now = context.consensus.state_time();
                 let is_first = |view: &View| {
                     view.applied_index >= index
                         && !view.state.layers().is_reserved(layer, Some(own.id), now)
@@ -58,13 +57,13 @@ impl ReservationGuard {
 
 impl Drop for ReservationGuard {
     fn drop(&mut self) {
-        let consensus = self.consensus.clone();
+        let context = self.context.clone();
         let id = self.id;
         let release = async move {
-            let view = consensus.read(Default::default()).await;
+            let view = context.consensus.read(Default::default()).await;
             if view.is_ok_and(|view| view.state.layers().has_reservation(id)) {
                 // Otherwise it expires.
-                let _ = consensus.propose(Command::ReleaseLayer { id }.into()).await;
+                let _ = context.propose_internal(Command::ReleaseLayer { id }).await;
             }
         };
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {

@@ -13,7 +13,6 @@ use super::view::{self, number};
 use crate::api::page;
 use crate::api::streamed_body::from_writer;
 use crate::consensus::View;
-use crate::control::zk_uploader::ChunkUploader;
 use crate::control::{Caller, Context, Problem, blocking};
 use crate::http::extract::{
     IdempotencyKey, JsonBody, NoIdempotencyKey, NoParams, Params, PathParam, media_type,
@@ -226,7 +225,7 @@ pub(crate) async fn add_zk_rows(
     if media_type.as_deref() != Some(BYTES) {
         return Err(unsupported_media_type(media_type.as_deref(), BYTES).into());
     }
-    let pipe = ChunkUploader::new(context.consensus.clone(), &name, query.generation, query.from);
+    let pipe = context.zk_uploader(&name, query.generation, query.from);
     propose_chunks(body, pipe).await?;
     Ok(row(&context, &name, Some(query.generation)).await?)
 }

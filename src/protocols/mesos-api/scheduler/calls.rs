@@ -322,7 +322,7 @@ impl Scheduler {
         if is_final {
             // Not through `commit`: it is of no interest for the audit log.
             let command = Command::from(FrameworkChange::Acknowledge { alloc });
-            let committed = self.context.consensus.propose(command.into()).await?;
+            let committed = self.context.propose_internal(command).await?;
             self.wait_until_applied(committed.index).await;
         }
         match self.lock().updates.get_mut(job) {

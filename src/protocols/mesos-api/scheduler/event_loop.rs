@@ -103,7 +103,7 @@ impl Scheduler {
             if requests.is_empty() {
                 continue;
             }
-            let Ok(decided) = self.context.consensus.propose_in_term(term, &requests).await else {
+            let Ok(decided) = self.context.propose_internal_in_term(term, &requests).await else {
                 continue;
             };
             self.wait_until_applied(decided.index).await;

@@ -123,7 +123,7 @@ pub fn is_new_definition(write: &JobWrite) -> bool {
 }
 
 /// Refuses a command with a job that is not the very value of one of `admitted`.
-pub fn require_admitted(command: &Command, admitted: &[AdmittedJob]) -> Result<(), Problem> {
+pub(crate) fn require_admitted(command: &Command, admitted: &[AdmittedJob]) -> Result<(), Problem> {
     let known: BTreeSet<_> = admitted.iter().map(|job| Arc::as_ptr(job)).collect();
     match new_jobs(command).into_iter().find(|job| !known.contains(&Arc::as_ptr(job))) {
         Some(job) => Err(Problem::internal(format!("job {} was not admitted (bug)", job.id()))),
@@ -221,7 +221,7 @@ pub async fn scan(context: &Context, spec: &Arc<JobSpec>) -> Result<(), Problem>
         return Ok(());
     }
     let ask = Command::ChangeRules(Box::new(PolicyChange::Ask(scans.clone())));
-    let index = context.consensus.propose(ask.into()).await?.index;
+    let index = context.propose_internal(ask).await?.index;
     let mut views = context.consensus.views();
     let judged = views.wait_for(|view| {
         view.applied_index >= index

@@ -6,9 +6,10 @@ mod partial;
 mod permissions;
 pub mod schema;
 
+pub(crate) use self::jobs::require_admitted;
 pub use self::jobs::{
     AdmittedJob, MissingSecret, admit, admit_one, check_exists, check_password_file, fill_hidden,
-    is_new_definition, require_admitted, scan,
+    is_new_definition, scan,
 };
 pub use self::permissions::{
     allow_existing, check_command, check_identity, check_jobs, check_readers, check_readers_in,
