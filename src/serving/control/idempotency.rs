@@ -24,6 +24,7 @@ pub(crate) fn key_owner(caller: &Caller, command: &Command) -> KeyOwner {
 }
 
 /// The project in which a command starts or changes something, if it names one.
+#[deny(clippy::wildcard_enum_match_arm)]
 fn project_of(command: &Command) -> Option<&ProjectName> {
     match command {
         Command::SubmitJob { spec, .. } | Command::ResizeJob { spec, .. } => Some(&spec.project),
@@ -43,19 +44,86 @@ fn project_of(command: &Command) -> Option<&ProjectName> {
             AlertChange::Remove((project, _)) | AlertChange::Switch(project, ..) => {
                 project.as_ref()
             }
-            _ => None,
+            AlertChange::Activate(..) | AlertChange::Resolve(..) | AlertChange::Health(..) => None,
         },
         Command::ChangeNotifications(change) => match &**change {
             NotificationChange::PutSilence(silence, _) => silence.project.as_ref(),
-            _ => None,
+            NotificationChange::PutReceiver(..)
+            | NotificationChange::RemoveReceiver(..)
+            | NotificationChange::Reseal(..)
+            | NotificationChange::Record(..)
+            | NotificationChange::EndSilence(..)
+            | NotificationChange::RecordPartial(..) => None,
         },
         Command::ChangeTopics(change) => match &**change {
             TopicChange::Put { topic, .. } | TopicChange::Grant { topic, .. } => {
                 Some(&topic.project)
             }
             TopicChange::Subscribe { subscription, .. } => Some(&subscription.project),
-            _ => None,
+            TopicChange::Remove { .. }
+            | TopicChange::Revoke { .. }
+            | TopicChange::Purge { .. }
+            | TopicChange::Unsubscribe { .. }
+            | TopicChange::Redrive { .. }
+            | TopicChange::Batch { .. }
+            | TopicChange::Maintain { .. }
+            | TopicChange::Discard { .. }
+            | TopicChange::SetLimit { .. } => None,
         },
-        _ => None,
+        Command::FoundCluster { .. }
+        | Command::RegisterNode { .. }
+        | Command::SetNodeState { .. }
+        | Command::SetEligibility { .. }
+        | Command::DrainNode { .. }
+        | Command::RemoveNode { .. }
+        | Command::Place(..)
+        | Command::StopAllocs { .. }
+        | Command::ReportAllocs { .. }
+        | Command::CollectGarbage { .. }
+        | Command::RestoreChunk { .. }
+        | Command::RestoreCommit { .. }
+        | Command::RetireServer { .. }
+        | Command::PromoteDeployment { .. }
+        | Command::PauseDeployment { .. }
+        | Command::CompleteDeployment { .. }
+        | Command::FailDeployment { .. }
+        | Command::MoveAllocs { .. }
+        | Command::PreemptAllocs { .. }
+        | Command::LoseAllocs { .. }
+        | Command::GiveUpAllocs { .. }
+        | Command::EndProbation { .. }
+        | Command::Zk(..)
+        | Command::ExpireZkSessions { .. }
+        | Command::ImportZk { .. }
+        | Command::AdoptJob { .. }
+        | Command::RaiseFormat { .. }
+        | Command::RequestPart { .. }
+        | Command::WholeRequest { .. }
+        | Command::DropParts { .. }
+        | Command::ChangeAccess(..)
+        | Command::ChangeCertificates(..)
+        | Command::ChangeProject { .. }
+        | Command::ChangeRules(..)
+        | Command::ChangeMarathon(..)
+        | Command::ChangeSecrets(..)
+        | Command::ChangeRoles(..)
+        | Command::Continue
+        | Command::ReserveLayer { .. }
+        | Command::ReleaseLayer { .. }
+        | Command::SetTime { .. }
+        | Command::ChangeAnomalies(..)
+        | Command::RecordBackup
+        | Command::ChangeStep(..)
+        | Command::ChangePools(..)
+        | Command::ChangeBudgets(..)
+        | Command::ChangeNetworks(..)
+        | Command::ChangeFramework(..)
+        | Command::ChangeMesosMasters(..)
+        | Command::ChangeVolumes(..)
+        | Command::ChangeProxies(..)
+        | Command::SetNodeFault { .. }
+        | Command::Restore { .. }
+        | Command::ChangeBackup(..)
+        | Command::SetNodeCapabilities { .. } => None,
     }
 }

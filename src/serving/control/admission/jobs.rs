@@ -131,31 +131,137 @@ pub(crate) fn require_admitted(command: &Command, admitted: &[AdmittedJob]) -> R
     }
 }
 
+/// The jobs that a command defines. No match has a wildcard, so that a new command with a job can't
+/// pass unchecked.
+#[deny(clippy::wildcard_enum_match_arm)]
 fn new_jobs(command: &Command) -> Vec<&Arc<JobSpec>> {
     match command {
         Command::SubmitJob { spec, .. }
         | Command::AdoptJob { spec, .. }
         | Command::ResizeJob { spec, .. } => vec![spec],
-        Command::ChangeMarathon(change) => {
-            let MarathonChange::Deploy(deploy) = &**change else { return Vec::new() };
-            let writes = deploy.writes.iter().filter(|write| is_new_definition(write));
-            writes.filter_map(|write| Some(&write.after.as_ref()?.spec)).collect()
-        }
-        Command::ChangeFramework(change) => {
-            let FrameworkChange::Launch { tasks, .. } = &**change else { return Vec::new() };
-            tasks.iter().map(|task| &task.spec).collect()
-        }
-        Command::ChangeSource(change) => {
-            let SourceAction::Step(_, SyncStep::Write(_, writes)) = &change.action else {
-                return Vec::new();
-            };
+        Command::ChangeMarathon(change) => match &**change {
+            MarathonChange::Deploy(deploy) => {
+                let writes = deploy.writes.iter().filter(|write| is_new_definition(write));
+                writes.filter_map(|write| Some(&write.after.as_ref()?.spec)).collect()
+            }
+            MarathonChange::Declare(..)
+            | MarathonChange::Cancel { .. }
+            | MarathonChange::Kill { .. }
+            | MarathonChange::ResetDelay { .. }
+            | MarathonChange::Serve { .. }
+            | MarathonChange::Anonymous { .. } => Vec::new(),
+        },
+        Command::ChangeFramework(change) => match &**change {
+            FrameworkChange::Launch { tasks, .. } => tasks.iter().map(|task| &task.spec).collect(),
+            FrameworkChange::Subscribe { .. }
+            | FrameworkChange::Disconnect { .. }
+            | FrameworkChange::Teardown { .. }
+            | FrameworkChange::Kill { .. }
+            | FrameworkChange::Acknowledge { .. }
+            | FrameworkChange::Update { .. } => Vec::new(),
+        },
+        Command::ChangeSource(change) => match &change.action {
+            SourceAction::Step(_, step) => synced_jobs(step),
+            SourceAction::Put(..)
+            | SourceAction::Remove
+            | SourceAction::Suspend { .. }
+            | SourceAction::Resume
+            | SourceAction::Request(..)
+            | SourceAction::Rollback { .. }
+            | SourceAction::Hook(..)
+            | SourceAction::Reseal(..)
+            | SourceAction::Poll
+            | SourceAction::Reported(..) => Vec::new(),
+        },
+        Command::FoundCluster { .. }
+        | Command::StopJob { .. }
+        | Command::ScaleJob { .. }
+        | Command::RegisterNode { .. }
+        | Command::SetNodeState { .. }
+        | Command::SetEligibility { .. }
+        | Command::DrainNode { .. }
+        | Command::RemoveNode { .. }
+        | Command::Place(..)
+        | Command::StopAllocs { .. }
+        | Command::ReportAllocs { .. }
+        | Command::CollectGarbage { .. }
+        | Command::PutVariable { .. }
+        | Command::DeleteVariable { .. }
+        | Command::RestoreChunk { .. }
+        | Command::RestoreCommit { .. }
+        | Command::RetireServer { .. }
+        | Command::PromoteDeployment { .. }
+        | Command::PauseDeployment { .. }
+        | Command::CompleteDeployment { .. }
+        | Command::FailDeployment { .. }
+        | Command::RollbackJob { .. }
+        | Command::RestartJob { .. }
+        | Command::MoveAllocs { .. }
+        | Command::PreemptAllocs { .. }
+        | Command::LoseAllocs { .. }
+        | Command::GiveUpAllocs { .. }
+        | Command::EndProbation { .. }
+        | Command::Zk(..)
+        | Command::ExpireZkSessions { .. }
+        | Command::ImportZk { .. }
+        | Command::RaiseFormat { .. }
+        | Command::RequestPart { .. }
+        | Command::WholeRequest { .. }
+        | Command::DropParts { .. }
+        | Command::ChangeAccess(..)
+        | Command::ChangeCertificates(..)
+        | Command::ChangeRuns(..)
+        | Command::ChangeProject { .. }
+        | Command::ChangeRules(..)
+        | Command::ChangeVariable(..)
+        | Command::ChangeSecrets(..)
+        | Command::ChangeRoles(..)
+        | Command::Continue
+        | Command::ReserveLayer { .. }
+        | Command::ReleaseLayer { .. }
+        | Command::SetTime { .. }
+        | Command::ChangeAnomalies(..)
+        | Command::RecordBackup
+        | Command::ChangeNotifications(..)
+        | Command::ChangeAlerts(..)
+        | Command::ChangeScaling(..)
+        | Command::ChangeStep(..)
+        | Command::ChangePools(..)
+        | Command::ChangeBudgets(..)
+        | Command::ChangeNetworks(..)
+        | Command::ChangeTopics(..)
+        | Command::ChangeMesosMasters(..)
+        | Command::ChangeVolumes(..)
+        | Command::ChangeProxies(..)
+        | Command::SetNodeFault { .. }
+        | Command::Restore { .. }
+        | Command::ChangeBackup(..)
+        | Command::SetNodeCapabilities { .. } => Vec::new(),
+    }
+}
+
+#[deny(clippy::wildcard_enum_match_arm)]
+fn synced_jobs(step: &SyncStep) -> Vec<&Arc<JobSpec>> {
+    match step {
+        SyncStep::Write(_, writes) => {
             let jobs = writes.iter().filter_map(|write| match &write.action {
                 WriteAction::Put(ItemContent::Job(spec)) => Some(spec),
-                _ => None,
+                WriteAction::Put(
+                    ItemContent::Policy(..) | ItemContent::Variable { .. } | ItemContent::Rules(..),
+                )
+                | WriteAction::Claim
+                | WriteAction::Prune
+                | WriteAction::Orphan => None,
             });
             jobs.collect()
         }
-        _ => Vec::new(),
+        SyncStep::Observe { .. }
+        | SyncStep::Decline(..)
+        | SyncStep::Record(..)
+        | SyncStep::Health(..)
+        | SyncStep::Preview(..)
+        | SyncStep::Wait(..)
+        | SyncStep::Revoke(..) => Vec::new(),
     }
 }
 

@@ -6,6 +6,7 @@
 
 use serde_json::{Value, json};
 
+use super::JobVersions;
 use crate::model::name::JobId;
 use crate::model::project::SettingsPatch;
 use crate::model::quota::QuotaEdit;
@@ -96,6 +97,91 @@ pub fn of(command: &Command) -> Value {
         | Command::ReserveLayer { .. }
         | Command::ReleaseLayer { .. } => Value::Null,
     })
+}
+
+/// The jobs that a command gives new versions.
+#[deny(clippy::wildcard_enum_match_arm)]
+pub(super) fn job_versions(command: &Command) -> JobVersions {
+    match command {
+        Command::SubmitJob { spec, .. }
+        | Command::AdoptJob { spec, .. }
+        | Command::ResizeJob { spec, .. } => JobVersions::FromReply(spec.id()),
+        Command::ScaleJob { job, .. }
+        | Command::StopJob { job, .. }
+        | Command::RollbackJob { job, .. }
+        | Command::RestartJob { job } => JobVersions::FromReply(job.clone()),
+        Command::ChangeScaling(change) => JobVersions::FromReply(change.job.clone()),
+        Command::ChangeMarathon(change) => JobVersions::Known(match &**change {
+            MarathonChange::Deploy(deploy) => versions(deploy),
+            MarathonChange::Declare(..)
+            | MarathonChange::Cancel { .. }
+            | MarathonChange::Kill { .. }
+            | MarathonChange::ResetDelay { .. }
+            | MarathonChange::Serve { .. }
+            | MarathonChange::Anonymous { .. } => Vec::new(),
+        }),
+        Command::FoundCluster { .. }
+        | Command::RegisterNode { .. }
+        | Command::SetNodeState { .. }
+        | Command::SetEligibility { .. }
+        | Command::DrainNode { .. }
+        | Command::RemoveNode { .. }
+        | Command::Place(..)
+        | Command::StopAllocs { .. }
+        | Command::ReportAllocs { .. }
+        | Command::CollectGarbage { .. }
+        | Command::PutVariable { .. }
+        | Command::DeleteVariable { .. }
+        | Command::RestoreChunk { .. }
+        | Command::RestoreCommit { .. }
+        | Command::RetireServer { .. }
+        | Command::PromoteDeployment { .. }
+        | Command::PauseDeployment { .. }
+        | Command::CompleteDeployment { .. }
+        | Command::FailDeployment { .. }
+        | Command::MoveAllocs { .. }
+        | Command::PreemptAllocs { .. }
+        | Command::LoseAllocs { .. }
+        | Command::GiveUpAllocs { .. }
+        | Command::EndProbation { .. }
+        | Command::Zk(..)
+        | Command::ExpireZkSessions { .. }
+        | Command::ImportZk { .. }
+        | Command::RaiseFormat { .. }
+        | Command::RequestPart { .. }
+        | Command::WholeRequest { .. }
+        | Command::DropParts { .. }
+        | Command::ChangeAccess(..)
+        | Command::ChangeCertificates(..)
+        | Command::ChangeRuns(..)
+        | Command::ChangeProject { .. }
+        | Command::ChangeRules(..)
+        | Command::ChangeVariable(..)
+        | Command::ChangeSecrets(..)
+        | Command::ChangeRoles(..)
+        | Command::Continue
+        | Command::ReserveLayer { .. }
+        | Command::ReleaseLayer { .. }
+        | Command::SetTime { .. }
+        | Command::ChangeAnomalies(..)
+        | Command::RecordBackup
+        | Command::ChangeNotifications(..)
+        | Command::ChangeAlerts(..)
+        | Command::ChangeStep(..)
+        | Command::ChangePools(..)
+        | Command::ChangeBudgets(..)
+        | Command::ChangeSource(..)
+        | Command::ChangeNetworks(..)
+        | Command::ChangeTopics(..)
+        | Command::ChangeFramework(..)
+        | Command::ChangeMesosMasters(..)
+        | Command::ChangeVolumes(..)
+        | Command::ChangeProxies(..)
+        | Command::SetNodeFault { .. }
+        | Command::Restore { .. }
+        | Command::ChangeBackup(..)
+        | Command::SetNodeCapabilities { .. } => JobVersions::Known(Vec::new()),
+    }
 }
 
 /// The versions that a request to Marathon's API gives its jobs, if it is accepted.

@@ -11,7 +11,6 @@ mod workloads;
 
 use crate::consensus::CommittedReply;
 use crate::model::name::JobId;
-use crate::state::marathon::MarathonChange;
 use crate::state::{Command, Reply};
 use crate::view::audit::AuditedJob;
 use parking_lot::Mutex;
@@ -99,21 +98,7 @@ pub(crate) fn record_proposal(record: &AuditRecord, command: &Command) -> JobVer
         return JobVersions::Known(Vec::new());
     }
     record.describe(details::of(command));
-    match command {
-        Command::SubmitJob { spec, .. }
-        | Command::AdoptJob { spec, .. }
-        | Command::ResizeJob { spec, .. } => JobVersions::FromReply(spec.id()),
-        Command::ScaleJob { job, .. }
-        | Command::StopJob { job, .. }
-        | Command::RollbackJob { job, .. }
-        | Command::RestartJob { job } => JobVersions::FromReply(job.clone()),
-        Command::ChangeScaling(change) => JobVersions::FromReply(change.job.clone()),
-        Command::ChangeMarathon(change) => JobVersions::Known(match &**change {
-            MarathonChange::Deploy(deploy) => details::versions(deploy),
-            _ => Vec::new(),
-        }),
-        _ => JobVersions::Known(Vec::new()),
-    }
+    details::job_versions(command)
 }
 
 fn audited_job(id: &JobId, version: u64) -> AuditedJob {
