@@ -3,35 +3,28 @@
 use std::sync::Arc;
 
 use axum::extract::{Request, State};
-use axum::http::header::{CONTENT_TYPE, WWW_AUTHENTICATE};
-use axum::http::{HeaderValue, StatusCode};
-use axum::middleware::from_fn_with_state;
-use axum::response::{IntoResponse, Response};
+use axum::http::StatusCode;
+use axum::response::Response;
 use axum::routing::{any, get};
 use axum::{Extension, Router};
 use futures::future::BoxFuture;
 use percent_encoding::percent_decode_str;
 use serde_json::json;
-use tower_http::catch_panic::CatchPanicLayer;
 
 use super::catalog::ChronosCall;
 use super::{changes, reads};
-use crate::control::caller::{https_required, unauthenticated};
+use crate::control::caller::unauthenticated;
 use crate::control::{Caller, Context, Problem};
-use crate::http::audit::{self, Recording, RecordingRule};
+use crate::http::compat::{CompatLayers, PortRequirements, error_with_body};
 use crate::http::extract::pairs_of;
-use crate::http::listener::{ApiConnectionInfo, IdlePolicy, listen};
-use crate::http::origin::Origins;
-use crate::http::reply::ProblemResponse;
-use crate::http::{credentials, request_metrics};
+use crate::http::listener::{IdlePolicy, listen};
 use crate::model::chronos::ChronosConfig;
 use crate::net::Listener;
 
 /// State shared by all requests.
 struct ChronosListener {
     context: Context,
-    config: ChronosConfig,
-    origins: Origins,
+    port: PortRequirements,
 }
 
 /// Serves Chronos' API until `context.stop`.
@@ -41,22 +34,15 @@ pub fn start(
     config: ChronosConfig,
 ) -> BoxFuture<'static, ()> {
     Box::pin(async move {
-        let origins = Origins::new(&context).under_any_name();
-        let rule: RecordingRule = Arc::new(Recording::writes);
-        let router = Router::new()
+        let port = PortRequirements::new(&context, config.tls);
+        let routes = Router::new()
             .route("/ping", get(async || "pong\n"))
             .route("/scheduler/{*path}", any(handle))
             .route("/v1/scheduler/{*path}", any(handle))
             .fallback(handle)
-            .layer(CatchPanicLayer::custom(request_metrics::after_panic))
-            .layer(from_fn_with_state((context.clone(), rule), audit::record))
-            .layer(from_fn_with_state(
-                (context.clone(), config.anonymous),
-                credentials::identify_marathon_client,
-            ))
-            .layer(from_fn_with_state(context.clone(), request_metrics::measure))
-            .with_state(Arc::new(ChronosListener { context: context.clone(), config, origins }));
-        let router = crate::http::traces::with_spans(router, &context);
+            .with_state(Arc::new(ChronosListener { context: context.clone(), port }));
+        // `handle` checks each request itself.
+        let router = CompatLayers::new(config.anonymous).wrap(routes, &context, |routes| routes);
         listen(listener, context, router, IdlePolicy::Close).await;
     })
 }
@@ -105,12 +91,7 @@ async fn dispatch(call: &ChronosCall, request: Request) -> Result<Response, Prob
 
 impl ChronosListener {
     fn check(&self, caller: &Caller, request: &Request) -> Result<(), Problem> {
-        let tls = request.extensions().get::<ApiConnectionInfo>().is_some_and(|info| info.tls);
-        caller.limited.clone().map_or(Ok(()), Err)?;
-        if self.config.tls && !tls {
-            return Err(https_required("port"));
-        }
-        self.origins.check(request.headers(), request.uri(), tls)?;
+        self.port.check(caller, request)?;
         match caller.token() {
             Err(_) if caller.is_anonymous() => Err(unauthenticated(
                 "API token missing; send one as the password of basic authentication, or start \
@@ -121,13 +102,8 @@ impl ChronosListener {
     }
 }
 
-/// An error as JSON with a `message`. Some clients send their password only after a challenge.
+/// An error as JSON with a `message`.
 fn error_response(problem: Problem) -> Response {
     let body = json!({ "message": problem.detail }).to_string();
-    let (mut parts, _) = ProblemResponse(problem).into_response().into_parts();
-    parts.headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-    if let Some(scheme) = parts.headers.get_mut(WWW_AUTHENTICATE) {
-        *scheme = HeaderValue::from_static("Basic realm=\"orch\"");
-    }
-    Response::from_parts(parts, body.into())
+    error_with_body(problem, "application/json", body)
 }

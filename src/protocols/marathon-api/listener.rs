@@ -12,18 +12,14 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::any;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use tower_http::catch_panic::CatchPanicLayer;
 
 use super::reply::MarathonError;
 use super::route;
 use super::shared::MarathonListener;
 use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope, Supervisor};
-use crate::control::caller::https_required;
 use crate::control::{Caller, Context, Problem};
-use crate::http::audit::{self, Recording, RecordingRule};
-use crate::http::listener::{ApiConnectionInfo, IdlePolicy, listen};
-use crate::http::origin::Origins;
-use crate::http::{credentials, request_metrics};
+use crate::http::compat::{CompatLayers, PortRequirements};
+use crate::http::listener::{IdlePolicy, listen};
 use crate::limits::MARATHON_ID_BYTES_MAX;
 use crate::model::marathon::{AnonymousRequest, Config};
 use crate::model::time::Millis;
@@ -61,24 +57,16 @@ pub fn start(
             address,
             draft_lock: tokio::sync::Mutex::default(),
             large_draft_lock: tokio::sync::Mutex::default(),
-            origins: Origins::new(&context).under_any_name(),
+            port: PortRequirements::new(&context, config.tls),
             recorded_at: Mutex::default(),
         });
         supervisor.spawn(Announcement(shared.clone()));
-        let rule: RecordingRule = Arc::new(Recording::writes);
-        let router = Router::new()
+        let routes = Router::new()
             .route("/v2/{*path}", any(route::dispatch))
             .fallback(route::dispatch)
-            .layer(CatchPanicLayer::custom(request_metrics::after_panic))
-            .layer(from_fn_with_state(shared.clone(), admit))
-            .layer(from_fn_with_state((context.clone(), rule), audit::record))
-            .layer(from_fn_with_state(
-                (context.clone(), config.anonymous),
-                credentials::identify_marathon_client,
-            ))
-            .layer(from_fn_with_state(context.clone(), request_metrics::measure))
-            .with_state(shared);
-        let router = crate::http::traces::with_spans(router, &context);
+            .with_state(shared.clone());
+        let router = CompatLayers::new(config.anonymous)
+            .wrap(routes, &context, |routes| routes.layer(from_fn_with_state(shared, admit)));
         listen(listener, context, router, IdlePolicy::Close).await;
     })
 }
@@ -144,13 +132,7 @@ async fn admit(
 
 impl MarathonListener {
     fn check(&self, caller: &Caller, request: &Request) -> Result<(), Problem> {
-        let tls =
-            request.extensions().get::<ApiConnectionInfo>().is_some_and(|arrival| arrival.tls);
-        caller.limited.clone().map_or(Ok(()), Err)?;
-        if self.config.tls && !tls {
-            return Err(https_required("port"));
-        }
-        self.origins.check(request.headers(), request.uri(), tls)?;
+        self.port.check(caller, request)?;
         // They lead to the console, which asks for a token itself.
         if route::is_console(request.uri().path()) {
             return Ok(());

@@ -3,7 +3,7 @@
 use parking_lot::Mutex;
 
 use crate::control::Context;
-use crate::http::origin::Origins;
+use crate::http::compat::PortRequirements;
 use crate::model::marathon::Config;
 use crate::model::time::Timestamp;
 
@@ -18,7 +18,7 @@ pub(super) struct MarathonListener {
     pub(super) draft_lock: tokio::sync::Mutex<()>,
     /// Changes with a large body take this lock first.
     pub(super) large_draft_lock: tokio::sync::Mutex<()>,
-    pub(super) origins: Origins,
+    pub(super) port: PortRequirements,
     pub(super) recorded_at: Mutex<Timestamp>,
 }
 

@@ -11,30 +11,25 @@ use std::sync::Arc;
 use axum::Extension;
 use axum::Router;
 use axum::extract::{Request, State};
-use axum::http::header::{CONTENT_TYPE, WWW_AUTHENTICATE};
-use axum::http::{HeaderValue, StatusCode};
+use axum::http::StatusCode;
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::{get, post};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
-use tower_http::catch_panic::CatchPanicLayer;
 
 use super::discovery::{self, MasterAddress, MesosDiscovery};
 use super::metrics::EndedTasks;
 use super::scheduler::{Scheduler, SchedulerLoop};
 use super::{SCHEDULER_PATH, reads};
 use crate::consensus::controller::Supervisor;
-use crate::control::caller::https_required;
 use crate::control::revocation::TrackedConnection;
 use crate::control::trace::RequestTrace;
 use crate::control::{Caller, Context, Problem};
-use crate::http::audit::{self, Recording, RecordingRule};
+use crate::http::audit::{Recording, RecordingRule};
+use crate::http::compat::{CallerRule, CompatLayers, PortRequirements, error_with_body, is_tls};
 use crate::http::listener::{ApiConnectionInfo, IdlePolicy, listen};
-use crate::http::origin::Origins;
-use crate::http::reply::ProblemResponse;
-use crate::http::{credentials, request_metrics};
 use crate::model::mesos::MesosConfig;
 use crate::model::time::Timestamp;
 use crate::net::Listener;
@@ -51,7 +46,7 @@ pub(super) struct MesosListener {
     /// Its advertised address.
     pub(super) address: MasterAddress,
     pub(super) started_at: Timestamp,
-    origins: Origins,
+    port: PortRequirements,
     pub(super) ended: Mutex<EndedTasks>,
     /// A minute, and the addresses whose calls of libmesos were logged in it.
     libmesos_logged: Mutex<(u64, BTreeSet<IpAddr>)>,
@@ -72,7 +67,7 @@ pub fn start(
             scheduler: Scheduler::new(context.clone(), config.offer_timeout),
             address: MasterAddress::own(&context.consensus, &config),
             started_at: context.clock.now(),
-            origins: Origins::new(&context).under_any_name(),
+            port: PortRequirements::new(&context, config.tls),
             libmesos_logged: Mutex::default(),
             ended: Mutex::default(),
             config,
@@ -90,31 +85,30 @@ pub fn start(
                     .route(&format!("{prefix}/{name}"), handler);
             }
         }
-        let rule: RecordingRule = Arc::new(|method, route| {
+        let recording: RecordingRule = Arc::new(|method, route| {
             if route.ends_with(SCHEDULER_PATH) {
                 Recording::Changes
             } else {
                 Recording::writes(method, route)
             }
         });
-        let router = router
-            .fallback(unknown_route)
-            .layer(CatchPanicLayer::custom(request_metrics::after_panic))
-            .layer(from_fn_with_state(shared.clone(), admit))
-            .layer(from_fn_with_state((context.clone(), rule), audit::record))
-            .layer(from_fn_with_state(shared.clone(), identify))
-            .layer(from_fn_with_state(context.clone(), request_metrics::measure))
-            .with_state(shared);
-        let router = crate::http::traces::with_spans(router, &context);
+        let routes = router.fallback(unknown_route).with_state(shared.clone());
+        let mesos = shared.clone();
+        let known_caller: CallerRule =
+            Arc::new(move |request: &Request| stream_caller(&mesos, request));
+        let layers = CompatLayers {
+            anonymous: shared.config.anonymous,
+            recording,
+            known_caller: Some(known_caller),
+        };
+        let router =
+            layers.wrap(routes, &context, |routes| routes.layer(from_fn_with_state(shared, admit)));
         listen(listener, context, router, IdlePolicy::KeepOwned).await;
     })
 }
 
-async fn identify(
-    State(shared): State<Arc<MesosListener>>,
-    mut request: Request,
-    next: Next,
-) -> Response {
+/// The caller of a call that its `Mesos-Stream-Id` authenticates, or that is only redirected.
+fn stream_caller(shared: &MesosListener, request: &Request) -> Option<Caller> {
     // mesoshttp sends every call to the server that it asked first.
     let is_redirected = request.headers().contains_key("mesos-stream-id")
         && !shared.context.consensus.leadership().borrow().ready;
@@ -126,11 +120,9 @@ async fn identify(
         let problem = Problem::bad_request("Mesos-Stream-Id not allowed in SUBSCRIBE; remove it");
         let mut caller = Caller::refused(from, problem);
         caller.trace = request.extensions().get::<RequestTrace>().cloned();
-        request.extensions_mut().insert(caller);
-        return next.run(request).await;
+        return Some(caller);
     }
-    let state = State((shared.context.clone(), shared.config.anonymous));
-    credentials::identify_marathon_client(state, request, next).await
+    None
 }
 
 async fn admit(
@@ -144,7 +136,7 @@ async fn admit(
     }
     // Load balancers poll it.
     if request.uri().path() != "/health"
-        && let Err(problem) = shared.check(&caller, &request)
+        && let Err(problem) = shared.port.check(&caller, &request)
     {
         return error_response(problem);
     }
@@ -190,10 +182,6 @@ async fn unknown_route(Extension(caller): Extension<Caller>) -> Response {
     let detail = "route not found; for the supported part of Mesos' API: orch help mesos";
     let unknown = || Problem::new(StatusCode::NOT_FOUND, "not_found", detail);
     error_response(require_token(&caller).err().unwrap_or_else(unknown))
-}
-
-fn is_tls(request: &Request) -> bool {
-    request.extensions().get::<ApiConnectionInfo>().is_some_and(|arrival| arrival.tls)
 }
 
 impl MesosListener {
@@ -247,14 +235,6 @@ impl MesosListener {
             );
         }
     }
-
-    fn check(&self, caller: &Caller, request: &Request) -> Result<(), Problem> {
-        caller.limited.clone().map_or(Ok(()), Err)?;
-        if self.config.tls && !is_tls(request) {
-            return Err(https_required("port"));
-        }
-        self.origins.check(request.headers(), request.uri(), is_tls(request))
-    }
 }
 
 /// Refuses a caller that is not authenticated, or exceeds a rate limit.
@@ -285,10 +265,5 @@ pub(super) fn audit_denial(caller: &Caller, problem: &Problem) {
 /// An error as plain text, like Mesos'.
 pub(super) fn error_response(problem: Problem) -> Response {
     let text = problem.detail.clone();
-    let (mut parts, _) = ProblemResponse(problem).into_response().into_parts();
-    parts.headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
-    if let Some(scheme) = parts.headers.get_mut(WWW_AUTHENTICATE) {
-        *scheme = HeaderValue::from_static("Basic realm=\"orch\"");
-    }
-    Response::from_parts(parts, text.into())
+    error_with_body(problem, "text/plain; charset=utf-8", text)
 }

@@ -42,7 +42,7 @@ pub async fn identify(State(context): State<Context>, request: Request, next: Ne
 
 /// Like [`identify`], for Marathon's and Mesos' ports: their clients may lack TLS, and send their
 /// token in place of a password. A caller without one has the role `anonymous`.
-pub async fn identify_marathon_client(
+pub(crate) async fn identify_marathon_client(
     State((context, anonymous)): State<(Context, Option<Role>)>,
     mut request: Request,
     next: Next,

@@ -14,6 +14,7 @@ use orch_view as view;
 
 pub mod limits;
 pub mod audit;
+pub mod compat;
 pub mod credentials;
 pub mod extract;
 pub mod listener;
