@@ -10,7 +10,7 @@ use rustls::server::ResolvesServerCert;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
-use tonic::service::Routes;
+use tonic::service::{Routes, RoutesBuilder};
 
 use super::audit::AuditLayer;
 use super::audit_export::AuditExports;
@@ -22,18 +22,22 @@ use crate::api::Resources;
 use crate::audit_log::{self, AuditLog};
 use crate::auth::gate::{GateLayer, RefusedCall};
 use crate::auth::keys::KeyStore;
+use crate::clock::SharedClock;
 use crate::config::{ConsensusSettings, ServerPart, StopSignals};
 use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope, Supervisor};
 use crate::consensus::{Consensus, Storage, Tuning, ZkEndpoint};
 use crate::control;
+use crate::control::gauges::GaugeSources;
 use crate::env::staged_binaries::StagedBinaries;
 use crate::env::{Env, Offload, memory};
 use crate::limits::{RPC_CONNECTION_WINDOW_BYTES, RPC_STREAM_WINDOW_BYTES};
 use crate::model::access::{MemberId, MemberRole};
 use crate::net::Listener;
 use crate::observe::metrics::Metrics;
+use crate::series::SeriesStore;
 use crate::server::access::secret_files::SecretFilesController;
 use crate::server::access::trust::TrustController;
+use crate::server::alerts::LatestAnnotations;
 use crate::server::proxy::acme::AcmeClient;
 use crate::server::secrets::service::SecretService;
 use crate::server::secrets::vault::{KeyLoader, Vault};
@@ -118,7 +122,7 @@ impl Server {
 
     async fn start_with(
         (storage, tuning): (Storage, Tuning),
-        ServerListeners { mut rpc, mut api, marathon, mesos, chronos, nats }: ServerListeners,
+        mut ports: ServerListeners,
         part: ServerPart,
         hosted: Vec<MemberId>,
         env: Env,
@@ -132,7 +136,7 @@ impl Server {
             let waiting = WaitingServer { part: &part, id, format, keys: &keys, env: &env };
             tokio::select! {
                 biased;
-                done = Box::pin(waiting.wait_for_keys(&mut rpc, &mut api)) => done?,
+                done = Box::pin(waiting.wait_for_keys(&mut ports.rpc, &mut ports.api)) => done?,
                 () = stop.graceful.cancelled() => return Err(NodeError::StoppedAtOnce),
             }
         }
@@ -148,8 +152,6 @@ impl Server {
             None => env,
         };
         let clock = env.clock.clone();
-        let on_loopback = part.api_addr.ip().is_loopback();
-        let data_dir = part.consensus.data_dir.clone();
         let audit = start_audit_log(&part, &env, &metrics)?;
         let (consensus, services) = Consensus::open_on(
             storage,
@@ -166,11 +168,8 @@ impl Server {
         let planners = CancellationToken::new();
         let listeners = CancellationToken::new();
         let vault = Vault::new(consensus.clone(), keys);
-        let signer = security.as_ref().map(|security| security.trust.signer.clone());
-        let gauges = control::gauges::GaugeSources::default();
+        let gauges = GaugeSources::default();
         security.iter().for_each(|security| expiries::export_members(security, &gauges));
-
-        // Background work.
         let (handle, agents) = server::start(
             consensus.clone(),
             server::Config { traces: part.traces.is_some(), ..part.server },
@@ -178,187 +177,42 @@ impl Server {
             metrics.clone(),
             planners.clone(),
         );
+        let mut routes = RoutesBuilder::from(services.add_service(agents));
         let supervisor = handle.supervisor().clone();
         let topics = handle.topics().clone();
-        supervisor.spawn(KeyLoader(vault.clone()));
-        supervisor.spawn(server::Webhooks(vault.clone()));
-        supervisor.spawn(server::SourceReports(vault.clone()));
-        supervisor.spawn(server::pools::PoolController(vault.clone()));
-        let annotations = server::alerts::LatestAnnotations::default();
-        supervisor.spawn(server::notifications::Notifier(vault.clone(), annotations.clone()));
-        supervisor.spawn(server::notifications::NoLeaderAlarm {
-            vault: vault.clone(),
-            leadership: handle.leadership(),
-        });
-        supervisor.spawn(zkserver::import::LiveMigration(consensus.clone()));
-        let acme = if signer.is_some() { part.acme } else { None };
-        if let Some((config, signer)) = acme.clone().zip(signer.clone()) {
-            supervisor.spawn(AcmeClient { consensus: consensus.clone(), signer, config });
-        }
-        let config = &part.audit;
-        let env = consensus.env();
-        AuditExports { config, data_dir: &data_dir, env, metrics: &metrics, gauges: &gauges }
-            .start(&supervisor)
-            .map_err(NodeError::Audit)?;
-        let files = server::ArtifactStore::start(vault.clone(), &data_dir, &supervisor);
-        supervisor.spawn(server::backups::BackupController {
-            vault: vault.clone(),
-            agents: handle.clone(),
-        });
-        supervisor.spawn(server::CacheLookups {
-            consensus: consensus.clone(),
-            files: files.clone(),
-            agents: handle.clone(),
-            metrics: metrics.clone(),
-        });
-        measurements::export_disk(&data_dir, &gauges);
-        let store = measurements::open(&data_dir, part.history_size, &clock).await;
-        let (history, measurements) = server::MetricsStore::start(
-            consensus.clone(),
-            store.clone(),
-            metrics.clone(),
-            &supervisor,
-        );
-        let tracer = part
-            .traces
-            .map(|config| server::Tracer::start(config, &consensus, &metrics, &supervisor));
-        supervisor.spawn(server::AnomalyController {
-            consensus: consensus.clone(),
-            history: history.clone(),
-        });
-        supervisor.spawn(server::alerts::AlertController {
-            consensus: consensus.clone(),
-            metrics: history.clone(),
-            annotations,
-        });
-        let (fatal, trust_ended) = watch::channel(None);
-        if let Some(manager) = security.as_ref().map(|security| security.trust.clone()) {
-            supervisor.spawn(TrustController { manager, vault: vault.clone(), fatal });
-        }
-
-        // The port for ZooKeeper's clients. It is retried while it is in use: an ensemble that is being
-        // migrated may still have it.
-        part.zookeeper.iter().for_each(|config| advertise_zookeeper(&consensus, config, &gauges));
-        let zookeeper = zkserver::endpoint::start(
-            consensus.clone(),
-            handle.leadership(),
-            part.zookeeper,
-            clock.clone(),
-            metrics.clone(),
-            security.as_ref().map(|security| security.web.clone() as Arc<dyn ResolvesServerCert>),
-            listeners.clone(),
-        )?;
-
-        // The services for members.
-        let (proxies, proxy_reports) = server::ProxyService::service(
-            consensus.clone(),
-            signer,
-            vault.clone(),
-            planners.clone(),
-        );
-        supervisor.spawn(server::ProxyTracker {
-            consensus: consensus.clone(),
-            proxies: proxy_reports.clone(),
-        });
-        supervisor.spawn(server::Autoscaler {
-            consensus: consensus.clone(),
-            agents: handle.clone(),
-            proxies: proxy_reports.clone(),
-            history: history.clone(),
-        });
-        supervisor.spawn(server::CheckController {
-            consensus: consensus.clone(),
-            agents: handle.clone(),
-            history: history.clone(),
-            proxies: proxy_reports.clone(),
-        });
-        if let Some(security) = security.as_ref().filter(|one| one.config.has_secret_files()) {
-            supervisor.spawn(SecretFilesController {
-                consensus: consensus.clone(),
-                config: security.config.clone(),
-                connections: security.trust.connections.clone(),
-            });
-        }
-        let admission = security.as_ref().map(|security| {
-            let trust = security.trust.clone();
-            server::AdmissionService::service(
-                consensus.clone(),
-                trust.signer,
-                trust.connections,
-                security.config.clone(),
-                proxy_reports.clone(),
-            )
-        });
-        let range = part.server.network_range;
-        let networks =
-            server::networks::NetworkService::start(consensus.clone(), range, &supervisor);
-        let routes = services
-            .add_service(agents)
-            .add_service(server::EndpointService::service(consensus.clone(), planners.clone()))
-            .add_service(measurements)
-            .add_service(networks)
-            .add_service(files.agent_service())
-            .add_service(files.peer_service())
-            .add_service(proxies)
-            .add_service(zookeeper);
-        let mut routes = admission.into_iter().fold(routes, Routes::add_service);
-
-        // The ports.
-        let rates = control::ApiRateLimiter::new(part.rates);
-        let offers = handle.offers().clone();
-        let context = control::Context::from(control::ContextParts {
-            gauges,
-            offers,
-            history: Some(history),
-            files: Some(files),
-            tracer,
-            proxies: proxy_reports,
-            acme: acme.map(Arc::new),
-            rates: rates.clone(),
-            stop: listeners.clone(),
-            on_loopback,
+        let startup = ServerStartup {
+            part: &part,
+            security: security.as_ref(),
             audit: audit.clone(),
-            security: security.as_ref().map(ServerSecurity::api).transpose()?.map(Arc::new),
-            ..control::ContextParts::new(
-                vault.clone(),
-                Arc::new(handle),
-                topics.clone(),
-                metrics,
-                clock.clone(),
-            )
-        });
-        let upgrades = part.allow_upgrade.then(|| upgrades(&data_dir, clock.random(), stop));
-        sources::start(context.clone(), &supervisor);
-        if let Some(store) = store {
-            supervisor.spawn(measurements::ServerSampler { api: context.clone(), store });
-        }
-        let mut tasks =
-            vec![tokio::spawn(api::start(api, context.clone(), upgrades, ADDED_ROUTES))];
-        let mut nats_addr = None;
-        if let Some((listener, addr)) = nats.zip(part.nats_addr) {
-            let parts = crate::nats::start(listener, addr, context.clone(), &supervisor);
-            nats_addr = Some(parts.client_addr);
-            routes = routes.add_service(parts.service);
-            tasks.push(tokio::spawn(parts.serving));
-        }
-        routes = routes.add_service(SecretService::service(vault, security.is_some(), nats_addr));
-        tasks.push(serve_members(
-            rpc,
-            routes,
-            &consensus,
-            security.as_ref(),
-            audit.clone(),
-            &listeners,
-        ));
-        let serving = mesos_api::start(mesos.zip(part.mesos), context.clone(), supervisor.clone());
-        tasks.push(tokio::spawn(serving));
-        if let Some((listener, config)) = chronos.zip(part.chronos) {
-            tasks.push(tokio::spawn(chronos_api::start(listener, context.clone(), config)));
-        }
-        if let Some((listener, config)) = marathon.zip(part.marathon) {
-            let serving = marathon_api::start(listener, context, config, supervisor.clone());
-            tasks.push(tokio::spawn(serving));
-        }
+            consensus: consensus.clone(),
+            vault,
+            handle,
+            supervisor: supervisor.clone(),
+            clock,
+            metrics,
+            planners: planners.clone(),
+            listeners: listeners.clone(),
+        };
+
+        let annotations = LatestAnnotations::default();
+        startup.start_key_loader();
+        startup.start_outgoing_calls(annotations.clone());
+        startup.start_zookeeper_migration();
+        startup.start_acme();
+        startup.start_audit_exports(&gauges)?;
+        let files = startup.start_artifacts_and_backups(&mut routes);
+        let (store, history) = startup.start_measurements(&gauges, &mut routes).await;
+        let tracer = startup.start_tracer();
+        startup.start_alerts(&history, annotations);
+        let trust_ended = startup.start_trust();
+        startup.start_zookeeper_endpoint(&gauges, &mut routes)?;
+        let proxies = startup.start_proxy_service(&mut routes);
+        startup.start_autoscaler_and_checks(&history, &proxies);
+        startup.start_member_admission(&proxies, &mut routes);
+        startup.start_networks_and_endpoints(&mut routes);
+        let context = startup.context(gauges, history, files, tracer, proxies)?;
+        let rates = context.rates.clone();
+        let tasks = startup.start_protocols(ports, context, store, routes, stop);
 
         let server = Self {
             consensus,
@@ -438,6 +292,298 @@ impl Server {
     }
 }
 
+/// What the parts of a starting server share. Each method starts a part, and adds its gRPC services
+/// to `routes`.
+struct ServerStartup<'a> {
+    part: &'a ServerPart,
+    security: Option<&'a ServerSecurity>,
+    audit: Option<AuditLog>,
+    consensus: Consensus,
+    vault: Vault,
+    handle: server::ServerHandle,
+    supervisor: Supervisor,
+    clock: SharedClock,
+    metrics: Metrics,
+    planners: CancellationToken,
+    listeners: CancellationToken,
+}
+
+impl ServerStartup<'_> {
+    fn data_dir(&self) -> &Path {
+        &self.part.consensus.data_dir
+    }
+
+    fn start_key_loader(&self) {
+        self.supervisor.spawn(KeyLoader(self.vault.clone()));
+    }
+
+    fn start_outgoing_calls(&self, annotations: LatestAnnotations) {
+        self.supervisor.spawn(server::Webhooks(self.vault.clone()));
+        self.supervisor.spawn(server::SourceReports(self.vault.clone()));
+        self.supervisor.spawn(server::pools::PoolController(self.vault.clone()));
+        self.supervisor.spawn(server::notifications::Notifier(self.vault.clone(), annotations));
+        self.supervisor.spawn(server::notifications::NoLeaderAlarm {
+            vault: self.vault.clone(),
+            leadership: self.handle.leadership(),
+        });
+    }
+
+    fn start_zookeeper_migration(&self) {
+        self.supervisor.spawn(zkserver::import::LiveMigration(self.consensus.clone()));
+    }
+
+    fn start_acme(&self) {
+        if let Some(security) = self.security
+            && let Some(config) = self.part.acme.clone()
+        {
+            let signer = security.trust.signer.clone();
+            self.supervisor.spawn(AcmeClient { consensus: self.consensus.clone(), signer, config });
+        }
+    }
+
+    fn start_audit_exports(&self, gauges: &GaugeSources) -> Result<(), NodeError> {
+        let exports = AuditExports {
+            config: &self.part.audit,
+            data_dir: self.data_dir(),
+            env: self.consensus.env(),
+            metrics: &self.metrics,
+            gauges,
+        };
+        exports.start(&self.supervisor).map_err(NodeError::Audit)
+    }
+
+    fn start_artifacts_and_backups(&self, routes: &mut RoutesBuilder) -> server::ArtifactStore {
+        let files =
+            server::ArtifactStore::start(self.vault.clone(), self.data_dir(), &self.supervisor);
+        self.supervisor.spawn(server::backups::BackupController {
+            vault: self.vault.clone(),
+            agents: self.handle.clone(),
+        });
+        self.supervisor.spawn(server::CacheLookups {
+            consensus: self.consensus.clone(),
+            files: files.clone(),
+            agents: self.handle.clone(),
+            metrics: self.metrics.clone(),
+        });
+        routes.add_service(files.agent_service());
+        routes.add_service(files.peer_service());
+        files
+    }
+
+    /// Returns this server's own store, if it keeps one, and the store of the cluster.
+    async fn start_measurements(
+        &self,
+        gauges: &GaugeSources,
+        routes: &mut RoutesBuilder,
+    ) -> (Option<SeriesStore>, server::MetricsStore) {
+        measurements::export_disk(self.data_dir(), gauges);
+        let store = measurements::open(self.data_dir(), self.part.history_size, &self.clock).await;
+        let (history, service) = server::MetricsStore::start(
+            self.consensus.clone(),
+            store.clone(),
+            self.metrics.clone(),
+            &self.supervisor,
+        );
+        routes.add_service(service);
+        (store, history)
+    }
+
+    fn start_tracer(&self) -> Option<server::Tracer> {
+        let config = self.part.traces.clone()?;
+        Some(server::Tracer::start(config, &self.consensus, &self.metrics, &self.supervisor))
+    }
+
+    fn start_alerts(&self, history: &server::MetricsStore, annotations: LatestAnnotations) {
+        self.supervisor.spawn(server::AnomalyController {
+            consensus: self.consensus.clone(),
+            history: history.clone(),
+        });
+        self.supervisor.spawn(server::alerts::AlertController {
+            consensus: self.consensus.clone(),
+            metrics: history.clone(),
+            annotations,
+        });
+    }
+
+    /// The result receives the reason why the server can't continue with its certificates.
+    fn start_trust(&self) -> watch::Receiver<Option<String>> {
+        let (fatal, trust_ended) = watch::channel(None);
+        if let Some(security) = self.security {
+            let manager = security.trust.clone();
+            self.supervisor.spawn(TrustController { manager, vault: self.vault.clone(), fatal });
+        }
+        trust_ended
+    }
+
+    /// The port is retried while it is in use: an ensemble that is being migrated may still have it.
+    fn start_zookeeper_endpoint(
+        &self,
+        gauges: &GaugeSources,
+        routes: &mut RoutesBuilder,
+    ) -> Result<(), NodeError> {
+        if let Some(config) = &self.part.zookeeper {
+            advertise_zookeeper(&self.consensus, config, gauges);
+        }
+        let service = zkserver::endpoint::start(
+            self.consensus.clone(),
+            self.handle.leadership(),
+            self.part.zookeeper.clone(),
+            self.clock.clone(),
+            self.metrics.clone(),
+            self.security.map(|security| security.web.clone() as Arc<dyn ResolvesServerCert>),
+            self.listeners.clone(),
+        )?;
+        routes.add_service(service);
+        Ok(())
+    }
+
+    fn start_proxy_service(&self, routes: &mut RoutesBuilder) -> server::ProxyReports {
+        let (service, proxies) = server::ProxyService::service(
+            self.consensus.clone(),
+            self.security.map(|security| security.trust.signer.clone()),
+            self.vault.clone(),
+            self.planners.clone(),
+        );
+        self.supervisor.spawn(server::ProxyTracker {
+            consensus: self.consensus.clone(),
+            proxies: proxies.clone(),
+        });
+        routes.add_service(service);
+        proxies
+    }
+
+    fn start_autoscaler_and_checks(
+        &self,
+        history: &server::MetricsStore,
+        proxies: &server::ProxyReports,
+    ) {
+        self.supervisor.spawn(server::Autoscaler {
+            consensus: self.consensus.clone(),
+            agents: self.handle.clone(),
+            proxies: proxies.clone(),
+            history: history.clone(),
+        });
+        self.supervisor.spawn(server::CheckController {
+            consensus: self.consensus.clone(),
+            agents: self.handle.clone(),
+            history: history.clone(),
+            proxies: proxies.clone(),
+        });
+    }
+
+    fn start_member_admission(&self, proxies: &server::ProxyReports, routes: &mut RoutesBuilder) {
+        let Some(security) = self.security else { return };
+        if security.config.has_secret_files() {
+            self.supervisor.spawn(SecretFilesController {
+                consensus: self.consensus.clone(),
+                config: security.config.clone(),
+                connections: security.trust.connections.clone(),
+            });
+        }
+        routes.add_service(server::AdmissionService::service(
+            self.consensus.clone(),
+            security.trust.signer.clone(),
+            security.trust.connections.clone(),
+            security.config.clone(),
+            proxies.clone(),
+        ));
+    }
+
+    fn start_networks_and_endpoints(&self, routes: &mut RoutesBuilder) {
+        routes.add_service(server::networks::NetworkService::start(
+            self.consensus.clone(),
+            self.part.server.network_range,
+            &self.supervisor,
+        ));
+        routes.add_service(server::EndpointService::service(
+            self.consensus.clone(),
+            self.planners.clone(),
+        ));
+    }
+
+    /// What all protocols share.
+    fn context(
+        &self,
+        gauges: GaugeSources,
+        history: server::MetricsStore,
+        files: server::ArtifactStore,
+        tracer: Option<server::Tracer>,
+        proxies: server::ProxyReports,
+    ) -> Result<control::Context, NodeError> {
+        let acme = if self.security.is_some() { self.part.acme.clone() } else { None };
+        Ok(control::Context::from(control::ContextParts {
+            gauges,
+            offers: self.handle.offers().clone(),
+            history: Some(history),
+            files: Some(files),
+            tracer,
+            proxies,
+            acme: acme.map(Arc::new),
+            rates: control::ApiRateLimiter::new(self.part.rates),
+            stop: self.listeners.clone(),
+            on_loopback: self.part.api_addr.ip().is_loopback(),
+            audit: self.audit.clone(),
+            security: self.security.map(ServerSecurity::api).transpose()?.map(Arc::new),
+            ..control::ContextParts::new(
+                self.vault.clone(),
+                Arc::new(self.handle.clone()),
+                self.handle.topics().clone(),
+                self.metrics.clone(),
+                self.clock.clone(),
+            )
+        }))
+    }
+
+    /// Starts what needs the context, and serves all ports. Returns the tasks of the listeners.
+    fn start_protocols(
+        self,
+        ports: ServerListeners,
+        context: control::Context,
+        store: Option<SeriesStore>,
+        mut routes: RoutesBuilder,
+        stop: &StopSignals,
+    ) -> Vec<JoinHandle<()>> {
+        let ServerListeners { rpc, api, marathon, mesos, chronos, nats } = ports;
+        let part = self.part;
+        let supervisor = &self.supervisor;
+        let upgrades =
+            part.allow_upgrade.then(|| upgrades(self.data_dir(), self.clock.random(), stop));
+        sources::start(context.clone(), supervisor);
+        if let Some(store) = store {
+            supervisor.spawn(measurements::ServerSampler { api: context.clone(), store });
+        }
+        let mut tasks =
+            vec![tokio::spawn(api::start(api, context.clone(), upgrades, ADDED_ROUTES))];
+        let mut nats_addr = None;
+        if let Some((listener, addr)) = nats.zip(part.nats_addr) {
+            let parts = crate::nats::start(listener, addr, context.clone(), supervisor);
+            nats_addr = Some(parts.client_addr);
+            routes.add_service(parts.service);
+            tasks.push(tokio::spawn(parts.serving));
+        }
+        let is_secure = self.security.is_some();
+        routes.add_service(SecretService::service(self.vault.clone(), is_secure, nats_addr));
+        tasks.push(serve_members(
+            rpc,
+            routes.routes(),
+            &self.consensus,
+            self.security,
+            self.audit.clone(),
+            &self.listeners,
+        ));
+        let port = mesos.zip(part.mesos.clone());
+        tasks.push(tokio::spawn(mesos_api::start(port, context.clone(), supervisor.clone())));
+        if let Some((listener, config)) = chronos.zip(part.chronos) {
+            tasks.push(tokio::spawn(chronos_api::start(listener, context.clone(), config)));
+        }
+        if let Some((listener, config)) = marathon.zip(part.marathon) {
+            let serving = marathon_api::start(listener, context, config, supervisor.clone());
+            tasks.push(tokio::spawn(serving));
+        }
+        tasks
+    }
+}
+
 /// None without certificates, and in a simulation, which can't have the log's thread.
 fn start_audit_log(
     part: &ServerPart,
@@ -458,7 +604,7 @@ fn start_audit_log(
 fn advertise_zookeeper(
     consensus: &Consensus,
     config: &zookeeper::config::Config,
-    gauges: &control::gauges::GaugeSources,
+    gauges: &GaugeSources,
 ) {
     let host = consensus.me().api_addr;
     let settings = api::zk_settings(config);
