@@ -18,7 +18,7 @@ pub(super) fn plan(pass: &mut Pass<'_>) {
         }
         let due = drain.deadline.map(|deadline| drain.since + deadline);
         let overdue = due.is_some_and(|due| due <= pass.inputs.now);
-        if let Some(due) = due.filter(|_| !overdue) {
+        if !overdue && let Some(due) = due {
             pass.plan.schedule_replan(due);
         }
         let kind = |alloc: &Allocation| state.job(&alloc.job).map(|job| job.spec().kind);

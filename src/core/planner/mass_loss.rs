@@ -65,7 +65,7 @@ impl<'s> MassLoss<'s> {
 
     /// When an allocation that was lost in it is replaced.
     pub fn due_at(&self, alloc: &Allocation) -> Option<Timestamp> {
-        self.due.get(&alloc.node).copied().filter(|_| alloc.status == AllocStatus::Lost)
+        if alloc.status == AllocStatus::Lost { self.due.get(&alloc.node).copied() } else { None }
     }
 }
 

@@ -310,7 +310,8 @@ pub(super) fn deadline(
     let new = state.allocs_of(&deployment.job).filter(|alloc| job.runs_current(alloc.version));
     let lost_at = new.filter_map(|alloc| match alloc.status {
         AllocStatus::Lost => Some(alloc.changed_at),
-        _ => alloc.disconnected_at.filter(|_| alloc.is_active()).map(|_| Timestamp(u64::MAX)),
+        _ if alloc.disconnected_at.is_some() && alloc.is_active() => Some(Timestamp(u64::MAX)),
+        _ => None,
     });
     let since = match lost_at.max() {
         Some(Timestamp(u64::MAX)) => return (None, String::new()),
@@ -321,13 +322,13 @@ pub(super) fn deadline(
     let turn =
         if deployment.progress_at > deployment.started_at { update.min_healthy } else { Millis(0) };
     // With stop-first, the old replica has to stop first.
-    let stops = match deployment.from.filter(|_| !job.allows_overlap()) {
-        Some(from) => {
+    let stops = match deployment.from {
+        Some(from) if !job.allows_overlap() => {
             let old = job.policies_of(from);
             let grace = old.tasks.iter().map(|task| task.stop_grace).max().unwrap_or_default();
             Millis(old.shutdown_delay.0.saturating_add(grace.0))
         }
-        None => Millis(0),
+        _ => Millis(0),
     };
     (Some(since + turn + stops + update.deadline), then)
 }
@@ -396,5 +397,5 @@ pub(super) fn promotable_since(
         }
     }
     let complete = ready.len() as u32 >= awaited_set_size(state, job);
-    ready.into_values().max().filter(|_| complete)
+    if complete { ready.into_values().max() } else { None }
 }

@@ -213,9 +213,12 @@ impl<'s> PlacementRound<'_, 's> {
             return self.placements.push(row);
         }
         let pending = self.fleet.free_capacity(request);
-        let kept = overdue
-            .filter(|_| pending.is_none())
-            .and_then(|at| self.fleet.reserve_node(request, at, &mut ReservedNodes::new()));
+        let kept = match overdue {
+            Some(at) if pending.is_none() => {
+                self.fleet.reserve_node(request, at, &mut ReservedNodes::new())
+            }
+            _ => None,
+        };
         let kept = kept.map(|node| NodeRefusals::only(NodeRefusal::ReservedForJob { node }));
         let expected = pending.as_ref().map(PendingCapacity::refusals).or(kept);
         expected.iter().for_each(|refusals| self.plan.reserve_node_of(refusals));

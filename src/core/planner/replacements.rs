@@ -160,7 +160,10 @@ impl<'s> Pass<'s> {
             .tasks
             .iter()
             .any(|task| task.image().is_some() || !task.options.fetch.is_empty());
-        let Some(successors) = self.inputs.replacements.as_ref().filter(|_| has_images) else {
+        if !has_images {
+            return ReplacementReadiness::Ready;
+        }
+        let Some(successors) = self.inputs.replacements.as_ref() else {
             return ReplacementReadiness::Ready;
         };
         let on = NodeImages { job: request.id.clone(), version: request.version, node };
@@ -217,8 +220,10 @@ impl<'s> Pass<'s> {
         let first = (id.clone(), 0);
         let mut own = chosen.range(first..).take_while(|((job, _), _)| job == id);
         own.find_map(|((_, index), known)| {
-            let current = job.runs_current(known.target.version);
-            let why = self.fetch_error(&known.target).filter(|_| current)?;
+            if !job.runs_current(known.target.version) {
+                return None;
+            }
+            let why = self.fetch_error(&known.target)?;
             Some((*index, &known.target.node, why))
         })
     }

@@ -335,7 +335,9 @@ impl<'s> ServicePass<'_, 's> {
             DeploymentMode::Roll => true,
             DeploymentMode::Switched { old_until: Some(at) } if at <= self.pass.inputs.now => true,
             DeploymentMode::Switched { old_until } => {
-                if let Some(at) = old_until.filter(|_| !slot.old.is_empty()) {
+                if !slot.old.is_empty()
+                    && let Some(at) = old_until
+                {
                     self.pass.plan.schedule_replan(at);
                 }
                 false
@@ -719,9 +721,15 @@ impl<'s> ServicePass<'_, 's> {
         let mut starts = surge.saturating_sub(self.replacements);
         let version = self.job.current().version;
         for index in turns {
-            let Some(slot) = slots.get_mut(&index).filter(|_| stops + starts > 0) else { break };
+            if stops + starts == 0 {
+                break;
+            }
+            let Some(slot) = slots.get_mut(&index) else { break };
             let old = slot.old.iter().copied().max_by_key(|alloc| (alloc.available(), alloc.id));
-            let Some(old) = old.filter(|_| !self.is_delayed(index, slot, true)) else { continue };
+            let Some(old) = old else { continue };
+            if self.is_delayed(index, slot, true) {
+                continue;
+            }
             if stops > 0 && self.can_place_replacement(index) {
                 stops -= 1;
                 let request = self.placement_request(index, slot, version, Some(old));

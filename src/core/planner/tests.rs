@@ -234,10 +234,11 @@ impl Cluster {
                 continue;
             }
             busy = true;
-            let ran_on = alloc.started_at().filter(|_| !self.rebooted.contains(&alloc.node));
+            let ran_on =
+                if self.rebooted.contains(&alloc.node) { None } else { alloc.started_at() };
             // What fails at once never began.
             let began = status != AllocStatus::Failed || alloc.status != AllocStatus::Pending;
-            let started_at = ran_on.or(Some(self.now)).filter(|_| began);
+            let started_at = if began { ran_on.or(Some(self.now)) } else { None };
             let image = self.images.get(&alloc.node).cloned().map(Box::new);
             let task = TaskState { started_at, image, ..TaskState::default() };
             let spec = self.state.spec_of(alloc);

@@ -132,9 +132,9 @@ impl AnomalyTable {
             self.remove_job(&victim);
         }
         let job = anomaly.job.clone();
-        match previous(&rows, &anomaly).filter(|_| !anomaly.is_ongoing()) {
-            Some(index) => rows[index] = anomaly,
-            None => rows.push(anomaly),
+        match previous(&rows, &anomaly) {
+            Some(index) if !anomaly.is_ongoing() => rows[index] = anomaly,
+            _ => rows.push(anomaly),
         }
         if rows.len() > ANOMALIES_KEPT_PER_JOB
             && let Some(oldest) = rows.iter().position(|row| !row.is_ongoing())

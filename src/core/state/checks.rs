@@ -98,8 +98,10 @@ impl Change for StepChange {
                 Reason::CanaryStep { detail: detail.clone() }
             }
             StepDecision::StartJob => {
-                let name = steps.spec.checks.job.clone().filter(|_| steps.job_run.is_none());
-                let Some(name) = name else { return Ok(Reply::Done) };
+                if steps.job_run.is_some() {
+                    return Ok(Reply::Done);
+                }
+                let Some(name) = steps.spec.checks.job.clone() else { return Ok(Reply::Done) };
                 match context.start_check_job(&deployment, &job, name) {
                     Ok(number) => {
                         steps.job_run = number;
@@ -144,7 +146,10 @@ impl ApplyContext<'_> {
         }
         let has_baseline = deployment.from.is_some_and(|from| !job.runs_current(from));
         let known = deployment.steps.take();
-        let Some(spec) = job.spec().update.steps.clone().filter(|_| has_baseline) else { return };
+        if !has_baseline {
+            return;
+        }
+        let Some(spec) = job.spec().update.steps.clone() else { return };
         if matches!(job.current().change, JobChange::RolledBack | JobChange::Reverted) {
             deployment.promoted_at = Some(self.stamp.at);
             return;

@@ -64,7 +64,8 @@ impl State {
         let needed: Vec<JobId> = new.keys().filter(is_needed).cloned().collect();
         let needs = |id: &JobId| -> Vec<JobId> {
             let spec = new.get(id).copied().or_else(|| self.jobs.get(id).map(|job| &**job.spec()));
-            let needs = spec.filter(|_| !meter.is_exceeded()).into_iter().flat_map(JobSpec::needs);
+            let spec = if meter.is_exceeded() { None } else { spec };
+            let needs = spec.into_iter().flat_map(JobSpec::needs);
             meter.add(2 * cost::LOOKUP);
             needs.cloned().inspect(|_| meter.add(cost::LOOKUP)).collect()
         };

@@ -306,7 +306,8 @@ impl ApplyContext<'_> {
         let (mut deployment, _) = self.active_deployment(id)?;
         let status = if paused { DeploymentStatus::Paused } else { DeploymentStatus::Running };
         let mut changes = deployment.status != status;
-        if let Some(steps) = deployment.steps.as_mut().filter(|_| deployment.promoted_at.is_none())
+        if deployment.promoted_at.is_none()
+            && let Some(steps) = deployment.steps.as_mut()
         {
             if !paused && !changes && steps.awaits_operator() {
                 steps.done += 1;
@@ -355,7 +356,8 @@ impl ApplyContext<'_> {
         revert: bool,
     ) -> Result<Reply, Rejected> {
         let (deployment, job) = self.active_deployment(id)?;
-        let back = deployment.from.filter(|_| revert).filter(|from| !job.runs_current(*from));
+        let back =
+            if revert { deployment.from.filter(|from| !job.runs_current(*from)) } else { None };
         let mut why = reason.clone().truncated(MESSAGE_BYTES_MAX);
         let secret = back.and_then(|from| self.secret_changed_since(&job, from));
         let back = back.filter(|from| secret.is_none() || self.revert_may_help(&job, *from));

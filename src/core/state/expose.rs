@@ -25,8 +25,8 @@ fn claimed_routes(job: &Job) -> BTreeSet<RouteKey> {
 
 fn exposed(job: &Job) -> impl Iterator<Item = &ExposeSpec> {
     let back = job.stable.and_then(|stable| job.version(stable)).map(|known| &known.spec);
-    let specs = [Some(job.spec()), back].into_iter().flatten().filter(|_| job.active());
-    specs.flat_map(|spec| spec.expose.values())
+    let specs = if job.active() { [Some(job.spec()), back] } else { [None, None] };
+    specs.into_iter().flatten().flat_map(|spec| spec.expose.values())
 }
 
 /// The number of combinations of a host name and a path that a job exposes.

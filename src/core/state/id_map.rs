@@ -52,7 +52,10 @@ impl<V: Clone> IdMap<V> {
     }
 
     pub(crate) fn get(&self, id: &AllocId) -> Option<&V> {
-        let mut node = self.root.as_deref().filter(|_| self.covers(*id))?;
+        let mut node = self.root.as_deref()?;
+        if !self.covers(*id) {
+            return None;
+        }
         let mut shift = self.shift;
         loop {
             match node {
@@ -104,7 +107,7 @@ impl<V: Clone> IdMap<V> {
 
     /// The values from an ID on.
     pub(crate) fn values_from(&self, from: AllocId) -> impl Iterator<Item = &V> {
-        let root = self.root.as_deref().filter(|_| self.covers(from));
+        let root = if self.covers(from) { self.root.as_deref() } else { None };
         // With the first ID of each node, and the bits below its digit.
         let mut pending = Vec::from_iter(root.map(|root| (root, 0, self.shift)));
         let leaves = std::iter::from_fn(move || {

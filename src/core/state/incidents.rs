@@ -55,10 +55,13 @@ impl FailureHistory {
                 .into_iter()
                 .chain(ongoing.survived_kills)
                 .reduce(u32::saturating_add);
-            incident.earlier_exit =
-                ongoing.last_exit().filter(|_| failures == 0).map(|(at, exit)| {
-                    Box::new((at, TaskFailure { output_tail: String::new(), ..exit.clone() }))
-                });
+            incident.earlier_exit = match ongoing.last_exit() {
+                Some((at, exit)) if failures == 0 => {
+                    let exit = TaskFailure { output_tail: String::new(), ..exit.clone() };
+                    Some(Box::new((at, exit)))
+                }
+                _ => None,
+            };
         }
         self.incidents.iter_mut().for_each(|older| older.last.output_tail = String::new());
         self.incidents.push(incident);
@@ -108,7 +111,8 @@ impl Job {
 fn inferred_exits(task: &TaskState, failures: u32, now: Timestamp) -> ExitLog {
     let mut exits = ExitLog::default();
     if failures > 0 {
-        let reason = match task.exit_code.filter(|_| task.error.is_empty()) {
+        let exit_code = if task.error.is_empty() { task.exit_code } else { None };
+        let reason = match exit_code {
             Some(_) if task.oom_killed => "out of memory".to_owned(),
             Some(code) => format!("exit code {code}"),
             None => task.error.clone(),
@@ -150,7 +154,8 @@ impl ApplyContext<'_> {
             }
             let survived = survived_failure(&exits);
             let last = exits.last.iter().rfind(|exit| exit.failed).or(survived.as_ref());
-            let last = last.filter(|_| alloc.grant.attempt.is_none()).map(|exit| TaskFailure {
+            let last = if alloc.grant.attempt.is_none() { last } else { None };
+            let last = last.map(|exit| TaskFailure {
                 at: exit.at,
                 alloc: alloc.id,
                 index: alloc.index,

@@ -445,7 +445,10 @@ impl ApplyContext<'_> {
         // Runs from before the last start of a batch job don't count.
         let is_batch = matches!(spec.kind, JobKind::Batch { .. });
         let same = same.filter(|known| !is_batch || job.begun <= Some(known.version));
-        let runs_as = same.filter(|_| !anew).map_or(version, |known| known.runs_as);
+        let runs_as = match same {
+            Some(known) if !anew => known.runs_as,
+            _ => version,
+        };
         let at = self.stamp.at;
         // A batch job that only runs again has not changed.
         let is_replaced = runs_as != job.current().runs_as
@@ -469,7 +472,7 @@ impl ApplyContext<'_> {
         };
         let other_files = job.current().runs_as == runs_as && files(before) != files(&spec);
         let was_workflow = before.kind == JobKind::Workflow;
-        let had = before.labels.get(LABEL_ID).filter(|_| !job.purged);
+        let had = if job.purged { None } else { before.labels.get(LABEL_ID) };
         if spec.labels.get(LABEL_ID).is_some_and(|id| had != Some(id))
             && self.state.has(Rule::MarathonApi)
         {

@@ -79,11 +79,17 @@ impl ApplyContext<'_> {
         let runtimes_since = known.as_ref().and_then(|node| {
             let fewer = !node.runtimes.is_subset(&spec.runtimes);
             let more = !spec.runtimes.is_subset(&node.runtimes);
-            if fewer { Some(at) } else { node.runtimes_since.filter(|_| !more) }
+            if fewer {
+                Some(at)
+            } else if more {
+                None
+            } else {
+                node.runtimes_since
+            }
         });
         let node = Node {
             runtimes_since,
-            fault: known.as_ref().filter(|_| !another).and_then(|node| node.fault.clone()),
+            fault: if another { None } else { known.as_ref().and_then(|node| node.fault.clone()) },
             spec: spec.clone(),
             state: NodeState::Ready,
             reason: reason.unwrap_or_default(),

@@ -50,11 +50,12 @@ impl State {
             let nodes: Vec<_> = self.live_of(&rule.job).map(|alloc| alloc.node.clone()).collect();
             avoided.lookups += 1 + nodes.len();
             let nodes: BTreeSet<NodeName> = nodes.into_iter().collect();
-            let named = nodes.iter().filter(|_| rule.by != NodeProperty::Name);
-            let values: BTreeSet<&str> = named
-                .filter_map(|name| self.node(name))
-                .filter_map(|node| rule.by.of(node))
-                .collect();
+            let values: BTreeSet<&str> = if rule.by == NodeProperty::Name {
+                BTreeSet::new()
+            } else {
+                let known = nodes.iter().filter_map(|name| self.node(name));
+                known.filter_map(|node| rule.by.of(node)).collect()
+            };
             let values = values.into_iter().map(str::to_owned).collect();
             avoided.rules.push((rule.clone(), nodes, values));
         }

@@ -302,9 +302,10 @@ impl State {
                 let why = &verdict.message;
                 return Err(refused(spec, &format!("image {image}: {why} (policy {policy})")));
             }
-            let Some(digest) = verdict.digest.as_ref().filter(|_| !image.contains('@')) else {
+            if image.contains('@') {
                 continue;
-            };
+            }
+            let Some(digest) = verdict.digest.as_ref() else { continue };
             if digests.insert(image.clone(), digest).is_some_and(|other| other != digest) {
                 let why = format!("scanners have judged different digests of {image}; name one");
                 return Err(refused(spec, &why));

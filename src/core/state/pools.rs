@@ -154,7 +154,7 @@ impl Table for PoolTable {
     /// Hosts are not restored with the state, so what their provider was asked for stays.
     fn merge_current(&mut self, now: &State, from_other_cluster: bool) {
         self.change_each(|pool| {
-            let current = now.pools.get(&pool.spec.name).filter(|_| !from_other_cluster);
+            let current = if from_other_cluster { None } else { now.pools.get(&pool.spec.name) };
             pool.paused = current.is_none_or(|current| current.paused);
             if let Some(current) = current {
                 let draining = pool.status.draining.take();
@@ -177,8 +177,12 @@ impl State {
     pub fn nodes_with_data(&self) -> BTreeMap<&NodeName, &JobId> {
         let mut found = BTreeMap::new();
         for (id, job) in self.jobs() {
-            let homes = job.homes.values().filter(|_| self.keeps_homes(job.spec()));
-            for node in homes.chain(job.volume_nodes.values()) {
+            if !job.homes.is_empty() && self.keeps_homes(job.spec()) {
+                for node in job.homes.values() {
+                    found.insert(node, id);
+                }
+            }
+            for node in job.volume_nodes.values() {
                 found.insert(node, id);
             }
         }
@@ -234,7 +238,7 @@ impl ApplyContext<'_> {
         let pool = self.require_pool(name)?;
         let old = &pool.status;
         let new = &decision.status;
-        let drained = new.draining.as_ref().filter(|_| new.draining != old.draining);
+        let drained = if new.draining == old.draining { None } else { new.draining.as_ref() };
         let stopped = new.stopping.keys().filter(|node| !old.stopping.contains_key(*node));
         let stopped: Vec<_> = stopped.filter_map(|node| self.state.node(node).cloned()).collect();
         let mut is_current = pool.index == decision.if_index

@@ -111,7 +111,10 @@ impl StoredReply {
 
     /// Its project, or else its caller.
     fn counts_for(&self) -> (Option<ProjectName>, Option<String>) {
-        (self.project().cloned(), self.caller().filter(|_| self.project().is_none()))
+        match self.project() {
+            Some(project) => (Some(project.clone()), None),
+            None => (None, self.caller()),
+        }
     }
 }
 

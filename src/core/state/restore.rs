@@ -151,7 +151,7 @@ impl ApplyContext<'_> {
         let secure = self.state.access.signer().is_some() && restored.only_project.is_none();
         let needed = restored.tables().map(Table::needed_keys);
         let missing = needed.into_iter().flatten().find(|id| !self.state.has_key(id));
-        if let Some(id) = missing.filter(|_| secure) {
+        if secure && let Some(id) = missing {
             let id = hex::encode(id);
             return invalid(format!(
                 "the snapshot comes from another cluster and is sealed with its key {id}; restore it \
@@ -221,15 +221,15 @@ impl ApplyContext<'_> {
         for plan in now.backup_plans.all() {
             restored.ensure_project(&plan.id.project, self.stamp.at);
         }
-        // Members are access, too.
-        for project in restored.projects.clone().all().filter(|_| !other) {
-            let mut project = (**project).clone();
-            let known = now.projects.get(&project.name);
-            project.settings.members =
-                known.map(|one| one.settings.members.clone()).unwrap_or_default();
-            restored.put_project(project);
-        }
         if !other {
+            // Members are access, too.
+            for project in restored.projects.clone().all() {
+                let mut project = (**project).clone();
+                let known = now.projects.get(&project.name);
+                project.settings.members =
+                    known.map(|one| one.settings.members.clone()).unwrap_or_default();
+                restored.put_project(project);
+            }
             restored.keep_tasks_ended(now);
         }
         restored.renew_orders(self.stamp.index);

@@ -357,7 +357,10 @@ impl State {
     /// The change that lets roles and tokens of format 2 grant the built-in roles again, if any needs
     /// it and the end of that format is known.
     pub fn role_extension(&self) -> Option<RoleChange> {
-        let since = self.third_since.filter(|_| self.time_set.index == 0)?;
+        if self.time_set.index != 0 {
+            return None;
+        }
+        let since = self.third_since?;
         let has_work = self.extended_roles(since).next().is_some()
             || self.extended_tokens(since).next().is_some();
         has_work.then_some(RoleChange::ExtendOlderThan(since))

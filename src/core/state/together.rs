@@ -38,14 +38,13 @@ impl State {
         let group = spec.placement.together.as_ref()?;
         let home = |id: &JobId, job: &Arc<Job>| {
             let spec = job.spec();
-            let first = job
-                .homes
-                .values()
-                .next()
-                .filter(|_| self.keeps_homes(spec) && spec.has_local_data());
-            let bound =
-                self.has(Rule::VolumeRecords).then(|| self.data_node(id, spec, 0).ok()).flatten();
-            bound.flatten().or(first).cloned()
+            if self.has(Rule::VolumeRecords)
+                && let Ok(Some(bound)) = self.data_node(id, spec, 0)
+            {
+                return Some(bound.clone());
+            }
+            let first = job.homes.values().next()?;
+            if self.keeps_homes(spec) && spec.has_local_data() { Some(first.clone()) } else { None }
         };
         let members = || self.group(&id.project, group);
         let own = self.job(id).and_then(|job| home(id, job));

@@ -95,9 +95,10 @@ impl LeaderConnection {
     pub(super) fn check_applied(&self, rpc: &AppendEntriesRequest<TypeConfig>) -> bool {
         let (term, applied) = self.0.raft_metrics(|own| (own.current_term, own.last_applied));
         // An earlier leader may have entries that were never committed.
-        let Some(applied) = applied.filter(|_| rpc.vote.leader_id.term >= term) else {
+        if rpc.vote.leader_id.term < term {
             return true;
-        };
+        }
+        let Some(applied) = applied else { return true };
         let sent = rpc.prev_log_id.into_iter().chain(rpc.entries.iter().map(|entry| entry.log_id));
         let mut known = sent.take_while(|id| id.index <= applied.index);
         let Some(other) = known.find(|id| id.leader_id.term > applied.leader_id.term) else {

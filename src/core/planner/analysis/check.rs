@@ -213,7 +213,10 @@ impl RunningCheck<'_> {
         };
         let unsteady: Vec<_> = self.state.live_of(&id).filter(is_unsteady).collect();
         let are_new = unsteady.iter().all(|alloc| self.job.runs_current(alloc.version));
-        unsteady.first().filter(|_| are_new).map(|alloc| format!("{}.{}", id.name, alloc.index))
+        if !are_new {
+            return None;
+        }
+        unsteady.first().map(|alloc| format!("{}.{}", id.name, alloc.index))
     }
 
     fn query(&self) -> Finding {

@@ -32,7 +32,7 @@ pub struct CheckInputs {
 pub fn due_query(steps: &StepProgress, now: Timestamp) -> Option<&str> {
     let UpdateStep::Check(time) = steps.current()? else { return None };
     let end = steps.since? + time;
-    steps.spec.checks.query.as_deref().filter(|_| end <= now)
+    if end <= now { steps.spec.checks.query.as_deref() } else { None }
 }
 
 /// What follows now in the steps of a deployment.

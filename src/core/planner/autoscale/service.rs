@@ -115,7 +115,8 @@ impl ServiceScaler {
         let gap = gap.or_else(|| lacks_proxy.then(|| NO_PROXY.to_owned()));
         let is_deploying = state.latest_deployment(job).is_some_and(|latest| latest.active());
         let scheduled = policy.schedule.iter().filter(|one| one.applies_at(now));
-        let predicted = inputs.predicted.get(id).copied().filter(|_| policy.predict).unwrap_or(0);
+        let predicted =
+            if policy.predict { inputs.predicted.get(id).copied().unwrap_or(0) } else { 0 };
         // Of equal numbers, the first one's cause counts.
         let higher = |a: (u32, ScalingCause), b: (u32, ScalingCause)| if b.0 > a.0 { b } else { a };
         let floor = [

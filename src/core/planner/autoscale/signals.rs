@@ -38,7 +38,7 @@ pub struct ScalingInputs {
 impl ScalingInputs {
     /// What is missing from the traffic of an exposed service.
     pub(super) fn traffic_gap(&self, state: &State, job: &Job) -> Option<String> {
-        let late = self.late_proxy.as_ref().filter(|_| !job.spec().expose.is_empty());
+        let late = if job.spec().expose.is_empty() { None } else { self.late_proxy.as_ref() };
         state.proxies().gap(job.spec()).or_else(|| late.cloned())
     }
 
@@ -99,7 +99,7 @@ impl ScalingInputs {
             if value.is_none() && self.is_warm(alloc) {
                 gap = Some(format!("node {} reports no usage of its replicas", alloc.node));
             }
-            let value = value.filter(|_| self.is_warm(alloc));
+            let value = if self.is_warm(alloc) { value } else { None };
             // Two versions of a replica share its work, but each has its own memory.
             let join = |a: f64, b: f64| if signal == ScalingSignal::Cpu { a + b } else { a.max(b) };
             let known = replicas.entry(alloc.index).or_default();

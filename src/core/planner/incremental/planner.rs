@@ -301,7 +301,8 @@ impl Planner {
             unblock |= self.expecting.remove(id).is_some_and(|known| Some(&known) != pending);
             self.expecting.extend(pending.map(|pending| (id.clone(), pending.clone())));
             let is_refused = unplaced.is_some_and(|unplaced| !is_being_freed(unplaced));
-            match state.job(id).filter(|_| is_refused) {
+            let refused_job = if is_refused { state.job(id) } else { None };
+            match refused_job {
                 None => self.backlog.remove(id),
                 // Its own replicas may be the cause, which says nothing about its shape.
                 Some(_) if placed.contains_key(id) => self.dirty.jobs.extend([id.clone()]),

@@ -206,8 +206,9 @@ impl OfferPool {
         changes.rescinded.extend(self.rescind_over_quota(state));
         while let Some(node) = self.changed.pop_first() {
             changes.rescinded.extend(self.rescind_taken(state, &node));
-            let exists = state.node(&node).is_some();
-            self.subscribers.values_mut().filter(|_| exists).for_each(|own| own.enqueue(&node));
+            if state.node(&node).is_some() {
+                self.subscribers.values_mut().for_each(|own| own.enqueue(&node));
+            }
         }
         let mut checked = 0;
         changes.has_more = true;
@@ -322,9 +323,10 @@ impl OfferPool {
             self.subscribers.iter().filter(|(other, own)| **other != epoch && own.wants_offers);
         let mut others: Vec<_> = others.map(|(_, other)| other).collect();
         others.retain(|other| has_quota_left(state, &other.job.project, QuotaUsage::default()));
-        let Some(own) = self.subscribers.get(&epoch).filter(|_| !others.is_empty()) else {
+        if others.is_empty() {
             return Vec::new();
-        };
+        }
+        let Some(own) = self.subscribers.get(&epoch) else { return Vec::new() };
         let would_get = |other: &Subscriber, offer: &Offer| {
             let gpu = if other.takes_gpus { offer.resources.gpu } else { 0 };
             let all = Resources { gpu, ..offer.resources };
@@ -368,7 +370,7 @@ impl OfferPool {
 
     /// Rescinds the offers that a node can no longer fulfill.
     fn rescind_taken(&mut self, state: &State, name: &NodeName) -> Vec<OfferId> {
-        let node = state.node(name).filter(|_| self.on_node.contains_key(name));
+        let node = if self.on_node.contains_key(name) { state.node(name) } else { None };
         let mut free = node.map(|node| Capacity::free(state, node)).unwrap_or_default();
         let mut taken = Vec::new();
         for HeldOffer { offer, .. } in self.held_on(name).filter(|held| !held.is_accepted) {
@@ -412,7 +414,8 @@ impl OfferPool {
         made: &mut Vec<Offer>,
     ) {
         // While tasks are being committed, its free capacity is not known; `release` brings it back.
-        let node = state.node(name).filter(|_| !self.held_on(name).any(|held| held.is_accepted));
+        let is_committing = self.held_on(name).any(|held| held.is_accepted);
+        let node = if is_committing { None } else { state.node(name) };
         let mut free = node.map(|node| Capacity::free(state, node)).unwrap_or_default();
         self.held_on(name).for_each(|held| free.remove(&held.offer));
         for epoch in self.candidates(state, name, now) {
@@ -426,8 +429,10 @@ impl OfferPool {
             let resources = within_quota(state, &project, self.offered_to(&project), all);
             let Some(own) = self.subscribers.get_mut(&epoch) else { continue };
             own.mark_checked(name);
+            if !is_usable || resources.lacks(SMALLEST_OFFER).is_some() {
+                continue;
+            }
             let role = own.next_role(name, resources, &free.ports);
-            let role = role.filter(|_| is_usable && resources.lacks(SMALLEST_OFFER).is_none());
             let Some(role) = role.cloned() else { continue };
             if own.roles.len() > 1 {
                 own.last_role.insert(name.clone(), role.clone());

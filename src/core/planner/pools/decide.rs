@@ -111,7 +111,7 @@ impl<'s> PoolPlanner<'s> {
         });
         let is_awaited = state.volumes().awaited().contains(node);
         let is_ready = state.node(node).is_some_and(|node| node.state == NodeState::Ready);
-        let moved = state.volumes().inactive_volume_on(node).filter(|_| is_ready);
+        let moved = if is_ready { state.volumes().inactive_volume_on(node) } else { None };
         job.map(JobId::to_string)
             .or_else(|| state.volume_on(node).or(moved).map(|id| format!("volume {}", id.name)))
             .or_else(|| is_awaited.then(|| "volumes that it has not listed yet".to_owned()))
@@ -364,7 +364,7 @@ impl<'s> PoolPlanner<'s> {
     }
 
     fn reason_to_cancel(&self, name: &NodeName) -> Option<String> {
-        let node = self.state.node(name).filter(|_| self.status.members.contains(name));
+        let node = if self.status.members.contains(name) { self.state.node(name) } else { None };
         let drain =
             node.and_then(|node| node.drain.as_ref()).filter(|drain| drain.deadline.is_none());
         let Some((node, drain)) = node.zip(drain) else {

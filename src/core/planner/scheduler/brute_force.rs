@@ -80,8 +80,10 @@ fn start(world: &mut World, name: &str, held: &Held) {
     if !rows.is_empty() {
         world.apply(Command::Place(Box::new(rows)));
     }
-    for alloc in world.state.clone().live_of(&spec.id()).filter(|_| held.kind != Kind::Unready) {
-        world.report(alloc, AllocStatus::Running);
+    if held.kind != Kind::Unready {
+        for alloc in world.state.clone().live_of(&spec.id()) {
+            world.report(alloc, AllocStatus::Running);
+        }
     }
 }
 

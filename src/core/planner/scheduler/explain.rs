@@ -89,7 +89,7 @@ pub fn explain_replica(
     if let Some(previous) = request.replaced() {
         replica_spread.remove(&nodes, previous);
     }
-    let stops = request.replaced().filter(|_| spec.order() == UpdateOrder::StopFirst);
+    let stops = if spec.order() == UpdateOrder::StopFirst { request.replaced() } else { None };
     let used = |node: &NodeName| {
         let mut used = state.node_use(node);
         if let Some(previous) = stops.filter(|previous| previous.node == *node) {

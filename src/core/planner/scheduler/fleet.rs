@@ -152,7 +152,7 @@ impl<'s> Fleet<'s> {
         }
         let (mut job, left) = self.begin_search(request);
         let found = search(self, &mut job);
-        self.end_search(request, job, left.filter(|_| found.is_none()));
+        self.end_search(request, job, if found.is_none() { left } else { None });
         found
     }
 
@@ -170,7 +170,9 @@ impl<'s> Fleet<'s> {
         }
         let left = request.replaced().and_then(|alloc| job.spread.remove(&self.view.nodes, alloc));
         self.changes.extend(left);
-        if let Some(ranking) = job.searches.ranking.as_mut().filter(|_| left.is_some()) {
+        if left.is_some()
+            && let Some(ranking) = job.searches.ranking.as_mut()
+        {
             ranking.index = None;
         }
         if left.is_some() && request.spec.placement.limits_values() {
@@ -346,7 +348,7 @@ impl<'s> Fleet<'s> {
         let both = self.now_and_later(at);
         let taken = both.as_ref().unwrap_or(&self.view.uses[at]);
         let ports = choose_ports(request, node, taken).ok()?;
-        let scorer = job.searches.gpus.as_mut().filter(|_| size.gpu_milli > 0);
+        let scorer = if size.gpu_milli > 0 { job.searches.gpus.as_mut() } else { None };
         let gpus = scorer
             .and_then(|scorer| Some(vec![scorer.choose(&self.view, at).device? as u32]))
             .filter(|gpus| taken.gpus.fits(gpus, size))

@@ -86,7 +86,7 @@ impl<'s> Fleet<'s> {
         // Nothing is stopped while the gang has to wait for other runs to end.
         let waits =
             kept.map(|kept| (kept, Vec::new())).or(freed.map(|freed| (freed, victims.clone())));
-        if let Some((refusal, victims)) = waits.filter(|_| has_prospect) {
+        if has_prospect && let Some((refusal, victims)) = waits {
             return Err(GangRefusal { refusals: NodeRefusals::only(refusal), victims });
         }
         for victim in victims.drain(..) {

@@ -415,8 +415,12 @@ pub(super) fn kind_refusal(
 
 /// Not a requirement, since system jobs stop where those are not met.
 fn network_fault_refusal(spec: &JobSpec, node: &Node) -> Option<NodeRefusal> {
-    let why = node.network_fault().filter(|_| spec.cluster_task().is_some())?;
-    Some(NodeRefusal::ClusterNetwork { why: why.to_owned() })
+    match node.network_fault() {
+        Some(why) if spec.cluster_task().is_some() => {
+            Some(NodeRefusal::ClusterNetwork { why: why.to_owned() })
+        }
+        _ => None,
+    }
 }
 
 /// Why a node can't take the job, apart from its current use.

@@ -96,7 +96,7 @@ impl<'s> ReplicaSpread<'s> {
         let spread = placement.spread.iter().map(&mut counts).collect();
         let limited = placement.max_per.keys().chain(&placement.same).map(counts).collect();
         // A job that is only being explained is not in the state.
-        let own = placement.avoid.iter().filter(|_| state.job(job).is_none());
+        let own = if state.job(job).is_none() { placement.avoid.as_slice() } else { &[] };
         let avoided = state.avoid_rules(job).chain(own).map(|rule| {
             let domains = nodes.domains(&rule.by);
             let presence = nodes.presence(state, &rule.job);
@@ -108,10 +108,10 @@ impl<'s> ReplicaSpread<'s> {
             avoided
         });
         let group_node = state.group_node(job, spec).cloned();
-        let group = placement.together.as_ref().filter(|_| group_node.is_none());
+        let group = if group_node.is_none() { placement.together.as_ref() } else { None };
         let group = group.into_iter().flat_map(|group| state.group(&job.project, group));
-        let grouped =
-            state.job(job).filter(|_| placement.together.is_some() && spec.has_local_data());
+        let is_grouped_with_data = placement.together.is_some() && spec.has_local_data();
+        let grouped = if is_grouped_with_data { state.job(job) } else { None };
         let indices = grouped.into_iter().flat_map(|own| 0..own.replicas());
         let homed =
             indices.filter(|index| matches!(state.data_node(job, spec, *index), Ok(Some(_))));
@@ -171,7 +171,10 @@ impl<'s> ReplicaSpread<'s> {
     /// Stops counting a live allocation whose replacement is being placed; returns its node if it
     /// was counted.
     pub(super) fn remove(&mut self, nodes: &NodeTable, alloc: &Allocation) -> Option<NodeIndex> {
-        let at = nodes.find(&alloc.node).filter(|_| self.leaving.insert(alloc.id))?;
+        let at = nodes.find(&alloc.node)?;
+        if !self.leaving.insert(alloc.id) {
+            return None;
+        }
         self.count(at, -1);
         Some(at)
     }
@@ -229,7 +232,10 @@ impl<'s> ReplicaSpread<'s> {
         if let Some(avoided) = self.avoided.iter().find(|avoided| avoided.forbids(at)) {
             return Some(NodeRefusal::Constraint { rule: avoided.rule.to_string() });
         }
-        let group = placement.together.as_ref().filter(|_| !self.homed.contains(&request.index))?;
+        let group = placement.together.as_ref()?;
+        if self.homed.contains(&request.index) {
+            return None;
+        }
         let other = self.group_node.as_ref().filter(|other| **other != node.name)?;
         Some(NodeRefusal::GroupElsewhere { group: group.clone(), node: other.clone() })
     }

@@ -55,7 +55,8 @@ impl FleetView {
         let Some((cluster, format, seen)) = self.position else { return };
         let continues =
             (cluster, format) == (state.cluster_id(), state.format()) && seen <= state.last_event();
-        let Some(events) = state.events_after(seen).ok().filter(|_| continues) else {
+        let events = if continues { state.events_after(seen).ok() } else { None };
+        let Some(events) = events else {
             if continues && self.has_current_nodes && self.checkpoint.is_current(state) {
                 return self.read_allocations(state);
             }
@@ -73,7 +74,7 @@ impl FleetView {
                         self.occupants[at] = None;
                     }
                     let is_new = *change == AllocChange::Placed;
-                    if let Some(stopping) = self.stopping.as_mut().filter(|_| !is_new) {
+                    if !is_new && let Some(stopping) = self.stopping.as_mut() {
                         if state.alloc(*alloc).is_some_and(|alloc| is_stopping(alloc)) {
                             stopping.insert(*alloc);
                         } else {

@@ -31,7 +31,7 @@ pub fn next_sync(
     }
     let inactive = state.inactive_block(&id.project);
     let is_held = source.hold.is_some();
-    let error = source.error.as_ref().filter(|_| !is_held);
+    let error = if is_held { None } else { source.error.as_ref() };
     if let Some(request) = &source.request {
         let obstacle = inactive
             .map(|block| block.to_string())

@@ -86,7 +86,8 @@ pub fn progress(state: &State, id: &SourceId, source: &Source) -> ReleaseProgres
         ItemKey::Job(name) if !item.orphaned => Some(batch_progress(state, &id.job(name), item)),
         _ => None,
     });
-    let runs = source.applied.last().filter(|_| source.complete).into_iter().flat_map(|last| {
+    let applied = if source.complete { source.applied.last() } else { None };
+    let runs = applied.into_iter().flat_map(|last| {
         let all = last.pipeline.iter();
         all.map(|(name, result)| run_progress(state, &id.job(name), &last.commit.id, *result))
     });

@@ -42,11 +42,14 @@ fn update() -> impl Strategy<Value = UpdatePolicy> {
     });
     (strategy, order, 1..3_u32, 0..20_u64, any::<bool>(), limits).prop_map(
         |(strategy, order, max_parallel, min_healthy, auto_revert, limits)| UpdatePolicy {
-            limits: Some(limits).filter(|_| {
-                order.is_none()
-                    && max_parallel > 1
-                    && !matches!(strategy, UpdateStrategy::BlueGreen { .. })
-            }),
+            limits: if order.is_none()
+                && max_parallel > 1
+                && !matches!(strategy, UpdateStrategy::BlueGreen { .. })
+            {
+                Some(limits)
+            } else {
+                None
+            },
             strategy,
             order,
             max_parallel,

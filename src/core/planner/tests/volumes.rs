@@ -580,7 +580,11 @@ proptest! {
                         }
                     }
                 }
-                _ => own = own.filter(|_| !site.reset(node)),
+                _ => {
+                    if own.is_some() && site.reset(node) {
+                        own = None;
+                    }
+                }
             }
             site.settle();
             for node in site.nodes(&name).iter().filter(|node| !site.cluster.silent.contains(&on(node).node)) {

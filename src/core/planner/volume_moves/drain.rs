@@ -47,7 +47,10 @@ pub fn drained_volumes<'s>(
         project: &one.order.project,
         members: one.members.clone(),
         current: Some(one),
-        order: one.error.clone().filter(|_| !one.is_active()).map_or(Ok(one.order.clone()), Err),
+        order: match &one.error {
+            Some(error) if !one.is_active() => Err(error.clone()),
+            _ => Ok(one.order.clone()),
+        },
     }));
     let mut seen: BTreeSet<_> = moving.iter().flat_map(|one| one.members.volumes.clone()).collect();
     let following = state.volumes().on(&node.name).filter(move |(id, volume)| {

@@ -39,7 +39,8 @@ pub fn plan_moves(state: &State, now: Timestamp, is_full: bool) -> Vec<MoveChang
         if active().all(|one| one.order.from != node.name || is_held_up(one)) {
             let all = node.drain.as_ref().is_some_and(|drain| drain.moves_volumes);
             let next = drained_volumes(state, node, all)
-                .find_map(|one| one.order.ok().filter(|_| one.current.is_none()));
+                .filter(|one| one.current.is_none())
+                .find_map(|one| one.order.ok());
             changes.extend(next.map(MoveChange::Start));
         }
     }

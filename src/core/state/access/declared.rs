@@ -67,8 +67,11 @@ impl AccessTable {
 impl State {
     /// The state of a member's node, if it is an agent and has one.
     pub fn node_state_of(&self, member: &MemberId) -> Option<NodeState> {
+        if member.role != MemberRole::Agent {
+            return None;
+        }
         let name: NodeName = member.name.parse().ok()?;
-        self.nodes.get(&name).filter(|_| member.role == MemberRole::Agent).map(|node| node.state)
+        self.nodes.get(&name).map(|node| node.state)
     }
 
     /// Checks whether a shared secret admits a new key under this name.

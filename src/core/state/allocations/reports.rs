@@ -47,9 +47,9 @@ impl ApplyContext<'_> {
         alloc.status = report.status;
         alloc.health = report.health;
         let text = truncate(&report.message, MESSAGE_BYTES_MAX);
-        alloc.message = match report.kind.filter(|_| !text.is_empty()) {
-            Some(kind) => Reason::Reported { kind, text: text.into() }.into(),
-            None => Reason::Text(text).into(),
+        alloc.message = match report.kind {
+            Some(kind) if !text.is_empty() => Reason::Reported { kind, text: text.into() }.into(),
+            _ => Reason::Text(text).into(),
         };
         let spec = self.state.spec_of(&alloc).cloned();
         alloc.tasks = report
@@ -119,7 +119,9 @@ impl ApplyContext<'_> {
         spec.iter().for_each(|spec| self.pin_images(&mut alloc, spec));
         spec.iter().for_each(|spec| self.record_mounts(&before, &alloc, spec));
         self.record_exits(&before, &alloc);
-        if let Some(error) = alloc.node_fault().filter(|_| before.node_fault().is_none()) {
+        if let Some(error) = alloc.node_fault()
+            && before.node_fault().is_none()
+        {
             self.record_start_fault(node, error);
         }
         let has_outcome = status.ended() || alloc.grant.attempt.is_some();

@@ -67,7 +67,10 @@ impl FrameworkTable {
     }
 
     pub(crate) fn close_task(&mut self, alloc: &Allocation) {
-        let Some(task) = alloc.framework_task().filter(|_| self.is_open(alloc)) else { return };
+        let Some(task) = alloc.framework_task() else { return };
+        if !self.is_open(alloc) {
+            return;
+        }
         let Some(tasks) = self.open.get_mut(&alloc.job) else { return };
         tasks.remove(task);
         if tasks.is_empty() {
@@ -132,7 +135,8 @@ impl State {
 
     /// The framework of a job, unless it was removed.
     pub fn active_framework(&self, job: &JobId) -> Option<&Arc<Framework>> {
-        self.frameworks.of_job(job).filter(|_| self.job(job).is_some_and(|job| job.active()))
+        let framework = self.frameworks.of_job(job)?;
+        if self.job(job)?.active() { Some(framework) } else { None }
     }
 
     /// Whether a framework has yet to acknowledge the end of this allocation.

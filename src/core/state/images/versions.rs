@@ -77,8 +77,10 @@ impl ApplyContext<'_> {
         let runs_as = job.current().runs_as;
         let pins = job.images.entry(runs_as).or_default();
         pins.pull |= update.pull;
-        for (name, node, image) in update.found.iter().filter(|_| update.replace) {
-            pins.set(name, node, image);
+        if update.replace {
+            for (name, node, image) in &update.found {
+                pins.set(name, node, image);
+            }
         }
         self.state.put_job(id.clone(), Arc::new(job));
     }

@@ -31,7 +31,7 @@ pub(crate) struct QueuedAlert {
 impl QueuedAlert {
     /// A resolution is only sent after the firing.
     fn resolution(&self) -> Option<Timestamp> {
-        self.resolved_at.filter(|_| self.queued_at.is_none())
+        if self.queued_at.is_none() { self.resolved_at } else { None }
     }
 }
 

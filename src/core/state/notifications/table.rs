@@ -303,7 +303,10 @@ impl State {
 
     /// The node of an alert, if `NodeLost` fires for it, has just ended, or follows within `delay`.
     fn inhibiting_node(&self, alert: &Alert, now: Timestamp, delay: Millis) -> Option<NodeName> {
-        let node = node_of(alert).filter(|_| alert.name() != NODE_LOST)?;
+        let node = node_of(alert)?;
+        if alert.name() == NODE_LOST {
+            return None;
+        }
         let is_lost = self.notifications.lost_nodes.contains(&node)
             || self.node(&node).is_some_and(|known| {
                 known.state == NodeState::Lost && now.since(known.state_since) < delay

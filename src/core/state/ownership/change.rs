@@ -112,7 +112,9 @@ impl ApplyContext<'_> {
         };
         if claim != known {
             self.work.add(2 * cost::ROW);
-            if let Some(known) = known.filter(|_| name.kind == NameKind::Job) {
+            if name.kind == NameKind::Job
+                && let Some(known) = known
+            {
                 let keeps = |user: &ProjectName| claim.as_ref().is_some_and(|now| now.allows(user));
                 self.end_exceptions(name, |user| known.allows(user) && !keeps(user));
             }

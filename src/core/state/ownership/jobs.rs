@@ -97,7 +97,10 @@ impl State {
 
     /// Limits the containers without a memory setting to the maximum of their project.
     pub(crate) fn limit_memory(&self, spec: &mut Arc<JobSpec>, max: &Quota) {
-        let Some(max) = max.get(Measure::Memory).filter(|_| self.ownership.active) else { return };
+        if !self.ownership.active {
+            return;
+        }
+        let Some(max) = max.get(Measure::Memory) else { return };
         let unlimited = Privilege::MemoryLimit(UNLIMITED);
         if self.exceptions(&spec.id()).is_some_and(|kept| kept.powers.contains(&unlimited)) {
             return;
@@ -146,7 +149,7 @@ impl State {
                 );
                 return refused(RejectedCode::TooLarge, why);
             }
-            if let Some(conflict) = conflict.filter(|_| !is_kept) {
+            if !is_kept && let Some(conflict) = conflict {
                 return refused(
                     RejectedCode::Conflict,
                     name_taken_message(name, project, &conflict),
@@ -181,7 +184,7 @@ impl State {
         }
         let since = |job: &Job| job.labelled_at.unwrap_or(job.created_at);
         let earlier = |other: &JobId| {
-            let known = self.jobs.get(other).filter(|_| other.project != id.project);
+            let known = if other.project == id.project { None } else { self.jobs.get(other) };
             known.filter(|known| !known.purged && (since(known), other) < (since(job), id))
         };
         let named = app.strip_prefix('/').filter(|path| path.contains('/'));

@@ -160,12 +160,11 @@ impl State {
     /// A new job with the defaults of its project.
     pub(crate) fn with_defaults(&self, spec: &Arc<JobSpec>, origin: SpecOrigin) -> Arc<JobSpec> {
         let mut spec = self.with_owned_replicas(spec);
-        if origin == SpecOrigin::New {
-            self.fill_compose_defaults(&mut spec);
+        if origin != SpecOrigin::New {
+            return spec;
         }
-        if let Some(project) =
-            self.projects.get(&spec.project).filter(|_| origin == SpecOrigin::New)
-        {
+        self.fill_compose_defaults(&mut spec);
+        if let Some(project) = self.projects.get(&spec.project) {
             let settings = &project.settings;
             if settings.max_priority.is_some() || !settings.defaults.is_empty() {
                 settings.apply_defaults(Arc::make_mut(&mut spec));

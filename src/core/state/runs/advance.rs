@@ -415,8 +415,8 @@ impl ApplyContext<'_> {
         let number = if self.state.has(Rule::BoundedWork) { Some(run.id.number) } else { None };
         self.defer(FollowUp::Ended(run.id.job.clone(), number));
         // Otherwise the failures of runs that start each other would never end.
-        if let Some((source, mut details)) =
-            TriggerKey::of_run(run).filter(|_| run.depth <= RUN_DEPTH_MAX)
+        if run.depth <= RUN_DEPTH_MAX
+            && let Some((source, mut details)) = TriggerKey::of_run(run)
         {
             if let Some(time) = self.state.passed_time(run) {
                 add_time_text(&mut details, &time);

@@ -72,7 +72,7 @@ impl ApplyContext<'_> {
         by: &str,
     ) -> Result<Reply, Rejected> {
         let refused = |why: String| Err(Rejected::new(RejectedCode::Conflict, why));
-        let job = self.state.jobs.get(id).filter(|_| self.is_workflow(id));
+        let job = if self.is_workflow(id) { self.state.jobs.get(id) } else { None };
         if job.ok_or_else(|| Rejected::not_found("workflow", id))?.stopped {
             return refused(format!("job {id} is stopped; submit it again to start it"));
         }

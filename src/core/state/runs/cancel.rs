@@ -116,7 +116,8 @@ impl ApplyContext<'_> {
                     return self.defer(FollowUp::CancelCells { run, by, from: (index, *at) });
                 }
                 self.work.add(cost::SCAN);
-                let alloc = cell.allocs.first().filter(|_| cell.status == StepStatus::Running);
+                let alloc =
+                    if cell.status == StepStatus::Running { cell.allocs.first() } else { None };
                 match (&step.action, alloc) {
                     _ if cell.status.ended() => {}
                     // It has ended when its tasks have.

@@ -144,7 +144,7 @@ impl ApplyContext<'_> {
             let why = run.cell(index, at).map(|cell| cell.reason.clone()).unwrap_or_default();
             return self.retry_later(run, (index, at), PAUSED_POLL_INTERVAL, why);
         }
-        if let Some(why) = self.state.inactive_block(&child.project).filter(|_| is_workflow) {
+        if is_workflow && let Some(why) = self.state.inactive_block(&child.project) {
             let why = Reason::ProjectInactive { error: why.to_string().into() };
             return self.retry_later(run, (index, at), PAUSED_POLL_INTERVAL, why);
         }
@@ -425,7 +425,7 @@ impl ApplyContext<'_> {
         let identity = job.spec().has_identity().then(|| "has an identity".to_owned());
         let is_harmless = |key: &String| key == "replicas";
         let key = set.keys().find(|key| !is_harmless(key)).cloned();
-        let key = key.filter(|_| self.state.access.signer().is_some());
+        let key = if self.state.access.signer().is_some() { key } else { None };
         let check = |what: Option<String>| match key.as_ref().zip(what) {
             Some((key, what)) => {
                 Err(invalid(format!("set.{key}: job {id} {what}; only orch run can change it")))

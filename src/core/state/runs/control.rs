@@ -220,9 +220,12 @@ impl ApplyContext<'_> {
     pub(super) fn fire_timers(&mut self, up_to: Timestamp) -> Result<Reply, Rejected> {
         let up_to = up_to.min(self.stamp.at);
         for _ in 0..TIMERS_PER_COMMAND_MAX {
-            let first = self.state.runs.timers.get_min().filter(|(at, ..)| *at <= up_to).cloned();
             // The planner asks again for the others.
-            let Some((_, id, step, cell)) = first.filter(|_| !self.must_pause()) else { break };
+            if self.must_pause() {
+                break;
+            }
+            let first = self.state.runs.timers.get_min().filter(|(at, ..)| *at <= up_to).cloned();
+            let Some((_, id, step, cell)) = first else { break };
             if step == WHOLE_RUN {
                 self.time_out_run(&id);
                 continue;

@@ -36,7 +36,7 @@ impl State {
                 let before = in_one_dir.iter().rev().filter(|other| order.needs(index, **other));
                 before.take(REPLACED_STEPS).map(|other| name(*other)).collect::<Vec<_>>()
             };
-            let replaces = order.as_ref().filter(|_| shares_dir(&index)).map(replaced);
+            let replaces = if shares_dir(&index) { order.as_ref().map(replaced) } else { None };
             let cells = &run.steps[usize::from(index)].cells;
             work.add_each(cells.len(), cost::LOOKUP);
             for (number, cell) in cells {

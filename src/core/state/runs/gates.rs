@@ -203,14 +203,18 @@ impl ApplyContext<'_> {
             let why = format!("{name} asks for no answer {other}; it asks for {has}");
             return refused(RejectedCode::Invalid, why);
         }
-        for (key, kind) in known.iter().filter(|_| yes) {
-            let Some(value) = answers.get(key) else {
-                let why = format!("{name} needs the answer {key}; add --answer {key}=VALUE");
-                return refused(RejectedCode::Invalid, why);
-            };
-            match kind.check(value.clone(), self.state.long_numbers()) {
-                Ok(value) => drop(outputs.insert(key.clone(), value)),
-                Err(why) => return refused(RejectedCode::Invalid, format!("answer {key} {why}")),
+        if yes {
+            for (key, kind) in known.iter() {
+                let Some(value) = answers.get(key) else {
+                    let why = format!("{name} needs the answer {key}; add --answer {key}=VALUE");
+                    return refused(RejectedCode::Invalid, why);
+                };
+                match kind.check(value.clone(), self.state.long_numbers()) {
+                    Ok(value) => drop(outputs.insert(key.clone(), value)),
+                    Err(why) => {
+                        return refused(RejectedCode::Invalid, format!("answer {key} {why}"));
+                    }
+                }
             }
         }
         let pairs: Vec<_> = answers.iter().map(|(key, value)| format!("{key}={value}")).collect();

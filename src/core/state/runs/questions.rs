@@ -21,7 +21,10 @@ use crate::state::{AllocChange, Rejected, RejectedCode, Reply, State, cost};
 impl State {
     /// The question of a cell that can be answered, with the time of its timeout.
     pub fn open_question<'c>(&self, cell: &'c Cell) -> Option<(&'c OpenQuestion, Timestamp)> {
-        let question = cell.question.as_deref().filter(|_| cell.status == StepStatus::Running)?;
+        if cell.status != StepStatus::Running {
+            return None;
+        }
+        let question = cell.question.as_deref()?;
         let alloc = self.allocs.get(cell.allocs.first()?).filter(|alloc| alloc.is_active())?;
         Some((question, question.until(alloc.began_at?)))
     }
@@ -53,7 +56,7 @@ impl ApplyContext<'_> {
         let Some(known) = known.filter(|known| known.allocs.first() == Some(&of)) else { return };
         let Some(alloc) = self.state.allocs.get(&of).cloned() else { return };
         let is_running = known.status == StepStatus::Running;
-        let asked = unanswered(&alloc).filter(|_| is_running);
+        let asked = if is_running { unanswered(&alloc) } else { None };
         if asked == known.question.as_ref().map(|open| &open.asked) {
             return;
         }
@@ -117,7 +120,8 @@ impl ApplyContext<'_> {
         };
         let name = &open.asked.name;
         let check = |answers: &BTreeMap<String, Value>| {
-            let Some(value) = answers.get(name).filter(|_| answers.len() == 1) else {
+            let only = if answers.len() == 1 { answers.get(name) } else { None };
+            let Some(value) = only else {
                 return Err(format!("{label} asks for {name} only; use --answer {name}=VALUE"));
             };
             let text = value.to_string();

@@ -41,8 +41,11 @@ impl ApplyContext<'_> {
         step: &Step,
     ) -> Result<(), Reason> {
         let StepAction::Task(task) = &step.action else { return Ok(()) };
+        if task.resources.is_empty() {
+            return Ok(());
+        }
         let main = task.spec.tasks.iter().position(|one| one.name.as_str() == step.name);
-        let Some(main) = main.filter(|_| !task.resources.is_empty()) else { return Ok(()) };
+        let Some(main) = main else { return Ok(()) };
         let refused = |error: String| Reason::Refused { error: error.into() };
         let smallest = task.spec.tasks[main].resources.clone();
         let request =

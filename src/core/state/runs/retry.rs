@@ -97,7 +97,9 @@ impl ApplyContext<'_> {
             Arc::make_mut(&mut run.steps[usize::from(index)]).began_at = None;
         }
         let more = if run.active() { 0 } else { run.size() };
-        if let Some(why) = self.project_is_full(&id.job.project, more).filter(|_| more > 0) {
+        if more > 0
+            && let Some(why) = self.project_is_full(&id.job.project, more)
+        {
             // The stored run keeps its results.
             self.state.runs.cache = cache;
             let why = legacy::text(&why);

@@ -67,7 +67,10 @@ impl Run {
 impl RunTable {
     /// A run with a slot in the group for which `run` waits.
     pub fn group_holder(&self, run: &Run) -> Option<&RunId> {
-        let group = run.group.as_ref().filter(|_| run.waits_for_group())?;
+        let group = run.group.as_ref()?;
+        if !run.waits_for_group() {
+            return None;
+        }
         let queue = self.run_groups.get(&(run.id.job.project.clone(), group.name.clone()))?;
         queue.running.get_min().map(|(_, id)| id)
     }

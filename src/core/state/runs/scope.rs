@@ -136,7 +136,10 @@ impl Scope for RunScope<'_> {
     }
 
     fn list(&self, name: &str, field: &str) -> Option<&dyn LazyList> {
-        let (step, state) = self.step(Some(field).filter(|_| name == "steps")?)?;
+        if name != "steps" {
+            return None;
+        }
+        let (step, state) = self.step(field)?;
         (!step.matrix.is_empty()).then_some(state)
     }
 

@@ -109,7 +109,11 @@ impl ApplyContext<'_> {
             self.handle_exhausted(id, &refusal);
         }
         let BudgetRefusal { hold, why, fails } = refusal;
-        let Some(mut run) = self.load_run(id).filter(|_| !fails) else { return false };
+        // The load comes first: it counts as work, which has to be the same in all releases.
+        let Some(mut run) = self.load_run(id) else { return false };
+        if fails {
+            return false;
+        }
         let due = match &hold.account {
             AccountId::Project(_, period) => Some(period.around(self.stamp.at).end),
             _ => None,
@@ -135,11 +139,15 @@ impl ApplyContext<'_> {
             self.record_budget_event(owner, "", why);
         }
         // The spender too, if it has outlived the step that started it.
-        for id in [owner, spender].into_iter().filter(|_| *fails) {
-            if let Some(mut run) = self.load_run(id).filter(|run| run.active() && !run.cancelled) {
-                run.aborted = true;
-                self.store_run(run);
-                self.cancel(id, "", why, StopMode::CleanUp);
+        if *fails {
+            for id in [owner, spender] {
+                if let Some(mut run) =
+                    self.load_run(id).filter(|run| run.active() && !run.cancelled)
+                {
+                    run.aborted = true;
+                    self.store_run(run);
+                    self.cancel(id, "", why, StopMode::CleanUp);
+                }
             }
         }
     }
@@ -236,7 +244,9 @@ impl ApplyContext<'_> {
             self.state.budgets.add_to_day(&run.job, &attempt.name, now, &more);
         }
         let refusal = self.budget_refusal(&meter.accounts, &Amounts::default());
-        if let Some(refusal) = refusal.filter(|_| !self.state.is_cleanup(&run, attempt.step)) {
+        if let Some(refusal) = refusal
+            && !self.state.is_cleanup(&run, attempt.step)
+        {
             if alloc.is_active() {
                 self.request_stop_with_message(alloc.id, StopReason::JobStopped, &refusal.why);
                 meter.stopped = Some(refusal.why.clone());
@@ -290,7 +300,7 @@ impl ApplyContext<'_> {
     /// only as many as fit, or each end of an attempt would queue a whole matrix.
     fn release_cells(&mut self, id: &AccountId, is_exhausted: bool) {
         let queue = self.state.budgets.queues.get(&(is_exhausted, id.clone())).cloned();
-        let budget = self.state.budget_of(id).filter(|_| !is_exhausted);
+        let budget = if is_exhausted { None } else { self.state.budget_of(id) };
         let mut account = self.load_account(id);
         for cell in &queue.unwrap_or_default() {
             if self.must_pause() {
@@ -303,7 +313,7 @@ impl ApplyContext<'_> {
             {
                 return;
             }
-            if let Some(budget) = budget.as_ref().filter(|_| waits) {
+            if waits && let Some(budget) = budget.as_ref() {
                 let estimate = self.state.estimate_of(&cell.0, cell.1);
                 match account.shortfall(budget, &estimate) {
                     Some(Shortfall { is_exhausted: false, .. }) => return,
@@ -312,7 +322,9 @@ impl ApplyContext<'_> {
                 }
             }
             self.state.budgets.remove_hold(cell);
-            if let Some(mut run) = self.load_run(&cell.0).filter(|_| self.waits_for_budget(cell)) {
+            if let Some(mut run) = self.load_run(&cell.0)
+                && self.waits_for_budget(cell)
+            {
                 self.change_cell(&mut run, cell.1, cell.2, |state| {
                     (state.status, state.due, state.reason) =
                         (StepStatus::Queued, None, Reason::NONE);

@@ -47,9 +47,9 @@ impl ApplyContext<'_> {
         let Some(job) = self.state.jobs.get(id).cloned() else {
             return Err(Rejected::not_found("job", id));
         };
-        let Some(workflow) =
-            job.spec().workflow.clone().filter(|_| job.spec().kind == JobKind::Workflow)
-        else {
+        let is_workflow = job.spec().kind == JobKind::Workflow;
+        let workflow = if is_workflow { job.spec().workflow.clone() } else { None };
+        let Some(workflow) = workflow else {
             let why =
                 format!("job {id} is no workflow, and has no runs to start: orch restart {id}");
             return refused(RejectedCode::Invalid, why);
@@ -67,10 +67,12 @@ impl ApplyContext<'_> {
         }
         self.choose_commit(job.spec(), &mut order.trigger)?;
         // Runs that the request starts itself are no more than there are triggers.
-        let max = if self.state.has(Rule::BoundedRuns) {
-            Some(CHAINED_RUNS_MAX).filter(|_| order.depth > 0)
-        } else {
+        let max = if !self.state.has(Rule::BoundedRuns) {
             Some(RUNS_STARTED_AT_ONCE_MAX)
+        } else if order.depth > 0 {
+            Some(CHAINED_RUNS_MAX)
+        } else {
+            None
         };
         if let Some(max) = max.filter(|max| self.started >= *max) {
             let why = format!(
@@ -109,7 +111,7 @@ impl ApplyContext<'_> {
         run.group = self.group_of(&run)?;
         // A run that takes the place of others must not be refused because of them.
         let replaces = overlap == OverlapPolicy::Cancel && !earlier.is_empty();
-        if let Some(why) = self.project_is_full(&id.project, run.size()).filter(|_| !replaces) {
+        if !replaces && let Some(why) = self.project_is_full(&id.project, run.size()) {
             return Err(self.beyond_bound(format!("{id} can't start: {}", legacy::text(&why))));
         }
         if replaces {
@@ -181,8 +183,10 @@ impl ApplyContext<'_> {
     /// Records a trigger that could not start a run as a run that has failed, so that it is reported
     /// like one. Returns false if the job is not meant to run, or one request has started too many.
     pub(super) fn add_failed_run(&mut self, id: &JobId, order: RunRequest, why: &Reason) -> bool {
+        if self.state.inactive_block(&id.project).is_some() {
+            return false;
+        }
         let job = self.state.jobs.get(id).filter(|job| !job.stopped).cloned();
-        let job = job.filter(|_| self.state.inactive_block(&id.project).is_none());
         let workflow = job.as_ref().and_then(|job| job.spec().workflow.clone());
         let (Some(job), Some(workflow)) = (job, workflow) else { return false };
         if self.started >= CHAINED_RUNS_MAX {

@@ -234,12 +234,20 @@ impl RunTable {
         };
         let has_failed =
             |id: &RunId| self.get(id).is_some_and(|run| run.status == RunStatus::Failed);
-        let oldest = old().find(|id| !has_failed(id));
-        oldest.or_else(|| old().next().filter(|_| count > failed_max)).or_else(|| {
-            let large = self.large.get(&job.project).filter(|large| by_size && large.len() > 1)?;
-            let oldest = large.keys().next().map(|(_, id)| id.clone());
-            oldest.filter(|_| large.values().sum::<usize>() > PROJECT_CELLS_KEPT)
-        })
+        if let Some(oldest) = old().find(|id| !has_failed(id)) {
+            return Some(oldest);
+        }
+        if count > failed_max
+            && let Some(oldest) = old().next()
+        {
+            return Some(oldest);
+        }
+        let large = self.large.get(&job.project)?;
+        if by_size && large.len() > 1 && large.values().sum::<usize>() > PROJECT_CELLS_KEPT {
+            large.keys().next().map(|(_, id)| id.clone())
+        } else {
+            None
+        }
     }
 
     /// Runs whose failure notification is pending.

@@ -132,7 +132,10 @@ impl TriggerKey {
 
 /// The sources that the triggers of a job wait for.
 fn sources(id: &JobId, job: &Job) -> Vec<(TriggerKey, u16)> {
-    let triggers = job.spec().workflow.iter().filter(|_| job.active()).flat_map(|w| &w.triggers);
+    if !job.active() {
+        return Vec::new();
+    }
+    let triggers = job.spec().workflow.iter().flat_map(|w| &w.triggers);
     let sources = |(trigger, index): (&Trigger, u16)| {
         let sources = match &trigger.on {
             TriggerEvent::Job { .. } | TriggerEvent::AllOf(_) => {
@@ -172,7 +175,7 @@ impl Scope for TriggerScope<'_> {
     }
 
     fn field(&self, name: &str, field: &str) -> Option<&Value> {
-        self.details.get(field).filter(|_| name == "trigger")
+        if name == "trigger" { self.details.get(field) } else { None }
     }
 
     fn is_legacy(&self) -> bool {
@@ -520,7 +523,7 @@ impl ApplyContext<'_> {
             // Its job may have changed since an earlier entry.
             let waits =
                 change.state.runs.listeners.get(source).is_some_and(|all| all.contains(listener));
-            let job = change.state.jobs.get(id).filter(|_| waits);
+            let job = if waits { change.state.jobs.get(id) } else { None };
             let workflow = job.and_then(|job| job.spec().workflow.clone());
             if let Some(trigger) =
                 workflow.as_ref().and_then(|w| w.triggers.get(usize::from(*index)))

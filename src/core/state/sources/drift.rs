@@ -119,7 +119,10 @@ impl ApplyContext<'_> {
                 return None;
             }
             (Some(job), Some(JobChange::Reverted)) => {
-                let failed = job.version(job.current().version - 1).filter(|_| !item.orphaned)?;
+                if item.orphaned {
+                    return None;
+                }
+                let failed = job.version(job.current().version - 1)?;
                 if failed.commit.is_some() || job.runs_alike(failed.version, item.version) {
                     let commit = source.current.clone()?;
                     item.reverted = Some(commit.id.clone());

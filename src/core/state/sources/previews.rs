@@ -63,7 +63,10 @@ impl State {
     /// Whether a preview should be deleted.
     pub fn preview_is_over(&self, origin: &PreviewOrigin, now: Timestamp) -> bool {
         let id = &origin.parent;
-        let parent = self.sources.get(id).filter(|_| self.check_writable(&id.project).is_ok());
+        if self.check_writable(&id.project).is_err() {
+            return true;
+        }
+        let parent = self.sources.get(id);
         let Some(parent) = parent.filter(|one| one.spec.previews.is_some()) else { return true };
         !self.previews_are_suspended(id, now)
             && parent.preview_end(&origin.branch).is_none_or(|end| end <= now)

@@ -73,7 +73,10 @@ impl ApplyContext<'_> {
     /// Ends the time in which the last applied commit runs.
     pub(super) fn leave_commit(&mut self, source: &mut Source) {
         let was_complete = std::mem::take(&mut source.complete);
-        let Some(last) = source.applied.last_mut().filter(|_| was_complete) else { return };
+        if !was_complete {
+            return;
+        }
+        let Some(last) = source.applied.last_mut() else { return };
         last.healthy_for = last.healthy_since.take().map(|since| self.stamp.at.since(since));
         if !self.state.has(Rule::Releases) {
             return;

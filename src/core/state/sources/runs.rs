@@ -71,7 +71,7 @@ impl ApplyContext<'_> {
         let mut source = (**self.state.sources.get(id)?).clone();
         let id = id.clone();
         source.items.get_mut(&key)?.has_failed = has_failed;
-        if let Some(commit) = source.current.clone().filter(|_| has_failed) {
+        if has_failed && let Some(commit) = source.current.clone() {
             self.report_result(
                 &id,
                 &mut source,
@@ -87,8 +87,10 @@ impl ApplyContext<'_> {
     /// For the webhook, if a push or a caller has started it.
     fn queue_run_report(&mut self, run: &Run) -> Option<()> {
         let text = |name: &str| run.trigger.get(name).map(ToString::to_string).unwrap_or_default();
-        let (id, commit) =
-            run.commit().filter(|_| matches!(text("kind").as_str(), "push" | "hand"))?;
+        let (id, commit) = run.commit()?;
+        if !matches!(text("kind").as_str(), "push" | "hand") {
+            return None;
+        }
         let mut source = (**self.state.sources.get(&id)?).clone();
         self.work.add(4 * cost::ROW);
         let event = match run.status {

@@ -20,7 +20,8 @@ impl ApplyContext<'_> {
         step: &SyncStep,
     ) -> Result<Reply, Rejected> {
         let now = self.stamp.at;
-        let running = source.running().map(|one| one.number).filter(|_| fence.term == source.term);
+        let running =
+            if fence.term == source.term { source.running().map(|one| one.number) } else { None };
         let is_valid = match step {
             SyncStep::Observe { .. } | SyncStep::Decline(_) | SyncStep::Preview(_) => true,
             SyncStep::Wait(_) | SyncStep::Revoke(_) => true,
@@ -66,8 +67,10 @@ impl ApplyContext<'_> {
                 let waiting = SyncWait { epoch: source.epoch, jobs: jobs.clone(), until };
                 source.waiting = (!jobs.is_empty()).then_some(waiting);
                 self.state.sources.all.insert(id.clone(), Arc::new(source));
-                for name in jobs.iter().filter(|_| until <= now) {
-                    self.control_job(&id.job(name), RunVerb::Cancel, &format!("source:{id}"));
+                if until <= now {
+                    for name in jobs {
+                        self.control_job(&id.job(name), RunVerb::Cancel, &format!("source:{id}"));
+                    }
                 }
                 return Ok(Reply::Done);
             }
@@ -78,7 +81,8 @@ impl ApplyContext<'_> {
             }
             SyncStep::Health(_, is_healthy) => {
                 if let Some(last) = source.applied.last_mut() {
-                    last.healthy_since = last.healthy_since.or(Some(now)).filter(|_| *is_healthy);
+                    last.healthy_since =
+                        if *is_healthy { last.healthy_since.or(Some(now)) } else { None };
                     if *is_healthy && !std::mem::replace(&mut last.was_healthy, true) {
                         let commit = last.commit.clone();
                         self.report_result(
@@ -103,11 +107,15 @@ impl ApplyContext<'_> {
         head: Option<&String>,
         error: Option<&String>,
     ) {
-        if let Some(error) = error.filter(|_| source.error.as_ref() != error) {
+        if source.error.as_ref() != error
+            && let Some(error) = error
+        {
             self.emit_source(id, SourceEvent::Unreachable, error);
         }
         (source.error, source.awaits_poll) = (error.cloned(), false);
-        if let Some(head) = head.filter(|_| source.head.as_ref() != head) {
+        if source.head.as_ref() != head
+            && let Some(head) = head
+        {
             (source.head, source.hold, source.failure) = (Some(head.clone()), None, None);
             source.next_epoch(self.stamp.index);
             self.emit_source(id, SourceEvent::Commit, short_commit(head));

@@ -81,7 +81,7 @@ impl Source {
 
     /// The ID of the commit that it runs completely.
     pub fn synced(&self) -> Option<&str> {
-        self.current.as_ref().filter(|_| self.complete).map(|commit| commit.id.as_str())
+        if self.complete { self.current.as_ref().map(|commit| commit.id.as_str()) } else { None }
     }
 
     pub fn is_suspended(&self, now: Timestamp) -> bool {

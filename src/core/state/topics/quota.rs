@@ -186,8 +186,10 @@ impl State {
 
     /// The projects whose subscriptions of a topic get only few entries.
     pub(super) fn full_subscribers(&self, topic: &Topic) -> Vec<ProjectName> {
-        let subscribers = topic.subscriptions().filter(|_| topic.is_format_4);
-        let mut projects: Vec<_> = subscribers.map(|one| &one.id.project).collect();
+        if !topic.is_format_4 {
+            return Vec::new();
+        }
+        let mut projects: Vec<_> = topic.subscriptions().map(|one| &one.id.project).collect();
         projects.dedup();
         let full = projects.into_iter().filter(|project| {
             let quota = self.topic_quota(project) * ENTRIES_QUOTA_PERCENT / 100;

@@ -44,7 +44,7 @@ impl State {
     /// Keeps a project that is newer than the snapshot, with its quota.
     fn keep_project(&mut self, now: &Self, name: &ProjectName) {
         let is_gone = self.projects.get(name).is_none_or(|one| one.state == ProjectState::Deleting);
-        if let Some(current) = now.projects.get(name).filter(|_| is_gone) {
+        if is_gone && let Some(current) = now.projects.get(name) {
             let settings =
                 ProjectSettings { max: current.settings.max.clone(), ..Default::default() };
             self.put_project(Project { settings, ..Project::clone(current) });

@@ -110,8 +110,10 @@ impl Table for TopicTable {
     }
 
     fn merge_current(&mut self, now: &State, from_other_cluster: bool) {
-        for topic in self.clone().all().filter(|_| !from_other_cluster) {
-            self.put(topic.with_grants_of(&now.topics));
+        if !from_other_cluster {
+            for topic in self.clone().all() {
+                self.put(topic.with_grants_of(&now.topics));
+            }
         }
         if now.topics.revision > 0 {
             self.revision = now.topics.revision.wrapping_add(1);

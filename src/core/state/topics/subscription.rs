@@ -253,7 +253,10 @@ impl Subscription {
 
     /// When it is removed for lack of consumers.
     pub(super) fn expires_at(&self) -> Option<Timestamp> {
-        let idle = self.spec.idle_timeout.filter(|_| self.in_flight() == 0)?;
+        let idle = self.spec.idle_timeout?;
+        if self.in_flight() > 0 {
+            return None;
+        }
         Some(self.grace_end().unwrap_or(self.active_at + idle))
     }
 
@@ -339,7 +342,9 @@ impl Subscription {
             return self.dead.remove(&message.seq).is_some();
         };
         self.index.update(message, entry, false);
-        if let Some(key) = message.content.key.as_ref().filter(|_| entry.phase != Phase::Blocked) {
+        if entry.phase != Phase::Blocked
+            && let Some(key) = message.content.key.as_ref()
+        {
             let next = self.index.blocked.range((key.clone(), 0_u64)..).next();
             let next = next.filter(|(other, _)| other == key).map(|(_, seq)| *seq);
             if let Some(next) = next.and_then(|seq| all.get(&seq)) {

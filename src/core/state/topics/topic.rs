@@ -427,7 +427,8 @@ impl Topic {
         loop {
             let message = all.get(&subscription.next()?)?;
             // `max_deliver` may have been lowered since its last delivery.
-            let max = subscription.spec.max_deliver.filter(|_| subscription.spec.is_jetstream);
+            let max =
+                if subscription.spec.is_jetstream { subscription.spec.max_deliver } else { None };
             let deliveries = || subscription.open.get(&message.seq).map_or(0, |one| one.deliveries);
             if max.is_none_or(|max| deliveries() < max) {
                 return Some(message.clone());

@@ -173,7 +173,10 @@ impl ApplyContext<'_> {
                 return self.defer(FollowUp::Reconfigure(previous.clone(), id.clone()));
             }
             self.work.add(cost::LOOKUP);
-            let Some(job) = known.jobs.get(id).filter(|_| reads) else { continue };
+            if !reads {
+                continue;
+            }
+            let Some(job) = known.jobs.get(id) else { continue };
             let earlier = || self.render(&before, id, job.spec());
             match self.render(&known.variables, id, job.spec()) {
                 // Other variables may have changed too, so that `before` only decides for a job

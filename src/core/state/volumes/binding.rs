@@ -240,7 +240,10 @@ impl State {
             return self.node_during_moves(replica, None);
         }
         let copies = self.bound_copies(replica)?;
-        let home = || self.job(id)?.homes.get(&index).filter(|_| self.has_home(spec));
+        let home = || {
+            let node = self.job(id)?.homes.get(&index)?;
+            if self.has_home(spec) { Some(node) } else { None }
+        };
         self.node_during_moves(replica, copies.first().map(|(_, copy)| &copy.node).or_else(home))
     }
 
@@ -342,7 +345,7 @@ impl State {
         }
         let Some(volume) = record else { return Ok(Vec::new()) };
         let needs_one = replica.needs_the_one_copy(mount);
-        let own = own.filter(|_| !(is_doubtful && replica.spec.runs_alone()));
+        let own = if is_doubtful && replica.spec.runs_alone() { None } else { own };
         if let Some(own) = own {
             let own = self.restored_instead(replica, &mount.id, volume, own).unwrap_or(own);
             // A move since the snapshot has made one of the known copies outdated.
@@ -357,7 +360,10 @@ impl State {
         }
         let of_job: BTreeSet<_> = user.iter().flat_map(|user| user.replicas.values()).collect();
         if !of_job.is_empty() && !is_doubtful {
-            return Ok(of_job.into_iter().filter(|_| !mount.is_per_replica).collect());
+            if mount.is_per_replica {
+                return Ok(Vec::new());
+            }
+            return Ok(of_job.into_iter().collect());
         }
         let copies = volume.copies.iter().filter(|(id, copy)| {
             volume.is_kept(id, copy)
@@ -381,7 +387,8 @@ impl State {
             self.node(&copy.node)
                 .map_or(rules.is_empty(), |node| rules.iter().all(|rule| rule.holds(node)))
         });
-        allowed.next().filter(|_| allowed.next().is_none()).copied()
+        let first = *allowed.next()?;
+        if allowed.next().is_some() { None } else { Some(first) }
     }
 
     /// The copy to which an operator moves a replica that does not run: one that was restored, on
@@ -399,8 +406,9 @@ impl State {
         let restored =
             volume.copies.iter().filter(|(other, copy)| copy.is_restored && *other != own);
         let copies: Vec<_> = restored.map(|(other, _)| other).chain([own]).collect();
-        let runs = || self.holders(id, own).any(|alloc| alloc.job == *replica.job);
-        self.chosen(replica.spec, &copies).filter(|_| !runs())
+        let chosen = self.chosen(replica.spec, &copies)?;
+        let runs = self.holders(id, own).any(|alloc| alloc.job == *replica.job);
+        if runs { None } else { Some(chosen) }
     }
 
     /// The copy that the replica with the same number had in a job that is gone or about to be, as
@@ -508,8 +516,8 @@ impl State {
         let bound = is_bound.then(|| self.bound_copies(replica).ok()).flatten().unwrap_or_default();
         // An app from before format 4 does not have `per_replica`.
         let is_wiped = |volume: &Volume| {
-            let first = volume.on(node).next().filter(|_| replica.spec.is_from_marathon());
-            first.is_some_and(|(_, copy)| copy.is_disposable)
+            let first = volume.on(node).next();
+            first.is_some_and(|(_, copy)| copy.is_disposable) && replica.spec.is_from_marathon()
         };
         let grant = |mount: VolumeUse| {
             let own = bound.iter().find(|(id, copy)| *id == mount.id && copy.node == *node);

@@ -209,7 +209,8 @@ impl ApplyContext<'_> {
                 !volume.users.is_empty() && volume.users.values().all(|user| user.is_disposable);
             // Its disk is now that of another node.
             let same = volume.copies.iter().find(|(_, one)| one.identity == listed.identity);
-            let same = same.filter(|_| listed.identity.is_assigned()).map(|(id, _)| id.clone());
+            let same =
+                if listed.identity.is_assigned() { same.map(|(id, _)| id.clone()) } else { None };
             self.put_found(&id, listed).is_disposable = is_cache;
             if let Some(lost) = same.filter(|one| self.state.lost_copies(&listed.id).contains(one))
             {
@@ -315,12 +316,12 @@ impl ApplyContext<'_> {
         let rank = |one: &CopyId| {
             (Some(one) != saved.as_ref(), !volume.is_assigned(one), one.number != copy.number)
         };
-        let replaced = lost.into_iter().filter(|_| is_spare).min_by_key(rank);
+        let replaced = if is_spare { lost.into_iter().min_by_key(rank) } else { None };
         let known = self.put_found(&copy, restored);
         known.is_restored = true;
         // No two copies continue one series.
         let continues = saved.is_none() || saved == replaced || saved.as_ref() == Some(&copy);
-        known.backup = from.filter(|_| continues).cloned().map(Into::into);
+        known.backup = if continues { from.cloned().map(Into::into) } else { None };
         known.is_disposable = false;
         self.emit_volume(id, &copy, VolumeEvent::Restored);
         if let Some(replaced) = replaced {

@@ -203,8 +203,10 @@ impl ApplyContext<'_> {
 
     /// Records the copies of an allocation that may have started without a report.
     pub(crate) fn assign_volumes(&mut self, alloc: &Allocation) {
-        let spec = self.state.spec_of(alloc).filter(|_| !alloc.grant.volumes.is_empty()).cloned();
-        let Some(spec) = spec else { return };
+        if alloc.grant.volumes.is_empty() {
+            return;
+        }
+        let Some(spec) = self.state.spec_of(alloc).cloned() else { return };
         self.count_volumes(&spec, &alloc.node);
         alloc.grant.volumes.iter().for_each(|grant| self.assign_grant(alloc, &spec, grant));
     }

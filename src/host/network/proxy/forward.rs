@@ -322,7 +322,8 @@ impl Forwarding<'_> {
         })?;
         accept_http1(&mut response, false)?;
         // After such a challenge, the client's credential gets a new connection.
-        let thread = Some(client.thread).filter(|_| !authenticates_connection(response.headers()));
+        let is_challenge = authenticates_connection(response.headers());
+        let thread = if is_challenge { None } else { Some(client.thread) };
         Ok(response
             .map(|()| ResponseBody::proxied(replica_guard, UpstreamBody::Pooled(conn, thread))))
     }
@@ -394,8 +395,8 @@ impl Forwarding<'_> {
             .iter()
             .any(|name| headers::has(response.headers(), name));
         accept_http1(&mut response, upgrade.is_some())?;
-        if let Some(client) =
-            upgrade.filter(|_| response.status() == StatusCode::SWITCHING_PROTOCOLS)
+        if response.status() == StatusCode::SWITCHING_PROTOCOLS
+            && let Some(client) = upgrade
         {
             let replica = hyper::upgrade::on(&mut response);
             self.client.shared.tasks.spawn(async move {

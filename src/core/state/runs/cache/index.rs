@@ -42,7 +42,7 @@ impl Run {
     /// The number of a step's cells, if it is cached. They stay in the indexes after their end.
     pub(crate) fn cached_cells(&self, step: usize) -> usize {
         let is_cached = self.workflow.steps.get(step).is_some_and(|step| step.cache().is_some());
-        self.steps.get(step).filter(|_| is_cached).map_or(0, |state| state.cells.len())
+        if is_cached { self.steps.get(step).map_or(0, |state| state.cells.len()) } else { 0 }
     }
 }
 

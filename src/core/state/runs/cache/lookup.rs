@@ -66,7 +66,7 @@ impl CacheQuery<'_> {
         // Steps end in another order in each run.
         all.sort_unstable();
         let is_whole = all.len() == self.incoming.len();
-        let content = digest(&all, &WorkMeter::unlimited()).filter(|_| is_whole);
+        let content = if is_whole { digest(&all, &WorkMeter::unlimited()) } else { None };
         IncomingFiles { sources: self.sources, content }
     }
 

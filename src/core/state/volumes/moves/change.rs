@@ -275,7 +275,8 @@ impl ApplyContext<'_> {
         let Some(since) = one.stopped_at.take() else { return };
         let unready =
             self.state.unready_member(&one).map(|id| job_in_words(id, &one.order.project));
-        let last = self.state.ready_members(&one).into_iter().max().filter(|_| unready.is_none());
+        let last =
+            if unready.is_none() { self.state.ready_members(&one).into_iter().max() } else { None };
         one.pause = last.map(|(at, _)| at.since(since));
         let error = unready.map(|job| format!("{job} did not become ready on {}", one.data_node()));
         one.error = one.error.or(error);

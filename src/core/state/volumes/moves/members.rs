@@ -60,7 +60,8 @@ impl State {
         }
         let members = self.move_members(volume, from, project)?;
         // Its caller's permissions were checked for the projects that it had.
-        let begun = own.and_then(|id| self.volumes.get_move(id)).filter(|_| !order.is_for_drain);
+        let begun =
+            if order.is_for_drain { None } else { own.and_then(|id| self.volumes.get_move(id)) };
         let is_foreign = |job: &&JobId| {
             begun.is_some_and(|one| {
                 job.project != *project
@@ -131,7 +132,9 @@ impl State {
                 next.filter(|(id, slot)| members.replicas.insert(((*id).clone(), *slot)))
             {
                 volumes.extend(links.volumes.get(&(id, slot)).into_iter().flatten());
-                if let Some(job) = self.job(id).filter(|_| jobs.insert(id)) {
+                if let Some(job) = self.job(id)
+                    && jobs.insert(id)
+                {
                     self.check_movable(id, node, reader)?;
                     let placement = &job.spec().placement;
                     replicas.extend(

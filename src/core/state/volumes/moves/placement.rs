@@ -23,7 +23,10 @@ impl State {
         replica: Replica<'_>,
         mut bound: Option<&'s NodeName>,
     ) -> Result<Option<&'s NodeName>, VolumeWait> {
-        for one in self.stopping_moves().filter(|_| replica.spec.kind != JobKind::System) {
+        if replica.spec.kind == JobKind::System {
+            return Ok(bound);
+        }
+        for one in self.stopping_moves() {
             let is_member = one.members.replicas.contains(&(replica.job.clone(), replica.slot));
             let mounted = Vec::from_iter(self.named_mounts(replica.spec).map(|(id, _)| id));
             let shared = one.members.volumes.iter().find(|copy| {
@@ -36,7 +39,9 @@ impl State {
                     && group.any(|(id, _)| one.members.replicas.contains(&(id.clone(), 0)))
             });
             let volume = shared.or((is_member || is_in_group).then_some(&one.order.volume));
-            if let Some(volume) = volume.filter(|_| one.phase.is_paused()) {
+            if one.phase.is_paused()
+                && let Some(volume) = volume
+            {
                 let volume = volume.name.clone();
                 let to = one.order.to.clone();
                 return Err(VolumeWait::Moving { volume, to });
