@@ -24,30 +24,16 @@ use super::private_conns::authenticates_connection;
 use super::replica::{ConnReuse, Http1Conn, Replica};
 use super::request::ClientConn;
 use super::response_decoder::MalformedResponse;
+use super::retry::{
+    self, AttemptPenalty, EarlierAttempts, FailureCause, RequestClass, RetryAction, SendState,
+};
 use super::{headers, interim, tcp};
 use crate::env::root_source;
 
-/// Replicas that a request is tried on, at most.
-const ATTEMPTS: usize = 4;
 /// Size of a body that a host accepts even while the replica reads slowly.
 const SMALL_BODY_BYTES: u64 = 32 << 10;
 /// Time for a client's private connection to become ready for its next request.
 const PRIVATE_READY_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// The cause of a failed attempt.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum FailureCause {
-    Client,
-    Replica,
-    /// The replica accepts no connection, or its host acknowledges nothing.
-    Unreachable,
-    /// The replica has closed a reused connection, which says nothing about its health.
-    ClosedIdle,
-    /// The replica has stated over HTTP/2 that it did not process the request (RFC 9113, 8.7).
-    Refused,
-    /// The same, by retiring its connection, which says nothing about its health.
-    Retired,
-}
 
 fn unprocessed(error: &dyn Error) -> Option<FailureCause> {
     let error = error.source()?.downcast_ref::<h2::Error>().filter(|error| error.is_remote())?;
@@ -62,32 +48,28 @@ fn unprocessed(error: &dyn Error) -> Option<FailureCause> {
 struct AttemptError {
     why: String,
     fault: FailureCause,
-    /// Whether the request has lost its body to the attempt.
-    is_sent: bool,
+    state: SendState,
 }
 
 impl AttemptError {
     fn connect(error: std::io::Error) -> Self {
-        Self { why: error.to_string(), fault: FailureCause::Unreachable, is_sent: false }
+        Self { why: error.to_string(), fault: FailureCause::Unreachable, state: SendState::Unsent }
     }
 
     fn sent(error: &(dyn Error + 'static)) -> Self {
         // The outer errors only say that a request has failed.
         let cause = root_source(error);
         let io = cause.downcast_ref::<std::io::Error>();
-        let fault = match io.map(std::io::Error::kind) {
-            _ if error
-                .source()
-                .into_iter()
-                .chain([error])
-                .any(|one| one.is::<RequestBodyError>()) =>
-            {
-                FailureCause::Client
-            }
-            Some(std::io::ErrorKind::TimedOut) => FailureCause::Unreachable,
-            _ => unprocessed(error).unwrap_or(FailureCause::Replica),
+        let is_of_body = error.is::<RequestBodyError>()
+            || error.source().is_some_and(|source| source.is::<RequestBodyError>());
+        let fault = if is_of_body {
+            FailureCause::Client
+        } else if io.is_some_and(|io| io.kind() == std::io::ErrorKind::TimedOut) {
+            FailureCause::Unreachable
+        } else {
+            unprocessed(error).unwrap_or(FailureCause::Replica)
         };
-        Self { why: cause.to_string(), fault, is_sent: true }
+        Self { why: cause.to_string(), fault, state: SendState::Sent }
     }
 
     /// Puts the request back if it was not sent.
@@ -95,8 +77,14 @@ impl AttemptError {
         mut error: TrySendError<Request<RequestBody>>,
         request: &mut Request<RequestBody>,
     ) -> Self {
-        let is_sent = error.take_message().map(|unsent| *request = unsent).is_none();
-        Self { is_sent, ..Self::sent(error.error()) }
+        let state = match error.take_message() {
+            Some(unsent) => {
+                *request = unsent;
+                SendState::Unsent
+            }
+            None => SendState::Sent,
+        };
+        Self { state, ..Self::sent(error.error()) }
     }
 }
 
@@ -135,12 +123,17 @@ impl Forwarding<'_> {
             started = Instant::now();
         }
         let sticky_alloc =
-            exposed.sticky.then(|| headers::sticky_alloc(&request.headers, backend)).flatten();
+            if exposed.sticky { headers::sticky_alloc(&request.headers, backend) } else { None };
         let wanted_alloc = client.private.alloc(self.from, backend).or(sticky_alloc);
         let has_body = !body.is_end_stream();
         let length = body.size_hint().exact();
-        // What changes nothing, and has nothing to send again, may be sent twice.
-        let repeatable = request.method.is_idempotent() && !has_body;
+        let class = if has_body {
+            RequestClass::WithBody
+        } else if request.method.is_idempotent() {
+            RequestClass::Idempotent
+        } else {
+            RequestClass::NotIdempotent
+        };
         // Calls of gRPC may wait for minutes on both sides, and bring time limits of their own.
         let limit = if self.is_grpc { Duration::MAX } else { exposed.timeout.as_duration() };
         if request.version != Version::HTTP_2 && has_body && length.is_none() {
@@ -158,18 +151,18 @@ impl Forwarding<'_> {
             request.body_mut().wait_for_continue();
         }
         let is_long = has_body && length.is_none_or(|length| length > SMALL_BODY_BYTES);
-        let mut reuse = match repeatable {
-            _ if upgrade.is_some() || expects || is_long || self.is_personal(&request) => {
-                ConnReuse::Dedicated
-            }
-            true => ConnReuse::Any,
-            false => ConnReuse::Fresh,
+        let mut reuse = if upgrade.is_some() || expects || is_long || self.is_personal(&request) {
+            ConnReuse::Dedicated
+        } else if class == RequestClass::Idempotent {
+            ConnReuse::Any
+        } else {
+            ConnReuse::Fresh
         };
         let mut tries_again = true;
         let mut same_replica = None;
         let mut failed = Vec::new();
         let mut error = ForwardError::NoReplica;
-        let mut was_closed = false;
+        let mut has_reconnected = false;
         while tries_again {
             let began = client.shared.now();
             let context = PickContext {
@@ -193,6 +186,7 @@ impl Forwarding<'_> {
                     // It is still being sent.
                     Err(_) if received() != before => {}
                     Err(_) => {
+                        // The replica may still be processing the request, so it is not repeated.
                         replica.record_failure(began, client.shared.now(), false);
                         return Err(ForwardError::Timeout(exposed.timeout));
                     }
@@ -202,7 +196,7 @@ impl Forwarding<'_> {
                 checked.discard();
                 return Err(ForwardError::TooLarge(max));
             }
-            let AttemptError { why, fault, is_sent } = match answer {
+            let AttemptError { why, fault, state } = match answer {
                 Ok(mut response) => {
                     if let Some(counted) = checked.finish(&response) {
                         response.body_mut().revoke_on_error(counted);
@@ -222,41 +216,34 @@ impl Forwarding<'_> {
                 }
                 Err(error) => error,
             };
-            let is_unprocessed = matches!(fault, FailureCause::Refused | FailureCause::Retired);
-            let may_repeat = repeatable || (is_unprocessed && !has_body);
-            // A replica that refuses all calls has to be left out.
-            let is_excused = !was_closed
-                && (matches!(fault, FailureCause::ClosedIdle | FailureCause::Retired)
-                    || (fault == FailureCause::Refused && may_repeat));
-            if fault == FailureCause::Client
-                || (is_unprocessed && is_excused)
-                || (fault == FailureCause::ClosedIdle && !is_sent)
-            {
+            let earlier = EarlierAttempts { failures: failed.len(), has_reconnected };
+            let (action, penalty) = retry::decide(fault, state, class, earlier);
+            if matches!(penalty, AttemptPenalty::Nothing | AttemptPenalty::Health) {
+                // Otherwise it counts an error when it is dropped.
                 checked.discard();
             }
-            match fault {
-                FailureCause::Client => return Err(ForwardError::ClientAborted(why)),
-                _ if is_excused => {
-                    was_closed = true;
-                    (tries_again, same_replica) = (!is_sent || may_repeat, Some(replica));
-                    reuse = reuse.max(ConnReuse::New);
-                }
-                _ => {
-                    replica.record_failure(
-                        began,
-                        client.shared.now(),
-                        fault == FailureCause::Unreachable,
-                    );
-                    failed.push(replica.alloc);
-                    // What no replica has seen costs nothing.
-                    tries_again = failed.len() < ATTEMPTS
-                        && (!is_sent || (may_repeat && backend.may_retry()));
-                }
+            if matches!(penalty, AttemptPenalty::Health | AttemptPenalty::Both) {
+                let is_gone = fault == FailureCause::Unreachable;
+                replica.record_failure(began, client.shared.now(), is_gone);
+                failed.push(replica.alloc);
             }
-            error = if is_unprocessed {
-                ForwardError::Unprocessed(why)
-            } else {
-                ForwardError::Broken(why)
+            error = match fault {
+                FailureCause::Client => ForwardError::ClientAborted(why),
+                FailureCause::Refused | FailureCause::Retired => ForwardError::Unprocessed(why),
+                FailureCause::Replica | FailureCause::Unreachable | FailureCause::ClosedIdle => {
+                    ForwardError::Broken(why)
+                }
+            };
+            tries_again = match action {
+                RetryAction::Fail => false,
+                RetryAction::SameReplica => {
+                    has_reconnected = true;
+                    same_replica = Some(replica);
+                    reuse = reuse.max(ConnReuse::New);
+                    true
+                }
+                RetryAction::NextReplica => true,
+                RetryAction::NextWithinBudget => backend.may_retry(),
             };
         }
         Err(error)
@@ -298,7 +285,11 @@ impl Forwarding<'_> {
         let (mut conn, idle_since) = conn.map_err(AttemptError::connect)?;
         if idle_since.is_none() && !conn.is_idle() {
             let why = "it closed the connection, or answered, before the request".to_owned();
-            return Err(AttemptError { why, fault: FailureCause::Replica, is_sent: false });
+            return Err(AttemptError {
+                why,
+                fault: FailureCause::Replica,
+                state: SendState::Unsent,
+            });
         }
         let interim = &client.last_request.interim;
         if self.version == Version::HTTP_11 {
@@ -350,7 +341,7 @@ impl Forwarding<'_> {
         let response =
             bundle.sender.try_send_request(take_request(request)).await.map_err(|error| {
                 let mut error = AttemptError::of_hyper(error, request);
-                if !error.is_sent {
+                if error.state == SendState::Unsent {
                     error.fault = FailureCause::ClosedIdle;
                 }
                 // It counts as open until its earlier streams have ended.
@@ -434,7 +425,7 @@ fn accept_http1<B>(response: &mut Response<B>, may_switch: bool) -> Result<(), A
         headers::rewrite_response(response.headers_mut(), switches);
         return Ok(());
     };
-    Err(AttemptError { why, fault: FailureCause::Replica, is_sent: true })
+    Err(AttemptError { why, fault: FailureCause::Replica, state: SendState::Sent })
 }
 
 /// Takes a request. One without a body leaves a copy; no other is sent twice.

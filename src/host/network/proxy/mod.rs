@@ -4,7 +4,7 @@
 //! `reconciler` follows the copy: it decides which ports are open (`listeners`) and where requests
 //! go (`table`). A connection stays on one thread (`workers`), which has its own connections to
 //! replicas. Start at `request` for what happens to a request, at `backend` for which replica gets
-//! it.
+//! it, and at `retry` for when it is sent again.
 
 mod autoscale;
 mod backend;
@@ -35,6 +35,7 @@ mod replica_stream;
 mod request;
 mod request_target;
 mod response_decoder;
+mod retry;
 mod rules;
 mod table;
 mod tcp;
