@@ -19,16 +19,21 @@ pub fn waits_for(state: &State, job: &Job) -> Option<String> {
 /// The dependencies that a job waits for, each with the reason.
 fn pending<'s>(state: &'s State, job: &'s Job) -> impl Iterator<Item = (&'s Dependency, String)> {
     let spec = job.spec();
-    let waits = !spec.depends_on.is_empty() && first_placed_at(state, job).is_none();
-    // In Marathon, dependencies ordered only what one deployment changed.
-    let counts = move |needed: &&Dependency| {
-        waits
-            && (!needed.optional
-                || job.plan().is_none()
-                || state.marathon().holder(&needed.job) == job.plan())
-    };
-    let all = spec.depends_on.iter().filter(counts);
+    // Dependencies only order the start of a version, so that the failure of one job does not keep
+    // the replicas of others from being replaced.
+    let may_wait = !spec.depends_on.is_empty() && first_placed_at(state, job).is_none();
+    let all = if may_wait { spec.depends_on.as_slice() } else { &[] };
+    let all = all.iter().filter(move |needed| applies(state, job, needed));
     all.filter_map(|needed| Some((needed, unmet_reason(state, spec, needed)?)))
+}
+
+/// Whether a dependency holds for the job's current version.
+fn applies(state: &State, job: &Job, needed: &Dependency) -> bool {
+    match job.plan() {
+        // In Marathon, dependencies ordered only what one deployment changed.
+        Some(plan) if needed.optional => state.marathon().holder(&needed.job) == Some(plan),
+        _ => true,
+    }
 }
 
 /// Why a dependency will not be met without an operator.
@@ -71,15 +76,26 @@ pub fn blocked_by<'s>(state: &'s State, job: &'s Job) -> Option<(&'s JobId, Bloc
 }
 
 fn blocker(state: &State, job: &Job, until: DependencyCondition) -> Option<Blocker> {
-    let latest = state.latest_deployment(job).filter(|latest| job.runs_current(latest.version));
-    match job.kind() {
-        _ if job.outcome == Some(JobOutcome::Failed) => Some(Blocker::Failed),
-        _ if job.stopped => Some(Blocker::Stopped),
-        JobKind::Batch { .. } => None,
-        _ if until == DependencyCondition::Completed => Some(Blocker::NeverCompletes),
-        JobKind::Service { replicas: 0 } => Some(Blocker::ScaledToZero),
-        _ => (latest?.status == DeploymentStatus::Failed).then_some(Blocker::Failed),
+    if job.outcome == Some(JobOutcome::Failed) {
+        return Some(Blocker::Failed);
     }
+    if job.stopped {
+        return Some(Blocker::Stopped);
+    }
+    if matches!(job.kind(), JobKind::Batch { .. }) {
+        // It can still meet any condition by completing.
+        return None;
+    }
+    if until == DependencyCondition::Completed {
+        return Some(Blocker::NeverCompletes);
+    }
+    if matches!(job.kind(), JobKind::Service { replicas: 0 }) {
+        return Some(Blocker::ScaledToZero);
+    }
+    // The failed deployment of another version says nothing about the current one.
+    let latest = state.latest_deployment(job)?;
+    let has_failed = latest.status == DeploymentStatus::Failed && job.runs_current(latest.version);
+    has_failed.then_some(Blocker::Failed)
 }
 
 /// When the first replica of the current version was placed.
@@ -117,7 +133,11 @@ fn is_named_when_ready(state: &State, spec: &JobSpec, needed: &JobSpec) -> bool 
 pub fn unmet_reason(state: &State, spec: &JobSpec, needed: &Dependency) -> Option<String> {
     let name = needed.job.relative_to(&spec.project);
     let Some(job) = state.job(&needed.job) else {
-        return (!needed.optional).then(|| format!("there is no job {name} yet"));
+        if needed.optional {
+            // The job declares that it can run without the other.
+            return None;
+        }
+        return Some(format!("there is no job {name} yet"));
     };
     match (job.outcome, needed.until) {
         // A run that has succeeded was also started and healthy.
@@ -130,6 +150,7 @@ pub fn unmet_reason(state: &State, spec: &JobSpec, needed: &Dependency) -> Optio
                 _ => format!("{name} is no batch job, and never completes: use healthy"),
             });
         }
+        // A request starts it, and that request may have to come from the waiting job.
         (None, _) if job.replicas() == 0 && job.starts_on_demand() => return None,
         (None, DependencyCondition::Started | DependencyCondition::Healthy) => {}
     }
@@ -137,15 +158,13 @@ pub fn unmet_reason(state: &State, spec: &JobSpec, needed: &Dependency) -> Optio
     let is_old =
         |alloc: &Allocation| !job.runs_current(alloc.version) && alloc.disconnected_at.is_none();
     let is_active = state.latest_deployment(job).is_some_and(|latest| latest.active());
-    if needed.restart
-        && state
-            .live_of(&needed.job)
-            .any(|alloc| is_old(alloc) && (is_active || !alloc.is_active()))
-    {
+    // Without an active deployment, an old replica that is not stopping may stay for good.
+    let is_leaving = |alloc: &Allocation| is_old(alloc) && (is_active || !alloc.is_active());
+    if needed.restart && state.live_of(&needed.job).any(|alloc| is_leaving(alloc)) {
         return Some(format!("{name} is being updated"));
     }
-    // While it is updated, its old replicas are about to stop. Who waits for a canary's promotion may
-    // wait for days.
+    // While it is updated, its old replicas are about to stop. Not so with a canary, whose
+    // promotion may take days.
     let rolls = job.spec().update.strategy == UpdateStrategy::Rolling;
     let is_updated = state
         .latest_deployment(job)
@@ -157,13 +176,17 @@ pub fn unmet_reason(state: &State, spec: &JobSpec, needed: &Dependency) -> Optio
         if !runs {
             return Some(format!("{name} has not started yet"));
         }
-        // A check that has failed may be waiting for this job.
-        let has_name = !is_named_when_ready(state, spec, job.spec())
-            || live().any(|alloc| state.serves(job, alloc) || alloc.health == Health::Unhealthy);
-        return (!has_name).then(|| format!("the name of {name} has no ready replica yet"));
+        if !is_named_when_ready(state, spec, job.spec()) {
+            // It runs, and this job needs no ready replica to resolve its name.
+            return None;
+        }
+        // A check that has failed may be waiting for this job, so that both would wait forever.
+        if live().any(|alloc| state.serves(job, alloc) || alloc.health == Health::Unhealthy) {
+            return None;
+        }
+        return Some(format!("the name of {name} has no ready replica yet"));
     }
-    let is_ready = |alloc: &Allocation| state.serves(job, alloc);
-    let ready = live().filter(|alloc| is_ready(alloc)).count();
+    let ready = live().filter(|alloc| state.serves(job, alloc)).count();
     let wanted = match job.spec().kind {
         JobKind::System => super::replicas::system_nodes(state, job).count(),
         _ => job.replicas() as usize,
@@ -171,5 +194,8 @@ pub fn unmet_reason(state: &State, spec: &JobSpec, needed: &Dependency) -> Optio
     // Once all were ready, it does its work with fewer too.
     let was_complete = job.stable.is_some_and(|stable| job.runs_current(stable));
     let is_met = ready >= wanted || (was_complete && ready > 0);
-    (!is_met).then(|| format!("{name} is not healthy yet ({ready} of {wanted} replicas ready)"))
+    if is_met {
+        return None;
+    }
+    Some(format!("{name} is not healthy yet ({ready} of {wanted} replicas ready)"))
 }

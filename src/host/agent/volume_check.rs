@@ -10,10 +10,14 @@ use crate::model::volume::{VolumeIdentity, remedies};
 /// # Errors
 /// One is not, or that can't be found out.
 pub(super) async fn check(runtime: &dyn Runtime, order: &LaunchSpec) -> Result<(), RuntimeError> {
+    // The other volumes are new, disposable or without a record, and may be created.
     for (name, expected) in &order.expected_volumes {
+        // An error refuses the start too, since the volume may be gone.
         let Some(found) = runtime.volumes(&order.owner, name, false).await?.pop() else {
+            // The task would start on an empty volume.
             return Err(missing(order, name));
         };
+        // If either identity is unknown, the name is all that can be compared.
         if expected.differs_from(&VolumeIdentity(found.identity)) {
             return Err(refusal(
                 order,
@@ -22,6 +26,7 @@ pub(super) async fn check(runtime: &dyn Runtime, order: &LaunchSpec) -> Result<(
             ));
         }
     }
+    // If one is removed after this check, no runtime creates it again.
     Ok(())
 }
 

@@ -71,8 +71,9 @@ impl LeaderConnection {
 
     /// Sets the cluster time that the leader of `term` has sent, in milliseconds since 1970.
     pub(super) fn set_cluster_time(&self, term: u64, state_time_ms: u64) {
-        let is_known = self.0.raft_metrics(|metrics| metrics.current_term <= term);
-        if is_known && state_time_ms > 0 {
+        // A leader of an earlier term no longer decides the time, and 0 stands for none.
+        let is_current = self.0.raft_metrics(|metrics| metrics.current_term <= term);
+        if is_current && state_time_ms > 0 {
             self.0.time.set_from_leader(Timestamp(state_time_ms));
         }
     }
@@ -80,6 +81,8 @@ impl LeaderConnection {
     /// Stops the server if its log lacks entries up to `acknowledged`, which it has acknowledged to
     /// the leader of `term`.
     pub(super) fn check_acknowledged(&self, term: u64, acknowledged: u64) {
+        // Nothing is lost if the log has them. In another term, a leader may have removed entries
+        // that were not committed.
         let Some(last) = self.0.log.ends_before(term, acknowledged) else { return };
         self.0.fail(format!(
             "the log ends at entry {last}, but this server has acknowledged entry {acknowledged}: its data \
@@ -94,13 +97,16 @@ impl LeaderConnection {
     /// it has applied. Raft takes committed entries for equal, and would keep both states.
     pub(super) fn check_applied(&self, rpc: &AppendEntriesRequest<TypeConfig>) -> bool {
         let (term, applied) = self.0.raft_metrics(|own| (own.current_term, own.last_applied));
-        // An earlier leader may have entries that were never committed.
         if rpc.vote.leader_id.term < term {
+            // An earlier leader may have entries that were never committed, and Raft refuses them.
             return true;
         }
+        // Without an applied entry, there is no state that could differ.
         let Some(applied) = applied else { return true };
         let sent = rpc.prev_log_id.into_iter().chain(rpc.entries.iter().map(|entry| entry.log_id));
         let mut known = sent.take_while(|id| id.index <= applied.index);
+        // Terms never fall along a log, so an entry of a later term at or before the applied one is
+        // not this server's. Without such an entry, the request shows no difference.
         let Some(other) = known.find(|id| id.leader_id.term > applied.leader_id.term) else {
             return true;
         };
@@ -127,8 +133,11 @@ impl Core {
         for _ in 0..PROBE_ATTEMPTS {
             match self.call_peer(leader, PeerCall::Status, true, PROBE_TIMEOUT).await {
                 Ok(PeerReply::Status(status)) => {
+                    // A server that has restarted, or stepped down, no longer names itself.
                     return status.leader.is_none_or(|now| now.id != leader.id);
                 }
+                // If only this connection is at fault, the mistake costs no data: an election still
+                // needs a majority.
                 Err(CallError::NotDone(_) | CallError::Refused(_)) => return true,
                 Ok(_) | Err(_) => tokio::time::sleep(PROBE_RETRY_DELAY).await,
             }
@@ -142,6 +151,7 @@ impl Core {
     async fn replace_leader(&self, leader: &Server, should_log: bool) {
         let vote = self.raft_metrics(|metrics| metrics.vote);
         if !vote.committed || vote.leader_id.voted_for != leader.id {
+            // An election has begun or ended since the check, and another would disturb it.
             return;
         }
         let membership = self.membership();
@@ -155,6 +165,7 @@ impl Core {
                 "the leader's process has exited; starting an election"
             );
         }
+        // A server that is no voter has no turn, and starts no election.
         let mut turn = place.map(|place| STAGGER_DELAY * u32::try_from(place).unwrap_or(ROUNDS));
         for _ in 0..ROUNDS {
             if self.stopping.is_cancelled() {
@@ -163,6 +174,7 @@ impl Core {
             // As in a leadership transfer: this server considers the leader lease expired.
             let released = TransferLeaderRequest::new(vote, leader.id, None);
             if self.raft.handle_transfer_leader(released).await.is_err() {
+                // Raft has stopped.
                 return;
             }
             if let Some(wait) = turn {
@@ -170,9 +182,11 @@ impl Core {
                 turn = Some(Duration::ZERO);
             }
             if self.raft_metrics(|metrics| metrics.vote != vote) {
+                // An election has begun, and Raft repeats it if it fails.
                 return;
             }
             if turn.is_some() && self.raft.trigger().elect(true).await.is_err() {
+                // Raft has stopped.
                 return;
             }
             tokio::time::sleep(ROUND_DELAY).await;

@@ -144,9 +144,11 @@ impl<'r> Replica<'r> {
     /// Whether all replicas of its job have the same copy.
     fn needs_the_one_copy(&self, mount: &VolumeUse) -> bool {
         let placement = &self.spec.placement;
-        self.spec.runs_alone()
-            || (!mount.writes && placement.with.is_empty())
-            || (placement.together.is_some() && !mount.is_per_replica)
+        // An empty copy is of no use to a reader. With `with`, it follows another job instead.
+        let is_reader = !mount.writes && placement.with.is_empty();
+        // A group runs on one node, where its replicas share a copy.
+        let shares_in_group = placement.together.is_some() && !mount.is_per_replica;
+        self.spec.runs_alone() || is_reader || shares_in_group
     }
 }
 
@@ -156,6 +158,8 @@ impl Volume {
         mount.is_disposable && self.users.iter().all(|(id, user)| id == job || user.is_disposable)
     }
 
+    /// Whether the copies decide where a job runs. They don't if the data is disposable, nor if
+    /// runs have left copies on several nodes before the upgrade, and so never relied on one.
     fn binds(&self, job: &JobId, spec: &JobSpec, mount: &VolumeUse) -> bool {
         let is_service = matches!(spec.kind, JobKind::Service { .. });
         !self.is_disposable_for(job, mount) && (is_service || !self.is_scattered())
@@ -237,9 +241,11 @@ impl State {
     ) -> Result<Option<&NodeName>, VolumeWait> {
         let replica = Replica::new(id, spec, index);
         if !spec.has_local_data() || spec.kind == JobKind::System {
+            // It has no data on a node, or runs on each node with the copy that is there.
             return self.node_during_moves(replica, None);
         }
         let copies = self.bound_copies(replica)?;
+        // Data without a record stays on the node where the replica first ran.
         let home = || {
             let node = self.job(id)?.homes.get(&index)?;
             if self.has_home(spec) { Some(node) } else { None }
@@ -273,14 +279,17 @@ impl State {
         // One volume's node decides between the copies of another.
         choices.sort_by_key(|(copies, _)| copies.len());
         for (mut copies, mount) in choices {
+            // A volume without a record has no candidates.
             let Some(volume) = self.volumes.get(&mount.id) else { continue };
             let node = bound.first().map(|(_, copy)| &copy.node);
             if copies.iter().any(|copy| Some(&copy.node) == node) {
                 copies.retain(|copy| Some(&copy.node) == node);
             }
             let copy = match copies[..] {
+                // `candidates` has found that the replica may begin with an empty copy.
                 [] => continue,
                 [only] => only,
+                // The copies have different data, so only an operator can choose.
                 _ => self
                     .chosen(replica.spec, &copies)
                     .ok_or_else(|| choice(&mount.id, volume, &copies, &replica.job.project))?,
@@ -288,6 +297,7 @@ impl State {
             let name = mount.id.copy_name(copy.number);
             let status = self.copy_status(volume, copy);
             if status.is_gone() {
+                // A start would create an empty copy, or use other data, in its place.
                 let project = replica.job.project.clone();
                 return Err(VolumeWait::Missing {
                     volume: name,
@@ -297,6 +307,7 @@ impl State {
                 });
             }
             if let Some(other) = node.filter(|node| **node != copy.node) {
+                // On either node, the replica would lack a part of its data.
                 return Err(VolumeWait::Split {
                     volume: name,
                     node: copy.node.clone(),
@@ -304,6 +315,7 @@ impl State {
                 });
             }
             if let Some(job) = self.departing_writer(replica, &mount, volume, copy) {
+                // Two writers could corrupt the data.
                 let job = job_in_words(job, &replica.job.project);
                 return Err(VolumeWait::InUse { volume: name, job });
             }
@@ -325,46 +337,66 @@ impl State {
         }
     }
 
-    /// The copies of a volume of which a replica needs one; empty if it may begin a new one.
+    /// The copies of a volume of which a replica needs one. If there is none, the volume does not
+    /// limit its nodes, and it may begin with an empty copy.
     fn candidates(
         &self,
         replica: Replica<'_>,
         mount: &VolumeUse,
     ) -> Result<Vec<&CopyId>, VolumeWait> {
         let record = self.volumes.get(&mount.id);
-        if !record.map_or(!mount.is_disposable, |one| one.binds(replica.job, replica.spec, mount)) {
+        let is_binding = match record {
+            Some(volume) => volume.binds(replica.job, replica.spec, mount),
+            None => !mount.is_disposable,
+        };
+        if !is_binding {
+            // The data is disposable, or its runs have never shared one copy.
             return Ok(Vec::new());
         }
+        // The cluster that took the snapshot may have used other copies afterwards.
         let is_doubtful = record.is_some_and(|one| one.origin == RecordOrigin::Snapshot);
         let user = record.and_then(|volume| volume.users.get(replica.job));
         let own = user.and_then(|user| user.copy_of(replica.slot, mount.is_per_replica));
-        if let Some(node) =
-            (own.is_none() || is_doubtful).then(|| self.awaited_node(is_doubtful)).flatten()
-        {
+        let knows_own = own.is_some() && !is_doubtful;
+        if !knows_own && let Some(node) = self.awaited_node(is_doubtful) {
+            // That node may have a copy which the record lacks.
             return Err(VolumeWait::Listing { volume: mount.id.name.clone(), node: node.clone() });
         }
-        let Some(volume) = record else { return Ok(Vec::new()) };
-        let needs_one = replica.needs_the_one_copy(mount);
-        let own = if is_doubtful && replica.spec.runs_alone() { None } else { own };
-        if let Some(own) = own {
+        let Some(volume) = record else {
+            // No replica was placed for the volume, and no node has listed it.
+            return Ok(Vec::new());
+        };
+        // After the snapshot, the only replica may have changed to any other copy.
+        let may_have_left = is_doubtful && replica.spec.runs_alone();
+        if !may_have_left && let Some(own) = own {
+            // A replica stays with its copy, also if that is gone: it then waits.
             let own = self.restored_instead(replica, &mount.id, volume, own).unwrap_or(own);
-            // A move since the snapshot has made one of the known copies outdated.
-            let all = is_doubtful.then_some(&volume.copies).into_iter().flatten();
-            let moved = all.filter(|(id, copy)| {
-                copy.identity.is_moved() && copy.last_write.is_none() && !volume.is_assigned(id)
-            });
-            return Ok([own].into_iter().chain(moved.map(|(id, _)| id)).collect());
+            let mut copies = vec![own];
+            if is_doubtful {
+                // A move since the snapshot has made one of the known copies outdated.
+                let moved = volume.copies.iter().filter(|(id, copy)| {
+                    copy.identity.is_moved() && copy.last_write.is_none() && !volume.is_assigned(id)
+                });
+                copies.extend(moved.map(|(id, _)| id));
+            }
+            return Ok(copies);
         }
-        if !needs_one {
+        if !replica.needs_the_one_copy(mount) {
+            // The job's replicas need not share their data, so a new one has none to lose, unless
+            // it continues a replica of a former job.
             return Ok(Vec::from_iter(self.inherited(replica, mount, volume)));
         }
         let of_job: BTreeSet<_> = user.iter().flat_map(|user| user.replicas.values()).collect();
         if !of_job.is_empty() && !is_doubtful {
             if mount.is_per_replica {
+                // Those copies stay with their replicas, which don't share them.
                 return Ok(Vec::new());
             }
+            // It joins the other replicas of its job.
             return Ok(of_job.into_iter().collect());
         }
+        // Any copy with data may be the right one, also one whose first replica is only starting.
+        // `bound_copies` does not guess among several.
         let copies = volume.copies.iter().filter(|(id, copy)| {
             volume.is_kept(id, copy)
                 || (!copy.is_disposable && self.holders(&mount.id, id).next().is_some())
@@ -372,7 +404,7 @@ impl State {
         Ok(copies.map(|(id, _)| id).collect())
     }
 
-    /// A node that has yet to list its volumes, and is ready, or else may be anything.
+    /// A node that has yet to list its volumes. Without `in_any_state`, only a ready one counts.
     pub(super) fn awaited_node(&self, in_any_state: bool) -> Option<&NodeName> {
         let is_ready =
             |name: &NodeName| self.node(name).is_some_and(|node| node.state == NodeState::Ready);
@@ -401,6 +433,7 @@ impl State {
         own: &'v CopyId,
     ) -> Option<&'v CopyId> {
         if replica.spec.placement.require.is_empty() {
+            // A restore alone does not take a replica from its copy.
             return None;
         }
         let restored =
@@ -408,6 +441,7 @@ impl State {
         let copies: Vec<_> = restored.map(|(other, _)| other).chain([own]).collect();
         let chosen = self.chosen(replica.spec, &copies)?;
         let runs = self.holders(id, own).any(|alloc| alloc.job == *replica.job);
+        // What a running replica writes would be missing from the restored copy.
         if runs { None } else { Some(chosen) }
     }
 
@@ -426,10 +460,15 @@ impl State {
         });
         let copies: BTreeSet<_> =
             former.filter_map(|(_, user)| user.replicas.get(&replica.slot)).collect();
-        let is_taken = |copy: &CopyId| {
-            mount.is_per_replica && volume.users.get(replica.job).is_some_and(|user| user.has(copy))
-        };
-        copies.first().copied().filter(|copy| copies.len() == 1 && !is_taken(copy))
+        if copies.len() > 1 {
+            // Nothing shows which of those jobs this one continues.
+            return None;
+        }
+        let copy = *copies.first()?;
+        // With `per_replica`, two replicas of a job never get the same copy.
+        let is_taken = mount.is_per_replica
+            && volume.users.get(replica.job).is_some_and(|user| user.has(copy));
+        if is_taken { None } else { Some(copy) }
     }
 
     /// Whether the commit of a job's source no longer has it, or that is not known yet.
@@ -449,12 +488,14 @@ impl State {
         copy: &CopyId,
     ) -> Option<&JobId> {
         if !mount.writes || mount.has_many_writers {
+            // A reader damages nothing, and `writers: many` declares that sharing is safe.
             return None;
         }
         let is_new = !volume.users.contains_key(replica.job);
         let mut others = self.holders(&mount.id, copy).filter(|alloc| {
             alloc.job != *replica.job && alloc.grant_of(&mount.id).is_some_and(|grant| grant.writes)
         });
+        // A job that is meant to stay is not waited for, since that wait would never end.
         let found = others.find(|alloc| {
             self.job(&alloc.job).is_none_or(|job| !job.active())
                 || (is_new && self.is_departing(&alloc.job))
@@ -513,7 +554,10 @@ impl State {
     pub(super) fn grants_on(&self, replica: Replica<'_>, node: &NodeName) -> Vec<VolumeGrant> {
         let uses = self.volume_uses(replica.spec);
         let is_bound = !uses.is_empty() && replica.spec.kind != JobKind::System;
-        let bound = is_bound.then(|| self.bound_copies(replica).ok()).flatten().unwrap_or_default();
+        // Callers have got an error from `data_node` already, except for a framework's task, whose
+        // node `volume_elsewhere` has checked.
+        let bound =
+            if is_bound { self.bound_copies(replica).unwrap_or_default() } else { Vec::new() };
         // An app from before format 4 does not have `per_replica`.
         let is_wiped = |volume: &Volume| {
             let first = volume.on(node).next();
@@ -561,6 +605,8 @@ impl State {
         for grant in grants {
             let id = CopyId { node: node.clone(), number: grant.number };
             let copy = self.volumes.get(&grant.id).and_then(|volume| volume.copies.get(&id));
+            // The agent may create a copy that is disposable, or on which no task is known to have
+            // started.
             let copy = copy.filter(|copy| !copy.is_disposable && copy.status != CopyStatus::New);
             grant.expected = copy.map(|copy| copy.identity.clone());
         }
@@ -578,10 +624,14 @@ impl State {
             let volume = self.volumes.get(&mount.id).filter(|one| one.binds(job, spec, &mount))?;
             let has_sibling =
                 mount.writes && self.live_of(job).any(|alloc| alloc.grant_of(&mount.id).is_some());
-            if has_sibling || volume.kept_copies().any(|(copy, _)| copy.node == *node) {
+            let has_copy = volume.kept_copies().any(|(copy, _)| copy.node == *node);
+            if has_sibling || has_copy {
+                // It is a further writer, or the node has a copy, which its agent checks.
                 return None;
             }
-            Some((mount.id.name, &volume.kept_copies().next()?.0.node))
+            // Without a kept copy, there is no data to miss.
+            let (elsewhere, _) = volume.kept_copies().next()?;
+            Some((mount.id.name, &elsewhere.node))
         })
     }
 }

@@ -173,6 +173,7 @@ impl ApplyContext<'_> {
         let node = &listing.node;
         let is_current = self.state.node(node).is_some_and(|one| one.agent_id == listing.agent_id);
         if !is_current || listing.since < self.state.volumes.changed {
+            // The listing is another agent's, or could undo a restore, a removal or a move.
             let message = format!("the volumes of {node} have changed since they were listed");
             return Err(Rejected::new(RejectedCode::Conflict, message));
         }
@@ -187,19 +188,19 @@ impl ApplyContext<'_> {
         let mut found: BTreeMap<_, _> =
             listing.volumes.iter().map(|one| ((one.id.clone(), one.number), one)).collect();
         for (id, copy) in self.state.volumes.copies_on(node) {
+            let is_complete =
+                if id.is_process { listing.has_processes } else { listing.has_containers };
             match found.remove(&(id.clone(), copy.number)) {
                 Some(listed) if listed.has_driver => self.record_driver(&id),
                 Some(listed) => self.record_listed(&copy, listed),
-                None if (id.is_process && listing.has_processes)
-                    || (!id.is_process && listing.has_containers) =>
-                {
-                    self.record_absent(&id, &copy, listing.since);
-                }
+                None if is_complete => self.record_absent(&id, &copy, listing.since),
+                // An incomplete listing does not show that a copy is gone.
                 None => {}
             }
         }
         for listed in found.into_values().filter(|listed| !listed.has_driver) {
             if self.is_inactive(node, listed) {
+                // With a record, a replica could get this outdated or incomplete copy.
                 continue;
             }
             let id = CopyId { node: node.clone(), number: listed.number };
@@ -207,7 +208,7 @@ impl ApplyContext<'_> {
             volume.has_driver = false;
             let is_cache =
                 !volume.users.is_empty() && volume.users.values().all(|user| user.is_disposable);
-            // Its disk is now that of another node.
+            // Its disk is now that of another node. Only an assigned identity is unique.
             let same = volume.copies.iter().find(|(_, one)| one.identity == listed.identity);
             let same =
                 if listed.identity.is_assigned() { same.map(|(id, _)| id.clone()) } else { None };
@@ -280,16 +281,20 @@ impl ApplyContext<'_> {
 
     fn record_absent(&mut self, id: &VolumeId, copy: &CopyId, since: u64) {
         let Some(volume) = self.state.volumes.get(id) else { return };
-        let Some(known) = volume.copies.get(copy).filter(|known| known.seen <= since) else {
+        let Some(known) = volume.copies.get(copy) else { return };
+        if known.seen > since {
+            // The copy may have been created after the node made its listing.
             return;
-        };
+        }
         if !volume.is_kept(copy, known) || volume.is_scattered() {
+            // No job depends on its data. An allocation that has it may still create it.
             if self.state.holders(id, copy).next().is_none() {
                 self.state.volumes.remove_copy(id, copy);
             }
         } else if matches!(known.status, CopyStatus::Present | CopyStatus::Replaced)
             && let Some(known) = self.state.volumes.copy_mut(id, copy)
         {
+            // The record stays, so that its jobs wait instead of starting empty.
             known.status = CopyStatus::Missing;
             self.emit_volume(id, copy, VolumeEvent::Missing);
         }
@@ -316,6 +321,7 @@ impl ApplyContext<'_> {
         let rank = |one: &CopyId| {
             (Some(one) != saved.as_ref(), !volume.is_assigned(one), one.number != copy.number)
         };
+        // A restore over a copy that is lost, or that a replica has, takes the place of no other.
         let replaced = if is_spare { lost.into_iter().min_by_key(rank) } else { None };
         let known = self.put_found(&copy, restored);
         known.is_restored = true;

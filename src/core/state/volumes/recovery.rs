@@ -157,6 +157,7 @@ impl ApplyContext<'_> {
         let grants = self.state.volume_grants(&alloc.job, spec, alloc.index, &alloc.node);
         let mut restored = alloc.clone();
         match grants {
+            // It never runs again.
             _ if alloc.ended() && alloc.status != AllocStatus::Lost => return,
             // Its framework has chosen the node.
             _ if self.state.frameworks.of_job(&alloc.job).is_some() => {
@@ -169,7 +170,9 @@ impl ApplyContext<'_> {
                 restored.grant.volumes =
                     self.reserve_volumes(&alloc.job, spec, alloc.index, &alloc.node).into();
             }
+            // It is lost, and its agent checks the copies if it returns.
             Some(_) => self.state.expect_identities(&mut restored.grant.volumes, &alloc.node),
+            // It is being stopped already.
             None if alloc.desired != Desired::Run => return,
             None => {
                 // Also one that is lost, and would run again with its node.

@@ -36,6 +36,7 @@ impl State {
         let jobs = self.jobs.clone();
         let Some(volume) = self.volumes.get_mut(&mount.id) else { return };
         if replica.spec.kind == JobKind::System {
+            // It runs on every node, so no copy decides where.
             return;
         }
         if volume.users.len() >= VOLUME_JOBS_KEPT {
@@ -47,6 +48,7 @@ impl State {
         user.is_disposable = mount.is_disposable;
         user.has_many_writers = mount.has_many_writers;
         if is_framework {
+            // A framework chooses its nodes, and numbers no replicas.
             return;
         }
         let before = user.replicas.insert(replica.slot, copy.clone());

@@ -75,6 +75,7 @@ impl EventLoop {
             let checked = match (in_use, &order, &runtime) {
                 (Some(error), ..) => Err(error),
                 (None, Some(order), Some(runtime)) => volume_check::check(&**runtime, order).await,
+                // Without an order or a runtime, the start fails below.
                 _ => Ok(()),
             };
             if let Err(error) = checked {
@@ -155,11 +156,13 @@ impl EventLoop {
     fn volume_of_deleted(&self, order: &LaunchSpec) -> Option<RuntimeError> {
         let named = order.spec.volumes.iter().filter(|mount| !mount.read_only);
         let own: Vec<_> = named.filter_map(|mount| order.spec.volume_of(mount, None)).collect();
+        if own.is_empty() {
+            // A task that writes to no named volume can't be a second writer.
+            return None;
+        }
+        // The servers decide about the allocations that they know, but can't see a deleted one.
         let others = self.converge.allocs().iter().filter(|(id, alloc)| {
-            !own.is_empty()
-                && alloc.gone
-                && **id != order.key.alloc
-                && alloc.tasks.values().any(|task| task.running())
+            alloc.gone && **id != order.key.alloc && alloc.tasks.values().any(|task| task.running())
         });
         let mut shared = others.flat_map(|(id, alloc)| {
             let uses = alloc.assignment.spec.volume_uses(false).into_iter();

@@ -94,17 +94,20 @@ impl ApplyContext<'_> {
                 let one = self.require_move(*id)?;
                 let MoveOrder { volume: VolumeId { name, .. }, from, to, .. } = &one.order;
                 if one.phase == MovePhase::Switched {
+                    // Replicas may have written to the new copy, which the old one lacks.
                     return Err(conflict(format!(
                         "volume {name} is on {to} already; to go back: orch volume move {name} --to {from}"
                     )));
                 }
                 if one.phase.is_open() {
+                    // The records still name the old copy, which a move only reads.
                     self.enter_phase(one, MovePhase::Cancelled, None);
                 }
             }
             MoveChange::Step { id, epoch, step } => {
                 let one = self.require_move(*id)?;
                 if one.epoch != *epoch {
+                    // The step is from an earlier attempt, after which a replica may have run.
                     return Err(conflict("the move was interrupted".to_owned()));
                 }
                 self.advance_move(one, step).map_err(conflict)?;
@@ -112,6 +115,7 @@ impl ApplyContext<'_> {
             MoveChange::Drain { node, deadline } => return self.drain_node(node, *deadline, true),
             MoveChange::Expire { node, volume } => {
                 let known = self.state.volumes.inactive_copy(node, volume);
+                // This is checked again, since the new copy may have been lost after the proposal.
                 let until = known.and_then(|known| self.state.outdated_until(known));
                 if until.is_some_and(|until| until <= self.stamp.at) {
                     let known =
@@ -121,6 +125,7 @@ impl ApplyContext<'_> {
             }
             MoveChange::Removed { node, volume, identity } => {
                 let table = &mut self.state.volumes;
+                // A later move may have made another copy of that name.
                 if table.inactive_copy(node, volume).is_some_and(|it| it.identity == *identity) {
                     table.inactive.remove(&(node.clone(), volume.clone()));
                     table.changed = self.stamp.index;
@@ -184,12 +189,9 @@ impl ApplyContext<'_> {
             (MoveStep::Prepare(sources), MovePhase::Copying) if one.stopped_at.is_none() => {
                 self.count_members(&one);
                 one.members = self.state.check_move(&one.order, Some(one.id))?;
-                if !one
-                    .members
-                    .volumes
-                    .iter()
-                    .all(|id| sources.iter().any(|source| source.volume == *id))
-                {
+                let has_source = |id: &VolumeId| sources.iter().any(|source| source.volume == *id);
+                if !one.members.volumes.iter().all(has_source) {
+                    // The switch would leave a volume behind.
                     return Err(CHANGED.to_owned());
                 }
                 self.reserve_targets(&mut one, sources)?;
@@ -203,10 +205,12 @@ impl ApplyContext<'_> {
             (MoveStep::Stop, MovePhase::Copying) if !one.copies.is_empty() => {
                 self.stop_members(one)?
             }
+            // The last pass only gets all data if nothing writes during it.
             (MoveStep::Verify, MovePhase::Stopping) => {
                 self.require_stopped(&one)?;
                 self.enter_phase(one, MovePhase::Verifying, None);
             }
+            // The stop is checked again, since a node may have been lost during the pass.
             (MoveStep::Switch(progress), MovePhase::Verifying) => {
                 self.require_stopped(&one)?;
                 self.switch_copies(&one)?;
@@ -226,6 +230,7 @@ impl ApplyContext<'_> {
     fn stop_members(&mut self, mut one: VolumeMove) -> Result<(), String> {
         self.count_members(&one);
         if self.state.check_move(&one.order, Some(one.id))? != one.members {
+            // The attempt was prepared for other volumes or replicas.
             return Err(CHANGED.to_owned());
         }
         if let Some(what) = self.state.move_stop_wait(&one) {
@@ -249,8 +254,10 @@ impl ApplyContext<'_> {
     fn require_stopped(&self, one: &VolumeMove) -> Result<(), String> {
         self.count_members(one);
         for name in [&one.order.from, &one.order.to] {
-            let node = self.state.node(name).filter(|node| node.state == NodeState::Ready);
-            if node.is_none_or(|node| Some(node.state_since) > one.stopped_at) {
+            let has_stayed_ready = self.state.node(name).is_some_and(|node| {
+                node.state == NodeState::Ready && Some(node.state_since) <= one.stopped_at
+            });
+            if !has_stayed_ready {
                 return Err(format!("node {name} was lost"));
             }
         }
@@ -259,11 +266,13 @@ impl ApplyContext<'_> {
     }
 
     fn interrupt_move(&mut self, mut one: VolumeMove, why: &str) {
+        // The new epoch refuses the remaining steps of the attempt, above all its switch.
         one.epoch += 1;
         if !one.phase.is_paused() {
             one.error = Some(truncate(why, MESSAGE_BYTES_MAX));
             self.state.volumes.put_move(one);
         } else if one.stops < MOVE_STOPS_MAX {
+            // The replicas run on the old copy again, and a later pass gets what they write.
             self.enter_phase(one, MovePhase::Copying, Some(why));
         } else {
             let why = format!("interrupted {MOVE_STOPS_MAX} times after stopping its jobs: {why}");
@@ -287,6 +296,7 @@ impl ApplyContext<'_> {
         (one.phase, one.changed_at) = (phase, self.stamp.at);
         one.error = error.map(|why| truncate(why, MESSAGE_BYTES_MAX));
         if !phase.is_open() {
+            // This spares the copies of a switch, which are no longer inactive.
             self.state.volumes.discard_targets(&one, &[]);
         }
         let change = match phase {

@@ -86,8 +86,10 @@ impl State {
         let known = volume.and_then(|one| one.copies.get(&CopyId { node: from.clone(), number }));
         // The outdated copy of other data may be the last one of that.
         let may_overwrite = |copy: &InactiveCopy| match &copy.status {
+            // A move only continues its own copy.
             InactiveStatus::Incomplete(id) => Some(*id) == own,
             InactiveStatus::Outdated { node, current, .. } => {
+                // Only an older state of the data that now moves back may be overwritten.
                 node == from && known.is_none_or(|known| known.identity == *current)
             }
             InactiveStatus::Discarded => true,
@@ -118,16 +120,21 @@ impl State {
         else {
             return None;
         };
+        // While that node is not ready, this may be the last copy of the data.
         let ready = self.node(node).filter(|node| node.state == NodeState::Ready)?;
         let volume = self.volumes.get(&VolumeId::of_copy(&named.name, named.is_process).0);
         let mut copies = volume.into_iter().flat_map(|volume| volume.on(node));
-        copies.any(|(_, one)| !one.is_gone() && one.identity == *current).then(|| {
-            if *is_partial {
-                *since
-            } else {
-                (*since + Millis(OUTDATED_COPY_KEPT_MS)).max(ready.state_since + LISTING_TIME)
-            }
-        })
+        let has_current = copies.any(|(_, one)| !one.is_gone() && one.identity == *current);
+        if !has_current {
+            // The current copy is lost, so an operator may need this one.
+            return None;
+        }
+        if *is_partial {
+            // No replica has used it, and its source is still there.
+            return Some(*since);
+        }
+        // A node that has just returned may not have reported the loss of its copy yet.
+        Some((*since + Millis(OUTDATED_COPY_KEPT_MS)).max(ready.state_since + LISTING_TIME))
     }
 }
 
@@ -149,6 +156,7 @@ impl ApplyContext<'_> {
                 format!("{} {} {} {}", self.state.cluster_id, self.stamp.at.0, one.id, target.name);
             let target_identity = match self.state.volumes.inactive_copy(to, &target) {
                 Some(known) if known.status == InactiveStatus::Discarded => {
+                    // The removal could delete what this move writes.
                     return Err(format!(
                         "{to} is still removing an earlier copy of {}",
                         target.name
@@ -176,14 +184,17 @@ impl ApplyContext<'_> {
         let from = &one.order.from;
         let to = &one.order.to;
         let table = &mut self.state.volumes;
+        // All are checked before any is changed, so that a refusal changes nothing.
         for copy in &one.copies {
             let status = table.inactive_copy(to, &copy.target).map(|known| &known.status);
             let (id, old) = CopyId::parse(&copy.source, from);
             let known = table.get(&id).and_then(|volume| volume.copies.get(&old));
             let is_same = known.is_some_and(|it| !it.is_replaced_by(&copy.source_identity));
-            if status != Some(&InactiveStatus::Incomplete(one.id))
-                || (one.members.volumes.contains(&copy.source) && !is_same)
-            {
+            let has_target = status == Some(&InactiveStatus::Incomplete(one.id));
+            // Anonymous volumes are no members, and have no record to compare with.
+            let has_source = is_same || !one.members.volumes.contains(&copy.source);
+            if !has_target || !has_source {
+                // The last pass has compared other copies than those that would be switched.
                 return Err(format!("volume {} was replaced during the move", copy.source.name));
             }
         }

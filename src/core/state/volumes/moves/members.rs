@@ -51,6 +51,8 @@ impl State {
                 Some(node) if !node.can(Capability::ChecksVolumes) => {
                     "can't move volumes; upgrade its agent"
                 }
+                // A move that has begun waits for the node, and `require_stopped` guards its
+                // switch.
                 Some(node) if node.state != NodeState::Ready && own.is_none() => {
                     "is not connected; see: orch node ls"
                 }
@@ -78,6 +80,7 @@ impl State {
             || self.volumes.moves().filter(|one| one.phase.is_open() && Some(one.id) != own);
         for member in &members.volumes {
             if let Some(other) = others().find(|other| other.reads(from, member)) {
+                // Two moves would each make their own copy the current one.
                 return Err(format!(
                     "volume {0} is being moved to {1}; wait, or: orch volume move {0} --cancel",
                     member.name, other.order.to
@@ -123,13 +126,15 @@ impl State {
         let mut volumes = vec![volume];
         let mut replicas = Vec::new();
         while !volumes.is_empty() || !replicas.is_empty() {
-            if let Some(next) = volumes.pop().filter(|one| members.volumes.insert((*one).clone())) {
+            if let Some(next) = volumes.pop()
+                && members.volumes.insert(next.clone())
+            {
                 self.check_source(next, node)?;
                 replicas.extend(links.replicas.get(next).into_iter().flatten());
             }
             let next: Option<ReplicaKey<'_>> = replicas.pop();
-            if let Some((id, slot)) =
-                next.filter(|(id, slot)| members.replicas.insert(((*id).clone(), *slot)))
+            if let Some((id, slot)) = next
+                && members.replicas.insert((id.clone(), slot))
             {
                 volumes.extend(links.volumes.get(&(id, slot)).into_iter().flatten());
                 if let Some(job) = self.job(id)

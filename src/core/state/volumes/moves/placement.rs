@@ -24,6 +24,7 @@ impl State {
         mut bound: Option<&'s NodeName>,
     ) -> Result<Option<&'s NodeName>, VolumeWait> {
         if replica.spec.kind == JobKind::System {
+            // It can't follow a move. If it gets a copy that one reads, that move is interrupted.
             return Ok(bound);
         }
         for one in self.stopping_moves() {
@@ -38,15 +39,17 @@ impl State {
                 bound.is_none()
                     && group.any(|(id, _)| one.members.replicas.contains(&(id.clone(), 0)))
             });
-            let volume = shared.or((is_member || is_in_group).then_some(&one.order.volume));
-            if one.phase.is_paused()
-                && let Some(volume) = volume
-            {
-                let volume = volume.name.clone();
+            let is_affected = is_member || is_in_group || shared.is_some();
+            if is_affected && one.phase.is_paused() {
+                // A start could write what the last pass misses, or tie a group to the old node.
+                let volume = shared.unwrap_or(&one.order.volume).name.clone();
                 let to = one.order.to.clone();
                 return Err(VolumeWait::Moving { volume, to });
             }
-            bound = bound.or(is_member.then(|| one.data_node()));
+            if is_member && bound.is_none() {
+                // A member without a recorded copy has to run beside the other members.
+                bound = Some(one.data_node());
+            }
         }
         Ok(bound)
     }
