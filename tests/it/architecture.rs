@@ -404,6 +404,95 @@ fn compares_format_with_number(code: &str) -> bool {
     })
 }
 
+/// Forms that are short and not plain: how often each may stand outside of tests, and its remedy.
+const COUNTED_FORMS: &[(Form, usize, &str)] = &[
+    (Form::TupleLet, 0, "give each `let` one binding"),
+    (Form::FilterAsIf, 0, "write the condition as `if`"),
+    (Form::StringError, 214, "give the error an enum"),
+];
+
+#[derive(Debug, Clone, Copy)]
+enum Form {
+    /// `let (a, b) = (x, y);`
+    TupleLet,
+    /// `.filter(|_| condition)`
+    FilterAsIf,
+    /// `Result<_, String>`
+    StringError,
+}
+
+impl Form {
+    /// The offsets at which it begins in formatted code.
+    fn find(self, code: &str) -> Vec<usize> {
+        let beginning = match self {
+            Self::TupleLet => "let (",
+            Self::FilterAsIf => ".filter(|_|",
+            Self::StringError => "Result<",
+        };
+        let offsets = code.match_indices(beginning).map(|(at, _)| at);
+        offsets.filter(|at| self.is_at_start_of(&code[*at..]) == Some(true)).collect()
+    }
+
+    fn is_at_start_of(self, code: &str) -> Option<bool> {
+        match self {
+            Self::TupleLet => {
+                let value = code.split_once('=')?.1.trim_start();
+                let (inside, after) = split_at_bracket(value.strip_prefix('(')?, '(', ')')?;
+                Some(inside.contains(',') && after.starts_with(';'))
+            }
+            Self::FilterAsIf => Some(true),
+            Self::StringError => {
+                let (inside, _) = split_at_bracket(code.split_once('<')?.1, '<', '>')?;
+                let (_, error) = inside.trim_end().trim_end_matches(',').rsplit_once(',')?;
+                Some(error.trim() == "String")
+            }
+        }
+    }
+}
+
+/// The code before and after the end of a bracket that was opened just before it.
+fn split_at_bracket(code: &str, open: char, close: char) -> Option<(&str, &str)> {
+    let mut depth = 1;
+    for (at, c) in code.char_indices() {
+        if c == open {
+            depth += 1;
+        } else if c == close && !code[..at].ends_with('-') {
+            depth -= 1;
+        }
+        if depth == 0 {
+            return Some((&code[..at], &code[at + 1..]));
+        }
+    }
+    None
+}
+
+#[test]
+fn forms_that_are_not_plain_do_not_spread() {
+    let files = sources();
+    for (form, limit, remedy) in COUNTED_FORMS {
+        let mut places = Vec::new();
+        for file in files.iter().filter(|file| !file.is_test) {
+            for at in form.find(&file.code) {
+                let line = file.code[..at].matches('\n').count() + 1;
+                places.push(format!("{}:{line}", file.path.display()));
+            }
+        }
+        let count = places.len();
+        assert!(count <= *limit, "{form:?} rose from {limit} to {count}; {remedy}: {places:#?}");
+        assert!(count >= *limit, "{form:?} fell to {count}; lower its number in COUNTED_FORMS");
+    }
+    for (form, code, count) in [
+        (Form::TupleLet, "let (a, b): (u8, u8) =\n    (f(x), y);", 1),
+        (Form::TupleLet, "let (a, b) = f(x, y); let (a, b) = (x, y).into();", 0),
+        (Form::TupleLet, "let (Some(a), Some(b)) = (x, y) else { return };", 0),
+        (Form::FilterAsIf, "x.filter(|_| is_on).filter(|x| x.is_on)", 1),
+        (Form::StringError, "Result<Vec<(u8, u8)>, String> Result<\nfn() -> u8,\nString,\n>", 2),
+        (Form::StringError, "Result<String, Error> io::Result<BTreeMap<u8, String>>", 0),
+    ] {
+        assert_eq!(form.find(code).len(), count, "{code}");
+    }
+}
+
 #[test]
 fn files_are_short_and_say_what_they_are() {
     let mut faults = Vec::new();
