@@ -26,7 +26,8 @@ pub(super) async fn check(runtime: &dyn Runtime, order: &LaunchSpec) -> Result<(
             ));
         }
     }
-    // If one is removed after this check, no runtime creates it again.
+    // The agent does not create one that is removed after this check. Docker's engine does, but only
+    // between a second check and the creation of the container.
     Ok(())
 }
 

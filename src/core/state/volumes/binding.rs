@@ -554,8 +554,8 @@ impl State {
     pub(super) fn grants_on(&self, replica: Replica<'_>, node: &NodeName) -> Vec<VolumeGrant> {
         let uses = self.volume_uses(replica.spec);
         let is_bound = !uses.is_empty() && replica.spec.kind != JobKind::System;
-        // Callers have got an error from `data_node` already, except for a framework's task, whose
-        // node `volume_elsewhere` has checked.
+        // An error can be ignored: callers have stopped if `data_node` gave one. The node of a
+        // framework's task is checked by `volume_elsewhere` instead.
         let bound =
             if is_bound { self.bound_copies(replica).unwrap_or_default() } else { Vec::new() };
         // An app from before format 4 does not have `per_replica`.
