@@ -93,7 +93,7 @@ macro_rules! words {
 pub(super) use words;
 
 words! {
-    /// What a member of the cluster does. Its certificate says it.
+    /// The role of a member of the cluster, which its certificate contains.
     MemberRole, "role of a member" {
         /// Keeps the state and schedules.
         Server = "server",
@@ -113,7 +113,7 @@ words! {
         Operator = "operator",
         /// Submits and stops jobs, writes variables and secrets, reads logs.
         Developer = "developer",
-        /// Everything.
+        /// Has all permissions.
         Admin = "admin",
     }
 }
@@ -174,7 +174,8 @@ words! {
         Token = "token",
         /// The audit log.
         Audit = "audit",
-        /// Metrics of servers, and measurements; in a project only the measurements of that.
+        /// Metrics of servers, and measurements; within a project, only that project's
+        /// measurements.
         Metrics = "metrics",
         /// Proxies, and the certificates of services.
         Proxy = "proxy",
@@ -204,9 +205,9 @@ impl Kind {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct Permission {
-    /// What is done.
+    /// The action that is allowed.
     pub verb: Verb,
-    /// To what.
+    /// The kind of object that the action applies to.
     pub kind: Kind,
 }
 
@@ -230,7 +231,8 @@ impl Permission {
         ) || (self.kind.restricts_project() && self.verb == Verb::Read)
     }
 
-    /// Whether `privileged:job` includes it. Servers know those from format 3 on.
+    /// Whether `privileged:job` includes this permission. Servers know these permissions from
+    /// format 3 on.
     pub fn is_part_of_privileged(self) -> bool {
         matches!(self.verb, Verb::Engine | Verb::Overcommit)
     }
@@ -360,23 +362,24 @@ pub const ANONYMOUS_TOKEN: &str = "everybody";
 /// An API token, with the permissions of its holder.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ApiToken {
-    /// Its name, which the audit log shows.
+    /// The token's name, which the audit log shows.
     pub name: TokenName,
-    /// The digest of its secret.
+    /// The digest of the token's secret.
     pub digest: Digest,
-    /// Its role.
+    /// The token's built-in role, if it has one.
     pub role: Option<Role>,
-    /// The only project where it is valid; none: the whole cluster.
+    /// The only project where the token is valid; none: the whole cluster.
     pub project: Option<ProjectName>,
     /// Permissions beside those of the role.
     pub allow: BTreeSet<Permission>,
-    /// When it was created.
+    /// When the token was created.
     pub created_at: Timestamp,
-    /// The name of the token that created it.
+    /// The name of the token that created this one.
     pub created_by: String,
-    /// When it expires; none: never.
+    /// When the token expires; none: never.
     pub expires_at: Option<Timestamp>,
-    /// The user or job that it represents; its name is then not a subject of bindings.
+    /// The user or job that the token represents. With a holder, the token's name is not a subject
+    /// of bindings.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub holder: Option<TokenHolder>,
 }
@@ -402,7 +405,7 @@ impl ApiToken {
         self.created_by.starts_with("server ")
     }
 
-    /// Its name in the audit log.
+    /// The caller's name in the audit log: that of the holder, or else of the token.
     pub fn audit_name(&self) -> String {
         self.holder.as_ref().map_or_else(|| self.name.to_string(), |one| one.subject().to_string())
     }
@@ -427,13 +430,13 @@ impl ApiToken {
 /// A token with which hosts join the cluster, optionally a limited number of times.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinToken {
-    /// The digest of its secret.
+    /// The digest of the token's secret.
     pub digest: Digest,
     /// The role of members that join with it.
     pub role: MemberRole,
-    /// When it was created.
+    /// When the token was created.
     pub created_at: Timestamp,
-    /// When it expires.
+    /// When the token expires.
     pub expires_at: Timestamp,
     /// The remaining uses; none: unlimited.
     pub uses_left: Option<u32>,
@@ -444,7 +447,7 @@ pub struct JoinToken {
 /// A member: its role and name, which its certificate contains.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct MemberId {
-    /// Its role.
+    /// The member's role.
     pub role: MemberRole,
     /// The name of the server or node.
     pub name: String,
@@ -459,12 +462,13 @@ impl fmt::Display for MemberId {
 /// The admission of a member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
 pub struct Admission {
-    /// The digest of its public key.
+    /// The digest of the member's public key.
     pub key: Digest,
-    /// The number of the admission, which its certificates contain. It grows with each admission
-    /// under the same name.
+    /// The number of the admission, which the member's certificates contain. It grows with each
+    /// admission under the same name.
     pub issue: u64,
-    /// Certificates of earlier admissions are refused.
+    /// The lowest admission number that is accepted; certificates of earlier admissions are
+    /// refused.
     pub valid_from: u64,
 }
 
@@ -474,17 +478,17 @@ pub type KeyId = [u8; 8];
 /// A certificate authority of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Authority {
-    /// Its certificate (DER), signed by itself.
+    /// The authority's self-signed certificate (DER).
     #[serde(with = "serde_bytes")]
     pub certificate: Vec<u8>,
     /// The certificate cross-signed by the previous authority, for clients that only trust that
     /// one; may be empty.
     #[serde(with = "serde_bytes")]
     pub crossed: Vec<u8>,
-    /// Its private key, sealed by the keyring.
+    /// The authority's private key, sealed by the keyring.
     #[serde(with = "serde_bytes")]
     pub sealed_key: Vec<u8>,
-    /// When it was created.
+    /// When the authority was created.
     pub created_at: Timestamp,
     /// Until when it is trusted alongside the next authority; none: it is the signing authority.
     pub trusted_until: Option<Timestamp>,

@@ -16,7 +16,7 @@ pub struct Config {
     /// Whether an operator set the name. Otherwise it is the host's name, and an agent whose data
     /// directory belongs to a node keeps that node's name.
     pub name_chosen: bool,
-    /// Directory for its identity, its assignments and the files of process tasks.
+    /// The directory for the agent's identity, its assignments and the files of process tasks.
     pub data_dir: PathBuf,
     /// gRPC addresses of servers, as `host:port`. Further ones that the agent learns are stored in
     /// the data directory, and used as well.
@@ -41,7 +41,7 @@ pub struct Config {
     pub port_range: (u16, u16),
     /// Amounts to offer instead of the detected ones.
     pub resources: ResourceOverrides,
-    /// Reserved for the host itself.
+    /// The resources that are reserved for the host itself.
     pub reserved: Resources,
     /// The Docker engine's socket [default: the usual one].
     pub docker_socket: Option<String>,
@@ -51,26 +51,27 @@ pub struct Config {
     pub secrets_dir: Option<PathBuf>,
     /// The orch binary that supervises processes [default: this one].
     pub program: Option<PathBuf>,
-    /// Where it serves DNS.
+    /// Where the agent serves DNS.
     pub dns: DnsListen,
     /// How long a task's output is kept if its job does not set it.
     pub logs_keep: Millis,
     /// Compressed bytes of output that are kept, if the job does not set it.
     pub logs_size: u64,
-    /// The most series of a task's own metrics.
+    /// The maximum number of series of a task's own metrics.
     pub scrape_series: u32,
-    /// Cluster networks.
+    /// The settings for cluster networks.
     pub network: super::cluster_network::NetworkSettings,
     /// Bytes of fetched files that are kept for later starts.
     pub fetch_cache_size: u64,
-    /// Unused images are removed while the engine's disk is fuller than this, in percent.
+    /// The usage of the engine's disk, in percent, above which unused images are removed.
     pub image_gc_threshold: u8,
     /// The Mesos-DNS domain of Marathon's apps that is still served; empty: none.
     pub legacy_domain: LegacyDomain,
-    /// Stops and removes all tasks on exit, and leaves the cluster: for temporary clusters.
-    /// Otherwise tasks keep running without the agent.
+    /// Whether the agent stops and removes all tasks on exit, and leaves the cluster; meant for
+    /// temporary clusters. Otherwise tasks keep running without the agent.
     pub stop_work_on_exit: bool,
-    /// Drains the node with this deadline before the agent exits, and then has it removed.
+    /// The deadline of a drain that the agent runs before it exits; it then has the node removed.
+    /// None: the node is not drained.
     pub drain_on_stop: Option<Millis>,
 }
 
@@ -159,7 +160,7 @@ impl std::str::FromStr for DnsListen {
 pub struct LegacyDomain(Vec<String>);
 
 impl LegacyDomain {
-    /// Its labels; empty if there is none.
+    /// The domain's labels; empty if there is no domain.
     pub fn labels(&self) -> &[String] {
         &self.0
     }
@@ -210,11 +211,11 @@ impl std::str::FromStr for RuntimeChoice {
 /// Amounts to offer instead of the detected ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct ResourceOverrides {
-    /// Thousandths of a core.
+    /// The CPU, in thousandths of a core.
     pub cpu_milli: Option<u64>,
-    /// Bytes.
+    /// The memory, in bytes.
     pub memory: Option<u64>,
-    /// Bytes.
+    /// The disk space, in bytes.
     pub disk: Option<u64>,
     /// Number of GPUs.
     pub gpu: Option<u32>,

@@ -14,17 +14,18 @@ pub type LabelSet = BTreeMap<String, String>;
 pub const ALERT_NAME: &str = "alertname";
 /// The label with the urgency of an alert.
 pub const SEVERITY: &str = "severity";
-/// The label with the job that an alert is about; like that of series, and not a metric.
+/// The label with the job that an alert is about. It has the same name as the label of series, and
+/// is not the name of a metric.
 pub const JOB_LABEL: &str = "orch_job";
 /// The interval of a group that sets none.
 pub const DEFAULT_INTERVAL: Millis = Millis::from_secs(60);
 
-/// Identifies an alert while it is active.
+/// The ID of an alert, valid while the alert is active.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct AlertId {
-    /// The project that sees it; none: it concerns the whole cluster.
+    /// The project that sees the alert; none: the alert concerns the whole cluster.
     pub project: Option<ProjectName>,
-    /// The hash of its rule and its labels.
+    /// The hash of the alert's rule and labels.
     pub fingerprint: u64,
 }
 
@@ -32,21 +33,21 @@ pub struct AlertId {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Alert {
     pub id: AlertId,
-    /// With [`ALERT_NAME`].
+    /// The alert's labels, including [`ALERT_NAME`].
     pub labels: LabelSet,
-    /// As of its last change of state.
+    /// The alert's annotations, as of its last change of state.
     pub annotations: LabelSet,
-    /// Since when its condition holds.
+    /// When the alert's condition began to hold.
     pub active_since: Timestamp,
-    /// None while it is pending.
+    /// When the alert began to fire; none while it is pending.
     pub firing_since: Option<Timestamp>,
-    /// Since when it only fires because of `keep_firing_for`.
+    /// The time since which the alert only fires because of `keep_firing_for`.
     pub kept_since: Option<Timestamp>,
-    /// The file of its rule; empty for a built-in rule.
+    /// The file of the alert's rule; empty for a built-in rule.
     pub file: String,
-    /// [`Rule::id`], or [`builtin_id`].
+    /// The ID of the alert's rule: [`Rule::id`], or [`builtin_id`].
     pub rule: u64,
-    /// The value of its series at its last change of state; empty for a built-in rule.
+    /// The value of the alert's series at its last change of state; empty for a built-in rule.
     pub value: String,
 }
 
@@ -61,7 +62,7 @@ impl Alert {
         self.labels.get(name).map_or("", String::as_str)
     }
 
-    /// `pending` or `firing`.
+    /// The alert's state: `pending` or `firing`.
     pub fn state(&self) -> &'static str {
         if self.firing_since.is_some() { "firing" } else { "pending" }
     }
@@ -73,7 +74,7 @@ impl Alert {
     }
 }
 
-/// A rule file's project, or none for the whole cluster, and its name.
+/// The ID of a rule file: its project (none for the whole cluster) and its name.
 pub type RuleFileId = (Option<ProjectName>, String);
 
 /// The rules of one file, which are replaced together.
@@ -91,7 +92,8 @@ pub struct RuleGroup {
     pub name: String,
     pub interval: Millis,
     pub query_offset: Millis,
-    /// A rule with more alerts or series fails; 0: no limit of its own.
+    /// The maximum number of alerts or series of a rule, which fails if it has more; 0: the group
+    /// sets no limit.
     pub limit: u32,
     pub rules: Vec<Rule>,
 }
@@ -99,16 +101,16 @@ pub struct RuleGroup {
 /// An alerting or recording rule.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rule {
-    /// See [`RuleFile::assign_ids`].
+    /// The rule's ID, which [`RuleFile::assign_ids`] sets.
     pub id: u64,
-    /// Of its alerts, or of the series that it records.
+    /// The name of the rule's alerts, or of the series that it records.
     pub name: String,
     pub is_recording: bool,
     pub expr: String,
-    /// `for`.
+    /// How long the condition has to hold before an alert fires: the key `for`.
     pub hold: Millis,
     pub keep_firing_for: Millis,
-    /// With those of its group.
+    /// The rule's labels, including those of its group.
     pub labels: LabelSet,
     pub annotations: LabelSet,
 }
@@ -156,7 +158,7 @@ pub fn fingerprint(rule: u64, labels: &LabelSet) -> u64 {
     labels.iter().fold(rule, |seed, (name, value)| hash(hash(seed, name), value))
 }
 
-/// For example `{instance="n1", severity="page"}`, without the name of the alert.
+/// Formats labels without the name of the alert, for example `{instance="n1", severity="page"}`.
 pub fn format_labels(labels: &LabelSet) -> String {
     let others = labels.iter().filter(|(name, _)| *name != ALERT_NAME);
     let pairs: Vec<_> = others.map(|(name, value)| format!("{name}={value:?}")).collect();

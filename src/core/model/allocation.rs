@@ -24,7 +24,7 @@ use super::workflow::budget::Amounts;
 /// A placement of a replica on a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Allocation {
-    /// Never reused.
+    /// The allocation's ID, which is never reused.
     pub id: AllocId,
     /// The job.
     pub job: JobId,
@@ -36,18 +36,18 @@ pub struct Allocation {
     pub node: NodeName,
     /// The scheduler's decisions: ports, GPUs, and the generation, which invalidates older orders.
     pub grant: Grant,
-    /// The resources that it reserves on the node.
+    /// The resources that the allocation reserves on its node.
     pub reserved: Resources,
-    /// The host ports that it reserves there.
+    /// The host ports that the allocation reserves on its node.
     #[serde(default)]
     pub reserved_ports: Box<[(u16, Protocol)]>,
-    /// Its own specification, if it differs from its job's version: a step of a run, with
-    /// expressions evaluated, or a framework's task.
+    /// The allocation's own specification, if it differs from its job's version: a step of a run,
+    /// with expressions evaluated, or a framework's task.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub own_spec: Option<Arc<JobSpec>>,
     /// Whether it should run or stop.
     pub desired: Desired,
-    /// Its status, as last reported by its agent or set by the cluster.
+    /// The allocation's status, as last reported by its agent or set by the cluster.
     pub status: AllocStatus,
     /// Whether its liveness checks pass.
     pub health: Health,
@@ -57,7 +57,7 @@ pub struct Allocation {
     /// The state of each task; empty until the agent reports.
     #[serde(default)]
     pub tasks: SmallMap<TaskName, TaskState>,
-    /// Its current activity or error, in one line; may be empty.
+    /// The allocation's current activity or error, in one line; may be empty.
     #[serde(default)]
     pub message: Sparse<Reason>,
     /// The allocation that it replaces.
@@ -66,13 +66,14 @@ pub struct Allocation {
     /// The number of consecutive failed allocations of this replica before it.
     #[serde(default)]
     pub failures: u32,
-    /// When the first of those was replaced, since failures are counted in a time window.
+    /// When the first of the replica's consecutive failed allocations was replaced. It is kept
+    /// because failures are counted in a time window.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failing_since: Option<Timestamp>,
-    /// It failed and will not be rescheduled.
+    /// Whether the allocation has failed and will not be rescheduled.
     #[serde(default)]
     pub gave_up: bool,
-    /// It moves to another node when its replacement is ready.
+    /// The pending move to another node, which happens when the replacement is ready.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub moving: Option<Box<Move>>,
     /// When its node was lost, while its job waits before replacing it.
@@ -80,18 +81,18 @@ pub struct Allocation {
     pub disconnected_at: Option<Timestamp>,
     /// When it was placed.
     pub created_at: Timestamp,
-    /// The last change of its status.
+    /// When the allocation's status last changed.
     pub changed_at: Timestamp,
     /// When the first of its tasks was first reported running.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub began_at: Option<Timestamp>,
-    /// The last change of its health.
+    /// When the allocation's health last changed.
     #[serde(default)]
     pub health_since: Timestamp,
     /// When it became ready, or stopped being ready.
     #[serde(default)]
     pub ready_since: Timestamp,
-    /// Its history, oldest first, at most `ALLOCATION_NOTES_KEPT` entries.
+    /// The allocation's history, oldest first, at most `ALLOCATION_NOTES_KEPT` entries.
     #[serde(default)]
     pub notes: Vec<Note>,
 }
@@ -172,8 +173,8 @@ pub struct Move {
 }
 
 impl Move {
-    /// A move that only improves placement is dropped if it could not be made within this time,
-    /// since the chosen node no longer has free capacity.
+    /// The time after which a move that only improves placement is dropped, since the chosen node
+    /// no longer has free capacity.
     const REBALANCE_TIMEOUT: Millis = Millis::from_secs(600);
 
     /// Whether it has timed out.
@@ -188,10 +189,11 @@ pub struct Grant {
     /// The host port of each named port.
     #[serde(default)]
     pub ports: SmallMap<PortName, u16>,
-    /// GPU numbers.
+    /// The numbers of the allocation's GPUs on its node.
     #[serde(default)]
     pub gpus: Sparse<Vec<u32>>,
-    /// Increases with every change of the order; agents refuse a lower one.
+    /// The generation of the order to the agent. It increases with every change of the order, and
+    /// agents refuse a lower one.
     pub generation: u64,
     /// The adopted containers of another scheduler, by task. They have no labels of orch, since the
     /// engine can't change labels.
@@ -209,10 +211,11 @@ pub struct Grant {
     /// The image of each container; empty before format 3.
     #[serde(default, skip_serializing_if = "SmallMap::is_empty")]
     pub images: SmallMap<TaskName, ImageChoice>,
-    /// The anonymous volumes created by the job's allocations up to this ID were purged.
+    /// The allocation ID up to which the anonymous volumes created by the job's allocations were
+    /// purged.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub purged_up_to: Sparse<Option<AllocId>>,
-    /// Its address on cluster networks.
+    /// The allocation's address on cluster networks.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub address: Option<std::net::Ipv4Addr>,
     /// The copies of its named volumes; empty below format 4.
@@ -336,38 +339,39 @@ impl Health {
     }
 }
 
-/// What a text of an agent is about. Programs act on this; the text has the details for people.
+/// The kind of an agent's message or error. Programs act on the kind; the text has the details for
+/// people.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, strum::IntoStaticStr)]
 #[serde(rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
 pub enum ReportKind {
-    /// Its image is being pulled.
+    /// The task's image is being pulled.
     Pulling,
-    /// A job that it depends on has to start first.
+    /// A job that the task's job depends on has to start first.
     WaitingForJob,
-    /// Its agent has no connection to the servers.
+    /// The agent has no connection to the servers.
     CutOff,
-    /// Its runtime does not answer.
+    /// The task's runtime does not answer.
     RuntimeDown,
-    /// Another program has its port.
+    /// Another program has the task's port.
     PortInUse,
-    /// The copy of a volume is gone, or is another.
+    /// The copy of a volume is missing, or is not the expected one.
     VolumeMissing,
-    /// It could not be started.
+    /// The task could not be started.
     NotStarted,
-    /// It runs, and fails a check.
+    /// The task runs, and fails a check.
     CheckFailing,
-    /// Its liveness check has ended it.
+    /// The task was ended by its liveness check.
     KilledByCheck,
-    /// It has exited with 0, and has to keep running.
+    /// The task has exited with 0, although it has to keep running.
     CleanExit,
-    /// It has failed in any other way.
+    /// The task has failed in a way that has no kind of its own.
     Exited,
-    /// It has failed more often than it may be restarted.
+    /// The task has failed more often than it may be restarted.
     RestartsExhausted,
-    /// It could not be started because of its node, for example a full disk.
+    /// The task could not be started because of its node, for example a full disk.
     NodeFault,
-    /// One that a later release has added.
+    /// A kind that a later release has added.
     #[serde(other)]
     Other,
 }
@@ -376,53 +380,54 @@ pub enum ReportKind {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[serde(default)]
 pub struct TaskState {
-    /// Its phase.
+    /// The task's phase.
     pub phase: TaskPhase,
     /// The container ID, or `pid:N` for a process.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub container_id: Option<String>,
-    /// Its image; only reported for a task in [`Grant::images`].
+    /// The task's image; only reported for a task in [`Grant::images`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub image: Option<Box<Image>>,
-    /// The last start.
+    /// When the task last started.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub started_at: Option<Timestamp>,
-    /// The last exit.
+    /// When the task last exited.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub finished_at: Option<Timestamp>,
     /// The last exit code; 128 + N for signal N.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub exit_code: Option<i32>,
-    /// Killed because it ran out of memory.
+    /// Whether the task was killed because it ran out of memory.
     pub oom_killed: bool,
-    /// Steps of a run: stopped because its heartbeat timed out.
+    /// Whether the task, a step of a run, was stopped because its heartbeat timed out.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub stalled: bool,
-    /// Steps of a run: the last question that it has asked.
+    /// The last question that the task has asked, if it is a step of a run.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub question: Option<Box<StepQuestion>>,
-    /// Steps of a run: the outputs written to `$ORCH_OUTPUT`.
+    /// The outputs that the task has written to `$ORCH_OUTPUT`, if it is a step of a run.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub outputs: Sparse<BTreeMap<String, String>>,
-    /// Restarts since it was placed.
+    /// The number of restarts since the task was placed.
     pub restarts: u32,
     /// The last error; may be empty.
     pub error: String,
-    /// What it is about; none from agents of release 0.3.0, and below format 4.
+    /// The kind of the last error; none from agents of release 0.3.0, and below format 4.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error_kind: Option<ReportKind>,
     /// The last lines of output before the last failure; may be empty.
     pub output_tail: Sparse<String>,
-    /// The result of its liveness check; none before the first one, or without a check.
+    /// The result of the task's liveness check; none before the first one, or without a check.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub liveness: Option<Box<CheckResult>>,
-    /// The result of its readiness check; none before the first one, or without a check.
+    /// The result of the task's readiness check; none before the first one, or without a check.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub readiness: Option<Box<CheckResult>>,
-    /// Its exits; none before the first one, from agents of release 0.2.0, and below format 3.
+    /// The task's exits; none before the first one, from agents of release 0.2.0, and below
+    /// format 3.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub exits: Option<Box<ExitLog>>,
-    /// Steps of runs: the totals of `$ORCH_USAGE`; empty below format 3.
+    /// The totals of `$ORCH_USAGE`, if the task is a step of a run; empty below format 3.
     #[serde(skip_serializing_if = "Amounts::is_empty")]
     pub usage: Sparse<Amounts>,
     /// Why its own metrics can't be read; empty if they can, and below format 3.
@@ -457,9 +462,9 @@ pub struct CheckResult {
     /// A description, for example `GET /health answered 503`; may be empty when it passes.
     #[serde(default)]
     pub message: String,
-    /// Since when it has this result.
+    /// The time since which the check has this result.
     pub since: Timestamp,
-    /// Consecutive failures, of a check with `unhealthy_after` only.
+    /// The number of consecutive failures; only set for a check with `unhealthy_after`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failures: Option<u32>,
 }
@@ -499,7 +504,7 @@ pub struct Assignment {
     /// The volumes and networks that must have been made for their owner.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub owners: Vec<(ClusterName, ProjectName)>,
-    /// It is a canary that is not promoted; its series say so.
+    /// Whether the allocation is a canary that is not promoted, which its series then show.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_canary: bool,
 }
@@ -512,7 +517,7 @@ pub struct AllocReport {
     pub id: AllocId,
     /// The generation of the order that it follows.
     pub generation: u64,
-    /// Its status; agents never report `Pending` or `Lost`.
+    /// The allocation's status; agents never report `Pending` or `Lost`.
     pub status: AllocStatus,
     /// The result of the liveness checks.
     pub health: Health,
@@ -522,10 +527,10 @@ pub struct AllocReport {
     pub ready: bool,
     /// The state of each task.
     pub tasks: BTreeMap<TaskName, TaskState>,
-    /// Its current activity or error, in one line; may be empty.
+    /// The allocation's current activity or error, in one line; may be empty.
     #[serde(default)]
     pub message: String,
-    /// What it is about; none for a remark, from agents of release 0.3.0, and below format 4.
+    /// The kind of `message`; none for a remark, from agents of release 0.3.0, and below format 4.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kind: Option<ReportKind>,
 }
@@ -536,7 +541,7 @@ impl AllocReport {
         self.kind.is_some() || self.tasks.values().any(|task| task.error_kind.is_some())
     }
 
-    /// Drops that.
+    /// Drops what servers of format 3 can't store: the kinds of the message and of errors.
     pub fn reduce_to_format_3(&mut self) {
         self.kind = None;
         self.tasks.values_mut().for_each(|task| task.error_kind = None);

@@ -46,10 +46,10 @@ pub struct Anomaly {
     pub value: u64,
     /// The lowest and the highest expected value.
     pub expected: (u64, u64),
-    /// The figures are averages over an hour.
+    /// Whether `value` and `expected` are averages over an hour.
     pub is_average: bool,
     pub started_at: Timestamp,
-    /// None while it is ongoing.
+    /// When the anomaly ended; none while it is ongoing.
     pub ended_at: Option<Timestamp>,
 }
 

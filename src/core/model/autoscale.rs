@@ -15,7 +15,7 @@ pub const PIN_DEFAULT: Millis = Millis::from_secs(3600);
 pub struct AutoscalePolicy {
     pub min: u32,
     pub max: u32,
-    /// In thousandths of the signal's unit.
+    /// The target of each signal, in thousandths of the signal's unit.
     pub targets: Vec<(ScalingSignal, u64)>,
     /// The expression of [`ScalingSignal::Query`].
     pub query: Option<String>,
@@ -35,7 +35,7 @@ impl AutoscalePolicy {
         found.map(|(_, target)| *target as f64 / 1000.0)
     }
 
-    /// The nearest number between `min` and `max`.
+    /// Clamps a number of replicas to the range from `min` to `max`.
     pub fn bound(&self, replicas: u32) -> u32 {
         replicas.max(self.min).min(self.max)
     }
@@ -45,17 +45,17 @@ impl AutoscalePolicy {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ScalingSignal {
-    /// In percent of the reservation.
+    /// CPU usage, in percent of the reservation.
     Cpu,
-    /// In percent of the reservation.
+    /// Memory usage, in percent of the reservation.
     Memory,
-    /// Per second and replica.
+    /// Requests per second and replica.
     Requests,
-    /// The 95th percentile, in seconds.
+    /// The 95th percentile of the time until a response begins, in seconds.
     Latency,
-    /// Per replica.
+    /// The value of the policy's query, per replica.
     Query,
-    /// Messages per replica.
+    /// The messages in the backlog, per replica.
     Backlog,
 }
 
@@ -80,7 +80,7 @@ impl ScheduledMinimum {
 /// How fast a service grows or shrinks: by the larger of `count` and `percent` in `every`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScalingPace {
-    /// How long a change has to be called for.
+    /// The stabilization window: how long a change has to be recommended before it is made.
     pub stabilization: Millis,
     pub count: u32,
     pub percent: u32,
@@ -93,22 +93,23 @@ impl ScalingPace {
     pub const DOWN: Self = Self { stabilization: Millis::from_secs(300), ..Self::UP };
 }
 
-/// A number of replicas, and why.
+/// A decision on the number of replicas, with its reasons.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScalingDecision {
     pub from: u32,
     pub to: u32,
     pub cause: ScalingCause,
-    /// The one that calls for the most replicas comes first.
+    /// The readings of the signals; the one that calls for the most replicas comes first.
     pub inputs: Vec<SignalReading>,
     pub limit: Option<ScalingLimit>,
-    /// With [`ScalingLimit::NoMeasurements`]: what is missing. Empty below format 4.
+    /// A description of the missing measurements, if the limit is [`ScalingLimit::NoMeasurements`].
+    /// Empty below format 4.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub gap: String,
 }
 
 impl ScalingDecision {
-    /// One that is not based on measurements.
+    /// A decision that is not based on measurements.
     pub fn new(from: u32, to: u32, cause: ScalingCause) -> Self {
         Self { from, to, cause, inputs: Vec::new(), limit: None, gap: String::new() }
     }
@@ -118,7 +119,7 @@ impl ScalingDecision {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SignalReading {
     pub signal: ScalingSignal,
-    /// None: not measured.
+    /// The measured value; none if the signal was not measured.
     pub value: Option<u64>,
     pub target: u64,
 }
@@ -159,7 +160,7 @@ pub struct ScalingState {
 }
 
 impl JobSpec {
-    /// Its PromQL expressions, each with its key in the job file.
+    /// The job's PromQL expressions, each with its key in the job file.
     pub fn queries(&self) -> impl Iterator<Item = (&'static str, &str)> {
         let scaling = self.autoscale.as_ref().and_then(|policy| policy.query.as_deref());
         let check = self.update.query().map(|expr| ("update.checks.query", expr));

@@ -17,7 +17,8 @@ use super::schedule::{Recurrence, Schedule};
 use super::time::{Millis, Timestamp};
 use crate::limits::{BACKUP_RETRIES_MAX, BACKUP_RETRY_MS};
 
-/// A run may end this long after its time, or twice as long as the last one took.
+/// The time after its scheduled start within which a run has to end, or else it is late. Twice the
+/// duration of the last successful run applies if that is longer.
 const LATE_AFTER: Millis = Millis::from_secs(3600);
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -27,12 +28,12 @@ pub struct BackupId {
 }
 
 impl BackupId {
-    /// What its credentials are sealed for.
+    /// The purpose for which the backup's credentials are sealed.
     pub fn purpose(&self) -> String {
         format!("backup {self}")
     }
 
-    /// The command with a verb of `orch backup`.
+    /// The `orch backup` command that applies `verb` to this backup.
     pub fn command(&self, verb: &str) -> String {
         let Self { project, name } = self;
         let flag = (*project != ProjectName::default()).then(|| format!(" -p {project}"));
@@ -49,7 +50,7 @@ impl fmt::Display for BackupId {
 /// What a backup saves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum BackupScope {
-    /// The volumes of its project.
+    /// The volumes of the backup's project.
     Project,
     AllProjects,
     /// The state and the keyring.
@@ -59,14 +60,14 @@ pub enum BackupScope {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupSpec {
     pub scope: BackupScope,
-    /// By their names in the engine; empty: all that are not disposable.
+    /// The volumes to save, by their names in the engine; empty: all that are not disposable.
     pub volumes: BTreeSet<String>,
     pub target: BackupTarget,
     pub schedule: Schedule,
     pub retention: BackupRetention,
-    /// Shell commands for the replicas of jobs.
+    /// The shell command that runs first in each replica of a job, by job.
     pub before: BTreeMap<JobId, String>,
-    /// None: volumes are read while they are in use.
+    /// The longest pause of a job; none: volumes are read while they are in use.
     pub max_pause: Option<Millis>,
     pub timeout: Millis,
 }
@@ -94,13 +95,15 @@ pub struct BackupPlan {
     pub spec: BackupSpec,
     /// The repository's key and the target's credentials. The password is not kept.
     pub sealed: RawBytes,
-    /// When it got its target and its volumes.
+    /// When the backup got its current target and volumes.
     pub created_at: Timestamp,
-    /// It comes from a snapshot, or has found earlier ones of its name: another cluster may still write to its target.
+    /// Whether scheduled runs are paused. A backup is paused if it comes from a snapshot of the
+    /// state, or has found earlier snapshots of its name, since another cluster may still write to
+    /// its target.
     pub is_paused: bool,
     /// The log index at which a restore found damaged data. Runs read all data until one succeeds.
     pub damaged_at: Option<u64>,
-    /// Newest first.
+    /// The last runs, newest first.
     pub runs: Vec<BackupRun>,
     /// The start and the duration of the last run without an error.
     pub last_success: Option<(Timestamp, Millis)>,
@@ -108,9 +111,9 @@ pub struct BackupPlan {
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupRun {
-    /// The index of the log entry that began it.
+    /// The run's ID: the index of the log entry that began it.
     pub id: u64,
-    /// How many failed runs it follows since the last time of the schedule.
+    /// The number of failed runs before this one, since the last scheduled time.
     pub retry: u32,
     pub started_at: Timestamp,
     pub ended_at: Option<Timestamp>,
@@ -120,12 +123,12 @@ pub struct BackupRun {
 /// What a run has done so far.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupReport {
-    /// Copies of volumes, or 1 for the cluster.
+    /// The number of saved copies of volumes, or 1 for the cluster.
     pub saved: u64,
     pub bytes: u64,
     pub uploaded_bytes: u64,
     pub longest_pause: Millis,
-    /// With any, the run has failed.
+    /// The run's errors; a run with any error has failed.
     pub errors: Vec<String>,
     pub warning: Option<String>,
 }
@@ -134,10 +137,10 @@ pub struct BackupReport {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CopyBackup {
     pub backup: BackupId,
-    /// See [`BackupItem::series`].
+    /// The series of the copy's snapshots; see [`BackupItem::series`].
     pub series: String,
     pub at: Timestamp,
-    /// The copy was made from it.
+    /// Whether the copy was restored from this backup.
     pub is_restored: bool,
 }
 

@@ -56,8 +56,9 @@ pub enum Capability {
 }
 
 impl Capability {
-    /// Whether an agent or a proxy has it whose set is absent. For agents these are the answers of
-    /// 0.4.0, and `apply` depends on them, so they never change: a later capability is `false`.
+    /// Whether an agent or a proxy that has no set of capabilities has this one. For agents these
+    /// are the answers of 0.4.0, and `apply` depends on them, so they never change: a later
+    /// capability is `false`.
     pub(super) fn is_derived(self, version: &str, attributes: &BTreeMap<String, String>) -> bool {
         let is_none_of = |releases: &[&str]| !releases.iter().any(|one| version.starts_with(one));
         match self {
@@ -150,10 +151,10 @@ impl Capabilities {
 /// The limit that a set of capabilities exceeds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum CapabilitiesError {
-    /// It has too many names.
+    /// The set has too many names.
     #[error("{0} capabilities were sent; the limit is {CAPABILITIES_MAX}")]
     TooMany(usize),
-    /// One of its names is too long.
+    /// A name in the set is too long.
     #[error("a capability's name exceeds {CAPABILITY_NAME_BYTES_MAX} bytes")]
     NameTooLong,
 }

@@ -18,17 +18,17 @@ const INTERNAL_DOMAINS: &str = "alt arpa consul corp example home internal intra
 /// A certificate of host names, with its key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Certificate {
-    /// The host names that it is for; the first one names it.
+    /// The host names that the certificate is for; the first one is its name.
     pub hosts: Vec<HostPattern>,
     /// The certificate, then those of its authorities (DER).
     pub chain: Vec<RawBytes>,
-    /// Its private key (DER), sealed by the keyring.
+    /// The certificate's private key (DER), sealed by the keyring.
     pub sealed_key: RawBytes,
-    /// Where it comes from.
+    /// Where the certificate comes from.
     pub origin: CertificateOrigin,
-    /// From when it is valid.
+    /// The start of the certificate's validity.
     pub valid_from: Timestamp,
-    /// Until when it is valid.
+    /// The end of the certificate's validity.
     pub valid_until: Timestamp,
 }
 
@@ -92,7 +92,7 @@ pub struct IssuanceFailure {
 /// An open order at the ACME authority.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AcmeOrder {
-    /// Where the authority has it.
+    /// The order's URL at the authority.
     pub url: String,
     /// The private key of its certificate, sealed by the keyring.
     pub sealed_key: RawBytes,
@@ -107,11 +107,12 @@ pub struct AcmeConfig {
     pub directory: String,
     /// The contact address of the account; may be empty.
     pub email: String,
-    /// The certificate of the authority behind that server (PEM) [default: those that the host trusts].
+    /// The file with the CA certificate of the ACME server (PEM) [default: those that the host
+    /// trusts].
     pub roots: Option<PathBuf>,
     /// The key ID and the HMAC key for external account binding.
     pub binding: Option<(String, RawBytes)>,
-    /// Without it, no wildcards are ordered.
+    /// The webhook for DNS challenges; without one, no wildcards are ordered.
     pub dns: Option<DnsWebhook>,
 }
 

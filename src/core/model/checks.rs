@@ -9,10 +9,10 @@ use serde::{Deserialize, Serialize};
 use super::name::JobName;
 use super::time::{Millis, Timestamp};
 
-/// `update.steps` with `update.checks`.
+/// The keys `update.steps` and `update.checks` of a job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UpdateSteps {
-    /// Never empty.
+    /// The steps, in order; never empty.
     pub steps: Vec<UpdateStep>,
     pub checks: UpdateChecks,
 }
@@ -52,7 +52,7 @@ pub fn percent(thousandths: u16) -> String {
 pub struct UpdateChecks {
     /// The error rate that the new version may add, in thousandths of its requests.
     pub errors: Option<u16>,
-    /// By how much the 95th percentile may grow, in thousandths.
+    /// The allowed growth of the 95th percentile of latency, in thousandths.
     pub latency: Option<u16>,
     /// A PromQL comparison that has to hold at the end.
     pub query: Option<String>,
@@ -107,11 +107,12 @@ pub struct StepProgress {
     pub spec: Arc<UpdateSteps>,
     /// The number of steps that are done.
     pub done: usize,
-    /// Grows when a step begins, ends or is interrupted. Decisions and counts are valid for one round.
+    /// The current round, which grows when a step begins, ends or is interrupted. Decisions and
+    /// counts are valid for one round.
     pub round: u64,
     /// When the current step began; none before that.
     pub since: Option<Timestamp>,
-    /// The restarts of the old and the new version at that time.
+    /// The restarts of the old and the new version when the current step began.
     pub restarts_before: [u64; 2],
     /// The version or run of the job that the current check has started.
     pub job_run: Option<u64>,
@@ -162,7 +163,7 @@ impl StepProgress {
     }
 }
 
-/// For example `step 2 of 5 (check 5m)`.
+/// Formats the progress, for example `step 2 of 5 (check 5m)`.
 impl fmt::Display for StepProgress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.current() {
@@ -187,9 +188,9 @@ pub enum CheckVerdict {
 /// The figures and results of a check. A criterion that is not required has no result.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CanaryReport {
-    /// The number of its step, from 1.
+    /// The number of the check's step, from 1.
     pub step: usize,
-    /// The time that it covers.
+    /// The time that the report covers.
     pub elapsed: Millis,
     pub old: VersionFigures,
     pub new: VersionFigures,
@@ -210,7 +211,7 @@ pub struct VersionFigures {
 }
 
 impl VersionFigures {
-    /// For example `0.25%`.
+    /// The error rate as a text, for example `0.25%`.
     pub fn error_rate(&self) -> String {
         match self.requests {
             0 => "-".to_owned(),
@@ -218,7 +219,7 @@ impl VersionFigures {
         }
     }
 
-    /// For example `12.5ms`.
+    /// The 95th percentile of latency as a text, for example `12.5ms`.
     pub fn latency(&self) -> String {
         self.p95_micros.map_or("-".to_owned(), |time| format!("{:.1}ms", f64::from(time) / 1e3))
     }
@@ -228,7 +229,8 @@ impl VersionFigures {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AttemptCounts {
     pub errors: u64,
-    /// The others by their time in microseconds, rounded down by at most 3 %.
+    /// The number of successful attempts by their duration in microseconds, which is rounded down
+    /// by at most 3 %.
     pub times: BTreeMap<u32, u64>,
 }
 
@@ -243,7 +245,8 @@ impl AttemptCounts {
         *self.times.entry(bucket(micros)).or_default() += 1;
     }
 
-    /// Turns such an attempt into an error: its response has broken off.
+    /// Turns an attempt that was counted as a success into an error, because its response has
+    /// broken off.
     pub fn revoke(&mut self, micros: u32) {
         self.times.entry(bucket(micros)).and_modify(|count| *count = count.saturating_sub(1));
         self.errors += 1;
@@ -269,9 +272,9 @@ impl AttemptCounts {
 pub struct ProxyCheckCounts {
     pub project: String,
     pub job: String,
-    /// See [`StepProgress::round`].
+    /// The round of the check; see [`StepProgress::round`].
     pub round: u64,
-    /// The old and the new version.
+    /// The counts of the old and the new version.
     pub versions: [AttemptCounts; 2],
 }
 

@@ -33,7 +33,7 @@ pub const VIP_ATTRIBUTE: &str = "network.vip";
 pub const FAULT_ATTRIBUTE: &str = "network.fault";
 /// The node attribute that names a peer which the node does not reach, with the likely cause.
 pub const UNREACHABLE_ATTRIBUTE: &str = "network.unreachable";
-/// Its value begins with this, the peer and a colon.
+/// The start of the value of [`UNREACHABLE_ATTRIBUTE`]; the peer and a colon follow.
 pub const UNREACHABLE_PREFIX: &str = "does not reach ";
 
 words! {
@@ -78,7 +78,7 @@ impl AddressBlock {
         Self(address.to_bits() >> 8)
     }
 
-    /// Its address with this last byte.
+    /// The block's address with this last byte.
     pub fn address(self, last: u8) -> Ipv4Addr {
         Ipv4Addr::from_bits((self.0 << 8) | u32::from(last))
     }
@@ -116,7 +116,7 @@ impl NetworkRange {
 }
 
 impl Default for NetworkRange {
-    /// Part of format 3: a state without a stored range has this one.
+    /// The range of a state that has none stored. It is part of format 3.
     fn default() -> Self {
         Self(Ipv4Net::new_assert(Ipv4Addr::new(10, 192, 0, 0), 11))
     }
@@ -169,7 +169,7 @@ pub struct Tunnel {
     /// The UDP port.
     pub port: u16,
     pub key: TunnelKey,
-    /// The key that it changes to once all its peers know it.
+    /// The key that the node changes to once all its peers know it.
     pub next_key: Option<TunnelKey>,
 }
 
@@ -197,7 +197,7 @@ impl Default for NetworkSettings {
 }
 
 impl TaskSpec {
-    /// Its networks with `scope: cluster`.
+    /// The task's networks with `scope: cluster`.
     pub fn cluster_networks(&self) -> impl Iterator<Item = (&NetworkName, &SharedNetwork)> {
         self.options.networks.iter().filter(|(_, network)| network.cluster)
     }
@@ -241,7 +241,8 @@ impl JobSpec {
         })
     }
 
-    /// Where such a port of an allocation is reached; none if the port is published on the host.
+    /// The address and port at which an allocation's port is reached on cluster networks; none if
+    /// the port is published on the host.
     pub fn cluster_endpoint(&self, port: &PortSpec, grant: &Grant) -> Option<SocketAddrV4> {
         let address = grant.address?;
         if !self.is_cluster_port(port) {
@@ -253,7 +254,7 @@ impl JobSpec {
 }
 
 impl NodeSpec {
-    /// Its WireGuard implementation.
+    /// The node's WireGuard implementation.
     ///
     /// # Errors
     /// Why it can't be on cluster networks.

@@ -23,13 +23,13 @@ const PART_WORK: u64 = 300;
 /// A set of subtrees of the configuration.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct PathSet {
-    /// The whole tree.
+    /// Whether the set is the whole tree.
     all: bool,
     paths: BTreeSet<VariablePath>,
 }
 
 impl PathSet {
-    /// The whole tree.
+    /// The set that is the whole tree.
     pub fn all() -> Self {
         Self { all: true, paths: BTreeSet::new() }
     }
@@ -63,7 +63,7 @@ impl PathSet {
         Self { all: self.all, paths: tops.collect() }
     }
 
-    /// Whether one of them is `path`, is below it, or contains it.
+    /// Whether a path of the set is `path`, is below it, or contains it.
     pub fn overlaps(&self, path: &VariablePath) -> bool {
         let first = path.first_below();
         let below = first.and_then(|first| self.paths.range::<VariablePath, _>(&first..).next());
@@ -85,7 +85,7 @@ pub struct ConfigTree {
     top: BTreeMap<String, Value>,
     /// The paths locked by the layers so far, with their values.
     locks: Vec<(VariablePath, Value)>,
-    /// Exact once it has a variable that is.
+    /// The way in which long numbers are compared: exactly, once the tree has an `exact` variable.
     long_numbers: LongNumbers,
 }
 
@@ -205,7 +205,8 @@ impl Scope for ConfigTree {
         if name == ROOT { self.top.get(field) } else { None }
     }
 
-    /// Templates convert no text: another result would deploy their jobs again.
+    /// Always true, so that templates convert no text: another result would deploy their jobs
+    /// again.
     fn is_legacy(&self) -> bool {
         true
     }
@@ -254,9 +255,9 @@ pub enum OnChange {
     /// A deployment replaces them.
     #[default]
     Restart,
-    /// Their file is rewritten, and they get this signal.
+    /// The tasks' file is rewritten, and they get this signal.
     Signal(String),
-    /// Nothing: only new replicas have it.
+    /// Nothing happens: only new replicas get the change.
     None,
 }
 
@@ -273,7 +274,7 @@ pub enum TemplateSource {
 /// An environment variable or a file that is rendered from variables.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Template {
-    /// Its source.
+    /// The source of the template's text.
     pub source: TemplateSource,
     /// The effect of a change.
     #[serde(default)]
@@ -284,9 +285,9 @@ pub struct Template {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[serde(default)]
 pub struct Templates {
-    /// By the name of the environment variable.
+    /// The templates of environment variables, by name.
     pub environment: BTreeMap<String, Template>,
-    /// By the path of the file.
+    /// The templates of files, by path.
     pub files: BTreeMap<String, Template>,
 }
 
@@ -338,7 +339,7 @@ impl Template {
 }
 
 impl Templates {
-    /// Whether there are none.
+    /// Whether there are no templates.
     pub fn is_empty(&self) -> bool {
         self.environment.is_empty() && self.files.is_empty()
     }

@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 use super::node::Node;
 use super::pattern::{Pattern, PatternError};
 
-/// Compiled patterns that each thread caches: a job's patterns are matched against thousands of
-/// nodes in a row.
+/// The number of compiled patterns that each thread caches, since a job's patterns are matched
+/// against thousands of nodes in a row.
 const PATTERN_CACHE_SIZE: usize = 256;
 
 /// The property of a node that a constraint compares.
@@ -27,7 +27,7 @@ pub enum NodeProperty {
     Attribute(String),
 }
 
-/// The comparison.
+/// The comparison operator of a constraint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Operator {
     /// `==`
@@ -205,7 +205,8 @@ impl fmt::Display for Constraint {
     }
 }
 
-/// For log entries and snapshots, whose constraints were checked when they were received.
+/// Parses without compiling the pattern. This is for log entries and snapshots, whose constraints
+/// were checked when they were received.
 impl TryFrom<String> for Constraint {
     type Error = ConstraintError;
     fn try_from(text: String) -> Result<Self, ConstraintError> {
@@ -230,8 +231,8 @@ impl Constraint {
         self.holds_for(self.subject.of(node))
     }
 
-    /// Like [`Self::holds`], for a job from Marathon, where `hostname` also matches the node's
-    /// address.
+    /// Whether `node` meets the constraint of a job from Marathon: like [`Self::holds`], but
+    /// `hostname` also matches the node's address.
     pub fn holds_in_marathon(&self, node: &Node) -> bool {
         let by_address = || self.holds_for(Some(&node.address));
         match (&self.subject, self.operator) {

@@ -18,16 +18,16 @@ pub const COMPOSE_SERVICE_LABEL: &str = "compose.service";
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[serde(default)]
 pub struct SharedNetwork {
-    /// Further names of the task in it.
+    /// Further names of the task in the network.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub aliases: Vec<String>,
-    /// Its name in the engine [default: made of those of the project and the network].
+    /// The network's name in the engine [default: made of those of the project and the network].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
     /// The name of a network that already exists in the engine.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub external: Option<String>,
-    /// The task's own address in it [default: chosen by the engine].
+    /// The task's own address in the network [default: chosen by the engine].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub address: Option<IpAddr>,
     /// Whether it has no external connectivity.
@@ -39,10 +39,11 @@ pub struct SharedNetwork {
     /// Options of the engine's driver.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub driver_opts: BTreeMap<String, String>,
-    /// Its addresses [default: chosen by the engine].
+    /// The network's address ranges [default: chosen by the engine].
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub subnets: Vec<Subnet>,
-    /// `scope: cluster`: it spans hosts, and is no network of the engine.
+    /// Whether the network has `scope: cluster`: it spans hosts, and is not a network of the
+    /// engine.
     #[serde(skip_serializing_if = "is_false")]
     pub cluster: bool,
     /// Further jobs that may connect to the members of a cluster network.
@@ -57,7 +58,7 @@ impl SharedNetwork {
         Self { aliases: Vec::new(), name: None, external: None, address: None, ..self.clone() }
     }
 
-    /// The key of the first setting in which they differ.
+    /// The key of the first setting in which this network differs from `other`.
     pub fn changed_setting(&self, other: &Self) -> Option<&'static str> {
         let changed = [
             ("internal", self.internal != other.internal),
@@ -73,9 +74,9 @@ impl SharedNetwork {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[serde(default)]
 pub struct Subnet {
-    /// In CIDR notation.
+    /// The range in CIDR notation.
     pub subnet: String,
-    /// The engine's own address in it.
+    /// The engine's own address in the subnet.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub gateway: Option<String>,
     /// The range from which containers get their addresses.
@@ -87,38 +88,37 @@ pub struct Subnet {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[serde(default)]
 pub struct MountOptions {
-    /// Host paths: a missing directory is created if it is below this existing one.
+    /// The existing directory below which a missing host path is created as a directory.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub create: Option<String>,
-    /// Host paths: the mount propagation, for example `rslave`.
+    /// The mount propagation of a host path, for example `rslave`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub propagation: Option<String>,
-    /// Named volumes: whether a new one stays empty instead of getting the image's files at that
-    /// path.
+    /// Whether a new named volume stays empty instead of getting the image's files at that path.
     #[serde(skip_serializing_if = "is_false")]
     pub no_copy: bool,
-    /// Named volumes: the part of them that is mounted, as a relative path.
+    /// The part of a named volume that is mounted, as a relative path.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub subpath: Option<String>,
-    /// Named volumes: whether it has to exist already.
+    /// Whether a named volume has to exist already.
     #[serde(skip_serializing_if = "is_false")]
     pub external: bool,
-    /// Named volumes: the engine's driver that makes them.
+    /// The engine's driver that makes a named volume.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub driver: Option<String>,
-    /// Named volumes: options of the driver.
+    /// The options of a named volume's driver.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub driver_opts: BTreeMap<String, String>,
-    /// Named volumes: whether a replica may start without the data.
+    /// Whether a replica may start without the data of a named volume.
     #[serde(skip_serializing_if = "is_false")]
     pub disposable: bool,
-    /// Named volumes: whether each replica has a copy of its own.
+    /// Whether each replica has its own copy of a named volume.
     #[serde(skip_serializing_if = "is_false")]
     pub per_replica: bool,
-    /// Named volumes: whether several replicas can safely write to one copy.
+    /// Whether several replicas can safely write to one copy of a named volume.
     #[serde(skip_serializing_if = "is_false")]
     pub many_writers: bool,
-    /// Named volumes: whether it is moved when its node is drained.
+    /// Whether a named volume is moved when its node is drained.
     #[serde(skip_serializing_if = "is_false")]
     pub auto_move: bool,
 }
@@ -128,10 +128,10 @@ pub struct MountOptions {
 pub struct ConfigFile {
     /// The contents.
     pub content: String,
-    /// Whether they are in Base64.
+    /// Whether the contents are in Base64.
     #[serde(default, skip_serializing_if = "is_false")]
     pub base64: bool,
-    /// Whether they are never shown again.
+    /// Whether the contents are secret, and so never shown again.
     #[serde(default, skip_serializing_if = "is_false")]
     pub secret: bool,
     /// The permissions.
@@ -146,7 +146,7 @@ pub struct ConfigFile {
 }
 
 impl ConfigFile {
-    /// Readable for all.
+    /// The default of `mode`: readable for all.
     pub const fn mode_default() -> u32 {
         0o444
     }
@@ -163,7 +163,7 @@ impl std::fmt::Debug for ConfigFile {
 pub struct Logging {
     /// The engine's driver, for example `journald`.
     pub driver: String,
-    /// Its options.
+    /// The driver's options.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub options: BTreeMap<String, String>,
 }

@@ -10,15 +10,16 @@ use super::name::JobId;
 /// A job that another job waits for before it starts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Dependency {
-    /// The other job.
+    /// The job that is waited for.
     pub job: JobId,
-    /// The state that it has to reach.
+    /// The state that the other job has to reach.
     #[serde(default)]
     pub until: DependencyCondition,
-    /// It is ignored if the job does not exist.
+    /// Whether the dependency is ignored if the other job does not exist.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub optional: bool,
-    /// When a deployment replaces its replicas, those of this job are replaced afterwards.
+    /// Whether the dependent job's replicas are replaced after a deployment has replaced those of
+    /// the other job.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub restart: bool,
 }
@@ -39,10 +40,10 @@ pub struct Dependency {
 #[serde(rename_all = "lowercase")]
 #[strum(serialize_all = "snake_case")]
 pub enum DependencyCondition {
-    /// One of its replicas runs.
+    /// One of the job's replicas runs.
     #[default]
     Started,
-    /// All its replicas have been ready, and one is now.
+    /// All the job's replicas have been ready, and one is now.
     Healthy,
     /// A batch job that has succeeded.
     Completed,

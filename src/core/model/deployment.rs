@@ -42,7 +42,7 @@ impl FromStr for DeploymentId {
 /// The change of a service or system job from one version to the next.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Deployment {
-    /// Never reused.
+    /// The deployment's ID, which is never reused.
     pub id: DeploymentId,
     /// The job.
     pub job: JobId,
@@ -51,7 +51,7 @@ pub struct Deployment {
     /// The last healthy version before it, to which it can revert.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from: Option<u64>,
-    /// Its status.
+    /// The deployment's status.
     pub status: DeploymentStatus,
     /// When a canary or blue-green deployment was promoted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -64,7 +64,7 @@ pub struct Deployment {
     pub reverts: Option<DeploymentId>,
     /// When the version was submitted.
     pub started_at: Timestamp,
-    /// The last change of its status.
+    /// When the deployment's status last changed.
     pub changed_at: Timestamp,
     /// The last time that a replica of the new version became ready for the first time, or that the
     /// deployment was resumed.
@@ -72,19 +72,20 @@ pub struct Deployment {
     /// The span that has caused it; none below format 3.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trace: Option<SpanContext>,
-    /// Its progress in `update.steps`; none if it has none or skips them.
+    /// The deployment's progress in `update.steps`; none if it has no steps or skips them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub steps: Option<Box<StepProgress>>,
 }
 
 impl Deployment {
-    /// Its steps, unless it is paused, promoted or finished.
+    /// The progress of the steps, unless the deployment is paused, promoted or finished.
     pub fn running_steps(&self) -> Option<&StepProgress> {
         let is_running = self.status == DeploymentStatus::Running && self.promoted_at.is_none();
         if is_running { self.steps.as_deref() } else { None }
     }
 
-    /// Its steps, if a check has paused it for lack of data. That check can still fail.
+    /// The progress of the steps, if a check has paused the deployment for lack of data. That check
+    /// can still fail.
     pub fn inconclusive_steps(&self) -> Option<&StepProgress> {
         let is_paused = self.status == DeploymentStatus::Paused
             && matches!(self.reason, Reason::CanaryInconclusive { .. });

@@ -20,52 +20,55 @@ pub struct ExposeSpec {
     /// Whether TCP connections or HTTP requests are proxied.
     #[serde(default)]
     pub mode: Mode,
-    /// HTTP: the host names that are routed to it; any, if it has only paths.
+    /// The host names that are routed to the port (HTTP); any, if it has only paths.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub hosts: Vec<HostPattern>,
-    /// HTTP: the path prefixes; none: any.
+    /// The path prefixes that are routed to the port (HTTP); none: any.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub paths: Vec<PathPrefix>,
-    /// A port of its own on all proxies.
+    /// The service's own port on all proxies.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub port: Option<ServicePort>,
     /// The load balancing algorithm.
     #[serde(default)]
     pub balance: Balance,
-    /// HTTP: whether a client sticks to its first replica.
+    /// Whether a client sticks to its first replica (HTTP).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub sticky: bool,
-    /// HTTP: whether requests without TLS are redirected to `https:`.
+    /// Whether requests without TLS are redirected to `https:` (HTTP).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub redirect_to_https: bool,
-    /// HTTP: among the services that match a request, a higher priority wins, then a longer path.
+    /// The priority of the routes (HTTP): among the services that match a request, a higher
+    /// priority wins, then a longer path.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub priority: u32,
     /// The groups of proxies that serve it. Proxies without a group serve everything.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub groups: Vec<GroupName>,
-    /// HTTP: the timeout for the start of a replica's response.
+    /// The timeout for the start of a replica's response (HTTP).
     #[serde(default = "ExposeSpec::timeout_default")]
     pub timeout: Millis,
     /// Concurrent requests or connections that each proxy forwards; it refuses more.
     #[serde(default = "ExposeSpec::max_requests_default")]
     pub max_requests: u32,
-    /// Set for proxies, never stored: without `hosts`, it does not match a host name on which only
-    /// other projects have routes.
+    /// Whether a route without `hosts` is kept from matching a host name on which only other
+    /// projects have routes. Set for proxies, never stored.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub confined: bool,
-    /// Set for proxies, never stored: they report its traffic.
+    /// Whether the service is autoscaled, so that proxies report its traffic. Set for proxies,
+    /// never stored.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub autoscaled: bool,
-    /// Set for proxies, never stored: without a replica, requests wait for one.
+    /// Whether requests wait for a replica while there is none. Set for proxies, never stored.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub on_demand: bool,
-    /// Jobs of a project with the same name here may have the same host names and ports; proxies
-    /// balance over the replicas of all.
+    /// The name of a group that shares routes. Jobs of a project with the same name here may have
+    /// the same host names and ports; proxies balance over the replicas of all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub share: Option<GroupName>,
-    /// It takes over a route of another job once that is released; of several that wait, the lowest
-    /// number wins. Set by Marathon's API, which never refuses an app for its labels.
+    /// The job's rank as a standby, which takes over a route of another job once that is released;
+    /// of several that wait, the lowest number wins. Set by Marathon's API, which never refuses an
+    /// app for its labels.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub standby: Option<u64>,
     #[serde(default, skip_serializing_if = "RouteRules::is_empty")]
@@ -77,17 +80,17 @@ fn is_zero(number: &u32) -> bool {
 }
 
 impl ExposeSpec {
-    /// One minute.
+    /// The default of `timeout`: one minute.
     pub const fn timeout_default() -> Millis {
         Millis::from_secs(60)
     }
 
-    /// 10,000.
+    /// The default of `max_requests`: 10,000.
     pub const fn max_requests_default() -> u32 {
         10_000
     }
 
-    /// With default settings.
+    /// A specification with this mode and default settings.
     pub fn new(mode: Mode) -> Self {
         Self {
             mode,
@@ -194,7 +197,7 @@ impl ExposeSpec {
 /// A port or a host name and path on proxies, which only one service can have.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum RouteKey {
-    /// A port of its own.
+    /// A service's own port.
     Port(u16),
     /// A host name with a path.
     Name {
@@ -237,12 +240,12 @@ words! {
     /// Which replica gets a request or a connection.
     #[derive(Default)]
     Balance, "balance" {
-        /// Each in turn.
+        /// Each replica in turn.
         #[default]
         RoundRobin = "round-robin",
-        /// The one with the fewest requests at the moment.
+        /// The replica with the fewest requests at the moment.
         LeastRequests = "least-requests",
-        /// The same one for an address, as long as it is there.
+        /// The same replica for a client's address, as long as that replica is there.
         Source = "source",
     }
 }
@@ -251,9 +254,9 @@ words! {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum ServicePort {
-    /// As the job says.
+    /// A port that the job specifies.
     Fixed(u16),
-    /// Allocated when the job is submitted; 0 until then.
+    /// A port that is allocated when the job is submitted; 0 until then.
     Chosen(u16),
 }
 
@@ -271,19 +274,19 @@ impl ServicePort {
     }
 }
 
-/// A text that is not a host name.
+/// Why a text is not a host name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum HostError {
-    /// It has a character that host names don't have.
+    /// The text has a character that host names don't have.
     #[error(
         "{0:?} is not a host name; use letters, digits, - and dots, for example shop.example.org; \
          *.example.org stands for any name before the first dot"
     )]
     InvalidCharacter(String),
-    /// It has letters beyond ASCII.
+    /// The text has letters beyond ASCII.
     #[error("{0:?} has letters beyond a-z; write it as browsers send it, beginning with xn--")]
     NonAscii(String),
-    /// It has a port or a path.
+    /// The text has a port or a path.
     #[error("{0:?} is more than a host name; set path and port beside it")]
     HasPortOrPath(String),
 }
@@ -294,7 +297,7 @@ pub enum HostError {
 pub struct HostPattern(String);
 
 impl HostPattern {
-    /// In lower case.
+    /// The host name or wildcard, in lower case.
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -351,7 +354,7 @@ impl Default for PathPrefix {
 }
 
 impl PathPrefix {
-    /// Without a trailing slash, unless it is `/`.
+    /// The prefix, without a trailing slash unless it is `/`.
     pub fn as_str(&self) -> &str {
         &self.0
     }

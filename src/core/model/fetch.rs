@@ -10,16 +10,16 @@ use super::secret::SecretName;
 pub const SANDBOX: &str = "/sandbox";
 /// The sandbox path of a container from Mesos.
 pub const MESOS_SANDBOX: &str = "/mnt/mesos/sandbox";
-/// The environment variable with that path.
+/// The environment variable with the path of Mesos' sandbox.
 pub const MESOS_SANDBOX_VARIABLE: &str = "MESOS_SANDBOX";
 
 /// A file that is fetched before a task starts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[serde(default)]
 pub struct Fetch {
-    /// `http://…`, `https://…` or `file:///…`.
+    /// The file's URL: `http://…`, `https://…` or `file:///…`.
     pub url: String,
-    /// Its digest in lower-case hexadecimal.
+    /// The file's SHA-256 digest in lower-case hexadecimal.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sha256: Option<String>,
     /// Whether it is an archive or compressed, and is unpacked.
@@ -75,7 +75,7 @@ impl Fetch {
 /// A directory that the tasks of an allocation share, and that is removed with it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Scratch {
-    /// Its name in the job.
+    /// The directory's name in the job.
     pub name: String,
     /// Whether this task can only read it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -102,7 +102,7 @@ impl TaskSpec {
         }
     }
 
-    /// Its memory limit on a node. Mesos added that of its executor to what a task reserved.
+    /// The task's memory limit on a node. Mesos added that of its executor to what a task reserved.
     pub fn memory_limit(&self) -> Option<u64> {
         const EXECUTOR_BYTES: u64 = 32 << 20;
         let limit = self.resources.memory?;
@@ -130,7 +130,7 @@ impl TaskSpec {
         targets.any(|target| target.trim_end_matches('/') == path)
     }
 
-    /// The path of its sandbox, as a container.
+    /// The path of the task's sandbox, if it runs as a container.
     pub fn sandbox_path(&self) -> &'static str {
         let has_variable =
             self.environment.get(MESOS_SANDBOX_VARIABLE).is_some_and(|path| path == MESOS_SANDBOX);

@@ -12,7 +12,7 @@ use super::time::{Millis, Timestamp};
 
 /// The label of a task's specification with the name that its framework gave it.
 pub const LABEL_TASK_NAME: &str = "mesos.task.name";
-/// The same with the parameters for Docker that have no effect.
+/// The label of a task's specification with the parameters for Docker that have no effect.
 pub const LABEL_IGNORED: &str = "mesos.ignored";
 
 /// What a framework declares when it subscribes.
@@ -21,40 +21,42 @@ pub struct FrameworkInfo {
     pub name: String,
     /// The default user of its processes.
     pub user: String,
-    /// Its first role, which chose its project.
+    /// The framework's first role, which chose its project.
     pub role: String,
-    /// Only shown, like `hostname`, `webui_url` and `checkpoint`; may be empty.
+    /// The framework's principal; may be empty. It is only shown, like `hostname`, `webui_url` and
+    /// `checkpoint`.
     pub principal: String,
     pub hostname: String,
     pub webui_url: String,
     pub checkpoint: bool,
     /// How long its tasks keep running while it is disconnected.
     pub failover_timeout: Millis,
-    /// The capability `MULTI_ROLE`.
+    /// Whether the framework has the capability `MULTI_ROLE`.
     pub multi_role: bool,
-    /// The capability `PARTITION_AWARE`.
+    /// Whether the framework has the capability `PARTITION_AWARE`.
     pub partition_aware: bool,
-    /// The capability `GPU_RESOURCES`.
+    /// Whether the framework has the capability `GPU_RESOURCES`.
     pub gpus: bool,
 }
 
 /// A framework that has subscribed. It counts as removed once its job is stopped.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Framework {
-    /// Its ID in Mesos' API.
+    /// The framework's ID in Mesos' API.
     pub id: String,
     /// The job whose allocations are its tasks.
     pub job: JobId,
     pub info: FrameworkInfo,
-    /// Increases with each subscription. Apply refuses the commands of an earlier one.
+    /// The epoch of the subscription, which increases with each one. Apply refuses the commands of
+    /// an earlier epoch.
     pub epoch: u64,
     /// The replica number of its next task.
     pub next_index: u32,
-    /// Its first subscription.
+    /// When the framework first subscribed.
     pub registered_at: Timestamp,
-    /// Its last subscription.
+    /// When the framework last subscribed.
     pub subscribed_at: Timestamp,
-    /// Set while it has no stream.
+    /// The framework's disconnection; only set while it has no stream.
     pub disconnected: Option<Disconnection>,
 }
 
@@ -62,12 +64,12 @@ pub struct Framework {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Disconnection {
     pub since: Timestamp,
-    /// When it is torn down.
+    /// When the framework is torn down.
     pub deadline: Timestamp,
 }
 
 impl Allocation {
-    /// Its task ID, if a framework has launched it.
+    /// The allocation's Mesos task ID, if a framework has launched it.
     pub fn framework_task(&self) -> Option<&str> {
         self.own_spec.as_ref().and(self.grant.mesos_task.as_deref())
     }
@@ -79,10 +81,10 @@ pub struct Offer {
     pub id: OfferId,
     /// The job of the framework.
     pub job: JobId,
-    /// One of its roles.
+    /// The role that the offer is for: one of the framework's roles.
     pub role: String,
     pub node: NodeName,
-    /// Only whole GPUs.
+    /// The offered resources, with only whole GPUs.
     pub resources: Resources,
     pub ports: PortRanges,
 }

@@ -58,7 +58,7 @@ impl ResourceRequest {
 /// Reads `2` or `0.25`, and returns `gpu` and `gpu_milli`.
 ///
 /// # Errors
-/// It is neither a number of devices nor a share of one.
+/// The text is neither a number of devices nor a share of one.
 pub fn parse_gpus(text: &str) -> Result<(u32, u32), String> {
     let milli = text.parse::<f64>().ok().map(|devices| devices * f64::from(DEVICE_MILLI));
     milli
@@ -74,7 +74,7 @@ pub fn parse_gpus(text: &str) -> Result<(u32, u32), String> {
         })
 }
 
-/// Why the tasks of a replica can't have their shares, if so.
+/// Why the tasks of a replica can't have their shares of a GPU; none if they can.
 pub fn shares_problem(tasks: &[TaskSpec]) -> Option<&'static str> {
     let total: u64 = tasks.iter().map(|task| task.resources.reserved().gpu_total_milli()).sum();
     let has_share = tasks.iter().any(|task| task.resources.gpu_milli > 0);
@@ -101,7 +101,7 @@ impl GpuUse {
         DEVICE_MILLI.saturating_sub(self.used(device))
     }
 
-    /// Those of a node's devices that a replica could use.
+    /// The devices of a node that a replica could use.
     pub fn fitting(&self, node_gpus: u32, replica: Resources) -> impl Iterator<Item = u32> {
         (0..node_gpus).filter(move |device| self.free(*device) >= replica.gpu_milli_each())
     }

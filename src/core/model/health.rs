@@ -16,7 +16,7 @@ pub struct HealthCheck {
     /// The time from the end of a check to the start of the next.
     #[serde(default = "HealthCheck::interval_default")]
     pub interval: Millis,
-    /// A check that takes longer has failed.
+    /// The time after which a check counts as failed.
     #[serde(default = "HealthCheck::timeout_default")]
     pub timeout: Millis,
     /// The number of consecutive failures until it fails.
@@ -25,14 +25,15 @@ pub struct HealthCheck {
     /// The number of consecutive successes until it passes.
     #[serde(default = "HealthCheck::successes_default")]
     pub successes: u32,
-    /// Failures during this time after the start are ignored.
+    /// The time after the task's start during which failures are ignored.
     #[serde(default)]
     pub start_period: Millis,
-    /// The longest time between checks during it, until one passes [default: as afterwards].
+    /// The longest time between checks during `start_period`, until one passes [default: as
+    /// afterwards].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub start_interval: Option<Millis>,
-    /// Liveness: the number of consecutive failures from which the task is unhealthy and receives no
-    /// traffic, though it is not restarted yet [default: `retries`].
+    /// The number of consecutive failures of a liveness check from which the task is unhealthy and
+    /// receives no traffic, though it is not restarted yet [default: `retries`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unhealthy_after: Option<u32>,
 }
@@ -70,22 +71,22 @@ impl HealthCheck {
         Self { interval: Millis::from_secs(30), timeout: Millis::from_secs(30), ..Self::new(probe) }
     }
 
-    /// 5 seconds.
+    /// The default of `interval`: 5 seconds.
     pub const fn interval_default() -> Millis {
         Millis::from_secs(5)
     }
 
-    /// 2 seconds.
+    /// The default of `timeout`: 2 seconds.
     pub const fn timeout_default() -> Millis {
         Millis::from_secs(2)
     }
 
-    /// 3.
+    /// The default of `retries`: 3.
     pub const fn retries_default() -> u32 {
         3
     }
 
-    /// 1.
+    /// The default of `successes`: 1.
     pub const fn successes_default() -> u32 {
         1
     }
@@ -135,7 +136,7 @@ impl Probe {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(untagged)]
 pub enum CheckPort {
-    /// One that the job declares.
+    /// A port that the job declares.
     Named(PortName),
     /// Any port in the task's own network.
     Number(u16),
@@ -162,17 +163,17 @@ impl fmt::Display for CheckPort {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[serde(default)]
 pub struct ImageCheck {
-    /// As in [`HealthCheck`], like the other fields.
+    /// The time between checks. Like the other fields, it means the same as in [`HealthCheck`].
     pub interval: Option<Millis>,
-    /// The timeout.
+    /// The time after which a check counts as failed.
     pub timeout: Option<Millis>,
-    /// The failures until it fails.
+    /// The number of consecutive failures until the check fails.
     pub retries: Option<u32>,
-    /// The successes until it passes.
+    /// The number of consecutive successes until the check passes.
     pub successes: Option<u32>,
     /// The time in which failures are ignored.
     pub start_period: Option<Millis>,
-    /// The interval during that time.
+    /// The time between checks during `start_period`.
     pub start_interval: Option<Millis>,
 }
 

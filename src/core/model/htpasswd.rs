@@ -2,17 +2,17 @@
 
 use std::collections::BTreeMap;
 
-/// Costs that take about a second to verify. Internal.
+/// The highest cost of bcrypt, which takes about a second to verify. Internal.
 const BCRYPT_COST_MAX: u32 = 14;
-/// Internal.
+/// The maximum number of rounds of SHA-crypt, which take about a second to verify. Internal.
 const SHA_ROUNDS_MAX: u32 = 1_000_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum HashScheme {
     Bcrypt,
-    /// `$5$` and `$6$`.
+    /// SHA-crypt: hashes that begin with `$5$` or `$6$`.
     ShaCrypt,
-    /// `$apr1$` and `$1$`.
+    /// MD5-crypt: hashes that begin with `$apr1$` or `$1$`.
     Md5Crypt,
     Sha1,
 }
@@ -22,6 +22,8 @@ pub enum HashScheme {
 pub struct PasswordFile(pub BTreeMap<String, (HashScheme, String)>);
 
 impl PasswordFile {
+    /// Parses a password file.
+    ///
     /// # Errors
     /// The first line that is not valid; never with its text, which may be a password.
     pub fn parse(bytes: &[u8]) -> Result<Self, String> {

@@ -6,7 +6,7 @@ use super::job::TaskSpec;
 use super::name::NodeName;
 use crate::limits::{IMAGE_VOLUME_BYTES_MAX, IMAGE_VOLUMES_SHOWN_MAX};
 
-/// Identifies an image independently of its name.
+/// The identity of an image, independent of its name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
 pub struct ImageRef {
     /// The engine's ID, `sha256:…`. It differs between architectures.
@@ -59,9 +59,9 @@ pub struct ImageConfig {
 /// An image on a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
 pub struct Image {
-    /// Its identity.
+    /// The image's identity.
     pub reference: ImageRef,
-    /// Its metadata.
+    /// The metadata that the image declares.
     #[serde(default)]
     pub config: ImageConfig,
 }
@@ -85,7 +85,7 @@ impl Image {
 pub enum ImageChoice {
     /// The agent resolves the name, reports the result, and waits for the cluster's choice.
     Resolve(ResolveOptions),
-    /// This one.
+    /// The agent runs exactly this image.
     Pinned(ImageRef),
     /// The name is resolved at each start.
     Unpinned,
@@ -95,7 +95,7 @@ pub enum ImageChoice {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[serde(default)]
 pub struct ResolveOptions {
-    /// The registry is queried even if the node has an image of that name.
+    /// Whether the registry is queried even if the node has an image of that name.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub pull: bool,
     /// The ID that another node runs for this version; it is taken if this node has it too.
@@ -112,7 +112,7 @@ pub struct ResolveOptions {
 pub struct ImageQuery {
     /// The task; only its name, image and credentials count.
     pub task: TaskSpec,
-    /// When its registry is queried; none: never.
+    /// The options that decide when the image's registry is queried; none: never.
     pub options: Option<ResolveOptions>,
 }
 
@@ -122,9 +122,9 @@ pub struct ImageQuery {
 pub enum ImageLookup {
     /// The node has no image of that name, or an outdated one.
     Unknown,
-    /// The node has this one under that name.
+    /// The image that the node has under that name.
     Local(Image),
-    /// The registry has this one under that name. The ID is empty if the node lacks it.
+    /// The image that the registry has under that name. The ID is empty if the node lacks it.
     Remote(ImageRef),
 }
 
@@ -132,9 +132,9 @@ pub enum ImageLookup {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[serde(default)]
 pub struct ImageUpdate {
-    /// A name now resolves to another image, so that all replicas are replaced.
+    /// Whether a name now resolves to another image, so that all replicas are replaced.
     pub replace: bool,
-    /// Nodes query the registry when they resolve a name.
+    /// Whether nodes query the registry when they resolve a name.
     pub pull: bool,
     /// Names with the nodes on which they resolve to another image, and that image.
     pub found: Vec<(String, NodeName, Image)>,
@@ -156,7 +156,7 @@ pub fn names_registry(name: &str) -> bool {
     name.split_once('/').is_some_and(|(host, _)| host.contains(['.', ':']) || host == "localhost")
 }
 
-/// The same text for all spellings of a name.
+/// The canonical form of an image name, which is the same for all its spellings.
 pub fn normalized(name: &str) -> String {
     let name =
         name.strip_prefix("index.docker.io/").or(name.strip_prefix("docker.io/")).unwrap_or(name);

@@ -13,13 +13,13 @@ use crate::limits::{EXIT_REASON_BYTES_MAX, EXITS_REPORTED_MAX, INCIDENT_QUIET_MS
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ExitLog {
-    /// All exits.
+    /// The number of all exits.
     pub count: u32,
-    /// Those that were failures.
+    /// The number of exits that were failures.
     pub failures: u32,
-    /// Kills for memory, with or without an exit.
+    /// The number of out-of-memory kills, with or without an exit.
     pub oom_kills: u32,
-    /// The last ones, oldest first.
+    /// The last exits, oldest first.
     pub last: Vec<ExitRecord>,
     /// The kills for memory without an exit: their number, and when the last was noticed.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -29,9 +29,9 @@ pub struct ExitLog {
 /// One exit of a task.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExitRecord {
-    /// By the node's clock, like the task's output.
+    /// When the task exited, by the node's clock, like the times of the task's output.
     pub at: Timestamp,
-    /// It was neither complete nor asked to stop.
+    /// Whether the exit was a failure: the task was neither complete nor asked to stop.
     pub failed: bool,
     pub reason: String,
 }
@@ -86,19 +86,21 @@ impl ExitLog {
 /// Failures of a job's tasks without a quiet time between them.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Incident {
-    /// The first failure, by its node's clock.
+    /// The time of the first failure, by its node's clock.
     pub first_at: Timestamp,
     /// The cluster time at which the last failure was reported.
     pub reported_at: Timestamp,
     pub failures: u32,
-    /// Restarts and reschedules that followed them.
+    /// The number of restarts and reschedules that followed the failures.
     pub restarts: u32,
     pub oom_kills: u32,
     pub last: TaskFailure,
-    /// Kills for memory without an exit; part of `oom_kills`, but not of `failures`.
+    /// The number of out-of-memory kills without an exit; part of `oom_kills`, but not of
+    /// `failures`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub survived_kills: Option<u32>,
-    /// If `last` is such a kill: `reported_at` and `last` as of the last failed exit or start.
+    /// The values of `reported_at` and `last` as of the last failed exit or start; only set if
+    /// `last` is an out-of-memory kill without an exit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub earlier_exit: Option<Box<(Timestamp, TaskFailure)>>,
 }
@@ -106,7 +108,7 @@ pub struct Incident {
 /// A failure of a task, which outlives its allocation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TaskFailure {
-    /// By the node's clock.
+    /// When the task failed, by the node's clock.
     pub at: Timestamp,
     pub alloc: AllocId,
     /// The replica number.
@@ -128,7 +130,7 @@ impl Incident {
         }
     }
 
-    /// Whether the job has not been quiet for long enough.
+    /// Whether the incident continues: the job has not been without failures for long enough.
     pub fn is_ongoing(&self, now: Timestamp) -> bool {
         now.since(self.reported_at) < Millis(INCIDENT_QUIET_MS)
     }

@@ -12,22 +12,22 @@ use super::time::{Millis, Timestamp};
 /// An issuer that the cluster trusts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Issuer {
-    /// Its name in subjects.
+    /// The issuer's name in subjects.
     pub name: IssuerName,
-    /// How it authenticates.
+    /// How the issuer authenticates users.
     pub proof: AuthMethod,
-    /// When it was last written.
+    /// When the issuer was last written.
     pub changed_at: Timestamp,
-    /// The caller that wrote it.
+    /// The caller that last wrote the issuer.
     pub changed_by: String,
 }
 
 /// How an issuer authenticates users.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AuthMethod {
-    /// With JWTs, as a provider of OpenID Connect.
+    /// Authentication with JWTs, by a provider of OpenID Connect.
     Oidc(Box<OidcProvider>),
-    /// With client certificates of these authorities (PEM).
+    /// Authentication with client certificates of these authorities (PEM).
     Certificates(String),
 }
 
@@ -69,7 +69,7 @@ impl OidcProvider {
 }
 
 impl Issuer {
-    /// Its settings, if it is a provider of OpenID Connect.
+    /// The issuer's settings, if it is a provider of OpenID Connect.
     pub fn provider(&self) -> Option<&OidcProvider> {
         match &self.proof {
             AuthMethod::Oidc(provider) => Some(provider),
@@ -110,7 +110,7 @@ impl TokenHolder {
         }
     }
 
-    /// The user, if it is one.
+    /// The user, if the holder is one.
     pub fn user(&self) -> Option<&User> {
         match self {
             Self::User(user) => Some(user),

@@ -35,11 +35,11 @@ pub struct JobSpec {
     /// The owning project.
     #[serde(default)]
     pub project: ProjectName,
-    /// The job's name in it.
+    /// The job's name in its project.
     pub name: JobName,
     /// The job type, with its number of replicas or runs.
     pub kind: JobKind,
-    /// 1 (lowest) to 100; jobs with a higher one are placed first.
+    /// The job's priority, from 1 (lowest) to 100; jobs with a higher one are placed first.
     #[serde(default = "JobSpec::priority_default")]
     pub priority: u8,
     /// Labels of the job.
@@ -68,14 +68,15 @@ pub struct JobSpec {
     /// Whether the DNS names of single replicas resolve while they are not ready.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub publish_not_ready: bool,
-    /// What its name leads to on cluster networks; the default depends on `is_single_service`.
+    /// What the job's name resolves to on cluster networks; the default depends on
+    /// `is_single_service`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub endpoint_mode: Option<super::cluster_network::EndpointMode>,
     /// The system that sets the number of replicas, for example an autoscaler: submissions don't
     /// change it then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replicas_owner: Option<String>,
-    /// With it, `kind` has only the number of replicas to start with.
+    /// The autoscaling policy. With one, `kind` has only the number of replicas to start with.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub autoscale: Option<Arc<AutoscalePolicy>>,
     /// Jobs that have to be ready before a new version starts, by name.
@@ -87,10 +88,11 @@ pub struct JobSpec {
     /// The steps of a workflow, which has no tasks of its own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub workflow: Option<Arc<Workflow>>,
-    /// In a submission, never stored: its sender may use volumes and networks that exist already.
+    /// Whether the submission's sender may use volumes and networks that exist already. Only set in
+    /// a submission, never stored.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub adopts_existing: bool,
-    /// In a submission, never stored: the changes to its images.
+    /// The changes to the job's images. Only set in a submission, never stored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image_update: Option<Box<ImageUpdate>>,
 }
@@ -123,7 +125,7 @@ impl JobSpec {
         }
     }
 
-    /// 2 seconds.
+    /// The default of `shutdown_delay`: 2 seconds.
     pub const fn shutdown_delay_default() -> Millis {
         Millis::from_secs(2)
     }
@@ -255,7 +257,7 @@ impl JobSpec {
         }
     }
 
-    /// Its own tasks, and those of its steps.
+    /// The job's own tasks, and those of its steps.
     pub fn all_tasks(&self) -> impl Iterator<Item = &TaskSpec> {
         self.parts().flat_map(|part| &part.tasks)
     }
@@ -386,11 +388,11 @@ impl JobKind {
 /// The specification of a task: a container or a process.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TaskSpec {
-    /// Its name in the job; that of the job if it is the only one.
+    /// The task's name in the job; that of the job if it is the only task.
     pub name: TaskName,
-    /// Container or process.
+    /// The task's runtime: container or process.
     pub runtime: TaskRuntime,
-    /// Replaces the image's entry point.
+    /// The entry point that replaces the image's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub entrypoint: Option<Vec<String>>,
     /// The command: arguments of the entry point for a container, the program itself for a process.
@@ -399,13 +401,13 @@ pub struct TaskSpec {
     /// Environment variables.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub environment: BTreeMap<String, String>,
-    /// Its ports.
+    /// The ports that the task listens on.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ports: Vec<PortSpec>,
-    /// Its resource requests and limits.
+    /// The task's resource requests and limits.
     #[serde(default)]
     pub resources: ResourceRequest,
-    /// Its volumes.
+    /// The volumes that the task mounts.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub volumes: Vec<VolumeMount>,
     /// The user: `name`, `uid` or `uid:gid`.
@@ -484,7 +486,7 @@ impl TaskSpec {
             || checks.any(|check| check.start_interval.is_some())
     }
 
-    /// All its checks, of liveness and readiness.
+    /// All the task's checks, of liveness and readiness.
     pub fn checks(&self) -> impl Iterator<Item = &HealthCheck> {
         let further = self.options.healthchecks.iter().chain(&self.options.readiness);
         self.healthcheck.iter().chain(&self.readiness).chain(further)
@@ -530,7 +532,7 @@ impl TaskSpec {
         self.runtime == TaskRuntime::Process || self.options.network == NetworkMode::Host
     }
 
-    /// 10 seconds, like Docker.
+    /// The default of `stop_grace`: 10 seconds, like Docker.
     pub const fn stop_grace_default() -> Millis {
         Millis::from_secs(10)
     }
@@ -567,11 +569,13 @@ impl TaskRuntime {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum LegacyEnvironment {
-    /// `PORT0`, `PORTS` and `PORT_<NAME>` with host ports, and `MESOS_TASK_ID`.
+    /// Marathon's variables: `PORT0`, `PORTS` and `PORT_<NAME>` with host ports, and
+    /// `MESOS_TASK_ID`.
     Marathon,
-    /// None, and no `PORT` from orch either, which programs would mistake for their own setting.
+    /// Compose, which sets no variables. orch sets no `PORT` either, which programs would mistake
+    /// for their own setting.
     Compose,
-    /// Those of a framework's task: `MESOS_TASK_ID` and `MESOS_SANDBOX`, and no `PORT`.
+    /// The variables of a framework's task: `MESOS_TASK_ID` and `MESOS_SANDBOX`, and no `PORT`.
     Mesos,
 }
 
@@ -606,7 +610,7 @@ impl fmt::Debug for RegistryAuth {
 /// A port that a task listens on.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PortSpec {
-    /// Its name, unique in the job.
+    /// The port's name, unique in the job.
     pub name: PortName,
     /// The port in the container; absent: the same number as on the host.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -614,7 +618,7 @@ pub struct PortSpec {
     /// A fixed host port; absent: chosen from the node's range.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub host: Option<u16>,
-    /// `tcp` or `udp`.
+    /// The port's protocol: `tcp` or `udp`.
     #[serde(default)]
     pub protocol: Protocol,
 }
@@ -687,7 +691,7 @@ pub struct Placement {
     /// Weighted preferences; a negative weight avoids nodes.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub prefer: Vec<Preference>,
-    /// Replicas are spread evenly over the values of each subject.
+    /// The node properties over whose values replicas are spread evenly.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub spread: Vec<NodeProperty>,
     /// The maximum number of replicas on one node.
@@ -696,13 +700,13 @@ pub struct Placement {
     /// The maximum number of replicas on all nodes with the same value of a subject.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub max_per: BTreeMap<NodeProperty, u32>,
-    /// All replicas are on nodes with the same value of each subject.
+    /// The node properties that have the same value on the nodes of all replicas.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub same: Vec<NodeProperty>,
-    /// Only nodes with a replica of each of these jobs are used.
+    /// The jobs that it runs with: only nodes with a replica of each of them are used.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub with: Vec<JobId>,
-    /// All replicas of the project's jobs in this group run on one node.
+    /// The group of the project's jobs whose replicas all run on one node.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub together: Option<GroupName>,
     /// The jobs whose replicas it is kept away from.

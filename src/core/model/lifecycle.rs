@@ -21,13 +21,13 @@ use super::time::Millis;
 pub struct RestartPolicy {
     /// The number of restarts before the allocation fails and is rescheduled.
     pub attempts: u32,
-    /// The time window in which they are counted.
+    /// The time window in which restarts are counted.
     pub within: Millis,
     /// The delay before the second restart; the first has none. Doubles each time.
     pub delay_min: Millis,
     /// The longest delay.
     pub delay_max: Millis,
-    /// Services and system jobs: whether a task that exits with code 0 is complete, and is not
+    /// Whether a task of a service or system job that exits with code 0 is complete, and is not
     /// restarted.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub until_success: bool,
@@ -51,19 +51,19 @@ impl Default for RestartPolicy {
 pub struct ReschedulePolicy {
     /// The number of new placements before it gives up; none: unlimited.
     pub attempts: Option<u32>,
-    /// The time window in which they are counted.
+    /// The time window in which new placements are counted.
     pub within: Millis,
-    /// The delay before the first; grows each time.
+    /// The delay before the first new placement; it grows each time.
     pub delay_min: Millis,
     /// The longest delay.
     pub delay_max: Millis,
-    /// By how much it grows, in thousandths; none: it doubles.
+    /// The factor by which the delay grows, in thousandths; none: it doubles.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub factor: Option<u32>,
 }
 
 impl Default for ReschedulePolicy {
-    /// Survives an outage of a dependency of about four hours.
+    /// The default policy, which survives an outage of a dependency of about four hours.
     fn default() -> Self {
         Self {
             attempts: Some(50),
@@ -81,7 +81,7 @@ impl Default for ReschedulePolicy {
 pub struct DisconnectPolicy {
     /// The time before the allocations of a lost node are replaced.
     pub replace_after: Millis,
-    /// The time after which the agent stops them without a server; none: never.
+    /// The time without a server after which the agent stops the allocations; none: never.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stop_after: Option<Millis>,
 }
@@ -107,10 +107,12 @@ pub struct UpdatePolicy {
     /// replicas.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub traffic: Option<u16>,
-    /// Replaces `order` and `max_parallel`.
+    /// The limits for unavailable and additional replicas, which replace `order` and
+    /// `max_parallel`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub limits: Option<UpdateLimits>,
-    /// What canaries go through before their promotion; replaces `promote` and `traffic`.
+    /// The steps that canaries go through before their promotion, which replace `promote` and
+    /// `traffic`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub steps: Option<Arc<UpdateSteps>>,
 }
@@ -127,7 +129,8 @@ impl UpdatePolicy {
     }
 }
 
-/// How far the number of replicas may fall and rise during a planned change. At most one is zero.
+/// How far the number of replicas may fall and rise during a planned change. At most one of the two
+/// limits is zero.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UpdateLimits {
     /// The replicas that may stop before their replacements are ready.
@@ -196,14 +199,14 @@ pub enum UpdateStrategy {
     Canary {
         /// The number of canaries.
         count: u32,
-        /// When it is promoted.
+        /// When the deployment is promoted.
         promote: Promotion,
     },
     /// A complete second set, which receives all traffic once promoted.
     BlueGreen {
-        /// When it is promoted.
+        /// When the deployment is promoted.
         promote: Promotion,
-        /// How long the old set keeps running afterwards.
+        /// How long the old set keeps running after the promotion.
         keep_old: Millis,
     },
 }
@@ -214,7 +217,7 @@ impl UpdateStrategy {
         self.into()
     }
 
-    /// When it is promoted, if it needs a promotion.
+    /// When a deployment is promoted, if the strategy needs a promotion.
     pub fn promotion(self) -> Option<Promotion> {
         match self {
             Self::Rolling => None,
@@ -227,9 +230,9 @@ impl UpdateStrategy {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Promotion {
-    /// By a user.
+    /// A user promotes the deployment.
     Manual,
-    /// After being ready for this time, in addition to `min_healthy`.
+    /// The deployment is promoted after being ready for this time, in addition to `min_healthy`.
     After(Millis),
 }
 

@@ -9,9 +9,9 @@ const LEVEL_FIELDS: &str = "level,lvl,severity,loglevel,log.level,log_level,leve
     @l,@level,severitytext,severity_text,record.level.name";
 /// The prefixes of .NET's console logger, in ascending order.
 const DOTNET_PREFIXES: [&str; 6] = ["trce:", "dbug:", "info:", "warn:", "fail:", "crit:"];
-/// Words at the start of a line of plain text among which its level is searched.
+/// The number of words at the start of a line of plain text among which its level is searched.
 const LEVEL_WORDS: usize = 6;
-/// Opening braces of a line at which JSON is tried.
+/// The number of opening braces of a line at which JSON is tried.
 const JSON_ATTEMPTS: usize = 3;
 
 /// The severity of a line, in ascending order.
@@ -26,7 +26,7 @@ pub enum LogLevel {
 }
 
 impl LogLevel {
-    /// Its name in the API.
+    /// The level's name in the API.
     pub fn as_str(self) -> &'static str {
         ["trace", "debug", "info", "warn", "error", "fatal"][self as usize]
     }
@@ -49,22 +49,24 @@ impl LogLevel {
         })
     }
 
-    /// `notice` counts as info in a line, but a search for it must not find all of info.
+    /// The level that a value in a line names. Only here does `notice` count as info, since a
+    /// search for it must not find all of info.
     fn from_value(value: &str) -> Option<Self> {
         Self::from_name(value).or(value.eq_ignore_ascii_case("notice").then_some(Self::Info))
     }
 
-    /// The numbers of pino and Bunyan. Loggers disagree on the meaning of smaller ones.
+    /// The level for a number of pino and Bunyan. Numbers below 10 have none, since loggers
+    /// disagree on their meaning.
     fn from_number(value: &str) -> Option<Self> {
         Self::nth((value.parse::<usize>().ok()? / 10).checked_sub(1)?)
     }
 
-    /// The numbers of OpenTelemetry.
+    /// The level for a severity number of OpenTelemetry.
     fn from_severity(value: &str) -> Option<Self> {
         Self::nth(value.parse::<usize>().ok()?.checked_sub(1)? / 4)
     }
 
-    /// The numbers of syslog, which GELF uses.
+    /// The level for a number of syslog, which GELF uses.
     fn from_syslog(number: u64) -> Option<Self> {
         Some(match number {
             0..=2 => Self::Fatal,
@@ -76,7 +78,7 @@ impl LogLevel {
         })
     }
 
-    /// The letters of MongoDB.
+    /// The level for a letter of MongoDB.
     fn from_letter(value: &str) -> Option<Self> {
         Some(match value {
             "F" => Self::Fatal,
@@ -94,7 +96,8 @@ impl LogLevel {
             .copied()
     }
 
-    /// `ERROR` or `[error]` near the start, klog's `E0102`, or .NET's `fail:`.
+    /// The level in plain text: `ERROR` or `[error]` near the start, klog's `E0102`, or .NET's
+    /// `fail:`.
     fn from_text(text: &str) -> Option<Self> {
         if let Some([letter, date @ .., b' ']) = text.as_bytes().get(..6)
             && date.iter().all(u8::is_ascii_digit)
@@ -177,7 +180,7 @@ pub(crate) fn json_unescaped(text: &[u8]) -> Option<Vec<u8>> {
 
 /// The fields of a line: a JSON object, which may follow a prefix, and the pairs outside of it.
 pub(crate) struct LineFields<'t> {
-    /// The text before the object, or all of it.
+    /// The text before the JSON object, or the whole line if it has none.
     prefix: &'t str,
     object: Value,
     pairs: Vec<(&'t str, String)>,

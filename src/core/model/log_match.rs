@@ -8,7 +8,7 @@ use super::log_fields::{LineFields, LogLevel, json_unescaped, without_escapes};
 use super::pattern::Pattern;
 use crate::limits::LOG_CONDITIONS_MAX;
 
-/// Longer ones first.
+/// The operators of conditions, longer ones first.
 const OPERATORS: [&str; 6] = ["!=", "<=", ">=", "=", "<", ">"];
 const USAGE: &str =
     "use FIELD=VALUE, or one of != < <= > >=, for example level=error or status>=500";
@@ -27,7 +27,7 @@ pub fn line_matches(line: &[u8], grep: Option<&Pattern>, conditions: &[FieldCond
     conditions.iter().all(|condition| condition.holds(&fields))
 }
 
-/// Tries the line as it was written, and as it is shown.
+/// Whether the pattern matches the line as it was written, or as it is shown.
 fn pattern_matches(grep: &Pattern, line: &[u8]) -> bool {
     let returns = line.iter().rev().take_while(|byte| **byte == b'\r').count();
     let trimmed = &line[..line.len() - returns];
@@ -89,7 +89,7 @@ fn unit_nanoseconds(unit: &str) -> Option<f64> {
     })
 }
 
-/// A duration such as `250ms` or `1m2.5s`.
+/// Parses a duration such as `250ms` or `1m2.5s` into nanoseconds.
 fn nanoseconds(mut text: &str) -> Option<f64> {
     let is_digit = |c: char| c.is_ascii_digit() || c == '.';
     let mut sum = 0.0_f64;
@@ -105,7 +105,7 @@ fn nanoseconds(mut text: &str) -> Option<f64> {
 }
 
 impl FieldCondition {
-    /// The field has this value, in any case.
+    /// The condition that a field has this value, in any case.
     pub fn equals(name: &str, value: &str) -> Self {
         let operand = Operand::of(name, value);
         Self { name: name.to_owned(), operator: "=", value: value.to_owned(), operand }
@@ -119,7 +119,7 @@ impl FieldCondition {
     /// Parses conditions with commas between them; a value in double quotes may contain commas.
     ///
     /// # Errors
-    /// One is not valid, or there are too many.
+    /// A condition is not valid, or there are too many.
     pub fn parse_list(text: &str) -> Result<Vec<Self>, FieldConditionError> {
         let mut is_quoted = false;
         let parts = text.split(|c: char| {
@@ -228,7 +228,7 @@ impl FromStr for FieldCondition {
     }
 }
 
-/// The text of a parsed condition parses to the same condition.
+/// Formats the condition; the text of a parsed condition parses to the same condition.
 impl fmt::Display for FieldCondition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let quote = if self.value.contains('"') { "" } else { "\"" };

@@ -20,7 +20,7 @@ pub fn dns_name(id: &str) -> String {
     parts.collect::<Vec<_>>().join(".").to_ascii_lowercase()
 }
 
-/// The label with its service ports, in order.
+/// The label with the service ports of a job's app or pod, in order.
 pub const LABEL_SERVICE_PORTS: &str = "marathon.service-ports";
 
 /// Settings of a server's Marathon API.
@@ -28,7 +28,7 @@ pub const LABEL_SERVICE_PORTS: &str = "marathon.service-ports";
 pub struct Config {
     /// The listen address.
     pub addr: SocketAddr,
-    /// Requests without TLS are refused.
+    /// Whether requests without TLS are refused.
     pub tls: bool,
     /// The role of callers without a token.
     pub anonymous: Option<Role>,
@@ -58,7 +58,7 @@ impl DefinitionKind {
 /// orch does not use.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Declaration {
-    /// App or pod.
+    /// Whether the definition is an app or a pod.
     pub kind: DefinitionKind,
     /// A JSON object: the fields as they were sent, and defaults. Without the number of instances,
     /// which is that of the job.
@@ -89,7 +89,7 @@ impl Declaration {
 pub struct Group {
     /// The project of the token that created it.
     pub project: ProjectName,
-    /// Its last change, or the removal of a member.
+    /// When the group last changed, or a member was removed.
     pub version: Timestamp,
     /// A JSON object with its own fields, for example `dependencies`.
     pub json: String,
@@ -98,7 +98,7 @@ pub struct Group {
 /// A deployment in Marathon's sense: one change of any number of apps, pods and groups.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeploymentPlan {
-    /// Numbered from 1 without gaps.
+    /// The plan's number; plans are numbered from 1 without gaps.
     pub number: u64,
     /// The version of all that it changes.
     pub version: Timestamp,
@@ -110,7 +110,7 @@ pub struct DeploymentPlan {
     pub uri: String,
     /// The address of its client.
     pub client: String,
-    /// Its steps. Those of jobs follow their `depends_on`, by which the planners start them.
+    /// The plan's steps. Those of jobs follow their `depends_on`, by which the planners start them.
     pub steps: Vec<Vec<PlanAction>>,
 }
 
@@ -126,11 +126,11 @@ impl DeploymentPlan {
 pub struct PlanAction {
     /// The action.
     pub verb: ActionKind,
-    /// App or pod.
+    /// Whether the action is on an app or a pod.
     pub kind: DefinitionKind,
-    /// Its id.
+    /// The id of the app or pod.
     pub id: String,
-    /// Its job.
+    /// The job of the app or pod.
     pub job: JobId,
 }
 
@@ -138,33 +138,33 @@ pub struct PlanAction {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum ActionKind {
-    /// Creates it, without instances.
+    /// Creates the app or pod, without instances.
     Start,
-    /// Changes the number of its instances.
+    /// Changes the number of instances of the app or pod.
     Scale,
-    /// Replaces all its instances.
+    /// Replaces all instances of the app or pod.
     Restart,
-    /// Removes it.
+    /// Removes the app or pod.
     Stop,
 }
 
 /// An earlier version of a job, which a plan keeps for its rollback.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FormerVersion {
-    /// The job.
+    /// The job's specification in that version.
     pub spec: Arc<JobSpec>,
-    /// The same as an app or pod.
+    /// The job's declaration as an app or pod in that version.
     pub declaration: Arc<Declaration>,
 }
 
 /// The last request without a token that a server has reported.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AnonymousRequest {
-    /// When it came.
+    /// When the request arrived.
     pub at: Timestamp,
-    /// Its method and path.
+    /// The request's method and path.
     pub request: String,
-    /// The role that it had; none: it was refused.
+    /// The role that the request had; none: it was refused.
     pub role: Option<Role>,
 }
 

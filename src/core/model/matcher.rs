@@ -6,10 +6,11 @@ use std::str::FromStr;
 use regex::bytes::{Regex, RegexBuilder};
 use serde::{Deserialize, Serialize};
 
-/// Bytes of a compiled pattern. Apply evaluates them, so they are small.
+/// The maximum size of a compiled pattern, in bytes. It is small because apply evaluates patterns.
 const PATTERN_BYTES: usize = 32 << 10;
 
-/// For example `severity=~"page|critical"`. An absent label has the empty value.
+/// A condition on one label, for example `severity=~"page|critical"`. An absent label has the empty
+/// value.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct LabelMatcher {
@@ -52,7 +53,8 @@ impl PartialEq for LabelMatcher {
 
 impl Eq for LabelMatcher {}
 
-/// As in Alertmanager, a backslash only escapes a quote and itself.
+/// Removes the escapes from a value. As in Alertmanager, a backslash only escapes a quote and
+/// itself.
 fn unescape(text: &str) -> String {
     let mut value = String::new();
     let mut chars = text.chars().peekable();

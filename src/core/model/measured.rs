@@ -1,18 +1,19 @@
 //! The input of an automatic decision, with how much of it is known.
 
-/// On partial or missing input, a decision may add capacity or wait. It never removes, promotes or
-/// resolves. The texts say what is missing, and how to go on without it.
+/// A measured input that is complete, partial or missing. On partial or missing input, a decision
+/// may add capacity or wait. It never removes, promotes or resolves. The texts say what is missing,
+/// and how to continue without it.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Measured<T> {
-    /// Every reporter has contributed.
+    /// A value to which every reporter has contributed.
     Complete(T),
-    /// A reporter is silent.
+    /// A value that lacks the part of a reporter, and a text about what is missing.
     Partial(T, String),
     Missing(String),
 }
 
 impl<T> Measured<T> {
-    /// Partial if there is a gap.
+    /// A value that is partial if there is a gap, and complete otherwise.
     pub fn new(value: T, gap: Option<String>) -> Self {
         match gap {
             Some(gap) => Self::Partial(value, gap),
@@ -20,7 +21,7 @@ impl<T> Measured<T> {
         }
     }
 
-    /// What is known, which may be a part.
+    /// The value as far as it is known, which may be partial.
     pub fn known(&self) -> Option<&T> {
         match self {
             Self::Complete(value) | Self::Partial(value, _) => Some(value),

@@ -9,7 +9,7 @@ use super::access::Role;
 pub struct MesosConfig {
     /// The listen address.
     pub addr: SocketAddr,
-    /// Requests without TLS are refused.
+    /// Whether requests without TLS are refused.
     pub tls: bool,
     /// The role of callers without a token.
     pub anonymous: Option<Role>,

@@ -9,11 +9,11 @@ use crate::model::name::ProjectName;
 use crate::model::time::{Millis, Timestamp};
 use crate::model::validate::is_volume_name;
 
-/// Digits of an ID that are shown, as by restic.
+/// The number of digits of an ID that are shown; the same as in restic.
 const SHORT_ID: usize = 8;
-/// Clocks that differ by more are wrong.
+/// The largest difference between clocks that does not count as a wrong clock.
 const CLOCK_SKEW: Millis = Millis::from_secs(600);
-/// Alternatives in an error.
+/// The maximum number of alternatives that an error lists.
 const CHOICES_SHOWN: usize = 5;
 
 #[derive(
@@ -32,7 +32,8 @@ pub struct BackupItem {
     pub kind: BackupItemKind,
     pub project: ProjectName,
     pub name: String,
-    /// The same for all snapshots of one cluster, or of one copy of a volume, also after a move.
+    /// The ID that all snapshots of one cluster, or of one copy of a volume, have in common, also
+    /// after a move.
     pub series: String,
 }
 
@@ -57,7 +58,7 @@ pub struct BackupSnapshot {
     pub id: String,
     /// The backup that has made it, with its project.
     pub backup: String,
-    /// It has all that was written before.
+    /// The snapshot's time; it contains everything that was written before then.
     pub at: Timestamp,
     pub host: String,
     pub bytes: u64,
@@ -78,7 +79,7 @@ impl BackupSnapshot {
         self.items.iter().any(|item| item.kind == BackupItemKind::Cluster)
     }
 
-    /// The only one whose ID begins so.
+    /// Finds the only snapshot whose ID begins with `id`.
     pub fn find<'s>(all: &'s [Self], id: &str) -> Result<&'s Self, String> {
         match Vec::from_iter(all.iter().filter(|one| one.id.starts_with(id)))[..] {
             [] => Err(format!("snapshot {id} not found")),
@@ -87,8 +88,8 @@ impl BackupSnapshot {
         }
     }
 
-    /// The newest item, if all that are `wanted` are of one series. Of several, a newer one may be
-    /// empty. `all` is newest first.
+    /// The newest `wanted` item with its snapshot, if all wanted items are of one series. Several
+    /// series are an error, since the newer one may be empty. `all` is newest first.
     pub fn newest<'s>(
         all: &'s [Self],
         wanted: &dyn Fn(&BackupItem) -> bool,
@@ -119,12 +120,14 @@ impl BackupSnapshot {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupRetention {
     pub keep: Millis,
-    /// So that one run after a long outage, or with a wrong clock, does not remove all others.
+    /// The number of last snapshots that are kept at any age, so that one run after a long outage,
+    /// or with a wrong clock, does not remove all others.
     pub keep_last: u32,
 }
 
 impl BackupRetention {
-    /// A series that is not `current` keeps its last snapshot for good. `all` is newest first.
+    /// The snapshots that have expired. A series that is not `current` keeps its last snapshot
+    /// forever. `all` is newest first.
     pub fn expired<'s>(
         self,
         all: &'s [BackupSnapshot],

@@ -21,10 +21,11 @@ pub struct S3Location {
     /// Scheme, host and port.
     pub endpoint: String,
     pub bucket: String,
-    /// Empty, or with a slash at its end.
+    /// The path in the bucket: empty, or with a trailing slash.
     pub prefix: String,
     pub region: String,
-    /// Its author was allowed the loopback interfaces of hosts.
+    /// Whether the endpoint may be on a host's loopback interface, because the backup's author was
+    /// allowed to reach those.
     pub is_local: bool,
 }
 
@@ -56,7 +57,7 @@ impl S3Location {
     }
 }
 
-/// No error repeats the text, which may have credentials.
+/// Parses a target. No error repeats the text, which may have credentials.
 impl FromStr for BackupTarget {
     type Err = String;
 

@@ -15,7 +15,7 @@ pub struct NetworkMember {
     pub alloc: AllocId,
     pub job: JobId,
     pub index: u32,
-    /// In lower case.
+    /// The member's further names, in lower case.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub aliases: Vec<String>,
     /// Whether it receives traffic.
@@ -23,7 +23,7 @@ pub struct NetworkMember {
     /// Whether proxies may connect to it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub exposed: bool,
-    /// It is only admitted by `allow`: it connects to members, and has no name.
+    /// Whether the member is only admitted by `allow`: it connects to members, and has no name.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_caller: bool,
 }
@@ -32,10 +32,11 @@ pub struct NetworkMember {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NetworkService {
     pub job: JobId,
-    /// Those that resolve to the address, in lower case. Without any, it only serves the programs
-    /// that have learned it earlier.
+    /// The names that resolve to the service address, in lower case. Without any, the address only
+    /// serves the programs that have learned it earlier.
     pub names: Vec<String>,
-    /// Its replica gets its own address for these names, since it may listen on them.
+    /// Whether the job is a single service, whose replica resolves `names` to its own address,
+    /// since it may listen on them.
     pub is_single: bool,
 }
 
@@ -57,10 +58,10 @@ pub struct NetworkPeer {
     pub misses: Option<NodeName>,
 }
 
-/// One network; the same for all its nodes.
+/// The contents of one network, which are the same for all its nodes.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct NetworkContents {
-    /// Identifies these contents, also to another leader; 0 if they are empty.
+    /// The digest that identifies these contents, also to another leader; 0 if they are empty.
     pub digest: u64,
     pub members: BTreeMap<Ipv4Addr, Arc<NetworkMember>>,
     pub peers: BTreeMap<AddressBlock, Arc<NetworkPeer>>,
@@ -111,7 +112,7 @@ impl NetworkDelta {
         }
     }
 
-    /// Replaces whatever a node has of the network.
+    /// A change that replaces whatever a node has of the network.
     pub fn whole(network: &NetworkId, contents: &NetworkContents) -> Self {
         Self::between(network, &NetworkContents::default(), contents)
     }
@@ -121,9 +122,9 @@ impl NetworkDelta {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeAddressing {
     pub range: NetworkRange,
-    /// None while it needs none.
+    /// The node's block of addresses; none while it needs none.
     pub block: Option<AddressBlock>,
-    /// Its next key, once all its peers have applied it.
+    /// The node's next key, once all its peers have applied it.
     pub confirmed_key: Option<TunnelKey>,
 }
 
@@ -138,7 +139,7 @@ pub struct NetworkHello {
     pub known: Vec<(NetworkId, u64)>,
 }
 
-/// All that one node knows.
+/// The cluster networks and the addressing that one node has received.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct NodeTopology {
     pub own: NodeAddressing,
@@ -166,7 +167,7 @@ impl NodeTopology {
         true
     }
 
-    /// For [`NetworkHello::known`].
+    /// The digest of each network, for [`NetworkHello::known`].
     pub fn digests(&self) -> Vec<(NetworkId, u64)> {
         self.networks.iter().map(|(id, contents)| (id.clone(), contents.digest)).collect()
     }
@@ -278,7 +279,7 @@ impl NodeTopology {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PathResult {
     pub to: NodeName,
-    /// None without a response.
+    /// The round-trip time in microseconds; none without a response.
     pub round_trip_micros: Option<u64>,
     /// What is wrong, and the likely cause.
     pub problem: Option<String>,

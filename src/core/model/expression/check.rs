@@ -11,19 +11,19 @@ const VALUES_SHOWN: usize = 8;
 /// The static type of a value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Type {
-    /// Unknown.
+    /// An unknown type.
     Any,
-    /// It is a text.
+    /// A text.
     Text,
-    /// It is a number.
+    /// A number.
     Number,
-    /// It is `true` or `false`.
+    /// A boolean: `true` or `false`.
     Boolean,
-    /// It is a list.
+    /// A list.
     List,
-    /// It is a map.
+    /// A map.
     Map,
-    /// It is one of these values.
+    /// One of these values.
     OneOf(Vec<Value>),
 }
 
@@ -128,7 +128,7 @@ fn tests_presence(term: &Term, wanted: &[&str]) -> bool {
     }
 }
 
-/// Like [`path`], also through items of lists.
+/// The names of a term, as [`path`] returns them, but also through items of lists.
 fn path_with_items(term: &Term) -> Option<Vec<&str>> {
     let (inner, part) = match term {
         Term::Name(name) => return Some(vec![name]),

@@ -13,16 +13,16 @@ use crate::model::work::{self, WorkMeter};
 
 /// The work of parsing a byte of an expression.
 const BYTE_WORK: u64 = 40;
-/// The work of finding an item of a [`List`].
+/// The work of finding an item of a [`LazyList`].
 const ITEM_WORK: u64 = 100;
 
 type EvalResult<'s> = Result<Cow<'s, Value>, ExpressionError>;
 
 impl Expression {
-    /// Its value.
+    /// Evaluates the expression in a scope.
     ///
     /// # Errors
-    /// Why it has none, for example that a field does not exist.
+    /// The expression has no value, for example because a field does not exist.
     pub fn evaluate(&self, scope: &dyn Scope) -> Result<Value, ExpressionError> {
         let unlimited = WorkMeter::unlimited();
         let evaluation = Evaluator { scope, meter: scope.meter().unwrap_or(&unlimited) };
@@ -31,7 +31,7 @@ impl Expression {
         evaluation.check().and(value)
     }
 
-    /// Parses and evaluates one.
+    /// Parses and evaluates an expression.
     pub(super) fn value_of(text: &str, scope: &dyn Scope) -> Result<Value, ExpressionError> {
         count_parsing(text, scope);
         Self::parse(text)?.evaluate(scope)
@@ -65,13 +65,13 @@ impl<'s> Evaluator<'s> {
         value.into_owned()
     }
 
-    /// A term whose value is read as a whole.
+    /// Evaluates a term whose value is read as a whole.
     fn operand(&self, term: &'s Term) -> EvalResult<'s> {
         self.term(term).inspect(|value| self.meter.add_each(value.bytes(), 1))
     }
 
-    /// Evaluates a term where a list is expected: a field of a [`List`] yields that field of each
-    /// item.
+    /// Evaluates a term where a list is expected: a field of a [`LazyList`] yields that field of
+    /// each item.
     fn listed(&self, term: &'s Term) -> EvalResult<'s> {
         match term {
             Term::Field(of, key) => self.check().and_then(|()| self.field(of, key)),
@@ -79,12 +79,12 @@ impl<'s> Evaluator<'s> {
         }
     }
 
-    /// Like [`Self::operand`], where a list is expected.
+    /// Evaluates a term like [`Self::operand`], where a list is expected.
     fn listed_operand(&self, term: &'s Term) -> EvalResult<'s> {
         self.listed(term).inspect(|value| self.meter.add_each(value.bytes(), 1))
     }
 
-    /// The aggregate value of a field over all items of a [`List`].
+    /// The aggregate value of a field over all items of a [`LazyList`].
     fn summary(&self, of: &'s Term, key: &str) -> Option<Value> {
         let may_be_list = !self.scope.is_legacy() && !matches!(of, Term::Name(_));
         match may_be_list.then(|| self.list(of))?? {
@@ -201,7 +201,7 @@ impl<'s> Evaluator<'s> {
         Ok(self.owned(Cow::Owned(value)))
     }
 
-    /// The [`List`] that a term names, with the key that follows its name.
+    /// The [`LazyList`] that a term names, with the key that follows its name.
     fn list(&self, term: &'s Term) -> Option<(&'s dyn LazyList, Option<&'s str>)> {
         match *path(term)? {
             [name, field] => Some((self.scope.list(name, field)?, None)),

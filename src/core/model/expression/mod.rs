@@ -101,7 +101,7 @@ impl Expression {
     }
 }
 
-/// The names of a term that only consists of them.
+/// The names in a term that consists only of names; none for any other term.
 fn path(term: &Term) -> Option<Vec<&str>> {
     match term {
         Term::Name(name) => Some(vec![name]),

@@ -7,7 +7,7 @@ use std::cmp::Ordering;
 
 use super::Value;
 
-/// How long whole numbers are read and compared.
+/// The way in which long whole numbers are read and compared.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum LongNumbers {
     /// As floating-point numbers, as all servers have to below format 4.
@@ -21,7 +21,7 @@ impl LongNumbers {
     /// Reads JSON.
     ///
     /// # Errors
-    /// It is not valid.
+    /// The JSON is not valid.
     pub fn read_json(self, json: &[u8]) -> serde_json::Result<Value> {
         // First as it is, so that an error has its own position.
         let rounded = serde_json::from_slice(json)?;

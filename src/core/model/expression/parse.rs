@@ -14,7 +14,7 @@ enum Token {
     Symbol(&'static str),
 }
 
-/// Longer ones first.
+/// The symbols that are tokens, longer ones first.
 const SYMBOLS: [&str; 24] = [
     "==", "!=", "<=", ">=", "&&", "||", "<", ">", "!", "+", "-", "*", "/", "%", "(", ")", "[", "]",
     ".", ",", "?", ":", "{", "}",
@@ -42,7 +42,7 @@ impl Expression {
     /// Parses an expression without the `${{ }}` around it.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// The text is not a valid expression; the error says why.
     pub fn parse(text: &str) -> Result<Self, ExpressionError> {
         if text.len() > EXPRESSION_BYTES_MAX {
             let bytes = text.len();

@@ -29,12 +29,12 @@ pub trait Scope {
         false
     }
 
-    /// How long whole numbers are compared.
+    /// The way in which long whole numbers are compared.
     fn long_numbers(&self) -> LongNumbers {
         LongNumbers::Exact
     }
 
-    /// Counts the work of evaluations, which fail once it is exceeded.
+    /// The meter that counts the work of evaluations, which fail once it is exceeded.
     fn meter(&self) -> Option<&WorkMeter> {
         None
     }
@@ -42,7 +42,7 @@ pub trait Scope {
 
 /// A list of maps.
 pub trait LazyList {
-    /// The number of its items.
+    /// The number of items in the list.
     fn count(&self) -> usize;
 
     /// An item, or with `key` a field of it.

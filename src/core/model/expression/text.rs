@@ -21,7 +21,7 @@ pub fn has_expression(text: &str) -> bool {
 /// Splits a text at its expressions.
 ///
 /// # Errors
-/// One is not closed.
+/// An expression is not closed.
 pub fn pieces(text: &str) -> Result<Vec<TextPart<'_>>, ExpressionError> {
     let mut pieces = Vec::new();
     let mut rest = text;
@@ -67,7 +67,7 @@ fn end_of(text: &str) -> Option<usize> {
 /// The expressions of a text, parsed.
 ///
 /// # Errors
-/// One of them is wrong.
+/// An expression is not valid.
 pub fn expressions(text: &str) -> Result<Vec<Expression>, ExpressionError> {
     let inside = pieces(text)?.into_iter().filter_map(|piece| match piece {
         TextPart::Expression(inside) => Some(Expression::parse(inside)),
@@ -132,7 +132,7 @@ pub fn any_expression(value: &Value) -> bool {
     any
 }
 
-/// Like [`fill`], as a text.
+/// Evaluates the expressions in a text like [`fill`], and returns the result as a text.
 ///
 /// # Errors
 /// An expression has no value.
@@ -143,7 +143,7 @@ pub fn fill_text(text: &str, scope: &dyn Scope) -> Result<String, ExpressionErro
 /// Whether a condition holds: an expression, with or without `${{ }}` around it.
 ///
 /// # Errors
-/// It has no value, or one that is neither true nor false.
+/// The condition has no value, or one that is neither true nor false.
 pub fn holds(condition: &str, scope: &dyn Scope) -> Result<bool, ExpressionError> {
     count_parsing(condition, scope);
     let value = self::condition(condition)?.evaluate(scope)?;
@@ -157,7 +157,7 @@ pub fn holds(condition: &str, scope: &dyn Scope) -> Result<bool, ExpressionError
 /// Parses a condition.
 ///
 /// # Errors
-/// It is wrong.
+/// The text is not exactly one valid expression.
 pub fn condition(text: &str) -> Result<Expression, ExpressionError> {
     let text = text.trim();
     match pieces(text)?.as_slice() {

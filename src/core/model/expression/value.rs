@@ -17,7 +17,7 @@ pub enum Value {
     Bool(bool),
     /// A whole number.
     Int(i64),
-    /// Any other number.
+    /// A number that is not an `Int`.
     Double(Double),
     /// A text.
     Text(String),
@@ -27,7 +27,8 @@ pub enum Value {
     Map(BTreeMap<String, Value>),
 }
 
-/// A derived reader would copy each nested value once for every level above it.
+/// Reads any JSON value. A derived reader would copy each nested value once for every level above
+/// it.
 impl<'de> Deserialize<'de> for Value {
     fn deserialize<D: Deserializer<'de>>(reader: D) -> Result<Self, D::Error> {
         reader.deserialize_any(ValueVisitor)
@@ -140,7 +141,7 @@ impl Value {
         }
     }
 
-    /// Its size in bytes, roughly.
+    /// The value's approximate size in bytes.
     pub fn bytes(&self) -> usize {
         match self {
             Self::Null | Self::Bool(_) | Self::Int(_) | Self::Double(_) => 8,
@@ -157,7 +158,7 @@ impl Value {
 }
 
 impl fmt::Display for Value {
-    /// A text as it is; lists and maps as JSON.
+    /// Writes a text as it is, and lists and maps as JSON.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Null => Ok(()),

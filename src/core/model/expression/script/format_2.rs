@@ -22,9 +22,9 @@ enum QuoteState {
 struct HereDoc {
     /// The line that ends it.
     end: String,
-    /// Its text is not expanded.
+    /// Whether the document's text is literal: the shell does not expand it.
     literal: bool,
-    /// The line with its `<<` has ended.
+    /// Whether the document's text has begun: the line with its `<<` has ended.
     begun: bool,
     line: String,
 }

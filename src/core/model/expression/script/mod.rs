@@ -23,7 +23,7 @@ use super::{Expression, ExpressionError, Scope, expression_error};
 const VARIABLE_PREFIX: &str = "ORCH_VALUE_";
 /// The work of copying a byte of a script, and of following its quotes in format 2.
 const BYTE_WORK: u64 = 6;
-/// The work of a byte for `reader`.
+/// The work of reading a byte of a script in `reader`.
 const READ_WORK: u64 = 30;
 
 /// A script for `/bin/sh`, and its variables.
@@ -36,7 +36,7 @@ fn expressions<'t>(pieces: &[TextPart<'t>]) -> impl Iterator<Item = &'t str> {
     })
 }
 
-/// The script for `/bin/sh`, and its variables.
+/// Replaces each expression by a variable, and returns the script for `/bin/sh` and its variables.
 ///
 /// # Errors
 /// An expression has no value, or one that would not arrive unchanged at its position.
@@ -104,7 +104,7 @@ pub fn fill(script: &str, scope: &dyn Scope) -> Result<RenderedScript, Expressio
 /// Checks that expressions are only at positions where the shell expands variables.
 ///
 /// # Errors
-/// One is not, or its position is not known.
+/// An expression is at another position, or its position is not known.
 pub fn check(script: &str) -> Result<(), ExpressionError> {
     let pieces = text::pieces(script)?;
     let (positions, _) = reader::positions(&pieces);

@@ -10,9 +10,10 @@ pub(super) enum ScriptPosition {
     Expanded { is_quoted: bool, allowed: AllowedValues },
     /// In a comment.
     Comment,
-    /// The shell expands no variable here: where that is, and the remedy.
+    /// The shell expands no variable here. The text names the position and the remedy.
     Refused(&'static str),
-    /// In or after syntax that is not valid, or that shells read differently: what it is.
+    /// A position in or after syntax that is not valid, or that shells read differently. The text
+    /// names that syntax.
     Unknown(&'static str),
 }
 
@@ -20,11 +21,12 @@ pub(super) enum ScriptPosition {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum AllowedValues {
     Any,
-    /// The shell splits or expands the value, or takes it for the name of a variable.
+    /// Plain words, where the shell splits or expands the value, or takes it for the name of a
+    /// variable.
     Plain,
-    /// In arithmetic, after a base such as `10#`.
+    /// Digits, in arithmetic after a base such as `10#`.
     Digits,
-    /// In arithmetic.
+    /// Whole numbers, in arithmetic.
     Number,
 }
 

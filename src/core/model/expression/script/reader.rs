@@ -13,12 +13,12 @@ use super::position::ScriptPosition;
 use super::words::{QuoteContext, ShellWord};
 use crate::model::expression::text::TextPart;
 
-/// Stands for an expression in the text that is read. UTF-8 has no such byte.
+/// The byte that stands for an expression in the text that is read. UTF-8 has no such byte.
 pub(super) const VALUE: u8 = 0xff;
-/// The same, after a backslash in backticks.
+/// The byte that stands for an expression after a backslash in backticks.
 pub(super) const ESCAPED_VALUE: u8 = 0xfe;
 
-/// Levels of nested commands and expansions. Internal.
+/// The maximum depth of nested commands and expansions. Internal.
 const DEPTH_MAX: usize = 64;
 /// How many times the length of a script may be read, since nested text is read again. Internal.
 const PASSES_MAX: usize = 8;
@@ -35,7 +35,7 @@ const RESERVED: [&str; 14] = [
     "coproc",
 ];
 
-/// The error is the syntax at which the reader has stopped.
+/// The result of reading; the error is the syntax at which the reader has stopped.
 pub(super) type Read<T = ()> = Result<T, &'static str>;
 
 /// The terminator of a list of commands.

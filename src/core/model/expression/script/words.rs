@@ -38,21 +38,22 @@ impl QuoteContext {
 /// An expression whose value becomes part of a word.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct WordValue {
-    /// Its index among the positions.
+    /// The expression's index among the positions.
     pub(super) index: usize,
-    /// Its offset in the text of the word.
+    /// The expression's offset in the text of the word.
     pub(super) offset: usize,
-    /// It is in an unquoted expansion whose result is split, whatever quotes it has inside.
+    /// Whether the expression is in an unquoted expansion whose result is split, whatever quotes it
+    /// has inside.
     pub(super) is_split: bool,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct ShellWord {
-    /// Without quotes, and with a `$` for an expansion.
+    /// The word's text, without quotes, and with a `$` for an expansion.
     pub(super) text: Vec<u8>,
     pub(super) has_quotes: bool,
     pub(super) has_expansion: bool,
-    /// It has the form `NAME=( … )`.
+    /// Whether the word has the form `NAME=( … )`.
     pub(super) is_array: bool,
     pub(super) values: Vec<WordValue>,
 }
@@ -66,12 +67,12 @@ impl ShellWord {
         texts.iter().any(|text| text.as_bytes() == self.text)
     }
 
-    /// The name of a variable with which it begins.
+    /// The variable name with which the word begins.
     pub(super) fn name(&self) -> &[u8] {
         &self.text[..self.text.iter().take_while(|byte| is_name_byte(**byte)).count()]
     }
 
-    /// The variable, if it is an assignment.
+    /// The name of the assigned variable, if the word is an assignment.
     pub(super) fn assigned_name(&self) -> Option<&[u8]> {
         let name = self.name();
         let rest = &self.text[name.len()..];
@@ -300,7 +301,8 @@ impl ScriptReader<'_> {
         }
     }
 
-    /// After a `(`, reads `(arithmetic))`. False if something else follows, such as a subshell.
+    /// Reads `(arithmetic))` after a `(`. Returns false if something else follows, such as a
+    /// subshell.
     pub(super) fn double_parentheses(&mut self) -> Read<bool> {
         self.attempt(|reader| {
             if !reader.eat(b"(") {
