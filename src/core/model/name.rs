@@ -11,16 +11,16 @@ use crate::limits::NAME_CHARS_MAX;
 /// Why a text is not a valid name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NameError {
-    /// It is empty.
+    /// The name is empty.
     #[error("a name can't be empty")]
     Empty,
-    /// It is longer than [`NAME_CHARS_MAX`].
+    /// The name is longer than [`NAME_CHARS_MAX`].
     #[error("a name of {got} characters is too long; the maximum is {NAME_CHARS_MAX}")]
     TooLong {
-        /// Its length.
+        /// The name's length in characters.
         got: usize,
     },
-    /// It has an invalid character.
+    /// The name has an invalid character.
     #[error(
         "invalid character {character:?} at position {position}; names use a-z, 0-9 and -, \
          and start and end with a letter or digit"
@@ -28,7 +28,7 @@ pub enum NameError {
     Character {
         /// The character.
         character: char,
-        /// Its position, from 1.
+        /// The character's position, from 1.
         position: usize,
     },
 }
@@ -181,7 +181,7 @@ impl Default for ProjectName {
 pub struct JobId {
     /// The owning project.
     pub project: ProjectName,
-    /// The job's name in it.
+    /// The job's name in its project.
     pub name: JobName,
 }
 

@@ -12,9 +12,9 @@ const INLINE_BYTES: usize = 15;
 /// A text without zero bytes, ordered like a `str`.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) enum NameText {
-    /// Padded with zeros.
+    /// A short text, padded with zeros.
     Inline([u8; INLINE_BYTES]),
-    /// Boxed, since `Arc<str>` alone takes 16 bytes.
+    /// A long text. It is boxed, since `Arc<str>` alone takes 16 bytes.
     Shared(Arc<Box<str>>),
 }
 

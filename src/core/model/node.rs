@@ -22,7 +22,7 @@ pub struct NodeSpec {
     pub agent_id: u64,
     /// The host name or address at which published ports are reached.
     pub address: String,
-    /// The class; may be empty.
+    /// The node's class; may be empty.
     #[serde(default)]
     pub class: String,
     /// Detected attributes (`os`, `arch`, `kernel`, `cpus`, `hostname`) and those set by the
@@ -42,7 +42,8 @@ pub struct NodeSpec {
     /// The agent's version.
     #[serde(default)]
     pub version: String,
-    /// What the agent can do; none from releases up to 0.4, and below format 5. See [`Self::can`].
+    /// The agent's capabilities; none from releases up to 0.4, and below format 5. See
+    /// [`Self::can`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub capabilities: Option<Capabilities>,
 }
@@ -79,7 +80,8 @@ impl NodeSpec {
         }
     }
 
-    /// Whether an agent of this version has registered it, and its capabilities are not stored.
+    /// Whether an agent of this version has registered the node, and its capabilities are not
+    /// stored.
     pub fn awaits_capabilities(&self, version: &str) -> bool {
         self.capabilities.is_none() && self.version == version
     }
@@ -144,30 +146,31 @@ impl NodeSpec {
 pub struct Node {
     /// The last description from its agent.
     pub spec: NodeSpec,
-    /// Its state.
+    /// The node's state.
     pub state: NodeState,
     /// The reason for the state; empty when ready, unless it is on probation.
     #[serde(default)]
     pub reason: Reason,
-    /// Whether new work may be placed on it.
+    /// Whether new work may be placed on the node.
     pub eligible: bool,
     /// The drain in progress.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drain: Option<Drain>,
-    /// The first registration.
+    /// The time of the first registration.
     pub registered_at: Timestamp,
-    /// The last change of its state.
+    /// The time of the last change of `state`.
     pub state_since: Timestamp,
     /// The last times that it was lost, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub losses: Vec<Timestamp>,
-    /// It was lost too often, or its starts fail, and it gets no new work until then.
+    /// The end of the node's probation, during which it gets no new work because it was lost too
+    /// often, or its starts fail.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub probation_until: Option<Timestamp>,
-    /// Since when a runtime that it offered is missing; none if all are available.
+    /// The time since which a runtime that the node offered is missing; none if all are available.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub runtimes_since: Option<Timestamp>,
-    /// What its agent reports to be wrong with the host.
+    /// The fault of the host that the agent reports.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fault: Option<NodeFault>,
 }
@@ -176,7 +179,7 @@ pub struct Node {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeFault {
     pub message: String,
-    /// An operator has made the node eligible since.
+    /// Whether an operator has made the node eligible since the fault was reported.
     pub is_ignored: bool,
 }
 
@@ -198,11 +201,11 @@ impl std::ops::DerefMut for Node {
 #[serde(rename_all = "lowercase")]
 #[strum(serialize_all = "snake_case")]
 pub enum NodeState {
-    /// Its agent is connected.
+    /// The node's agent is connected.
     Ready,
-    /// Its agent sent no heartbeat for the node timeout: its allocations are replaced.
+    /// The node's agent sent no heartbeat for the node timeout: its allocations are replaced.
     Lost,
-    /// Its agent left gracefully: like lost, but no reason for an alert.
+    /// The node's agent left gracefully: like lost, but no reason for an alert.
     Left,
 }
 
@@ -216,9 +219,9 @@ impl NodeState {
 /// A drain of a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Drain {
-    /// When it was requested.
+    /// When the drain was requested.
     pub since: Timestamp,
-    /// After this time, everything left is stopped.
+    /// The time after which everything that is left on the node is stopped.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deadline: Option<Millis>,
     /// Whether all volumes are moved, not only those with `move: auto`.
@@ -227,7 +230,7 @@ pub struct Drain {
 }
 
 impl Node {
-    /// Whether new work may be placed on it.
+    /// Whether new work may be placed on the node.
     pub fn is_schedulable(&self) -> bool {
         self.state == NodeState::Ready
             && self.eligible

@@ -13,7 +13,8 @@ use crate::time::{Millis, Timestamp};
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ReceiverId {
-    /// None: it belongs to the cluster, and gets the alerts of all projects too.
+    /// The owning project; none: the receiver belongs to the cluster, and gets the alerts of all
+    /// projects too.
     pub project: Option<ProjectName>,
     pub name: ReceiverName,
 }
@@ -40,7 +41,7 @@ pub enum ReceiverKind {
     Slack,
     Email,
     Alertmanager,
-    /// Gets no alerts, but a call at each repeat interval.
+    /// A receiver that gets no alerts, but a call at each repeat interval.
     Heartbeat,
     PagerDuty,
 }
@@ -73,7 +74,7 @@ pub struct Receiver {
     pub kind: ReceiverKind,
     /// The URL or the mail settings, sealed by the keyring.
     pub sealed: RawBytes,
-    /// Whether it may be on the loopback interface of a server.
+    /// Whether the destination may be on the loopback interface of a server.
     pub local: bool,
     pub matchers: LabelSet,
     pub group_by: Vec<String>,
@@ -99,7 +100,7 @@ impl Receiver {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Silence {
     pub id: u64,
-    /// None: it applies to the alerts of the cluster and of all projects.
+    /// The project whose alerts are silenced; none: those of the cluster and of all projects.
     pub project: Option<ProjectName>,
     /// The name of the alerts; empty: any.
     pub alert: String,
@@ -110,7 +111,7 @@ pub struct Silence {
     /// Further conditions, beside `matchers`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub filters: Vec<LabelMatcher>,
-    /// None: it has begun when it was added.
+    /// The start of the silence; none: it began when it was added.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub starts_at: Option<Timestamp>,
 }
@@ -161,7 +162,7 @@ fn selects(
         && filters.iter().all(|filter| filter.matches(label_value(alert, &filter.label)))
 }
 
-/// For example `job=web, severity=page`.
+/// Formats labels, for example as `job=web, severity=page`.
 pub fn format_labels(labels: &LabelSet) -> String {
     let pairs: Vec<_> = labels.iter().map(|(name, value)| format!("{name}={value}")).collect();
     pairs.join(", ")

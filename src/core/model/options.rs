@@ -23,12 +23,12 @@ use super::workflow::StepTaskOptions;
 #[serde(rename_all = "lowercase")]
 #[strum(serialize_all = "snake_case")]
 pub enum NetworkMode {
-    /// Its own network, from which ports are published on the host.
+    /// A network of the container's own, from which ports are published on the host.
     #[default]
     Bridge,
-    /// That of the host: its ports are the host's.
+    /// The host's network: the container's ports are the host's.
     Host,
-    /// Only its own loopback.
+    /// No network but the container's own loopback.
     None,
 }
 
@@ -46,16 +46,16 @@ pub struct TaskOptions {
     /// The CPU weight, 1024 for one core [default: from what is reserved].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cpu_shares: Option<u64>,
-    /// The CPUs that it may use, for example `0-2,5`.
+    /// The CPUs that the task may use, for example `0-2,5`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cpuset: Option<String>,
     /// The maximum number of processes and threads.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pids_limit: Option<u64>,
-    /// Resource limits of its processes, by the names of `ulimit`: `nofile`, `memlock`.
+    /// Resource limits of the task's processes, by the names of `ulimit`: `nofile`, `memlock`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub ulimits: BTreeMap<String, Ulimit>,
-    /// Further groups of its user.
+    /// Further groups of the task's user.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub group_add: Vec<String>,
     /// The addresses of the host on which ports are published [default: the agent's].
@@ -67,58 +67,59 @@ pub struct TaskOptions {
     /// Further liveness checks; all must pass.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub healthchecks: Vec<HealthCheck>,
-    /// Containers: the check of their image counts, if it has one.
+    /// The settings with which the check of a container's image counts, if the image has one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub image_check: Option<ImageCheck>,
     /// Further readiness checks; all must pass.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub readiness: Vec<HealthCheck>,
-    /// Where its own metrics are read, in Prometheus' text format.
+    /// Where the task's own metrics are read, in Prometheus' text format.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub metrics: Option<MetricsSource>,
-    /// The retention of its output.
+    /// The retention of the task's output.
     #[serde(skip_serializing_if = "LogRetention::is_default")]
     pub logs: LogRetention,
-    /// What only tasks of steps have.
+    /// The options that only tasks of steps have.
     #[serde(skip_serializing_if = "StepTaskOptions::is_empty")]
     pub step: StepTaskOptions,
-    /// Files that are fetched into its sandbox, in order.
+    /// Files that are fetched into the task's sandbox, in order.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub fetch: Vec<Fetch>,
-    /// Directories that it shares with the job's other tasks, by their path in the task.
+    /// Directories that the task shares with the job's other tasks, by their path in the task.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub scratch: BTreeMap<String, Scratch>,
-    /// Containers: the working directory if neither the task nor its image names one.
+    /// The working directory of a container if neither the task nor its image names one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub default_working_dir: Option<String>,
-    /// Containers: the task whose network they use, so that both have the same localhost.
+    /// The task whose network a container uses, so that both have the same localhost.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub network_of: Option<TaskName>,
-    /// Containers: their network.
+    /// The network of a container.
     #[serde(skip_serializing_if = "is_bridge")]
     pub network: NetworkMode,
-    /// Containers: networks that tasks of several jobs on the node share.
+    /// The networks of a container that tasks of several jobs on the node share.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub networks: BTreeMap<NetworkName, SharedNetwork>,
-    /// Containers: the host name [default: the container's ID].
+    /// The host name of a container [default: the container's ID].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub hostname: Option<String>,
-    /// Containers: the engine's runtime, for example `runsc`.
+    /// The engine's runtime for a container, for example `runsc`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub runtime: Option<String>,
-    /// Containers: whether they see the host's processes.
+    /// Whether a container sees the host's processes.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub host_pid: bool,
-    /// Containers: their shared memory: `host`, `none`, `private` or `shareable`.
+    /// The mode of a container's shared memory: `host`, `none`, `private` or `shareable`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ipc: Option<String>,
-    /// Containers: options of the kernel's security modules, for example `no-new-privileges:true`.
+    /// Options of the kernel's security modules for a container, for example
+    /// `no-new-privileges:true`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub security_opt: Vec<String>,
-    /// Containers: where the engine writes their output.
+    /// Where the engine writes a container's output.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub logging: Option<Logging>,
-    /// Containers: how volumes are mounted, by their path in the task.
+    /// The options of a container's volume mounts, by their path in the task.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub mounts: BTreeMap<String, MountOptions>,
     /// Environment variables and files that are rendered from variables.
@@ -130,34 +131,34 @@ pub struct TaskOptions {
     /// Files whose contents come with the job: by their path in a container, by name for a process.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub config: BTreeMap<String, ConfigFile>,
-    /// Containers: a first process that forwards signals and reaps orphaned processes.
+    /// Whether a container has a first process that forwards signals and reaps orphaned processes.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub init: bool,
-    /// Containers: full access to the host.
+    /// Whether a container has full access to the host.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub privileged: bool,
-    /// Containers: devices of the host.
+    /// The devices of the host that a container gets.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub devices: Vec<Device>,
-    /// Containers: bytes of `/dev/shm`.
+    /// The size of a container's `/dev/shm` in bytes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub shm_size: Option<u64>,
-    /// Containers: options of the mounts in memory, by their path, for example `size=64m`.
+    /// Options of a container's mounts in memory, by their path, for example `size=64m`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub tmpfs: BTreeMap<String, String>,
-    /// Containers: kernel parameters of their namespaces.
+    /// Kernel parameters of a container's namespaces.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub sysctls: BTreeMap<String, String>,
-    /// Containers: name servers.
+    /// The name servers of a container.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub dns: Vec<IpAddr>,
-    /// Containers: domains in which names are searched.
+    /// The domains in which a container searches names.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub dns_search: Vec<String>,
-    /// Containers: options of the resolver, for example `ndots:1`.
+    /// Options of a container's resolver, for example `ndots:1`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub dns_opt: Vec<String>,
-    /// Containers: further lines of `/etc/hosts`, as `NAME:ADDRESS`.
+    /// Further lines of a container's `/etc/hosts`, as `NAME:ADDRESS`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub extra_hosts: Vec<String>,
 }
@@ -167,7 +168,7 @@ fn is_bridge(network: &NetworkMode) -> bool {
 }
 
 impl TaskOptions {
-    /// Whether none is set.
+    /// Whether no option is set.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
@@ -272,7 +273,7 @@ impl TaskOptions {
         self.keys().find(|(_, format)| *format >= 3).map(|(key, _)| key)
     }
 
-    /// The key `metrics.job`.
+    /// The value of the job-file key `metrics.job`.
     pub fn metrics_job(&self) -> Option<&str> {
         self.metrics.as_ref()?.job.as_deref()
     }
@@ -312,7 +313,7 @@ pub struct MetricsSource {
     pub port: PortName,
     /// The path of the page.
     pub path: String,
-    /// The label `job` of its series; none: one for each replica.
+    /// The label `job` of the task's series; none: one for each replica.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job: Option<String>,
 }
@@ -326,10 +327,10 @@ impl MetricsSource {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[serde(default)]
 pub struct LogRetention {
-    /// For how long.
+    /// How long the output is kept.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub keep: Option<Millis>,
-    /// Compressed bytes.
+    /// The maximum size of the output in compressed bytes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub size: Option<u64>,
 }
@@ -352,10 +353,10 @@ pub struct Ulimit {
 /// A device of the host in a container.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Device {
-    /// Its path on the host.
+    /// The device's path on the host.
     pub source: String,
-    /// Its path in the container.
+    /// The device's path in the container.
     pub target: String,
-    /// `r`, `w` and `m`: read, write, create.
+    /// The permissions, of `r`, `w` and `m`: read, write, create.
     pub permissions: String,
 }

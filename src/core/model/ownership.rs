@@ -44,7 +44,7 @@ impl NameKind {
 /// A name that one project owns. The host names of a domain sort next to each other.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterName {
-    /// What it stands for.
+    /// What the name stands for.
     pub kind: NameKind,
     /// The name.
     pub text: String,
@@ -91,8 +91,8 @@ impl ClusterName {
         }
     }
 
-    /// A network without `name` and `external`. Project names have no `_`, so that no other pair
-    /// makes the same one.
+    /// The name of a network without `name` and `external`. Project names have no `_`, so that no
+    /// other pair makes the same one.
     pub fn default_network(project: &ProjectName, key: &str) -> Self {
         Self::new(NameKind::Network, format!("{NETWORK_PREFIX}{project}_{key}"))
     }
@@ -102,7 +102,8 @@ impl ClusterName {
         Self::new(NameKind::Job, format!("{}/{}", id.project, id.name))
     }
 
-    /// The project of a job, or after which a network is named: no other can own it.
+    /// The project of a job, or the one after which a network is named. No other project can own
+    /// the name.
     pub fn named_after(&self) -> Option<ProjectName> {
         if self.kind == NameKind::Job {
             return self.text.split_once('/')?.0.parse().ok();
@@ -113,7 +114,8 @@ impl ClusterName {
         self.text.strip_prefix(NETWORK_PREFIX)?.split_once('_')?.0.parse().ok()
     }
 
-    /// Whether it is a built-in network, or could be the ID of any. No project can own it.
+    /// Whether it is a built-in network, or could be the ID of any network. No project can own such
+    /// a name.
     pub fn is_reserved_by_engine(&self) -> bool {
         self.kind == NameKind::Network
             && (BUILT_IN_NETWORKS.contains(&self.text.as_str()) || is_hex(&self.text, 64))
@@ -195,22 +197,22 @@ impl fmt::Display for ClusterName {
 /// The owner of a name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NameClaim {
-    /// The project.
+    /// The owning project.
     pub owner: ProjectName,
-    /// The other projects that may use it.
+    /// The other projects that may use the name.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub shared_with: BTreeSet<ProjectName>,
-    /// Whether all projects may use it.
+    /// Whether all projects may use the name.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub shared_with_all: bool,
-    /// Whether it includes a volume or network that was not made for the owner. Otherwise agents
-    /// refuse one without the owner's label.
+    /// Whether the claim includes a volume or network that was not made for the owner. Otherwise
+    /// agents refuse one without the owner's label.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub includes_existing: bool,
 }
 
 impl NameClaim {
-    /// One that is not shared.
+    /// A claim that is not shared.
     pub fn new(owner: ProjectName, includes_existing: bool) -> Self {
         Self { owner, shared_with: BTreeSet::new(), shared_with_all: false, includes_existing }
     }
@@ -220,7 +222,7 @@ impl NameClaim {
         self.owner == *project || self.shared_with_all || self.shared_with.contains(project)
     }
 
-    /// Whether another project may use it.
+    /// Whether another project may use the name.
     pub fn is_shared(&self) -> bool {
         self.shared_with_all || !self.shared_with.is_empty()
     }

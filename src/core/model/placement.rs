@@ -13,7 +13,8 @@ use super::name::JobId;
 pub struct AvoidRule {
     /// The other job, of the same project.
     pub job: JobId,
-    /// What their nodes must differ in. A node without it only conflicts with itself.
+    /// The property in which the nodes of the two jobs must differ. A node without it only
+    /// conflicts with itself.
     pub by: NodeProperty,
 }
 

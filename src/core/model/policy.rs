@@ -19,11 +19,11 @@ pub type PolicyId = (Option<ProjectName>, PolicyName);
 /// A named set of rules.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Policy {
-    /// Its name.
+    /// The policy's name.
     pub name: PolicyName,
-    /// The project whose jobs it concerns; none: all.
+    /// The project whose jobs the policy concerns; none: all.
     pub project: Option<ProjectName>,
-    /// Its rules.
+    /// The policy's rules.
     pub rules: Vec<PolicyRule>,
     /// The scanner that has to allow each image.
     pub scanner: Option<ImageScanner>,
@@ -34,7 +34,7 @@ pub struct Policy {
 pub struct PolicyRule {
     /// The requirement.
     pub check: PolicyCheck,
-    /// Shown with each refusal; may be empty.
+    /// The message that is shown with each refusal; may be empty.
     pub message: String,
 }
 
@@ -56,7 +56,7 @@ pub enum PolicyCheck {
     NoProcesses,
     /// No container uses the host's network.
     NoHostNetwork,
-    /// Only paths below these are mounted.
+    /// Only host paths below these are mounted.
     HostPaths(Vec<String>),
     /// The job reserves at most this much, with all its replicas.
     Largest(Quota),
@@ -69,29 +69,29 @@ pub enum PolicyCheck {
 /// An external service that allows or denies images.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ImageScanner {
-    /// Its URL.
+    /// The scanner's URL.
     pub url: String,
     /// The timeout of a request.
     pub timeout: Millis,
-    /// Whether an image is allowed if it gives no verdict.
+    /// Whether an image is allowed if the scanner gives no verdict.
     pub allows_if_silent: bool,
 }
 
 /// A scanner's verdict on an image, or the policy's fallback if the scanner gave none.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScanVerdict {
-    /// Whether it may run.
+    /// Whether the image may run.
     pub allowed: bool,
     /// The digest that was scanned, for example `sha256:…`.
     pub digest: Option<String>,
-    /// The reason.
+    /// The reason for the verdict.
     pub message: String,
-    /// When it entered the log.
+    /// When the verdict entered the log.
     pub at: Timestamp,
 }
 
 impl Policy {
-    /// Its ID.
+    /// The policy's ID.
     pub fn id(&self) -> PolicyId {
         (self.project.clone(), self.name.clone())
     }
@@ -111,7 +111,7 @@ impl Policy {
         said
     }
 
-    /// Like [`Self::refusals`], but only the first, and only of the rules that `wanted` selects.
+    /// The first of [`Self::refusals`] among the rules that `wanted` selects.
     pub fn refusal_by(
         &self,
         spec: &JobSpec,
@@ -144,11 +144,11 @@ pub fn images(spec: &JobSpec) -> BTreeSet<&str> {
 /// The sizes of a job on which the work of checking it against rules depends.
 #[derive(Debug, Clone, Copy)]
 pub struct CheckSize {
-    /// Tasks, and their capabilities, volumes and devices.
+    /// The number of tasks, and of their capabilities, volumes and devices.
     items: u64,
-    /// Capabilities and volumes.
+    /// The number of capabilities and volumes.
     compared: u64,
-    /// Environment variables, networks and volumes.
+    /// The number of environment variables, networks, capabilities and volumes.
     options: u64,
     images: u64,
     image_bytes: u64,
@@ -296,7 +296,7 @@ fn allows(pattern: &str, image: &str) -> bool {
     matches(wanted.0, given.0) && fits(wanted.1, tag) && fits(wanted.2, given.2)
 }
 
-/// Name, tag and digest.
+/// Splits an image reference into name, tag and digest.
 fn parts(image: &str) -> (&str, Option<&str>, Option<&str>) {
     let (rest, digest) = image.split_once('@').map_or((image, None), |(a, b)| (a, Some(b)));
     match rest.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')) {

@@ -10,10 +10,10 @@ use super::name::{JobId, NodeName, PoolName};
 use super::node::NodeSpec;
 use super::time::{Millis, Timestamp};
 
-/// What starts and stops hosts.
+/// The provider of a pool, which starts and stops hosts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PoolProvider {
-    /// A sealed URL; with `local`, it may be on a server's loopback address.
+    /// A webhook with a sealed URL; with `local`, it may be on a server's loopback address.
     Webhook { sealed: RawBytes, local: bool },
     /// A batch job.
     Job(JobId),
@@ -33,7 +33,7 @@ pub struct PoolSpec {
     pub shrink_after: Millis,
     /// How long a node may take to join, to stop, or to reconnect.
     pub boot_timeout: Millis,
-    /// After this time a drain is cancelled.
+    /// The time after which a drain is cancelled.
     pub drain_timeout: Millis,
 }
 
@@ -61,7 +61,7 @@ impl PoolSpec {
 }
 
 impl PoolName {
-    /// What the pool's webhook is sealed for.
+    /// The purpose for which the pool's webhook is sealed.
     pub fn purpose(&self) -> String {
         format!("pool {self}")
     }
@@ -70,16 +70,16 @@ impl PoolName {
 /// A request to start or stop a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProviderRequest {
-    /// The first revision that has it.
+    /// The first revision of the pool's status that has the request.
     pub revision: u64,
-    /// When the provider accepted it; timeouts count from then.
+    /// When the provider accepted the request; timeouts count from then.
     pub accepted_at: Option<Timestamp>,
 }
 
-/// All that the next leader needs to continue.
+/// The status of a pool: all that the next leader needs to continue.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PoolStatus {
-    /// Raised whenever the provider has to be called.
+    /// A counter that is raised whenever the provider has to be called.
     pub revision: u64,
     /// The number in the name of the last requested node.
     pub last_number: u64,
@@ -90,9 +90,9 @@ pub struct PoolStatus {
     pub draining: Option<NodeName>,
     /// The node that joined last: new ones are expected to be like it.
     pub template: Option<NodeSpec>,
-    /// Since when work waits that another node could take.
+    /// The time since which work waits that another node could take.
     pub demand_since: Option<Timestamp>,
-    /// Since when the work of each node fits elsewhere.
+    /// The nodes whose work fits elsewhere, each with the time since which it does.
     pub unneeded: BTreeMap<NodeName, Timestamp>,
     /// The last node that did not join in time, until one does or none is wanted.
     pub not_joined: Option<NodeName>,
@@ -100,7 +100,7 @@ pub struct PoolStatus {
     pub not_stopped: Option<NodeName>,
     /// Why the pool grows, or does not.
     pub growth: String,
-    /// Why it shrinks, or does not.
+    /// Why the pool shrinks, or does not.
     pub shrinking: String,
 }
 
@@ -116,15 +116,16 @@ impl PoolStatus {
 pub struct Pool {
     pub spec: PoolSpec,
     pub status: PoolStatus,
-    /// The log index of its last change, so that outdated decisions are refused.
+    /// The log index of the pool's last change, so that outdated decisions are refused.
     pub index: u64,
     /// The last revision that the provider has accepted.
     pub accepted: u64,
-    /// Failed calls since then.
+    /// The number of failed calls since the provider last accepted a revision.
     pub failures: u32,
     /// The error of the last call.
     pub error: Option<String>,
-    /// A restore has added it: its provider may manage the hosts of another cluster.
+    /// Whether the pool is paused because a restore has added it: its provider may manage the hosts
+    /// of another cluster.
     pub paused: bool,
 }
 

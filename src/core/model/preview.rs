@@ -21,25 +21,26 @@ const DEFAULT_QUOTA: [(Measure, u64); 4] = [
     (Measure::Jobs, 20),
 ];
 
-/// Which branches get a preview, and what that is like.
+/// The settings of a source's previews: which branches get one, and what it is like.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PreviewSpec {
-    /// A pattern in which `*` is any text.
+    /// A pattern for the names of branches, in which `*` is any text.
     pub branches: String,
     pub like: ProjectName,
     pub max: Quota,
     pub lifetime: Millis,
     pub limit: u32,
     pub domain: String,
-    /// Whether their workflows keep their schedules.
+    /// Whether the workflows of previews keep their schedules.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub schedules: bool,
-    /// Whether they get the secrets of the template.
+    /// Whether previews get the secrets of the template.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub secrets: bool,
 }
 
-/// Marks the source of a preview, and with it the project that may be deleted.
+/// The origin of a preview. It marks the preview's source, and with it the project that may be
+/// deleted.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PreviewOrigin {
     pub parent: SourceId,
@@ -54,9 +55,9 @@ pub struct PreviewOrigin {
 pub struct PreviewBranch {
     pub project: ProjectName,
     pub commit: String,
-    /// The start of its lifetime; none until this commit has a preview.
+    /// The start of the preview's lifetime; none until this commit has a preview.
     pub since: Option<Timestamp>,
-    /// Why its project could not be created.
+    /// Why the preview's project could not be created.
     pub error: Option<String>,
 }
 
@@ -112,10 +113,11 @@ fn slug(text: &str, max: usize) -> String {
     slug.trim_end_matches('-').to_owned()
 }
 
-/// At most 40 characters, so that host names fit. The hash tells `pr/a-b` from `pr/a/b`.
+/// The name of the project for a branch's preview. It has at most 40 characters, so that host names
+/// fit. The hash tells `pr/a-b` from `pr/a/b`.
 ///
 /// # Errors
-/// None occur: it begins like the source's project.
+/// None occur: the name begins like the source's project.
 pub fn project_name(id: &SourceId, branch: &str) -> Result<ProjectName, NameError> {
     let start = slug(&format!("{}-{branch}", slug(id.project.as_str(), 16)), 31);
     format!("{start}-{:08x}", xxh3_64(format!("{id}/{branch}").as_bytes()) >> 32).parse()

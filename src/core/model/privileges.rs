@@ -34,7 +34,7 @@ pub enum Privilege {
     HostPath {
         /// The path.
         path: String,
-        /// Whether it can write there.
+        /// Whether the job can write there.
         writable: bool,
     },
     /// Runs without a container.
@@ -47,7 +47,7 @@ pub enum Privilege {
     Device(String),
     /// Has other access to the host.
     HostAccess {
-        /// The first key that gives it.
+        /// The first job-file key that gives the access.
         key: String,
         /// The values of all such keys.
         values: Vec<String>,
@@ -158,7 +158,7 @@ impl fmt::Display for Privilege {
 /// The limits of a job's project.
 #[derive(Clone, Copy)]
 pub struct ProjectBounds<'b> {
-    /// Its maximum.
+    /// The project's maximum.
     pub max: &'b Quota,
     /// Whether some project owns a name.
     pub has_owner: &'b dyn Fn(&ClusterName) -> bool,

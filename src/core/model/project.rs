@@ -19,15 +19,15 @@ use crate::limits::{
 words! {
     /// The state of a project.
     ProjectState, "state of a project" {
-        /// Jobs can be submitted, and wait for its start.
+        /// Jobs can be submitted, and wait for the project's start.
         Inactive = "inactive",
-        /// Its jobs run.
+        /// The project's jobs run.
         Active = "active",
         /// Nothing new is placed.
         Paused = "paused",
         /// Nothing runs, and nothing can be changed.
         Completed = "completed",
-        /// It is removed when its last replica has stopped.
+        /// The project is removed when its last replica has stopped.
         Deleting = "deleting",
     }
 }
@@ -42,20 +42,21 @@ impl ProjectState {
 /// A project.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Project {
-    /// Its name.
+    /// The project's name.
     pub name: ProjectName,
-    /// Its state.
+    /// The project's state.
     pub state: ProjectState,
-    /// Since when it has that state.
+    /// The time of the last change of `state`.
     pub state_since: Timestamp,
     /// The settings made by administrators.
     pub settings: ProjectSettings,
-    /// The user and group of its processes while it is isolated; assigned once, never reused.
+    /// The user and group of the project's processes while it is isolated; assigned once, never
+    /// reused.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub user: Option<u32>,
-    /// When it was created.
+    /// When the project was created.
     pub created_at: Timestamp,
-    /// The token that created it; empty if a job, a variable or a token named it first.
+    /// The token that created the project; empty if a job, a variable or a token named it first.
     #[serde(default)]
     pub created_by: String,
 }
@@ -86,25 +87,25 @@ impl Project {
 pub struct ProjectSettings {
     /// A description.
     pub description: String,
-    /// Its labels.
+    /// The project's labels.
     pub labels: BTreeMap<String, String>,
-    /// Tokens with their role in it.
+    /// Tokens with their role in the project.
     pub members: BTreeMap<TokenName, Role>,
-    /// The highest priority of its jobs.
+    /// The highest priority of the project's jobs.
     pub max_priority: Option<u8>,
     /// The default reservations of a task that sets none.
     pub defaults: Quota,
-    /// Its jobs run only on nodes that match all of these.
+    /// The constraints on nodes: the project's jobs run only on nodes that match all of them.
     pub nodes: Vec<Constraint>,
-    /// Other projects don't run on those nodes.
+    /// Whether other projects are kept off the nodes that match `nodes`.
     pub exclusive: bool,
-    /// Its processes have their own user, and its named volumes are its own.
+    /// Whether the project's processes have their own user, and its named volumes are its own.
     pub isolate: bool,
-    /// The capacity that it gets regardless of other projects.
+    /// The capacity that the project gets regardless of other projects.
     pub guaranteed: Quota,
-    /// The capacity that it never exceeds.
+    /// The capacity that the project never exceeds.
     pub max: Quota,
-    /// Its share of borrowed capacity, relative to the weights of other projects.
+    /// The project's share of borrowed capacity, relative to the weights of other projects.
     pub weight: u32,
 }
 
@@ -134,7 +135,7 @@ pub struct SettingsPatch {
     pub description: Option<String>,
     pub labels: BTreeMap<String, Option<String>>,
     pub members: BTreeMap<TokenName, Option<Role>>,
-    /// 100 removes it.
+    /// The new highest priority of the project's jobs; 100 removes the limit.
     pub max_priority: Option<u8>,
     pub defaults: QuotaEdit,
     pub nodes: Option<Vec<Constraint>>,
@@ -167,7 +168,7 @@ impl ProjectSettings {
     /// The settings after a change.
     ///
     /// # Errors
-    /// They contradict each other, or exceed a limit; begins with the field.
+    /// The settings contradict each other, or exceed a limit; the message begins with the field.
     pub fn edited(&self, edit: &SettingsPatch) -> Result<Self, String> {
         let mut new = self.clone();
         if let Some(description) = &edit.description {
