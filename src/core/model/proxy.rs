@@ -18,21 +18,21 @@ use super::time::Timestamp;
 /// A proxy's settings.
 #[derive(Debug, Clone)]
 pub struct Config {
-    /// Its name in the cluster.
+    /// The proxy's name in the cluster.
     pub name: NodeName,
-    /// Directory for its certificate and its copy of all services.
+    /// The directory for the proxy's certificate and its copy of all services.
     pub data_dir: PathBuf,
-    /// The address on which it listens; none: all.
+    /// The address on which the proxy listens; none: all.
     pub address: Option<IpAddr>,
     /// The port on which requests are routed by host name.
     pub http_port: u16,
-    /// The same with TLS.
+    /// The port on which requests with TLS are routed by host name.
     pub https_port: u16,
-    /// The groups whose services it serves; none: all.
+    /// The groups whose services the proxy serves; none: all.
     pub groups: Vec<GroupName>,
-    /// Proxies in front of it that are trusted to report the client's address.
+    /// Proxies in front of this one that are trusted to report the client's address.
     pub trusted: Vec<AddressRange>,
-    /// Whether their connections begin with a header of the PROXY protocol.
+    /// Whether the connections of trusted proxies begin with a header of the PROXY protocol.
     pub proxy_protocol: bool,
     /// The name whose certificate clients get if they send none, or an unknown one.
     pub default_certificate: Option<HostPattern>,
@@ -42,7 +42,7 @@ pub struct Config {
 }
 
 impl Config {
-    /// With default settings, on these ports for HTTP and HTTPS.
+    /// The default settings, with these ports for HTTP and HTTPS.
     pub fn new(name: NodeName, data_dir: PathBuf, address: IpAddr, ports: [u16; 2]) -> Self {
         let [idle, client, connect, drain] = [75, 60, 2, 20].map(Duration::from_secs);
         Self {
@@ -67,45 +67,45 @@ impl Config {
 
 #[derive(Debug, Clone, Copy)]
 pub struct ProxyTimeouts {
-    /// Until the head of a client's next request is complete.
+    /// The timeout until the head of a client's next request is complete.
     pub idle: Duration,
-    /// For a client that stops sending a body or reading a response.
+    /// The timeout for a client that stops sending a body or reading a response.
     pub client: Duration,
-    /// For connecting to a replica.
+    /// The timeout for connecting to a replica.
     pub connect: Duration,
-    /// For open connections when the proxy stops.
+    /// The time that open connections get when the proxy stops.
     pub drain: Duration,
 }
 
 /// The status that a proxy reports to all servers.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct ProxyStatus {
-    /// Its name.
+    /// The proxy's name.
     pub name: String,
     /// The host's address, as far as it is known.
     pub address: String,
-    /// Its release.
+    /// The proxy's release.
     pub version: String,
-    /// When it was started.
+    /// When the proxy was started.
     pub started_at: Timestamp,
-    /// The number of services that it serves.
+    /// The number of services that the proxy serves.
     pub services: u32,
-    /// Open connections of clients.
+    /// The number of open connections of clients.
     pub connections: u32,
     /// Requests a second, over the last seconds.
     pub requests: f64,
-    /// Its ports, with the errors of those that it could not open.
+    /// The proxy's ports, with the errors of those that it could not open.
     pub ports: Vec<PortReport>,
     /// The traffic of autoscaled services.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub traffic: Vec<ServiceTraffic>,
-    /// The groups whose services it serves; none: all.
+    /// The groups whose services the proxy serves; none: all.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub groups: Vec<GroupName>,
-    /// It has stopped, and this is its last report.
+    /// Whether the proxy has stopped, and this is its last report.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_left: bool,
-    /// What it can do; none from releases up to 0.4. See [`Self::can`].
+    /// The proxy's capabilities; none from releases up to 0.4. See [`Self::can`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub capabilities: Option<Capabilities>,
 }
@@ -120,16 +120,17 @@ impl ProxyStatus {
     }
 }
 
-/// A proxy in the state, so that its silence outlasts a change of leader.
+/// The record of a proxy in the state, so that its lack of reports outlasts a change of leader.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProxyRecord {
     pub name: NodeName,
-    /// The groups whose services it serves; none: all.
+    /// The groups whose services the proxy serves; none: all.
     pub groups: Vec<GroupName>,
-    /// `Lost`: it sends no reports, and may still serve.
+    /// The proxy's state. If it is `Lost`, the proxy sends no reports, and may still serve.
     pub state: NodeState,
     pub state_since: Timestamp,
-    /// What it can do, by its last report; none for releases up to 0.4, and below format 5.
+    /// The capabilities in the proxy's last report; none below format 5, and for releases up to
+    /// 0.4.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub capabilities: Option<Capabilities>,
 }
@@ -139,7 +140,7 @@ impl ProxyRecord {
         job.expose.values().any(|exposed| exposed.is_served_by(&self.groups))
     }
 
-    /// What a decision waits for while it is lost.
+    /// The message that says what a decision waits for while the proxy is lost.
     pub fn gap(&self) -> String {
         let name = &self.name;
         format!("proxy {name} sends no reports; if it is gone, run: orch proxy rm {name}")
@@ -152,9 +153,10 @@ pub struct ServiceTraffic {
     pub job: JobId,
     /// Requests, or connections of a TCP port, per second.
     pub rate: f64,
-    /// Those in flight or held.
+    /// The number of requests or connections that are in flight or held.
     pub active: u32,
-    /// Bounds in milliseconds, each with the responses that began within it.
+    /// The histogram of response times: upper bounds in milliseconds, each with the number of
+    /// responses that began within it.
     pub latencies: Vec<(u64, u32)>,
 }
 
@@ -163,9 +165,9 @@ pub struct ServiceTraffic {
 pub struct PortReport {
     /// The port.
     pub port: u16,
-    /// What it is for: `http`, `https`, or a service as `PROJECT/JOB:PORT`.
+    /// What the port is for: `http`, `https`, or a service as `PROJECT/JOB:PORT`.
     pub what: String,
-    /// Why it is not open.
+    /// Why the port is not open.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
 }

@@ -11,11 +11,11 @@ use super::resources::{ByteSize, Resources};
 words! {
     /// What a quota counts.
     Measure, "resource" {
-        /// Thousandths of a core.
+        /// CPU in thousandths of a core.
         Cpu = "cpu",
-        /// Bytes.
+        /// Memory in bytes.
         Memory = "memory",
-        /// Bytes.
+        /// Disk space in bytes.
         Disk = "disk",
         /// GPUs.
         Gpu = "gpu",
@@ -23,7 +23,7 @@ words! {
         Replicas = "replicas",
         /// Jobs that are neither stopped nor finished.
         Jobs = "jobs",
-        /// The named volumes of those jobs.
+        /// The named volumes of jobs that are neither stopped nor finished.
         Volumes = "volumes",
         /// Bytes in topics.
         Messages = "messages",
@@ -37,7 +37,8 @@ impl Measure {
     /// The measures that nodes provide, and that can be guaranteed.
     pub const NODE_RESOURCES: [Self; 4] = [Self::Cpu, Self::Memory, Self::Disk, Self::Gpu];
 
-    /// Its amount in `resources`, with GPUs rounded up; 0 if it is not a resource of nodes.
+    /// The amount of this measure in `resources`, with GPUs rounded up; 0 if it is not a resource
+    /// of nodes.
     pub fn of(self, resources: Resources) -> u64 {
         match self {
             Self::Cpu => resources.cpu_milli,
@@ -85,7 +86,7 @@ impl Measure {
         if self == Self::Cpu { amount as f64 / 1000.0 } else { amount as f64 }
     }
 
-    /// Its amount in `resources` in the unit of the API, with shares of GPUs.
+    /// The amount of this measure in `resources`, in the unit of the API, with shares of GPUs.
     pub fn number_in(self, resources: Resources) -> f64 {
         if self == Self::Gpu { resources.gpu_amount() } else { self.number(self.of(resources)) }
     }
@@ -138,7 +139,7 @@ impl Quota {
         self.0.iter().map(|(measure, amount)| (*measure, *amount))
     }
 
-    /// Its amounts of node resources.
+    /// The quota's amounts of node resources.
     pub fn resources(&self) -> Resources {
         let of = |measure| self.get(measure).unwrap_or(0);
         Resources {
@@ -179,7 +180,7 @@ impl Quota {
 }
 
 impl fmt::Display for Quota {
-    /// `cpu=4,memory=8Gi`
+    /// Formats the quota, for example as `cpu=4,memory=8Gi`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let each = self
             .amounts()
@@ -192,7 +193,7 @@ impl fmt::Display for Quota {
 /// alone removes all but `messages`, which always has a limit and is unknown to release 0.2.0.
 ///
 /// # Errors
-/// What is wrong with it.
+/// What is wrong with the text.
 pub fn parse_pairs(text: &str) -> Result<Vec<(Measure, Option<&str>)>, String> {
     if text.trim() == "none" {
         let all = Measure::ALL.iter().filter(|measure| **measure != Measure::Messages);
@@ -218,14 +219,14 @@ pub fn parse_pairs(text: &str) -> Result<Vec<(Measure, Option<&str>)>, String> {
 /// The total reservations of some allocations, and their number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct QuotaUsage {
-    /// The sum of their resources.
+    /// The sum of the allocations' resources.
     pub resources: Resources,
-    /// Their number.
+    /// The number of allocations.
     pub replicas: u64,
 }
 
 impl QuotaUsage {
-    /// One allocation.
+    /// The usage of one allocation.
     pub fn one(resources: Resources) -> Self {
         Self { resources, replicas: 1 }
     }
@@ -244,7 +245,7 @@ impl QuotaUsage {
         Self { resources, replicas: self.replicas.saturating_sub(other.replicas) }
     }
 
-    /// Its amount of a measure; 0 of those that count jobs and volumes.
+    /// The used amount of a measure; 0 for those that count jobs and volumes.
     pub fn of(self, measure: Measure) -> u64 {
         if measure == Measure::Replicas { self.replicas } else { measure.of(self.resources) }
     }

@@ -20,59 +20,60 @@ use super::workflow::StepFailure;
 
 reasons! {
     // Allocations
-    /// It was placed on a node.
+    /// The allocation was placed on a node.
     "placed" => Placed { node: NodeName },
     /// An attempt at a step was placed.
     "step_placed" => StepPlaced { step: Box<str>, node: NodeName },
-    /// Its containers were adopted from another scheduler.
+    /// The allocation's containers were adopted from another scheduler.
     "adopted" => Adopted { origin: Box<str> },
     /// The job was stopped.
     "job_stopped" => JobStopped,
     /// The job was scaled down.
     "scaled_down" => ScaledDown,
-    /// A new version replaces it.
+    /// A new version replaces the allocation.
     "updated" => Updated,
-    /// Its node is being drained.
+    /// The allocation's node is being drained.
     "drained" => Drained,
-    /// Its node no longer fits the job.
+    /// The allocation's node no longer fits the job.
     "node_unfit" => NodeUnfit,
-    /// Its timeout has passed.
+    /// The allocation's timeout has passed.
     "timed_out" => TimedOut,
-    /// Its node was lost, and it was replaced.
+    /// The allocation's node was lost, and it was replaced.
     "node_lost" => NodeLost,
-    /// A user moved it.
+    /// A user moved the allocation.
     "moved" => Moved,
-    /// A job of higher priority needs its capacity.
+    /// A job of higher priority needs the allocation's capacity.
     "preempted" => Preempted,
-    /// The same, with that job.
+    /// The job `by`, of higher priority, needs the allocation's capacity.
     "preempted_by" => PreemptedBy { by: Box<JobId>, priority: u8, own: u8 },
-    /// Rebalancing moves it.
+    /// Rebalancing moves the allocation.
     "rebalanced" => Rebalanced,
-    /// Its version failed, and the job reverts.
+    /// The allocation's version failed, and the job reverts.
     "reverted" => Reverted,
-    /// The replica that it replaced is back.
+    /// The replica that the allocation replaced is back.
     "reconnected" => Reconnected,
-    /// Its project was paused.
+    /// The allocation's project was paused.
     "project_paused" => ProjectPaused,
-    /// It ran on capacity that another project is guaranteed.
+    /// The allocation ran on capacity that another project is guaranteed.
     "reclaimed" => Reclaimed,
-    /// The same, with the job that needs it.
+    /// The allocation ran on capacity that another project is guaranteed, and the job `by` needs
+    /// it.
     "reclaimed_by" => ReclaimedBy { by: Box<JobId>, guarantee: Box<str> },
-    /// It was killed through Marathon's API.
+    /// The allocation was killed through Marathon's API.
     "killed" => Killed,
-    /// Its Mesos framework has killed it.
+    /// The allocation's Mesos framework has killed it.
     "killed_by_framework" => KilledByFramework,
-    /// It has another replica number after a kill through Marathon's API.
+    /// The allocation has another replica number after a kill through Marathon's API.
     "renumbered" => Renumbered { from: u32, to: u32 },
-    /// Its node is lost, and it is not replaced yet.
+    /// The allocation's node is lost, and it is not replaced yet.
     "disconnected" => Disconnected { cause: Box<Reason> },
-    /// Its node is back before it counted as lost.
+    /// The allocation's node is back before it counted as lost.
     "connected_again" => ConnectedAgain,
     /// `disconnect.replace_after` has passed.
     "disconnect_expired" => DisconnectExpired { node: NodeName },
-    /// Its node is back after it counted as lost.
+    /// The allocation's node is back after it counted as lost.
     "node_returned" => NodeReturned,
-    /// Its node is back with an empty data directory.
+    /// The allocation's node is back with an empty data directory.
     "node_reset" => NodeReset,
     /// A task was complete, or stopped as requested. `task` is empty if there is only one.
     "task_exited" => TaskExited { task: Box<str>, how: Box<str> },
@@ -80,64 +81,64 @@ reasons! {
     "task_failed" => TaskFailed { task: Box<str>, how: Box<str> },
     /// A task has exited more often between two reports than a report lists.
     "exits_omitted" => ExitsOmitted { task: Box<str>, count: u32 },
-    /// It failed too often, and is not rescheduled.
+    /// The replica failed too often, and is not rescheduled.
     "reschedules_exhausted" => ReschedulesExhausted { attempts: u64, within: Millis },
-    /// The delay of its replacement was reset.
+    /// The delay of the allocation's replacement was reset.
     "delay_reset" => DelayReset,
-    /// The settings for its stop have changed.
+    /// The settings for the allocation's stop have changed.
     "stop_settings_changed" => StopSettingsChanged,
-    /// Its configuration files have changed.
+    /// The allocation's configuration files have changed.
     "config_changed" => ConfigChanged,
-    /// One of its secrets has changed.
+    /// One of the allocation's secrets has changed.
     "secret_changed" => SecretChanged { secret: Box<str> },
-    /// The copy of a volume that it was placed for is no longer that of its replica.
+    /// The copy of a volume that the allocation was placed for is no longer that of its replica.
     "volume_changed" => VolumeChanged { volume: Box<str> },
     "volume_moving" => VolumeMoving { to: Box<str> },
-    /// What its agent reports, from format 4 on.
+    /// A text that the allocation's agent reports, from format 4 on.
     "reported" => Reported { kind: ReportKind, text: Box<str> },
-    /// Its agent reports another status.
+    /// The allocation's agent reports another status.
     "status" => Status { status: AllocStatus, cause: Sparse<Reason> },
-    /// The cluster has set its status.
+    /// The cluster has set the allocation's status.
     "status_set" => StatusSet { status: AllocStatus, cause: Box<Reason> },
-    /// Its health has changed.
+    /// The allocation's health has changed.
     "health" => Health { health: Health, cause: Sparse<Reason> },
-    /// Its readiness has changed.
+    /// The allocation's readiness has changed.
     "ready" => Ready { ready: bool, cause: Sparse<Reason> },
     /// A task was restarted.
     "restarted" => Restarted { cause: Box<Reason> },
-    /// It has to stop.
+    /// The allocation has to stop.
     "stopping" => Stopping { cause: Box<Reason> },
-    /// It has to move.
+    /// The allocation has to move.
     "moving" => Moving { to: Option<NodeName>, cause: Box<Reason> },
 
     // Nodes
-    /// Its agent sends no heartbeats.
+    /// The node's agent sends no heartbeats.
     "no_heartbeat" => NoHeartbeat { timeout: Millis },
-    /// Its agent was stopped.
+    /// The node's agent was stopped.
     "agent_stopped" => AgentStopped,
-    /// Its certificate was revoked.
+    /// The node's certificate was revoked.
     "certificate_revoked" => CertificateRevoked,
-    /// It was lost too often, and gets no new work for a while.
+    /// The node was lost too often, and gets no new work for a while.
     "probation" => Probation { until: Timestamp },
-    /// The same, with the number of losses.
+    /// The node was lost too often, `losses` times, and gets no new work for a while.
     "probation_started" => ProbationStarted { until: Timestamp, losses: usize, within: Millis },
     /// A start has failed for a reason of the node, which gets no new work for a while.
     "starts_failing" => StartsFailing { until: Timestamp, error: Box<str> },
-    /// Its agent reports a fault of the host, and it gets no new work.
+    /// The agent reports a fault of the host, and the node gets no new work.
     "node_fault" => NodeFault { detail: Box<str> },
-    /// It was removed with the data of replicas.
+    /// The node was removed with the data of replicas.
     "data_abandoned" => DataAbandoned { replicas: Box<str>, more: usize },
 
     // Deployments
-    /// It replaces a healthy version.
+    /// The deployment replaces a healthy version.
     "update_started" => UpdateStarted { from: u64 },
-    /// It reverts a failed deployment.
+    /// The deployment reverts a failed one.
     "revert_started" => RevertStarted { failed: DeploymentId },
-    /// A newer version or deployment replaces it.
+    /// A newer version or deployment replaces the deployment.
     "superseded" => Superseded { version: Option<u64> },
-    /// The same, for a deployment of Marathon's API.
+    /// A newer deployment replaces a deployment of Marathon's API.
     "plan_superseded" => PlanSuperseded,
-    /// All replicas became ready after it had failed.
+    /// All replicas became ready after the deployment had failed.
     "recovered" => Recovered,
     /// A new replica failed, or its image or files can't be fetched.
     "replica_failed" => ReplicaFailed {
@@ -147,19 +148,19 @@ reasons! {
     "no_progress" => NoProgress { deadline: Millis, awaited: Box<str> },
     /// One of `update.steps` has started or is done.
     "canary_step" => CanaryStep { detail: Box<str> },
-    /// A check has failed.
+    /// A check of a canary has failed.
     "canary_failed" => CanaryFailed { detail: Box<str> },
-    /// A check has too little data.
+    /// A check of a canary has too little data.
     "canary_inconclusive" => CanaryInconclusive { detail: Box<str> },
-    /// A user aborted it.
+    /// A user aborted the deployment.
     "aborted" => Aborted,
-    /// It was cancelled through Marathon's API.
+    /// The deployment was cancelled through Marathon's API.
     "marathon_cancelled" => MarathonCancelled,
-    /// It has failed, and the job reverts.
+    /// The deployment has failed, and the job reverts.
     "reverting" => Reverting { to: u64, cause: Box<Reason> },
-    /// It has failed, and there is no version to revert to.
+    /// The deployment has failed, and there is no version to revert to.
     "no_healthy_version" => NoHealthyVersion { cause: Box<Reason> },
-    /// It has failed after a change of a secret, which a revert does not undo.
+    /// The deployment has failed after a change of a secret, which a revert does not undo.
     "secret_not_reverted" => SecretNotReverted {
         secret: Box<SecretId>, version: u64, reverts: bool, cause: Box<Reason>
     },
@@ -167,81 +168,81 @@ reasons! {
     "plan_failed" => PlanFailed { job: Box<JobId>, cause: Box<Reason> },
 
     // Runs
-    /// It waits for an earlier run.
+    /// The run waits for an earlier one.
     "earlier_run_active" => EarlierRunActive,
-    /// It waits for other runs of its concurrency group.
+    /// The run waits for other runs of its concurrency group.
     "group_busy" => GroupBusy { group: Box<str> },
     /// A trigger is paused by its `pause_after`.
     "trigger_paused" => TriggerPaused { kind: Box<str>, failures: u32 },
     /// A trigger started no run, since an earlier one has not ended.
     "overlap_skipped" => OverlapSkipped,
-    /// A newer run replaces it.
+    /// A newer run replaces the run.
     "overlap_replaced" => OverlapReplaced,
-    /// Its trigger could not start it.
+    /// A trigger could not start its run.
     "start_failed" => StartFailed { cause: Box<Reason> },
-    /// A user cancelled it.
+    /// A user cancelled the run.
     "cancelled" => Cancelled { by: Box<str> },
     /// The timeout of a run or step has passed.
     "timeout" => Timeout { timeout: Millis },
-    /// One of its steps failed.
+    /// One of the run's steps failed.
     "step_failed" => StepFailed { step: Box<str>, cause: Box<Reason> },
-    /// It was cancelled, and a cleanup step failed.
+    /// The run was cancelled, and a cleanup step failed.
     "cleanup_failed" => CleanupFailed { step: Box<str>, cancel: Box<Reason>, cause: Box<Reason> },
-    /// It was cancelled, and its cleanup was stopped.
+    /// The run was cancelled, and its cleanup was stopped.
     "cleanup_stopped" => CleanupStopped { cancel: Box<Reason>, cause: Box<Reason> },
     /// `cleanup_timeout` has passed.
     "cleanup_timed_out" => CleanupTimedOut { timeout: Millis },
     /// A user paused or resumed the whole workflow.
     "workflow_controlled" => WorkflowControlled { version: u64, by: Box<str> },
-    /// A user retried it.
+    /// A user retried the run.
     "retried" => Retried { steps: Box<str> },
-    /// It has ended.
+    /// The run has ended.
     "run_ended" => RunEnded { status: RunStatus, cause: Box<Reason> },
 
     // Steps
-    /// `when` is false.
+    /// The step's `when` is false.
     "condition_false" => ConditionFalse,
-    /// A step that it needs had another outcome.
+    /// A step that this one needs had another outcome than the required one.
     "need_unmet" => NeedUnmet { step: Box<str>, status: StepStatus },
     /// An expression has no valid value.
     "invalid_expression" => InvalidExpression { key: Box<str>, error: Box<str> },
-    /// The cluster refused its task, job or run.
+    /// The cluster refused the step's task, job or run.
     "refused" => Refused { error: Box<str> },
-    /// Its image waits for a scanner.
+    /// The step's image waits for a scanner.
     "scan_pending" => ScanPending { error: Box<str> },
-    /// Its project is not active.
+    /// The step's project is not active.
     "project_inactive" => ProjectInactive { error: Box<str> },
-    /// Its matrix has no cells.
+    /// The step's matrix has no cells.
     "matrix_empty" => MatrixEmpty,
     /// A matrix, run, project or request would have too many cells.
     "too_many_cells" => TooManyCells { cells: usize, max: usize },
-    /// The same, for a run.
+    /// A run would have too many cells.
     "run_too_large" => RunTooLarge { cells: usize, max: usize },
-    /// The same, for a project.
+    /// A project would have too many cells.
     "project_full" => ProjectFull { project: Box<str>, cells: usize, max: usize },
-    /// The same, for a request.
+    /// A request would create too many cells.
     "request_too_large" => RequestTooLarge { max: usize },
-    /// Some of its cells failed.
+    /// Some of the step's cells failed.
     "cells_failed" => CellsFailed { failed: u32, total: u32 },
     /// An attempt was placed.
     "attempt_started" => AttemptStarted { number: u32, node: NodeName, alloc: AllocId },
-    /// Its task failed, or was lost.
+    /// The step's task failed, or was lost.
     "attempt_failed" => AttemptFailed { cause: Box<Reason> },
-    /// It failed after retries.
+    /// The step failed after retries.
     "attempts_exhausted" => AttemptsExhausted { attempts: u32, cause: Box<Reason> },
-    /// It did not write a declared output.
+    /// The step did not write a declared output.
     "output_missing" => OutputMissing { name: Box<str> },
     /// An output does not have its declared type.
     "output_invalid" => OutputInvalid { name: Box<str>, error: Box<str> },
-    /// Its outputs exceed the limit.
+    /// The step's outputs exceed the limit.
     "outputs_too_large" => OutputsTooLarge { bytes: usize, max: usize },
-    /// It succeeded, and wrote an output that is not declared.
+    /// The step succeeded, and wrote an output that is not declared.
     "output_ignored" => OutputIgnored { name: Box<str> },
-    /// The timeout of its run has passed.
+    /// The timeout of the step's run has passed.
     "run_timed_out" => RunTimedOut,
     /// A threshold of a budget is reached. Amounts are in millionths.
     "budget_warning" => BudgetWarning { budget: Box<str>, percent: u8, limit: u64 },
-    /// A limit is exceeded, or would be with its estimate.
+    /// A limit of a budget is exceeded, or would be with the step's estimate.
     "budget_exhausted" => BudgetExhausted {
         budget: Sparse<String>, spent: u64, estimate: u64, limit: u64
     },
@@ -259,49 +260,49 @@ reasons! {
     "no_answer" => NoAnswer { timeout: Millis },
     /// `until` is false, and steps will run again.
     "check_pending" => CheckPending { redo: Box<str> },
-    /// Those steps run again.
+    /// Steps run again, since `until` was false.
     "check_repeated" => CheckRepeated { redo: Box<str> },
     /// `until` did not become true in time.
     "check_timed_out" => CheckTimedOut { timeout: Millis },
-    /// The job or run that it started no longer exists.
+    /// The job or run that the step started no longer exists.
     "child_gone" => ChildGone { job: Box<JobId>, run: Option<u64> },
-    /// The job that it started was stopped.
+    /// The job that the step started was stopped.
     "child_stopped" => ChildStopped { job: Box<JobId> },
-    /// The version that it started was replaced.
+    /// The version that the step started was replaced.
     "child_superseded" => ChildSuperseded { job: Box<JobId>, version: u64, by: u64 },
-    /// The job, deployment or run that it started did not succeed.
+    /// The job, deployment or run that the step started did not succeed.
     "child_failed" => ChildFailed { job: Box<JobId> },
-    /// The same, for a deployment.
+    /// The deployment that the step started did not succeed.
     "child_deployment_failed" => ChildDeploymentFailed {
         job: Box<JobId>, version: u64, cause: Box<Reason>
     },
-    /// The same, for a run.
+    /// The run that the step started did not succeed.
     "child_run_ended" => ChildRunEnded {
         job: Box<JobId>, run: u64, status: RunStatus, cause: Box<Reason>
     },
-    /// The same, for a run that has exceeded a bound.
+    /// The run that the step started has exceeded a bound, and did not succeed.
     "child_run_aborted" => ChildRunAborted { job: Box<JobId>, run: u32, cause: Box<Reason> },
     /// A gate that was rejected before has timed out.
     "after_rejection" => AfterRejection { cause: Box<Reason> },
-    /// It is tried again.
+    /// The step is tried again.
     "retrying" => Retrying { failure: StepFailure, cause: Box<Reason> },
-    /// It has ended.
+    /// The step has ended.
     "step_ended" => StepEnded { status: StepStatus, cause: Box<Reason> },
 
     // Projects
-    /// It has reserved more than its new maximum.
+    /// The project has reserved more than its new maximum.
     "over_quota" => OverQuota { measure: Measure, reserved: u64, max: u64 },
-    /// One of its jobs keeps the earlier value of a variable.
+    /// One of the project's jobs keeps the earlier value of a variable.
     "variable_not_applied" => VariableNotApplied {
         job: Box<JobId>, path: Box<str>, cause: Box<Reason>
     },
-    /// It has claimed a name.
+    /// The project has claimed a name.
     "name_claimed" => NameClaimed { name: Box<str> },
-    /// It has released a name.
+    /// The project has released a name.
     "name_released" => NameReleased { name: Box<str> },
-    /// It shares a name.
+    /// The project shares a name.
     "name_shared" => NameShared { name: Box<str>, with: Box<str> },
-    /// It no longer shares a name.
+    /// The project no longer shares a name.
     "name_unshared" => NameUnshared { name: Box<str>, with: Box<str> },
 
     // Migrations
@@ -367,7 +368,7 @@ impl Reason {
         }
     }
 
-    /// What it is about, if an agent has reported it.
+    /// The kind of the report, if the reason is one that an agent has reported.
     pub fn report_kind(&self) -> Option<ReportKind> {
         match self {
             Self::Reported { kind, .. } => Some(*kind),

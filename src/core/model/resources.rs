@@ -12,11 +12,11 @@ use serde::{Deserialize, Serialize};
 /// An amount of each resource.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Default)]
 pub struct Resources {
-    /// Thousandths of a core.
+    /// CPU in thousandths of a core.
     pub cpu_milli: u64,
-    /// Bytes.
+    /// Memory in bytes.
     pub memory: u64,
-    /// Bytes.
+    /// Disk space in bytes.
     pub disk: u64,
     /// Number of GPUs.
     pub gpu: u32,
@@ -42,7 +42,7 @@ impl Resources {
         .with_gpu_milli(self.gpu_total_milli() + other.gpu_total_milli())
     }
 
-    /// Multiplied by `count`.
+    /// The amounts multiplied by `count`.
     pub fn times(self, count: u32) -> Resources {
         Resources {
             cpu_milli: self.cpu_milli.saturating_mul(u64::from(count)),
@@ -112,10 +112,11 @@ impl fmt::Display for ResourceKind {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[serde(default)]
 pub struct ResourceRequest {
-    /// The limit in thousandths of a core. Reserved as well, unless `cpu_reserved` is set.
+    /// The CPU limit in thousandths of a core. It is reserved as well, unless `cpu_reserved` is
+    /// set.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cpu_milli: Option<u64>,
-    /// The limit in bytes. Reserved as well, unless `memory_reserved` is set.
+    /// The memory limit in bytes. It is reserved as well, unless `memory_reserved` is set.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub memory: Option<u64>,
     /// Bytes written outside volumes: reservation and limit.
@@ -123,25 +124,25 @@ pub struct ResourceRequest {
     pub disk: Option<u64>,
     /// Number of GPUs, each used by one task only.
     pub gpu: u32,
-    /// Instead of `gpu`: a share of one device, in thousandths.
+    /// A share of one GPU in thousandths, instead of `gpu`.
     #[serde(skip_serializing_if = "is_zero")]
     pub gpu_milli: u32,
-    /// The models of GPUs that it can use; empty for any.
+    /// The models of GPUs that the task can use; empty for any.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub gpu_model: Vec<String>,
-    /// The reservation in thousandths of a core, if it differs from the limit. Agents of release
-    /// 0.1.0 ignore it and apply the limit, which is correct.
+    /// The CPU reservation in thousandths of a core, if it differs from the limit. Agents of
+    /// release 0.1.0 ignore it and apply the limit, which is correct.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cpu_reserved: Option<u64>,
-    /// The reservation in bytes, if it differs from the limit.
+    /// The memory reservation in bytes, if it differs from the limit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub memory_reserved: Option<u64>,
 }
 
 impl ResourceRequest {
-    /// Reserved for a task without a CPU request, in thousandths of a core.
+    /// The reservation of a task without a CPU request, in thousandths of a core.
     pub const CPU_MILLI_DEFAULT: u64 = 100;
-    /// Reserved for a task without a memory request, in bytes.
+    /// The reservation of a task without a memory request, in bytes.
     pub const MEMORY_DEFAULT: u64 = 64 << 20;
     /// The CPU weight of one reserved core, as in Mesos, Kubernetes and Docker.
     const WEIGHT_OF_CORE: u64 = 1024;
@@ -191,8 +192,8 @@ impl ResourceRequest {
         self.cpu_reserved.is_some() || self.memory_reserved.is_some()
     }
 
-    /// The same request as release 0.1.0 has it, where one number for CPU is both reserved and the
-    /// limit. Unchanged if there are two.
+    /// The request as release 0.1.0 has it, where one number for CPU is both reserved and the
+    /// limit. It is unchanged if there are two numbers.
     #[must_use]
     pub(super) fn in_format_1(self) -> Self {
         match (self.cpu_milli, self.cpu_reserved) {
@@ -217,8 +218,8 @@ pub struct ByteSize(pub u64);
 impl FromStr for ByteSize {
     type Err = SizeError;
 
-    /// Ki, Mi, Gi, Ti are powers of 1024; K, M, G, T powers of 1000. A trailing B is ignored.
-    /// Compose's lower-case k, m, g are powers of 1024.
+    /// Parses a size. Ki, Mi, Gi, Ti are powers of 1024; K, M, G, T powers of 1000. A trailing B is
+    /// ignored. Compose's lower-case k, m, g are powers of 1024.
     fn from_str(text: &str) -> Result<Self, SizeError> {
         let error = || SizeError(text.to_owned());
         let trimmed = text.trim();

@@ -40,7 +40,7 @@ pub fn is_plain(text: &str) -> bool {
 pub struct RoleRule {
     /// The permission.
     pub permission: Permission,
-    /// A pattern for the names that it applies to; none: all.
+    /// A pattern for the names that the rule applies to; none: all.
     pub names: Option<String>,
 }
 
@@ -96,18 +96,19 @@ impl fmt::Display for RoleRule {
 /// A role that an administrator has defined.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CustomRole {
-    /// Its name, which differs from the four built-in roles.
+    /// The role's name, which differs from the four built-in roles.
     pub name: RoleName,
-    /// What it allows.
+    /// The rules that say what the role allows.
     pub rules: BTreeSet<RoleRule>,
-    /// When it was last written.
+    /// When the role was last written.
     pub changed_at: Timestamp,
-    /// The caller that wrote it.
+    /// The caller that wrote the role.
     pub changed_by: String,
 }
 
 impl CustomRole {
-    /// See [`Role::missing_since_format_2`].
+    /// The permissions of format 3 that this role lacks to grant the built-in roles as in format 2;
+    /// see [`Role::missing_since_format_2`].
     pub fn missing_since_format_2(&self) -> BTreeSet<Permission> {
         Role::missing_since_format_2(|permission| self.rules.contains(&permission.into()))
     }
@@ -202,14 +203,14 @@ macro_rules! as_text {
 }
 as_text!(RoleRule, Subject);
 
-/// Binds a role to a subject.
+/// The binding of a role to a subject.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct RoleBinding {
-    /// Its holder.
+    /// The holder of the role.
     pub subject: Subject,
     /// One of the four roles, or a custom one.
     pub role: RoleName,
-    /// The only project where it counts; none: the whole cluster.
+    /// The only project where the binding counts; none: the whole cluster.
     pub project: Option<ProjectName>,
 }
 

@@ -28,7 +28,8 @@ pub struct RouteRules {
     pub prefix_redirects: bool,
     #[serde(skip_serializing_if = "is_default")]
     pub upstream: Upstream,
-    /// PEM certificates that a replica's is verified with; none: the host's authorities.
+    /// The PEM certificates that a replica's certificate is verified with; none: the host's
+    /// authorities.
     #[serde(skip_serializing_if = "is_default")]
     pub ca: Option<String>,
     /// Whether a replica's certificate is not verified.
@@ -39,20 +40,20 @@ pub struct RouteRules {
     pub server_name: Option<HostPattern>,
     #[serde(skip_serializing_if = "is_default")]
     pub proxy_protocol: Option<ProxyProtocol>,
-    /// An empty value removes the header.
+    /// The headers that are set on requests; an empty value removes the header.
     #[serde(skip_serializing_if = "is_default")]
     pub request_headers: BTreeMap<String, String>,
     #[serde(skip_serializing_if = "is_default")]
     pub response_headers: BTreeMap<String, String>,
-    /// None: all addresses.
+    /// The client addresses that may use the route; empty: all.
     #[serde(skip_serializing_if = "is_default")]
     pub allow: Vec<AddressRange>,
     #[serde(skip_serializing_if = "is_default")]
     pub auth: Option<RouteAuth>,
-    /// For each client address.
+    /// The rate limit for each client address.
     #[serde(skip_serializing_if = "is_default")]
     pub rate_limit: Option<RateLimit>,
-    /// Bytes of a request's body.
+    /// The maximum size of a request's body in bytes.
     #[serde(skip_serializing_if = "is_default")]
     pub max_body: Option<u64>,
     #[serde(skip_serializing_if = "is_default")]
@@ -71,7 +72,7 @@ impl RouteRules {
         is_default(self)
     }
 
-    /// Whether a server of release 0.3.0 would drop one of them.
+    /// Whether a server of release 0.3.0 would drop one of the rules.
     pub fn needs_format_4(&self) -> bool {
         self.prefix_redirects
             || matches!(self.auth, Some(RouteAuth::Basic { allow_preflight: true, .. }))
@@ -90,7 +91,7 @@ impl RouteRules {
             && (self.upstream, self.proxy_protocol) == (other.upstream, other.proxy_protocol)
     }
 
-    /// The secret with the passwords of its users.
+    /// The secret with the passwords of the route's users.
     pub fn password_secret(&self) -> Option<&SecretName> {
         match &self.auth {
             Some(RouteAuth::Basic { users: UserSource::Secret(name), .. }) => Some(name),
@@ -98,8 +99,8 @@ impl RouteRules {
         }
     }
 
-    /// Whether proxies call their own loopback address for it. Other spellings of such an address are
-    /// refused when it is called.
+    /// Whether proxies call their own loopback address for `auth.forward`. Other spellings of such
+    /// an address are refused when it is called.
     pub fn calls_loopback(&self) -> bool {
         matches!(&self.auth, Some(RouteAuth::Forward { url, .. }) if super::url::names_loopback(url))
     }
@@ -140,7 +141,7 @@ words! {
         /// HTTP/1.1.
         #[default]
         Http = "http",
-        /// The same with TLS.
+        /// HTTP/1.1 with TLS.
         Https = "https",
         /// HTTP/2 without TLS.
         H2c = "h2c",
@@ -150,9 +151,9 @@ words! {
 words! {
     /// The version of the PROXY protocol that replicas get.
     ProxyProtocol, "version" {
-        /// Text.
+        /// Version 1, which is text.
         V1 = "v1",
-        /// Binary.
+        /// Version 2, which is binary.
         V2 = "v2",
     }
 }
@@ -168,7 +169,8 @@ pub enum RouteAuth {
         #[serde(default, skip_serializing_if = "is_default")]
         allow_preflight: bool,
     },
-    /// Another service decides, and these headers of its response go to the replica.
+    /// Authentication by another service at `url`; these `headers` of its response go to the
+    /// replica.
     Forward { url: String, headers: Vec<String> },
 }
 

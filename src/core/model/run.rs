@@ -16,7 +16,7 @@ use super::workflow::StepAnswer;
 pub struct RunId {
     /// The workflow.
     pub job: JobId,
-    /// Its number, from 1.
+    /// The run's number, from 1.
     pub number: u32,
 }
 
@@ -48,20 +48,20 @@ impl FromStr for RunId {
 #[serde(rename_all = "lowercase")]
 #[strum(serialize_all = "snake_case")]
 pub enum RunStatus {
-    /// It waits for an earlier run of the job.
+    /// The run waits for an earlier run of the job.
     Queued,
-    /// Its steps run, or wait.
+    /// The run's steps run, or wait.
     Running,
     /// All steps have succeeded, or were skipped.
     Succeeded,
     /// A step has failed.
     Failed,
-    /// It was cancelled.
+    /// The run was cancelled.
     Cancelled,
 }
 
 impl RunStatus {
-    /// Whether it is over.
+    /// Whether the run has ended.
     pub fn ended(self) -> bool {
         !matches!(self, Self::Queued | Self::Running)
     }
@@ -76,31 +76,31 @@ impl RunStatus {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[serde(rename_all = "lowercase")]
 pub enum StepStatus {
-    /// Steps that it needs have not ended.
+    /// Steps that this one needs have not ended.
     #[default]
     Pending,
-    /// It waits for a node, or for others of its group.
+    /// The step waits for a node, or for others of its group.
     Queued,
-    /// Its tasks were placed, or the job that it started is not done.
+    /// The step's tasks were placed, or the job that it started is not done.
     Running,
-    /// It is tried again after a delay.
+    /// The step is tried again after a delay.
     Retrying,
-    /// It waits for an answer, a condition or a time.
+    /// The step waits for an answer, a condition or a time.
     Waiting,
-    /// It has done what it should.
+    /// The step has succeeded.
     Succeeded,
-    /// It has failed.
+    /// The step has failed.
     Failed,
-    /// Its condition did not hold.
+    /// The step's condition did not hold.
     Skipped,
-    /// A step that it needs did not end with the required result.
+    /// A step that this one needs did not end with the required result.
     Unneeded,
     /// The run was cancelled.
     Cancelled,
 }
 
 impl StepStatus {
-    /// Whether it is over.
+    /// Whether the step has ended.
     pub fn ended(self) -> bool {
         matches!(
             self,
@@ -129,12 +129,12 @@ impl StepStatus {
 pub struct StepAttempt {
     /// The step's index.
     pub step: u16,
-    /// Its name.
+    /// The step's name.
     pub name: String,
-    /// The cell of its matrix.
+    /// The cell of the step's matrix.
     #[serde(default)]
     pub cell: u32,
-    /// Whether it has a matrix.
+    /// Whether the step has a matrix.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_cell: bool,
     /// The number of the attempt, from 1.
@@ -148,19 +148,20 @@ pub struct StepAttempt {
     /// Earlier attempts, the last one first, one of which may have left a checkpoint.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub before: Vec<AllocId>,
-    /// The result of its last question that has ended.
+    /// The result of the attempt's last question that has ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub answer: Option<StepAnswer>,
-    /// Whether it has outputs to read.
+    /// Whether the step has outputs to read.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub outputs: bool,
     /// Files to keep for later steps, relative to the working directory.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub artifacts: Vec<String>,
-    /// It is stopped after this long without a heartbeat.
+    /// The time without a heartbeat after which the attempt is stopped.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub heartbeat: Option<Millis>,
-    /// Its span, for `TRACEPARENT`. Never stored: a leader that sends traces adds it for the agent.
+    /// The attempt's span, for `TRACEPARENT`. It is never stored: a leader that sends traces adds
+    /// it for the agent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub span: Option<SpanContext>,
 }
@@ -180,15 +181,16 @@ impl StepAttempt {
 /// The artifacts of a step, and their destination.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StepArtifacts {
-    /// The allocation that kept them.
+    /// The allocation that kept the artifacts.
     pub from: AllocId,
     /// The subdirectory of the working directory; empty: the working directory itself.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub into: String,
-    /// The step that kept them; empty in format 2.
+    /// The step that kept the artifacts; empty in format 2.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub step: String,
-    /// The steps that it needs, transitively. Only their files may be replaced by these.
+    /// The steps that `step` needs, transitively. Only their files may be replaced by these
+    /// artifacts.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub replaces: Vec<String>,
 }
@@ -197,7 +199,7 @@ pub struct StepArtifacts {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LedgerEntry {
     pub at: Timestamp,
-    /// The step it concerns, with its cell; empty: the whole run.
+    /// The step that the entry concerns, with its cell; empty: the whole run.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub step: String,
     /// What happened, in one word.

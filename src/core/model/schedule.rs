@@ -27,22 +27,22 @@ static ZONES: LazyLock<TimeZoneDatabase> = LazyLock::new(TimeZoneDatabase::bundl
 /// When a job runs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Schedule {
-    /// The times.
+    /// The times at which the job runs.
     pub times: Recurrence,
-    /// Their zone.
+    /// The time zone of `times`.
     #[serde(default, skip_serializing_if = "Zone::is_utc")]
     pub zone: Zone,
     /// The maximum start delay, which is constant for each job, so that jobs don't all start at
     /// once.
     #[serde(default)]
     pub splay: Millis,
-    /// The handling of missed times, at which no server could start it.
+    /// The handling of missed times, at which no server could start the job.
     #[serde(default)]
     pub missed: MissedRunPolicy,
-    /// A pattern has no time before this one. A period has its own `from`.
+    /// The earliest time of a cron pattern. A period has its own `from`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from: Option<Timestamp>,
-    /// It has no time after this one.
+    /// The end of the schedule, which has no time after it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub until: Option<Timestamp>,
 }
@@ -53,7 +53,7 @@ pub struct Schedule {
 pub enum Recurrence {
     /// A pattern of cron.
     Cron(Cron),
-    /// At a fixed interval.
+    /// Times at a fixed interval.
     Every {
         /// The interval.
         period: Millis,
@@ -76,12 +76,12 @@ pub struct Zone(String);
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[serde(rename_all = "lowercase")]
 pub enum MissedRunPolicy {
-    /// One run makes up for all of them.
+    /// One run makes up for all missed times.
     #[default]
     One,
-    /// They are skipped.
+    /// Missed times are skipped.
     None,
-    /// Each has its run.
+    /// Each missed time has its run.
     All,
 }
 
@@ -163,7 +163,7 @@ impl Default for Zone {
 }
 
 impl Zone {
-    /// Whether it is the default.
+    /// Whether the zone is UTC, the default.
     pub fn is_utc(&self) -> bool {
         self.0 == "UTC"
     }
@@ -244,7 +244,7 @@ impl Schedule {
         })
     }
 
-    /// Its `from`, of either kind of times.
+    /// The schedule's `from`, whether it has a cron pattern or a period.
     pub fn start(&self) -> Option<Timestamp> {
         match self.times {
             Recurrence::Cron(_) => self.from,
@@ -269,7 +269,7 @@ impl Schedule {
         self.from.is_some() || self.until.is_some()
     }
 
-    /// Its times, in words.
+    /// Describes the schedule's times in words.
     pub fn describe(&self) -> String {
         let zone = &self.zone;
         let mut text = match &self.times {

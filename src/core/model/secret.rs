@@ -16,11 +16,11 @@ use super::name::ProjectName;
 use super::time::Timestamp;
 use crate::limits::SECRET_NAME_CHARS_MAX;
 
-/// Where a container finds its secrets.
+/// The directory in which a container finds its secrets.
 pub const DIRECTORY: &str = "/run/secrets";
-/// The file there with the token of a job's identity.
+/// The file in [`DIRECTORY`] with the token of a job's identity.
 pub const TOKEN_FILE: &str = "orch-token";
-/// The file there with the certificates of the cluster's authorities.
+/// The file in [`DIRECTORY`] with the certificates of the cluster's authorities.
 pub const AUTHORITIES_FILE: &str = "orch-ca.pem";
 
 /// The name of a secret in its project. It is also a valid file name, as in Compose.
@@ -98,7 +98,7 @@ impl fmt::Debug for SecretName {
 pub struct SecretId {
     /// The owning project.
     pub project: ProjectName,
-    /// Its name there.
+    /// The secret's name in its project.
     pub name: SecretName,
 }
 
@@ -126,16 +126,16 @@ impl fmt::Display for SecretId {
 /// One value of a secret.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SecretVersion {
-    /// Numbered from 1.
+    /// The version's number, from 1.
     pub version: u64,
-    /// When it was written.
+    /// When the version was written.
     pub at: Timestamp,
-    /// The caller that wrote it.
+    /// The caller that wrote the version.
     pub by: String,
     /// A key for this value alone, sealed by the keyring.
     #[serde(with = "serde_bytes")]
     pub key: Vec<u8>,
-    /// The value, sealed by that key.
+    /// The value, sealed by `key`.
     #[serde(with = "serde_bytes")]
     pub data: Vec<u8>,
 }
@@ -150,9 +150,9 @@ impl SecretVersion {
 /// A task's reference to a secret.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SecretUse {
-    /// Its name in the job's project.
+    /// The secret's name in the job's project.
     pub name: SecretName,
-    /// What happens to running tasks when it changes.
+    /// What happens to running tasks when the secret changes.
     #[serde(default)]
     pub on_change: OnChange,
 }
@@ -162,7 +162,7 @@ pub struct SecretUse {
 pub struct SecretFile {
     /// The secret.
     pub secret: SecretUse,
-    /// The permissions.
+    /// The file's permissions.
     pub mode: u32,
     /// The owner's user ID.
     pub uid: u32,
@@ -175,7 +175,7 @@ pub struct SecretFile {
 pub struct RegistrySecret {
     /// The secret.
     pub name: SecretName,
-    /// The user whose password it is; none: it is Docker's `config.json`.
+    /// The user whose password the secret is; none: the secret is Docker's `config.json`.
     pub username: Option<String>,
 }
 
@@ -183,25 +183,26 @@ pub struct RegistrySecret {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[serde(default)]
 pub struct TaskSecrets {
-    /// By their name in the directory of secrets, or their absolute path in a container.
+    /// The secrets in files, by their name in the directory of secrets, or their absolute path in a
+    /// container.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub files: BTreeMap<String, SecretFile>,
-    /// By the name of their environment variable.
+    /// The secrets in the environment, by the name of their variable.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub environment: BTreeMap<String, SecretUse>,
-    /// For the registry of its image.
+    /// The credentials for the registry of the task's image.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub registry: Option<RegistrySecret>,
-    /// For the files that it fetches.
+    /// The secrets for the files that the task fetches.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub fetch: BTreeSet<SecretName>,
-    /// Whether it gets a token with its job's identity.
+    /// Whether the task gets a token with its job's identity.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub identity: bool,
 }
 
 impl TaskSecrets {
-    /// Whether it gets nothing.
+    /// Whether the task gets nothing.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }

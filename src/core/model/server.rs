@@ -10,25 +10,25 @@ use super::time::Millis;
 pub struct Server {
     /// A random ID, created with the data directory: with an emptied directory, it is a new server.
     pub id: u64,
-    /// Its name, unique in the cluster.
+    /// The server's name, unique in the cluster.
     pub name: ServerName,
-    /// `host:port` of its gRPC port.
+    /// The address of the server's gRPC port, as `host:port`.
     pub rpc_addr: String,
-    /// `host:port` of its API.
+    /// The address of the server's API, as `host:port`.
     pub api_addr: String,
 }
 
 /// The servers that found a declared cluster together.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Founders {
-    /// Sorted by name.
+    /// The servers, sorted by name.
     pub servers: Vec<Server>,
-    /// The newest format that all of them support.
+    /// The newest format that all founders support.
     pub format: u32,
 }
 
 impl Founders {
-    /// Whether the server with this ID is one of them.
+    /// Whether the server with this ID is a founder.
     pub fn has(&self, id: u64) -> bool {
         self.servers.iter().any(|server| server.id == id)
     }
@@ -48,7 +48,7 @@ pub struct RateLimits {
 /// Settings of a server's work with agents and planners.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Config {
-    /// A node without heartbeats for longer is lost.
+    /// The time without heartbeats after which a node is lost.
     pub node_timeout: Millis,
     /// The interval of agents' heartbeats.
     pub heartbeat: Millis,
@@ -81,10 +81,10 @@ impl Default for Config {
 /// A server's ZooKeeper endpoint; addresses are `host:port`.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ZkEndpoint {
-    /// Without TLS.
+    /// The address without TLS.
     pub plain: Option<String>,
-    /// With TLS.
+    /// The address with TLS.
     pub tls: Option<String>,
-    /// Its settings as JSON; none from releases up to 0.2.0.
+    /// The endpoint's settings as JSON; none from releases up to 0.2.0.
     pub settings: Option<String>,
 }

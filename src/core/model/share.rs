@@ -8,7 +8,7 @@
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SharedLimit {
     pub max: u64,
-    /// By all projects together.
+    /// The amount that all projects use together.
     pub used: u64,
     pub projects: u64,
 }
@@ -24,12 +24,12 @@ impl SharedLimit {
         self.max - self.max / 5
     }
 
-    /// What each project may use, whatever the others do.
+    /// The amount that each project may use, whatever the others do.
     pub fn share(self) -> u64 {
         (self.max / 5 / (self.projects + 1)).max(1)
     }
 
-    /// What a project may add that uses `own` already.
+    /// The amount that a project may add if it uses `own` already.
     pub fn free(self, own: u64) -> u64 {
         let common = self.nearly_full().saturating_sub(self.used);
         common.max(self.share().saturating_sub(own)).min(self.max.saturating_sub(self.used))

@@ -12,7 +12,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 #[derive(Clone, PartialEq, Eq)]
 pub struct SmallMap<K, V>(Option<Box<Sorted<K, V>>>);
 
-/// Never empty.
+/// The entries of a map, sorted by key; never empty.
 #[derive(Clone, PartialEq, Eq)]
 enum Sorted<K, V> {
     One([(K, V); 1]),

@@ -33,17 +33,17 @@ impl SourceId {
         Ok(Self { project: project.parse()?, name: name.parse()? })
     }
 
-    /// A job of its project.
+    /// The ID of a job in the source's project.
     pub fn job(&self, name: &JobName) -> JobId {
         JobId { project: self.project.clone(), name: name.clone() }
     }
 
-    /// The command line with a verb for it.
+    /// The command line that applies a verb of `orch source` to this source.
     pub fn command(&self, verb: &str) -> String {
         format!("orch source {verb} {} -p {}", self.name, self.project)
     }
 
-    /// What the secret of its webhook is sealed for.
+    /// The purpose for which the secret of the source's webhook is sealed.
     pub fn purpose(&self) -> String {
         format!("webhook of source {self}")
     }
@@ -61,30 +61,30 @@ pub struct SourceSpec {
     pub url: String,
     /// A branch, a tag, a full name or `HEAD`.
     pub reference: String,
-    /// Empty: the whole repository.
+    /// The path in the repository; empty: the whole repository.
     pub path: String,
     pub every: Millis,
     pub prune: bool,
     pub manual: bool,
     pub credentials: Option<SecretName>,
-    /// PEM.
+    /// The certificate authorities for the repository's server, as PEM.
     pub ca: Option<String>,
     /// The text of an allowed signers file.
     pub signed_by: Option<String>,
-    /// The source whose commits it takes, once they were healthy there for `soak`.
+    /// The source whose commits this one takes, once they were healthy there for `soak`.
     pub after: Option<SourceId>,
     pub soak: Millis,
     /// The secret with the URL that results are posted to.
     pub notify: Option<SecretName>,
-    /// Whether it may call the loopback interface of a server.
+    /// Whether the source may call the loopback interface of a server.
     pub local: bool,
     pub previews: Option<PreviewSpec>,
     pub preview_of: Option<PreviewOrigin>,
-    /// The caller that has last put it.
+    /// The caller that has last put the source.
     pub put_by: String,
-    /// The permissions of that caller then, which the source never exceeds.
+    /// The permissions that `put_by` had at that time, which the source never exceeds.
     pub ceiling: BTreeSet<RoleRule>,
-    /// The token of that caller, without its digest; none before format 4.
+    /// The token of `put_by`, without its digest; none before format 4.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub maker: Option<Arc<ApiToken>>,
     /// How long a sync waits for the work that it would cut off; none: the default.
@@ -113,14 +113,14 @@ impl SourceSpec {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SourceCommit {
     pub id: String,
-    /// `NAME <ADDRESS>`.
+    /// The author, as `NAME <ADDRESS>`.
     pub author: String,
     pub subject: String,
     /// The principal whose signature was verified.
     pub signer: Option<String>,
 }
 
-/// A commit's ID in messages.
+/// The short form of a commit's ID, for messages.
 pub fn short_commit(id: &str) -> &str {
     &id[..id.floor_char_boundary(8)]
 }
@@ -129,7 +129,7 @@ pub fn short_commit(id: &str) -> &str {
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum ItemKey {
     Policy(PolicyName),
-    /// Of a job, or of the project.
+    /// A variable of a job, or of the project.
     Variable(Option<JobName>, VariablePath),
     Rules(String),
     Job(JobName),
@@ -162,25 +162,26 @@ impl fmt::Display for ItemKey {
     }
 }
 
-/// What a source knows of something that it owns.
+/// A source's record of something that it owns.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OwnedItem {
-    /// Of its definition in the repository when it was last written.
+    /// The digest of the item's definition in the repository when it was last written.
     pub digest: u64,
-    /// The version of a job after that write.
+    /// The version of a job after the source last wrote it.
     pub version: u64,
-    /// The caller and time of a change by hand since.
+    /// The caller and time of a change by hand since the source last wrote the item.
     pub drift: Option<(String, Timestamp)>,
     /// The source's commit when its version of a job was reverted.
     pub reverted: Option<String>,
-    /// It is no longer in the repository, and was not pruned.
+    /// Whether the item is no longer in the repository, and was not pruned.
     pub orphaned: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deployed: Option<Arc<DeployedValues>>,
-    /// What was deployed for earlier commits, by their IDs.
+    /// The values that were deployed for earlier commits, by the commits' IDs.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub releases: BTreeMap<String, Arc<DeployedValues>>,
-    /// It is a batch job that has failed as it was written, and has not completed since.
+    /// Whether the item is a batch job that has failed as it was written, and has not completed
+    /// since.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_failed: bool,
 }
@@ -188,9 +189,9 @@ pub struct OwnedItem {
 /// Why a commit is refused.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SyncProblem {
-    /// Empty if it concerns no file.
+    /// The file with the problem; empty if it concerns no file.
     pub file: String,
-    /// From 1; 0 if unknown, like the column.
+    /// The line, from 1; 0 if unknown, like the column.
     pub line: u32,
     pub column: u32,
     pub message: String,
@@ -235,7 +236,7 @@ pub enum SyncState {
     #[default]
     Running,
     Applied,
-    /// Applied, but pruning waits for a confirmation.
+    /// The commit is applied, but pruning waits for a confirmation.
     Blocked,
     Failed,
     Superseded,
@@ -244,16 +245,16 @@ pub enum SyncState {
 /// One attempt to apply a commit.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SyncRecord {
-    /// From 1.
+    /// The sync's number, from 1.
     pub number: u64,
     pub commit: Arc<SourceCommit>,
     pub cause: SyncCause,
-    /// The caller that has asked for it.
+    /// The caller that has asked for the sync.
     pub by: Option<String>,
     pub state: SyncState,
-    /// The last change of its state.
+    /// The time of the last change of `state`.
     pub at: Timestamp,
-    /// The number of planned changes, and the first of them.
+    /// The number of planned changes; `changes` has the first of them.
     pub changed: u32,
     pub changes: Vec<String>,
     pub problems: Vec<SyncProblem>,
@@ -264,7 +265,7 @@ pub struct SyncRecord {
 }
 
 impl SyncRecord {
-    /// A path in `files`.
+    /// The hash of a path, as `files` has it.
     pub fn file_hash(path: &str) -> u64 {
         xxhash_rust::xxh3::xxh3_64(path.as_bytes())
     }
@@ -274,9 +275,9 @@ impl SyncRecord {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SyncRequest {
     pub by: String,
-    /// Only if the commit's ID starts with this.
+    /// A prefix of a commit's ID: the request applies only to a commit that has it.
     pub commit: Option<String>,
-    /// Prune, however much that is.
+    /// Whether to prune, however much that removes.
     pub prune: bool,
 }
 
@@ -284,25 +285,27 @@ pub struct SyncRequest {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AppliedCommit {
     pub commit: Arc<SourceCommit>,
-    /// Set while it runs and is healthy.
+    /// The time since which the commit is healthy; set only while it runs and is healthy.
     pub healthy_since: Option<Timestamp>,
-    /// How long it had been healthy when it was replaced.
+    /// How long the commit had been healthy when it was replaced.
     pub healthy_for: Option<Millis>,
     pub was_healthy: bool,
-    /// A rollback has left it.
+    /// Whether the source was rolled back from this commit.
     pub rolled_back: bool,
-    /// The workflows that it has started, also by the completion of another one.
+    /// The workflows that the commit has started, also by the completion of another one.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub pipeline: BTreeMap<JobName, PipelineResult>,
-    /// It has changed and started nothing, and so is the same release as the commit before.
+    /// Whether the commit has changed and started nothing, and so is the same release as the commit
+    /// before.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_unchanged: bool,
-    /// It was left, and `OwnedItem::releases` has what was deployed then.
+    /// Whether the source has left the commit, and `OwnedItem::releases` has what was deployed
+    /// then.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_values: bool,
 }
 
-/// What a workflow has made of a commit.
+/// The result of a workflow for a commit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PipelineResult {
     Pending,
@@ -316,7 +319,7 @@ pub enum PipelineResult {
 pub struct SyncWait {
     /// The source's epoch when the sync was planned.
     pub epoch: u64,
-    /// Batch jobs and workflows.
+    /// The batch jobs and workflows that the sync waits for.
     pub jobs: Vec<JobName>,
     pub until: Timestamp,
 }
@@ -324,7 +327,7 @@ pub struct SyncWait {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SourceSuspension {
     pub by: String,
-    /// None: until it is resumed.
+    /// The end of the suspension; none: it lasts until the source is resumed.
     pub until: Option<Timestamp>,
 }
 
@@ -336,7 +339,7 @@ pub enum SourceEvent {
     Suspended,
     Resumed,
     Requested,
-    /// It has found a new commit.
+    /// The source has found a new commit.
     Commit,
     Unreachable,
     Applied,
@@ -353,7 +356,7 @@ pub enum SourceEvent {
 /// A result that waits for its delivery to the source's webhook.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SourceReport {
-    /// The index of its event.
+    /// The index of the result's event.
     pub index: u64,
     pub event: SourceEvent,
     /// The run whose result it is.

@@ -8,7 +8,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// A type whose default can be borrowed.
 pub trait StaticDefault: Default + PartialEq + 'static {
-    /// Equal to `Self::default()`.
+    /// A reference to a value that equals `Self::default()`.
     fn static_default() -> &'static Self;
 }
 
@@ -30,7 +30,8 @@ static_default!(Option<super::name::AllocId>, None);
 static_default!(Vec<u32>, Vec::new());
 static_default!(BTreeMap<String, String>, BTreeMap::new());
 
-/// Like `Box<T>`, also when encoded, but the default allocates nothing until it is changed.
+/// A value that is stored and encoded like `Box<T>`, except that the default allocates nothing
+/// until it is changed.
 #[derive(Clone, Default)]
 pub struct Sparse<T>(Option<Box<T>>);
 
@@ -86,7 +87,8 @@ impl<'de, T: StaticDefault + Deserialize<'de>> Deserialize<'de> for Sparse<T> {
     }
 }
 
-/// For `skip_serializing_if`: older formats have no field that was added later.
+/// Whether a value is its type's default. It is for `skip_serializing_if`: older formats have no
+/// field that was added later.
 pub fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }

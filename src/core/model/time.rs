@@ -125,7 +125,7 @@ impl FromStr for Millis {
 }
 
 impl Timestamp {
-    /// In RFC 3339, in UTC and with milliseconds.
+    /// Formats the time in RFC 3339, in UTC and with milliseconds.
     pub fn to_rfc3339(self) -> String {
         let millis = i64::try_from(self.0).unwrap_or(i64::MAX);
         // The year 9999 is the last that RFC 3339 can write.
@@ -135,7 +135,7 @@ impl Timestamp {
 }
 
 impl fmt::Display for Millis {
-    /// The two largest units that are not zero: `1h30m`, `2s`, `350ms`.
+    /// Formats the two largest units that are not zero: `1h30m`, `2s`, `350ms`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.0 == 0 {
             return f.pad("0s");

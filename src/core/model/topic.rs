@@ -20,7 +20,8 @@ use crate::limits::{
     TOPIC_METADATA_BYTES_MAX, TOPIC_SUBJECTS_MAX, TOPIC_TEXT_BYTES_MAX,
 };
 
-/// A key of the metadata: the topic was created without a size, and has that of format 3 instead.
+/// The key of the metadata that marks a topic which was created without a size, and has that of
+/// format 3 instead.
 pub const UNLIMITED: &str = "_nats.unlimited";
 
 /// Why an operation on a topic has failed.
@@ -37,7 +38,7 @@ pub enum TopicErrorKind {
     /// The topic does not exist, or the project has no grant for it at all.
     NoTopic,
     NoSubscription,
-    /// The grant, or the state of the topic's project, does not allow it.
+    /// The grant, or the state of the topic's project, does not allow the operation.
     Denied,
     Invalid,
     /// The message is too large.
@@ -142,7 +143,7 @@ impl fmt::Display for TopicId {
 pub struct SubscriptionId {
     /// The project that consumes.
     pub project: ProjectName,
-    /// With a dot, it belongs to a trigger, and clients can't use it.
+    /// The subscription's name. One with a dot belongs to a trigger, and clients can't use it.
     pub name: Arc<str>,
 }
 
@@ -178,7 +179,7 @@ words! {
 words! {
     /// Whether messages are removed before `keep` has passed.
     TopicRetention, "retention" {
-        /// They stay, so that a new subscription can read them.
+        /// Messages stay, so that a new subscription can read them.
         Limits = "limits",
         /// A message is removed when all its subscriptions, at least one, have acknowledged it.
         WorkQueue = "work-queue",
@@ -190,7 +191,8 @@ words! {
 /// The settings of a topic.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TopicSpec {
-    /// Patterns, which overlap with those of no other topic of the project.
+    /// The patterns of the topic's subjects, which overlap with those of no other topic of the
+    /// project.
     pub subjects: Vec<String>,
     /// The age at which a message expires, also as a dead letter; none: never.
     pub keep: Option<Millis>,
@@ -201,11 +203,12 @@ pub struct TopicSpec {
     pub max_message_bytes: Option<u64>,
     pub on_full: OnFull,
     pub retention: TopicRetention,
-    /// How long a repeated ID is dropped.
+    /// The time for which a message with a repeated ID is dropped.
     pub duplicate_window: Millis,
-    /// Stored for clients.
+    /// Metadata that is stored for clients.
     pub metadata: BTreeMap<String, String>,
-    /// Beyond it, the oldest message of a subject is dropped, whatever `on_full` says.
+    /// The maximum number of messages of one subject. Beyond it, the subject's oldest message is
+    /// dropped, whatever `on_full` says.
     #[serde(default, skip_serializing_if = "is_default")]
     pub max_per_subject: Option<u64>,
     #[serde(default, skip_serializing_if = "is_default")]
@@ -272,7 +275,7 @@ impl TopicSpec {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum StartAt {
     First,
-    /// The next one that is published.
+    /// The next message that is published.
     New,
     Sequence(u64),
 }
@@ -283,26 +286,26 @@ pub struct SubscriptionSpec {
     /// Patterns of subjects; empty: all.
     pub filters: Vec<String>,
     pub start: StartAt,
-    /// A delivery counts as acknowledged: at most once.
+    /// Whether a delivery counts as acknowledged, so that a message is delivered at most once.
     pub auto_ack: bool,
     /// The time for an acknowledgement.
     pub ack_wait: Millis,
-    /// Replaces `ack_wait` for the first, second, … delivery; the last one repeats.
+    /// The times that replace `ack_wait` for the first, second, … delivery; the last one repeats.
     pub backoff: Vec<Millis>,
-    /// Deliveries after which a message becomes a dead letter; none: unlimited.
+    /// The number of deliveries after which a message becomes a dead letter; none: unlimited.
     pub max_deliver: Option<u32>,
     /// The maximum of deliveries in flight.
     pub max_ack_pending: u32,
-    /// The subscription is removed after this time without a consumer.
+    /// The time without a consumer after which the subscription is removed.
     pub idle_timeout: Option<Millis>,
-    /// Stored for clients.
+    /// Metadata that is stored for clients.
     pub metadata: BTreeMap<String, String>,
-    /// An acknowledgement also counts for all earlier messages that were delivered.
+    /// Whether an acknowledgement also counts for all earlier messages that were delivered.
     #[serde(default, skip_serializing_if = "is_default")]
     pub ack_all: bool,
-    /// It follows the rules of nats-server: a message that waits for a retry counts for
-    /// `max_ack_pending`, retries come first, the receipt of any delivery is valid, `filters` can be
-    /// changed, and it has its part of a work queue to itself.
+    /// Whether the subscription follows the rules of nats-server: a message that waits for a retry
+    /// counts for `max_ack_pending`, retries come first, the receipt of any delivery is valid,
+    /// `filters` can be changed, and the subscription has its part of a work queue to itself.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_jetstream: bool,
 }
@@ -363,20 +366,21 @@ impl SubscriptionSpec {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[serde(default)]
 pub struct Message {
-    /// Empty when publishing: the topic's first subject without wildcards.
+    /// The subject. If it is empty when publishing, the topic's first subject without wildcards is
+    /// used.
     pub subject: String,
-    /// Messages with the same key are delivered one at a time, in order.
+    /// The ordering key: messages with the same key are delivered one at a time, in order.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub key: Option<Arc<str>>,
-    /// A further message of the same project with this ID is dropped.
+    /// The ID for deduplication: a further message of the same project with this ID is dropped.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub id: Option<Arc<str>>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub headers: Vec<(String, String)>,
-    /// The time before its first delivery.
+    /// The time before the message's first delivery.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub delay: Option<Millis>,
-    /// Only if this is the topic's last sequence number.
+    /// The sequence number that has to be the topic's last for the message to be published.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub if_last: Option<u64>,
     pub body: Bytes,
@@ -389,7 +393,8 @@ impl Message {
         (headers + self.body.len()) as u64
     }
 
-    /// What it counts for the size of a topic: about the memory that it takes.
+    /// The bytes that the message counts for in the size of a topic: about the memory that it
+    /// takes.
     pub fn stored_bytes(&self) -> u64 {
         let names: usize = self.key.iter().chain(&self.id).map(|text| text.len()).sum();
         let rest = names + self.subject.len() + 64 * self.headers.len();
@@ -434,13 +439,14 @@ impl Message {
 /// A message in a topic.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoredMessage {
-    /// Its sequence number, from 1.
+    /// The message's sequence number, from 1.
     pub seq: u64,
-    /// When it was published.
+    /// When the message was published.
     pub at: Timestamp,
-    /// The same by the topic's clock, which setting cluster time does not move.
+    /// When the message was published by the topic's clock, which setting cluster time does not
+    /// move.
     pub clock: Timestamp,
-    /// The project that published it.
+    /// The project that published the message.
     pub from: ProjectName,
     pub content: Message,
 }
@@ -449,7 +455,7 @@ pub struct StoredMessage {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Refusals {
     pub count: u64,
-    /// The time of the last one, with its publisher and the reason.
+    /// The time of the last refusal; `by` and `reason` have its publisher and its reason.
     pub at: Timestamp,
     pub by: ProjectName,
     pub reason: String,
@@ -458,7 +464,7 @@ pub struct Refusals {
 /// The confirmation of a publish.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PublishAck {
-    /// Of a duplicate: that of the first message with the ID.
+    /// The message's sequence number; for a duplicate, that of the first message with the ID.
     pub seq: u64,
     pub duplicate: bool,
 }
@@ -499,11 +505,12 @@ impl FromStr for Receipt {
 pub enum Settlement {
     /// The message is processed. May be repeated, and may come late.
     Ack,
-    /// Deliver it again after the delay. The reason is kept if it becomes a dead letter.
+    /// A request to deliver the message again after the delay. The reason is kept if it becomes a
+    /// dead letter.
     Nack { delay: Millis, reason: String },
-    /// More time from now on; none: the subscription's `ack_wait`.
+    /// A request for more time, from now on; none: the subscription's `ack_wait`.
     Extend(Option<Millis>),
-    /// Make it a dead letter.
+    /// A request to make the message a dead letter.
     Term { reason: String },
     /// The message never reached a consumer, and the delivery does not count.
     Release,

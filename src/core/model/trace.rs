@@ -11,7 +11,7 @@ pub struct SpanContext {
     /// The high and the low half of the trace ID.
     pub trace: (u64, u64),
     pub span: u64,
-    /// Whether the spans of its trace are exported.
+    /// Whether the spans of the trace are exported.
     pub sampled: bool,
 }
 
@@ -47,9 +47,9 @@ impl fmt::Display for SpanContext {
 /// Where a server sends its spans.
 #[derive(Debug, Clone)]
 pub struct OtlpConfig {
-    /// With `/v1/traces`.
+    /// The endpoint's URL, including `/v1/traces`.
     pub url: String,
-    /// The values are marked as sensitive, so that `Debug` hides them.
+    /// The headers of requests. Their values are marked as sensitive, so that `Debug` hides them.
     pub headers: HeaderMap,
 }
 

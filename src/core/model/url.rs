@@ -12,8 +12,8 @@ pub fn is_http(text: &str) -> bool {
     !host.is_empty() && (authority.port().is_some() || authority.as_str().ends_with(host))
 }
 
-/// Whether its host is `localhost` or a loopback address. Other spellings of such an address are
-/// refused when it is called.
+/// Whether a URL's host is `localhost` or a loopback address. Other spellings of such an address
+/// are refused when it is called.
 pub fn names_loopback(url: &str) -> bool {
     let authority = url.split(['/', '?', '#']).nth(2).unwrap_or_default();
     let host = authority.rsplit('@').next().unwrap_or_default();

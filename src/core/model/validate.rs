@@ -17,7 +17,7 @@ pub fn path_problem(path: &str) -> Option<String> {
         .then(|| format!("is too long for a path; the maximum is {JOB_PATH_BYTES_MAX} bytes"))
 }
 
-/// Whether Docker accepts it as a volume name.
+/// Whether Docker accepts a text as a volume name.
 pub fn is_volume_name(text: &str) -> bool {
     text.len() <= 255
         && text.starts_with(|c: char| c.is_ascii_alphanumeric())

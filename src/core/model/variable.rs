@@ -124,16 +124,16 @@ impl std::fmt::Display for VariablePath {
 #[serde(rename_all = "lowercase")]
 #[strum(serialize_all = "snake_case")]
 pub enum Layer {
-    /// Of all projects.
+    /// The layer of all projects.
     Cluster,
-    /// Of one project.
+    /// The layer of one project.
     Project(ProjectName),
-    /// Of one job, which need not exist yet.
+    /// The layer of one job, which need not exist yet.
     Job(JobId),
 }
 
 impl Layer {
-    /// Its project.
+    /// The layer's project; none for the cluster.
     pub fn project(&self) -> Option<&ProjectName> {
         match self {
             Self::Cluster => None,
@@ -149,7 +149,7 @@ impl Layer {
         [Some(Self::Cluster), project, job].into_iter().flatten().collect()
     }
 
-    /// Its kind in the API.
+    /// The layer's kind in the API.
     pub fn as_str(&self) -> &'static str {
         self.into()
     }
@@ -181,14 +181,14 @@ pub struct Variable {
     /// Whether the value is JSON instead of a text.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub json: bool,
-    /// Whether it is JSON with a long number, and was written in format 4 or later. Others are
-    /// rounded as before, since another value would deploy the jobs that read them.
+    /// Whether the value is JSON with a long number, and was written in format 4 or later. Others
+    /// are rounded as before, since another value would deploy the jobs that read them.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub exact: bool,
-    /// Whether lower layers can't change it.
+    /// Whether lower layers can't change the variable.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub locked: bool,
-    /// Whether this revision is its deletion.
+    /// Whether this revision is the variable's deletion.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub deleted: bool,
     /// The number of revisions before this one.
@@ -224,7 +224,7 @@ impl Variable {
         if self.json { self.value.iter().map(of_json).sum() } else { self.value.len() as u64 }
     }
 
-    /// Its value in the tree of configuration.
+    /// The variable's value in the tree of configuration.
     pub fn content(&self) -> Value {
         let numbers = if self.exact { LongNumbers::Exact } else { LongNumbers::Rounded };
         let parsed = self.json.then(|| numbers.read_json(&self.value).ok()).flatten();
@@ -235,7 +235,7 @@ impl Variable {
 /// Reads the value of a variable that is JSON.
 ///
 /// # Errors
-/// What is wrong with it, and where.
+/// What is wrong with the value, and where.
 pub fn read_json(value: &[u8]) -> Result<Value, String> {
     fn depth(value: &Value) -> usize {
         match value {

@@ -17,7 +17,7 @@ pub const FURTHER_COPY: &str = "orch-copy-";
 /// Identifies a volume. Containers and processes don't see each other's.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct VolumeId {
-    /// Its name in the engine, or in the agent's directory.
+    /// The volume's name in the engine, or in the agent's directory.
     pub name: String,
     pub is_process: bool,
 }
@@ -31,12 +31,12 @@ impl VolumeId {
         }
     }
 
-    /// That copy, as a volume of its node.
+    /// The copy with this number, as a volume of its node.
     pub fn copy(&self, number: u32) -> Self {
         Self { name: self.copy_name(number), is_process: self.is_process }
     }
 
-    /// The reverse: the volume and the number of a copy.
+    /// The volume and the number of the copy that has this name; the reverse of [`Self::copy`].
     pub fn of_copy(name: &str, is_process: bool) -> (Self, u32) {
         let parts = name.strip_prefix(FURTHER_COPY).and_then(|rest| rest.split_once('.'));
         let parts = parts.and_then(|(number, name)| Some((name, number.parse().ok()?)));
@@ -45,7 +45,8 @@ impl VolumeId {
     }
 }
 
-/// Distinguishes a copy from a later one of the same name. Empty if it is not known.
+/// The identity of a copy, which distinguishes it from a later one of the same name. It is empty if
+/// it is not known.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct VolumeIdentity(pub String);
@@ -55,22 +56,23 @@ impl VolumeIdentity {
     const MOVED: &str = "moved-";
     const UNDATED: &str = "undated";
 
-    /// That of a copy which an agent has given an ID.
+    /// The identity of a copy which an agent has given an ID.
     pub fn assigned(id: &str) -> Self {
         Self(format!("{}{id}", Self::ASSIGNED))
     }
 
-    /// That of any other, with its creation time in seconds if its engine knows it.
+    /// The identity of a copy without an assigned ID, with its creation time in seconds if its
+    /// engine knows it.
     pub fn created(seconds: Option<i64>) -> Self {
         Self(seconds.map_or(Self::UNDATED.to_owned(), |seconds| format!("created:{seconds}")))
     }
 
-    /// Whether an agent has given it, so that no other copy has it.
+    /// Whether an agent has assigned the identity, so that no other copy has it.
     pub fn is_assigned(&self) -> bool {
         self.0.starts_with(Self::ASSIGNED)
     }
 
-    /// That of a copy which a move makes.
+    /// The identity of a copy which a move makes.
     pub fn moved(id: u64) -> Self {
         Self::assigned(&format!("{}{id:016x}", Self::MOVED))
     }
@@ -79,12 +81,12 @@ impl VolumeIdentity {
         self.id().is_some_and(|id| id.starts_with(Self::MOVED))
     }
 
-    /// The ID in it, if it is assigned.
+    /// The ID in the identity, if that is assigned.
     pub fn id(&self) -> Option<&str> {
         self.0.strip_prefix(Self::ASSIGNED)
     }
 
-    /// Whether both are known to be those of different copies.
+    /// Whether the two identities are known to be those of different copies.
     pub fn differs_from(&self, other: &Self) -> bool {
         let both = [self.0.as_str(), other.0.as_str()];
         // An upgrade of the engine makes creation times known.
@@ -98,10 +100,10 @@ impl VolumeIdentity {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VolumeGrant {
     pub id: VolumeId,
-    /// Which of the copies on its node.
+    /// The number of the copy among those on its node.
     pub number: u32,
     pub writes: bool,
-    /// The copy has to exist, and be this one; none: it may be created.
+    /// The identity of the copy, which has to exist and be this one; none: it may be created.
     pub expected: Option<VolumeIdentity>,
 }
 
@@ -112,16 +114,16 @@ static_default!(Vec<VolumeGrant>, Vec::new());
 #[serde(rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
 pub enum VolumeEvent {
-    /// It is gone or is another, or its node was removed.
+    /// The copy is gone or is another one, or its node was removed.
     Missing,
-    /// A node has listed one that was missing, or not known.
+    /// A node has listed a copy that was missing, or not known.
     Found,
     Restored,
     Removed,
     Reset,
     /// The nodes that replicas waited for have listed their volumes.
     Listed,
-    /// The phases of a move to the event's node.
+    /// A move to the event's node is copying. The next variants are its other phases.
     MoveCopying,
     MoveStopping,
     MoveVerifying,
@@ -133,7 +135,7 @@ pub enum VolumeEvent {
 }
 
 impl Allocation {
-    /// Its copy of a volume.
+    /// The allocation's copy of a volume.
     pub fn grant_of(&self, id: &VolumeId) -> Option<&VolumeGrant> {
         self.grant.volumes.iter().find(|grant| grant.id == *id)
     }
@@ -171,7 +173,7 @@ impl MountOptions {
         self.disposable || self.per_replica || self.many_writers || self.auto_move
     }
 
-    /// Without those.
+    /// The options without the keys that only the cluster reads.
     pub fn without_cluster_keys(&self) -> Self {
         Self {
             disposable: false,
@@ -196,7 +198,8 @@ impl TaskSpec {
         }
     }
 
-    /// The volume of a mount, if that is a named one. `isolated`: its project, if that is isolated.
+    /// The volume of a mount, if that is a named one. `isolated` is the task's project, if that is
+    /// isolated.
     pub fn volume_of(
         &self,
         mount: &VolumeMount,
@@ -219,7 +222,7 @@ impl TaskSpec {
 }
 
 impl JobSpec {
-    /// Its named volumes without a driver. Where its mounts disagree, the safer value holds.
+    /// The job's named volumes without a driver. Where its mounts disagree, the safer value holds.
     pub fn volume_uses(&self, is_isolated: bool) -> Vec<VolumeUse> {
         let usual = MountOptions::default();
         let mut uses: Vec<VolumeUse> = Vec::new();

@@ -8,25 +8,25 @@ use super::name::{AllocId, JobId, NodeName, ProjectName};
 use super::time::{Millis, Timestamp};
 use super::volume::{VolumeId, VolumeIdentity};
 
-/// What an operator or a drain asks for.
+/// The request of an operator or a drain to move a volume.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MoveOrder {
     pub project: ProjectName,
-    /// With the name that its copy has on `from`, as all volumes of a move.
+    /// The volume, with the name that its copy has on `from`, like all volumes of a move.
     pub volume: VolumeId,
     pub from: NodeName,
     pub to: NodeName,
-    /// Bytes a second.
+    /// The bandwidth limit in bytes a second.
     pub bandwidth: Option<u64>,
     pub is_for_drain: bool,
 }
 
-/// What has to stay together.
+/// The volumes and replicas that have to stay together in a move.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MoveMembers {
-    /// The named ones.
+    /// The named volumes.
     pub volumes: BTreeSet<VolumeId>,
-    /// Also of stopped and purged jobs.
+    /// The replicas, also those of stopped and purged jobs.
     pub replicas: BTreeSet<(JobId, u32)>,
 }
 
@@ -41,7 +41,7 @@ impl MoveMembers {
 pub struct MoveSource {
     pub volume: VolumeId,
     pub identity: VolumeIdentity,
-    /// That of an anonymous volume.
+    /// The replica that the volume belongs to, if it is anonymous.
     pub replica: Option<(JobId, u32)>,
 }
 
@@ -52,7 +52,7 @@ pub struct MovedVolume {
     pub source_identity: VolumeIdentity,
     pub target: VolumeId,
     pub target_identity: VolumeIdentity,
-    /// That of an anonymous volume.
+    /// The replica that the volume belongs to, if it is anonymous.
     pub replica: Option<(JobId, u32)>,
 }
 
@@ -62,7 +62,7 @@ pub enum MovePhase {
     /// The replicas run on the old node.
     Copying,
     Stopping,
-    /// They have ended, and the rest is copied.
+    /// The replicas have ended, and the rest of the data is copied.
     Verifying,
     /// The copies on the new node are the current ones.
     Switched,
@@ -71,7 +71,7 @@ pub enum MovePhase {
 }
 
 impl MovePhase {
-    /// Whether it is before the switch, and goes on.
+    /// Whether the move is before the switch, and continues.
     pub fn is_open(self) -> bool {
         self == Self::Copying || self.is_paused()
     }
@@ -82,15 +82,15 @@ impl MovePhase {
     }
 }
 
-/// Bytes, over all volumes of a move.
+/// The progress of a move in bytes, over all its volumes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MoveProgress {
-    /// From 1.
+    /// The number of the pass, from 1.
     pub pass: u32,
     pub size: u64,
-    /// In this pass.
+    /// The bytes compared in this pass.
     pub compared: u64,
-    /// In all passes.
+    /// The bytes sent in all passes.
     pub sent: u64,
 }
 
@@ -99,22 +99,23 @@ pub struct VolumeMove {
     pub id: u64,
     pub order: MoveOrder,
     pub members: MoveMembers,
-    /// Those of the last attempt, with the anonymous volumes of the replicas.
+    /// The copies of the last attempt, including the anonymous volumes of the replicas.
     pub copies: Vec<MovedVolume>,
     pub phase: MovePhase,
-    /// Increases with each attempt and each interruption, and fences the steps of earlier ones.
+    /// A counter that increases with each attempt and each interruption, and fences the steps of
+    /// earlier ones.
     pub epoch: u64,
     pub progress: MoveProgress,
-    /// Why it has failed, or was last interrupted.
+    /// Why the move has failed, or was last interrupted.
     pub error: Option<String>,
     pub started_at: Timestamp,
-    /// When its phase or progress last changed.
+    /// When the move's phase or progress last changed.
     pub changed_at: Timestamp,
-    /// Set from the stop of the replicas until they are ready again, on either node.
+    /// The time of the stop of the replicas; set until they are ready again, on either node.
     pub stopped_at: Option<Timestamp>,
-    /// How often they were stopped.
+    /// How often the replicas were stopped.
     pub stops: u32,
-    /// The time for which they were not ready, the last time.
+    /// The time for which the replicas were not ready after their last stop.
     pub pause: Option<Millis>,
 }
 
@@ -129,7 +130,8 @@ impl VolumeMove {
         self.phase.is_open() || self.stopped_at.is_some()
     }
 
-    /// The copy whose record shows whether another is there: that one, unless it is anonymous.
+    /// The copy whose record shows whether `copy` is there: `copy` itself, or, if that is
+    /// anonymous, the copy of the order's volume.
     pub fn recorded<'m>(&'m self, copy: &'m MovedVolume) -> &'m MovedVolume {
         if copy.replica.is_none() {
             return copy;
@@ -151,25 +153,27 @@ impl VolumeMove {
 pub struct InactiveCopy {
     pub identity: VolumeIdentity,
     pub status: InactiveStatus,
-    /// Of an anonymous volume: its replica, and the last allocation for which it may have been made.
+    /// The replica of an anonymous volume, and the last allocation for which the volume may have
+    /// been made.
     pub replica: Option<((JobId, u32), AllocId)>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum InactiveStatus {
-    /// The move with this ID writes it.
+    /// The move with this ID writes the copy.
     Incomplete(u64),
-    /// A move has left it behind. The rest identifies the copy that has the data now; for an anonymous
-    /// volume, which has no record, the named one that it has moved with.
+    /// A move has left the copy behind. `node`, `volume` and `current` identify the copy that has
+    /// the data now; for an anonymous volume, which has no record, the named one that it has moved
+    /// with.
     Outdated {
         since: Timestamp,
         node: NodeName,
         volume: VolumeId,
         current: VolumeIdentity,
-        /// The move wrote it, and has ended without a switch.
+        /// Whether the move wrote this copy, and has ended without a switch.
         is_partial: bool,
     },
-    /// Its agent may be removing it, so that no move can use it again.
+    /// The agent may be removing the copy, so that no move can use it again.
     Discarded,
 }
 

@@ -10,9 +10,9 @@ use serde::{Serialize, ser};
 
 /// The work of a millisecond.
 pub const MILLISECOND: u64 = 1_000_000;
-/// Copying a number, or the head of a text or list.
+/// The work of copying a number, or the head of a text or list.
 const VALUE: u64 = 40;
-/// The first node of a map.
+/// The work of copying the first node of a map.
 const MAP: u64 = 600;
 
 /// Adds up work, and compares it with a maximum.
@@ -48,7 +48,7 @@ impl WorkMeter {
         self.used.get()
     }
 
-    /// Whether it is more than the maximum.
+    /// Whether the work so far is more than the maximum.
     pub fn is_exceeded(&self) -> bool {
         self.used() > self.max
     }

@@ -51,25 +51,25 @@ pub struct Workflow {
     /// The results of a run that has succeeded, by name; texts may have expressions.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub outputs: BTreeMap<String, Value>,
-    /// Runs of the project in the same group share its concurrency limit.
+    /// The concurrency group: runs of the project in the same group share its limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub concurrency: Option<Concurrency>,
-    /// An expression needs `trigger.time` or `trigger.date`, which runs of format 2 lack.
+    /// Whether an expression needs `trigger.time` or `trigger.date`, which runs of format 2 lack.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub reads_time: bool,
-    /// Runs that take longer have failed.
+    /// The timeout of a run; one that takes longer has failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub timeout: Option<Millis>,
     /// The time for cleanup steps after a timeout or a cancel.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cleanup_timeout: Option<Millis>,
-    /// The budgets of its runs and steps.
+    /// The budgets of the workflow's runs and steps.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub budgets: Option<Box<budget::WorkflowBudgets>>,
     /// The webhook that is notified of a failed run.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub on_failure: Option<WebhookTarget>,
-    /// It is written as a plain batch job with a trigger.
+    /// Whether the workflow is written as a plain batch job with a trigger.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub plain: bool,
 }
@@ -77,13 +77,13 @@ pub struct Workflow {
 /// An input of a run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WorkflowInput {
-    /// Its type.
+    /// The input's type.
     #[serde(default)]
     pub kind: ValueKind,
-    /// The default value; none: it is required.
+    /// The default value; none: the input is required.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub default: Option<Value>,
-    /// The only values that it may have.
+    /// The only values that the input may have.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub choices: Vec<Value>,
 }
@@ -92,7 +92,7 @@ impl WorkflowInput {
     /// Converts a value to this input's type.
     ///
     /// # Errors
-    /// It has another type, or is not one of the choices.
+    /// The value has another type, or is not one of the choices.
     pub fn check(&self, value: Value, numbers: LongNumbers) -> Result<Value, String> {
         let value = self.kind.check(value, numbers)?;
         if !self.choices.is_empty() && !self.choices.contains(&value) {
@@ -135,7 +135,7 @@ impl ValueKind {
     /// Parses a text as a value of this type.
     ///
     /// # Errors
-    /// It is not valid; the message is a clause that follows the value's name.
+    /// The text is not valid; the message is a clause that follows the value's name.
     pub fn read(self, text: &str, numbers: LongNumbers) -> Result<Value, String> {
         let wrong = || format!("{text:?} is not a valid {}", self.as_str());
         match self {
@@ -157,7 +157,7 @@ impl ValueKind {
     /// Converts a value to this type.
     ///
     /// # Errors
-    /// It can't be converted.
+    /// The value can't be converted.
     pub fn check(self, value: Value, numbers: LongNumbers) -> Result<Value, String> {
         match (self, value) {
             (Self::Json, value) => Ok(value),
@@ -211,41 +211,41 @@ impl std::fmt::Debug for WebhookTarget {
     }
 }
 
-/// A step.
+/// A step of a workflow.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Step {
-    /// Its name.
+    /// The step's name.
     pub name: String,
-    /// The steps that end before it begins, by index.
+    /// The steps that end before this one begins, by index.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub needs: Vec<StepDependency>,
     /// A condition; the step is skipped if it does not hold.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub when: Option<String>,
-    /// One cell for each combination of these values.
+    /// The axes of the matrix, by name. The step has one cell for each combination of their values.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub matrix: BTreeMap<String, MatrixAxis>,
     /// The maximum number of cells that run at the same time; none: all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_parallel: Option<u32>,
-    /// Its failure does not fail the run.
+    /// Whether the step may fail without failing the run.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub allow_failure: bool,
     /// The retry policy.
     #[serde(default)]
     pub retry: StepRetry,
-    /// An attempt that takes longer has failed.
+    /// The timeout of an attempt; one that takes longer has failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeout: Option<Millis>,
-    /// Steps of the project in the same group share its concurrency limit.
+    /// The concurrency group: steps of the project in the same group share its limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub concurrency: Option<Concurrency>,
-    /// What it does.
+    /// What the step does.
     pub action: StepAction,
 }
 
 impl Step {
-    /// Its gate, if that is an approval.
+    /// The step's gate, if that is an approval.
     pub fn approval(&self) -> Option<&Gate> {
         let StepAction::Gate(gate) = &self.action else { return None };
         matches!(gate.awaits, GateCondition::Approve { .. }).then_some(gate)
@@ -272,7 +272,7 @@ impl Step {
                     || task.artifacts.iter().any(|path| text::has_expression(path)))
     }
 
-    /// Its expressions, or why they can't be parsed, by field.
+    /// The step's expressions, or why they can't be parsed, by field.
     pub fn expressions(&self) -> Vec<(String, Result<Vec<Expression>, ExpressionError>)> {
         let mut found = Vec::new();
         let mut add = |field: &str, text: &str| match field {
@@ -330,13 +330,13 @@ impl Step {
 /// A dependency on another step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StepDependency {
-    /// Its index.
+    /// The index of the needed step.
     pub step: u16,
-    /// How it has to end.
+    /// The outcome that the needed step must have.
     #[serde(default)]
     pub until: RequiredOutcome,
-    /// The job file requires `succeeded` of an [optional approval](Step::is_optional_approval), and
-    /// so accepts that it is skipped.
+    /// Whether the job file requires `succeeded` of an
+    /// [optional approval](Step::is_optional_approval), and so accepts that it is skipped.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub accepts_skip: bool,
 }
@@ -345,14 +345,14 @@ pub struct StepDependency {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[serde(rename_all = "lowercase")]
 pub enum RequiredOutcome {
-    /// It has succeeded, or its own condition did not hold.
+    /// The step has succeeded, or its own condition did not hold.
     #[default]
     Succeeded,
-    /// It has failed.
+    /// The step has failed.
     Failed,
-    /// It has ended, whatever the result.
+    /// The step has ended, whatever the result.
     Ended,
-    /// It has succeeded and was not skipped, nor was an approval in its runs after a timeout.
+    /// The step has succeeded and was not skipped, nor was an approval in its runs after a timeout.
     Passed,
 }
 
@@ -385,13 +385,13 @@ pub enum MatrixAxis {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct StepRetry {
-    /// Attempts after the first.
+    /// The number of attempts after the first.
     pub attempts: u32,
-    /// The delay before the first of them; doubles each time.
+    /// The delay before the first retry; it doubles each time.
     pub delay_min: Millis,
     /// The longest delay.
     pub delay_max: Millis,
-    /// Only after these failures; empty: after all.
+    /// The failures after which the step is tried again; empty: all.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub on: Vec<StepFailure>,
 }
@@ -408,17 +408,18 @@ impl Default for StepRetry {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum StepFailure {
-    /// Its program exited with another code than 0.
+    /// The attempt's program exited with another code than 0.
     Exit,
-    /// It ran out of memory.
+    /// The attempt ran out of memory.
     Oom,
-    /// It took too long.
+    /// The attempt took too long.
     Timeout,
-    /// Its heartbeat timed out.
+    /// The attempt's heartbeat timed out.
     Stall,
-    /// It could not be started, for example without its image.
+    /// The attempt could not be started, for example without its image.
     Start,
-    /// Its node was lost or drained, or it was preempted: does not count as an attempt.
+    /// The node was lost or drained, or the attempt was preempted. This does not count as an
+    /// attempt.
     Lost,
 }
 
@@ -441,9 +442,9 @@ impl StepFailure {
 /// A group of steps with a concurrency limit.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Concurrency {
-    /// Its name; may have expressions.
+    /// The group's name; may have expressions.
     pub group: String,
-    /// How many run at the same time.
+    /// The maximum number of the group's members that run at the same time.
     pub max: u32,
 }
 
@@ -455,7 +456,7 @@ pub enum StepAction {
     Task(Box<TaskStep>),
     /// Starts another job, and waits for it.
     Job(JobStep),
-    /// Waits.
+    /// Waits at a gate.
     Gate(Gate),
     /// Publishes a message.
     Publish(Box<PublishStep>),
@@ -472,16 +473,16 @@ pub struct TaskStep {
     /// The keys of `resources` that have expressions; `spec` has their smallest values.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub resources: BTreeMap<String, String>,
-    /// What it writes to `$ORCH_OUTPUT`, by name.
+    /// The types of the values that the step writes to `$ORCH_OUTPUT`, by name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub outputs: BTreeMap<String, ValueKind>,
     /// Files that are passed to dependent steps; relative to the working directory.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub artifacts: Vec<String>,
-    /// With it, the result of an equal step is used.
+    /// The settings of the cache; with them, the result of an equal step is used.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cache: Option<StepCache>,
-    /// An attempt fails after this long without a heartbeat.
+    /// The time without a heartbeat after which an attempt fails.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub heartbeat: Option<Millis>,
 }
@@ -510,9 +511,9 @@ impl JobStep {
 /// A step that waits for one thing.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Gate {
-    /// What it waits for.
+    /// What the gate waits for.
     pub awaits: GateCondition,
-    /// The longest time.
+    /// The longest time that the gate waits.
     pub timeout: Millis,
     /// The action after the timeout.
     #[serde(default)]
@@ -544,13 +545,13 @@ pub enum GateCondition {
         #[serde(default)]
         answers: BTreeMap<String, ValueKind>,
     },
-    /// Time passes.
+    /// The passing of time.
     Sleep,
-    /// A condition holds. While it does not, a step runs again.
+    /// A condition that has to hold. While it does not, a step runs again.
     Check {
         /// The condition.
         until: String,
-        /// The step, by index.
+        /// The index of the step that runs again.
         redo: u16,
         /// The delay before each repetition.
         every: Millis,
@@ -576,10 +577,10 @@ impl GateCondition {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[serde(rename_all = "lowercase")]
 pub enum TimeoutAction {
-    /// It has failed.
+    /// The gate has failed.
     #[default]
     Fail,
-    /// Steps that need it are skipped, and the run can still succeed.
+    /// Steps that need the gate are skipped, and the run can still succeed.
     Skip,
     /// The run continues.
     Continue,
@@ -625,7 +626,7 @@ impl Workflow {
         self.cleanup_timeout.unwrap_or(Millis(CLEANUP_MS_DEFAULT))
     }
 
-    /// The trigger through which programs start it.
+    /// The trigger through which programs start the workflow.
     pub fn webhook(&self) -> Option<&Trigger> {
         self.triggers.iter().find(|trigger| trigger.on == TriggerEvent::Webhook)
     }

@@ -14,10 +14,10 @@ use super::{
 };
 use crate::sparse::{Sparse, StaticDefault};
 
-/// Causes within each other: two for each run in the longest chain of runs, and well below the depth
-/// that the state's decoder accepts. Internal.
+/// The maximum depth of nested causes: two for each run in the longest chain of runs, and well
+/// below the depth that the state's decoder accepts. Internal.
 const CAUSES_MAX: usize = 40;
-/// What a cause counts as, without its texts.
+/// The bytes that a cause counts as, without its texts.
 const CAUSE_BYTES: usize = 16;
 
 /// Declares [`Reason`] from lines of the form `"tag" => Variant { field: Type }`.
@@ -42,7 +42,7 @@ macro_rules! reasons {
                 }
             }
 
-            /// Its approximate size.
+            /// The reason's approximate size in bytes.
             pub fn bytes(&self) -> usize {
                 match self {
                     Self::Text(text) => text.len(),
@@ -82,7 +82,8 @@ macro_rules! reasons {
 }
 pub(super) use reasons;
 
-/// Not inlined, so that variants with the same types of fields share their code.
+/// Serializes the tag and fields of a reason. It is not inlined, so that variants with the same
+/// types of fields share their code.
 #[inline(never)]
 pub(super) fn write<S: serde::Serializer>(
     list: impl serde::Serialize,
@@ -124,7 +125,8 @@ impl<'de> Visitor<'de> for ReasonVisitor {
 }
 
 impl Reason {
-    /// With at most `bytes` of text in all, and without causes that are nested too deeply.
+    /// The reason with at most `bytes` of text in all, and without causes that are nested too
+    /// deeply.
     pub fn truncated(mut self, mut bytes: usize) -> Self {
         self.truncate_fields(&mut bytes, 0);
         self
@@ -137,7 +139,7 @@ pub(super) trait Field {
         0
     }
 
-    /// Shortens it to `bytes`, and subtracts what it keeps.
+    /// Shortens the field to `bytes`, and subtracts what it keeps from `bytes`.
     fn shorten(&mut self, _bytes: &mut usize, _depth: usize) {}
 }
 
@@ -188,7 +190,7 @@ impl Field for Box<Reason> {
     }
 }
 
-/// As the cause of another.
+/// A reason as the cause of another.
 impl Field for Reason {
     fn size(&self) -> usize {
         self.bytes()

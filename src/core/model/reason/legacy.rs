@@ -13,17 +13,17 @@ const REVERTING: &str = "; going back to version";
 /// The refusal of a change through Marathon's API that was drafted from an older state.
 const OUTDATED: &str = "apps have changed while the request was checked; try again";
 
-/// How the stored warning about a port of an app that is not exposed begins.
+/// The beginning of the stored warning about a port of an app that is not exposed.
 pub const NOT_EXPOSED: &str = "labels (lost): orch's proxies don't serve port";
 
 /// The answer of a server to a caller of another cluster, in all releases.
 pub const OTHER_CLUSTER: &str = "this server belongs to another cluster";
 
-/// How the answer to a server that can't become a voter begins, in all releases.
+/// The beginning of the answer to a server that can't become a voter, in all releases.
 pub const STANDBY: &str = "this server does not vote";
 
-/// How the error for data of a backup that can't be decrypted begins. Older servers recognize that
-/// error by these words alone.
+/// The beginning of the error for data of a backup that can't be decrypted. Older servers recognize
+/// that error by these words alone.
 pub const DAMAGED_DATA: &str = "damaged data";
 
 /// The text that formats 1 and 2 store for a reason.
@@ -31,7 +31,7 @@ pub fn text(reason: &Reason) -> String {
     text_with(reason, text)
 }
 
-/// The same, with `nested` for the text of its causes.
+/// The text that formats 1 and 2 store for a reason, with `nested` for the text of its causes.
 pub fn text_with(reason: &Reason, nested: fn(&Reason) -> String) -> String {
     let labeled = |label: &str, cause: &Reason| {
         if cause.is_empty() { label.to_owned() } else { format!("{label}: {}", nested(cause)) }
@@ -353,7 +353,7 @@ pub fn is_not_exposed(warning: &str) -> bool {
     warning.starts_with(NOT_EXPOSED)
 }
 
-/// What the text of an agent is about, if programs act on it.
+/// The kind of report that an agent's text is, if programs act on it.
 pub fn report_kind(text: &str) -> Option<ReportKind> {
     match text {
         _ if text.starts_with("could not") => Some(ReportKind::NotStarted),

@@ -9,9 +9,9 @@ use crate::model::time::Timestamp;
 /// An end of the range of a schedule. Both are inclusive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ScheduleBound {
-    /// A date alone means the start of that day.
+    /// The start of the range. A date alone means the start of that day.
     From,
-    /// A date alone means the end of that day.
+    /// The end of the range. A date alone means the end of that day.
     Until,
 }
 
@@ -20,9 +20,9 @@ pub enum ScheduleBound {
 pub struct BoundTime {
     /// The instant.
     pub at: Timestamp,
-    /// It has no offset, and was read in the zone.
+    /// Whether the text has no offset, and was read in the zone.
     pub is_local: bool,
-    /// The clocks of the zone skip it, and `at` is the end of that gap.
+    /// Whether the clocks of the zone skip the time; `at` is then the end of that gap.
     pub is_skipped: bool,
 }
 
@@ -39,7 +39,7 @@ impl ScheduleBound {
     /// Reads a date, or a time with or without an offset.
     ///
     /// # Errors
-    /// It is neither, or before 1970.
+    /// The text is neither, or the time is before 1970.
     pub fn read(self, text: &str, zone: &Zone) -> Result<BoundTime, ScheduleError> {
         let absolute = text.parse::<jiff::Timestamp>().ok().map(|at| (at.as_millisecond(), false));
         let found = absolute.or_else(|| self.read_local(text, &zone.zone()));

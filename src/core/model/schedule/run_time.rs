@@ -14,7 +14,7 @@ use crate::model::time::Timestamp;
 pub struct RunTime {
     /// The instant.
     pub at: Timestamp,
-    /// Seconds east of UTC.
+    /// The offset in seconds east of UTC.
     pub offset: i32,
 }
 
@@ -33,13 +33,13 @@ impl RunTime {
         Self { at, offset: zone.zone().to_offset(whole_second(at)).seconds() }
     }
 
-    /// Its local day, for example `2026-06-01`.
+    /// The local day, for example `2026-06-01`.
     pub fn date(self) -> String {
         self.to_string().chars().take_while(|c| *c != 'T').collect()
     }
 }
 
-/// RFC 3339, in whole seconds.
+/// Formats the time in RFC 3339, in whole seconds.
 impl fmt::Display for RunTime {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let at = whole_second(self.at);

@@ -37,7 +37,7 @@ fn offset(zone: &TimeZone, at: i64) -> Option<i64> {
 }
 
 impl WallClockPattern {
-    /// None for a schedule that counts elapsed time.
+    /// The pattern of a schedule; none for one that counts elapsed time.
     pub(super) fn of(schedule: &Schedule, zone: &TimeZone) -> Option<Self> {
         match &schedule.times {
             Recurrence::Cron(Cron(text)) => {

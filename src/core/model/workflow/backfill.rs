@@ -13,15 +13,15 @@ use crate::model::time::Timestamp;
 /// The runs of a backfill.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
 pub struct BackfillPlan {
-    /// The workflow's schedules at its start.
+    /// The workflow's schedules at the start of the backfill.
     pub triggers: Vec<Trigger>,
     /// The times, oldest first, each with its index in `triggers`.
     pub times: Vec<(RunTime, u16)>,
     /// Values for inputs that the triggers don't fill.
     pub inputs: BTreeMap<String, Value>,
-    /// How many run at the same time.
+    /// The number of runs that run at the same time.
     pub parallel: u32,
-    /// Cached steps run too.
+    /// Whether cached steps run too.
     pub no_cache: bool,
 }
 

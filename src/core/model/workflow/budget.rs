@@ -17,7 +17,7 @@ pub const COST: &str = "cost";
 pub const DAY_MS: u64 = 86_400_000;
 const MILLION: u64 = 1_000_000;
 
-/// Money, tokens or anything else, in millionths, so that sums are exact.
+/// An amount of money, tokens or anything else, in millionths, so that sums are exact.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Amount(pub u64);
@@ -26,7 +26,7 @@ impl Amount {
     /// Rounds a number.
     ///
     /// # Errors
-    /// It is negative or too large.
+    /// The number is negative or too large.
     pub fn new(number: f64) -> Result<Self, String> {
         if (0.0..=1e13).contains(&number) {
             Ok(Self::saturating(number))
@@ -40,7 +40,7 @@ impl Amount {
         Self((number as u64).saturating_mul(MILLION).saturating_add(fraction))
     }
 
-    /// As a number of the API.
+    /// The amount as a number of the API.
     pub fn as_f64(self) -> f64 {
         self.0 as f64 / 1e6
     }
@@ -117,7 +117,8 @@ impl Amounts {
         other.0.iter().for_each(|(name, amount)| self.add_one(name, *amount));
     }
 
-    /// The same, but takes new names only up to the limit, except for the cost and those of a budget.
+    /// Adds to each name, but takes new names only up to the limit, except for the cost and those
+    /// of a budget.
     pub fn add_bounded(&mut self, other: &Self, budget: Option<&Budget>) {
         for (name, amount) in &other.0 {
             let is_limited = budget.is_some_and(|budget| budget.limits.0.contains_key(name));
@@ -128,7 +129,7 @@ impl Amounts {
         }
     }
 
-    /// What it has beyond `other`.
+    /// The amounts by which these exceed `other`.
     pub fn minus(&self, other: &Self) -> Self {
         let mut rest = Self::default();
         for (name, amount) in &self.0 {
@@ -143,13 +144,13 @@ impl Amounts {
         self.add_all(&more);
     }
 
-    /// What one attempt may report of it.
+    /// The part of the amounts that one attempt may report.
     pub fn bounded(&self) -> Self {
         let valid = self.0.iter().filter(|(name, _)| check_name(name).is_ok());
         Self(valid.take(USAGE_NAMES_MAX).map(|(name, amount)| (name.clone(), *amount)).collect())
     }
 
-    /// As numbers of the API.
+    /// The amounts as numbers of the API.
     pub fn numbers(&self) -> BTreeMap<String, f64> {
         self.0.iter().map(|(name, amount)| (name.clone(), amount.as_f64())).collect()
     }
@@ -157,7 +158,7 @@ impl Amounts {
     /// Checks the names.
     ///
     /// # Errors
-    /// One is not valid, or they are too many.
+    /// A name is not valid, or there are too many.
     pub fn check(&self) -> Result<(), String> {
         if self.0.len() > USAGE_NAMES_MAX {
             return Err(format!("has {} names; the maximum is {USAGE_NAMES_MAX}", self.0.len()));
@@ -212,7 +213,7 @@ pub fn parse_usage(text: &str) -> (Amounts, Option<String>) {
 /// Reads a warning threshold.
 ///
 /// # Errors
-/// It is no percentage below 100.
+/// The text is not a percentage from 1% to 99%.
 pub fn parse_threshold(text: &str) -> Result<u8, String> {
     let percent = text.strip_suffix('%').and_then(|number| number.parse::<u8>().ok());
     let percent = percent.filter(|percent| (1..100).contains(percent));
@@ -226,7 +227,7 @@ pub struct Budget {
     pub limits: Amounts,
     /// The percentages of a limit that cause a warning.
     pub warn: BTreeSet<u8>,
-    /// At a limit, a run waits for a higher one instead of failing.
+    /// Whether a run that reaches a limit waits for a higher one instead of failing.
     pub waits: bool,
 }
 
@@ -261,11 +262,11 @@ impl Budget {
 /// The budgets in a job file.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct WorkflowBudgets {
-    /// That of each run.
+    /// The budget of each run.
     pub run: Option<Budget>,
-    /// Those of steps, by name.
+    /// The budgets of steps, by name.
     pub steps: BTreeMap<String, Budget>,
-    /// What one attempt is expected to spend, by step.
+    /// The amounts that one attempt is expected to spend, by step.
     pub estimates: BTreeMap<String, Amounts>,
 }
 
@@ -287,7 +288,7 @@ pub struct WorkflowBudgets {
 #[strum(serialize_all = "snake_case")]
 pub enum BudgetPeriod {
     Day,
-    /// From Monday on.
+    /// A week that begins on Monday.
     Week,
     #[default]
     Month,

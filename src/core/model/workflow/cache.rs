@@ -9,19 +9,19 @@ use crate::model::time::Millis;
 /// The `cache` of a step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StepCache {
-    /// An older result is not used.
+    /// The maximum age of a result that is used.
     pub max_age: Millis,
 }
 
 impl StepCache {
-    /// That of `cache: true`.
+    /// The settings of `cache: true`.
     pub const DEFAULT: Self = Self { max_age: Millis::from_secs(30 * 24 * 60 * 60) };
     /// The detail of a run's trigger with which none of its steps uses an earlier result.
     pub const BYPASS: &str = "no_cache";
 }
 
 impl Step {
-    /// Its `cache`.
+    /// The step's `cache`.
     pub fn cache(&self) -> Option<StepCache> {
         match &self.action {
             StepAction::Task(task) => task.cache,
@@ -36,15 +36,15 @@ impl Step {
 pub enum CacheKeyPart {
     /// The step as it is written.
     Definition,
-    /// The values of its expressions.
+    /// The values of the step's expressions.
     Inputs,
     /// What is rendered from variables.
     Variables,
-    /// The versions of its secrets.
+    /// The versions of the step's secrets.
     Secrets,
-    /// The content of the artifacts that it gets.
+    /// The content of the artifacts that the step gets.
     Artifacts,
-    /// The commit that it checks out.
+    /// The commit that the step checks out.
     Commit,
 }
 
@@ -54,7 +54,7 @@ pub enum CacheKeyPart {
 pub enum CacheMiss {
     /// There is no result to compare with.
     NoResult,
-    /// These parts of its key differ from those in an earlier run.
+    /// These parts of the step's key differ from those in an earlier run.
     Changed(RunId, Vec<CacheKeyPart>),
     /// The result of this run is too old.
     Expired(RunId),
@@ -64,10 +64,11 @@ pub enum CacheMiss {
     ImageUnknown(String),
     /// No server has an intact copy of the artifacts of this run.
     FilesMissing(RunId),
-    /// Its incoming artifacts can't be read, or an expression, variable or secret has no value.
+    /// The step's incoming artifacts can't be read, or an expression, variable or secret has no
+    /// value.
     NoKey,
-    /// Its run was started with `--no-cache`.
+    /// The step's run was started with `--no-cache`.
     Bypassed,
-    /// A gate or a retry of its run repeats it.
+    /// A gate or a retry of its run repeats the step.
     Repeated,
 }

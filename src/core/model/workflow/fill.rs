@@ -11,7 +11,7 @@ impl TaskStep {
     /// Visits every text of its task that may have expressions, with the name of its field.
     ///
     /// # Errors
-    /// The first one of `visit`.
+    /// The first error of `visit`.
     pub fn texts<E>(
         task: &mut TaskSpec,
         mut visit: impl FnMut(&str, &mut String) -> Result<(), E>,
@@ -93,7 +93,7 @@ impl TaskStep {
     /// The paths of its artifacts, with all expressions filled in.
     ///
     /// # Errors
-    /// One has no value, or leads out of the working directory.
+    /// An expression has no value, or a path leads out of the working directory.
     pub fn filled_artifacts(&self, scope: &dyn Scope) -> Result<Vec<String>, String> {
         let fill = |path: &String| {
             if !text::has_expression(path) || scope.is_legacy() {

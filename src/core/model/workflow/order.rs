@@ -34,7 +34,7 @@ impl StepAncestors {
 }
 
 impl Workflow {
-    /// Like [`Self::before`], for all steps at once.
+    /// The steps that each step needs, transitively: [`Self::before`] for all steps at once.
     pub fn order(&self) -> StepAncestors {
         let mut order = StepAncestors(vec![None; self.steps.len()]);
         for step in 0..self.steps.len() {

@@ -13,7 +13,7 @@ use crate::model::name::SourceName;
 pub const COMMIT_FIELDS: [&str; 5] = ["source", "ref", "commit", "author", "subject"];
 
 impl Workflow {
-    /// The sources whose commits start it.
+    /// The sources whose commits start the workflow.
     pub fn push_sources(&self) -> impl Iterator<Item = &SourceName> {
         self.triggers.iter().filter_map(|trigger| match &trigger.on {
             TriggerEvent::Push(source) => Some(source),
@@ -41,8 +41,8 @@ impl JobStep {
     }
 }
 
-/// What the workflows of a source have set on one of its jobs. A sync writes these values instead
-/// of those in the job's file.
+/// The values that the workflows of a source have set on one of its jobs. A sync writes these
+/// values instead of those in the job's file.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeployedValues {
     image: Option<String>,
@@ -51,7 +51,8 @@ pub struct DeployedValues {
 }
 
 impl DeployedValues {
-    /// Those that `spec` still has, and those that `step` has set in it; none without any.
+    /// The deployed values that `spec` still has, and those that `step` has set in it; none if
+    /// there are none.
     pub fn updated(&self, spec: &JobSpec, step: Option<&JobStep>) -> Option<Self> {
         let task = &spec.tasks[spec.settable_task()?];
         let sets = |key: &str| step.is_some_and(|step| step.set.contains_key(key));
@@ -68,7 +69,7 @@ impl DeployedValues {
         (new != Self::default()).then_some(new)
     }
 
-    /// Puts those into a job whose keys `step` sets.
+    /// Puts the deployed values into a job, for the keys that `step` sets.
     pub fn restore(&self, spec: &mut JobSpec, step: &JobStep) {
         let Some(index) = spec.settable_task() else { return };
         let task = &mut spec.tasks[index];

@@ -10,21 +10,21 @@ use crate::model::time::{Millis, Timestamp};
 /// A question as the job file declares it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QuestionSpec {
-    /// The type of its answer.
+    /// The type of the answer.
     pub kind: ValueKind,
     /// The answer after the timeout.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub default: Option<String>,
-    /// How long it waits.
+    /// How long the question waits for its answer.
     pub timeout: Millis,
 }
 
 /// A question as a task asks it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StepQuestion {
-    /// Counts the questions of an attempt, from 1.
+    /// The number of the question in its attempt, from 1.
     pub number: u32,
-    /// Its name in the job file.
+    /// The question's name in the job file.
     pub name: String,
     /// The text for people.
     pub text: String,
@@ -41,7 +41,7 @@ impl StepQuestion {
         Some(Self { number, name: name.to_owned(), text }.bounded())
     }
 
-    /// The same within the size limit.
+    /// The question, cut to the size limit.
     #[must_use]
     pub fn bounded(&self) -> Self {
         let cut = |text: &str, max| text[..text.floor_char_boundary(max)].to_owned();
@@ -54,7 +54,7 @@ impl StepQuestion {
 /// A question that waits for its answer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OpenQuestion {
-    /// What the task has asked.
+    /// The question that the task has asked.
     pub asked: StepQuestion,
     /// The cell of the step that asks.
     pub cell: u32,
@@ -64,7 +64,7 @@ pub struct OpenQuestion {
 }
 
 impl OpenQuestion {
-    /// The time of its timeout, in an attempt that began then.
+    /// The time of the question's timeout, in an attempt that began at `began_at`.
     pub fn until(&self, began_at: Timestamp) -> Timestamp {
         began_at + self.expires_after
     }
@@ -75,12 +75,12 @@ impl OpenQuestion {
 pub struct StepAnswer {
     /// The number of the question.
     pub number: u32,
-    /// None: it was rejected, or has timed out without a default.
+    /// The answer; none: the question was rejected, or has timed out without a default.
     pub value: Option<String>,
 }
 
 impl Step {
-    /// The questions that it may ask, with their names.
+    /// The questions that the step may ask, with their names.
     pub fn questions(&self) -> impl Iterator<Item = (&String, &QuestionSpec)> {
         let task = match &self.action {
             StepAction::Task(task) => task.spec.tasks.first(),
@@ -89,7 +89,7 @@ impl Step {
         task.into_iter().flat_map(|task| &task.options.step.questions)
     }
 
-    /// One of them.
+    /// The step's question with this name.
     pub fn question(&self, name: &str) -> Option<&QuestionSpec> {
         self.questions().find(|(known, _)| *known == name).map(|(_, question)| question)
     }

@@ -9,7 +9,7 @@ use crate::model::resources::{ByteSize, ResourceRequest};
 /// Reads a number of cores, and returns thousandths.
 ///
 /// # Errors
-/// It is no number, or out of range.
+/// The text is not a number, or is out of range.
 pub fn parse_cores(text: &str) -> Result<u64, String> {
     let milli = match text.strip_suffix('m') {
         Some(milli) => milli.parse::<f64>().ok(),
@@ -60,10 +60,10 @@ fn with_amount(request: ResourceRequest, key: &str, text: &str) -> Result<Resour
 }
 
 impl TaskStep {
-    /// `request` with the amounts that its expressions have in a cell.
+    /// Returns `request` with the amounts that the step's expressions have in a cell.
     ///
     /// # Errors
-    /// One has no value, or no valid one; the message begins with the field.
+    /// An expression has no value, or no valid one; the message begins with the field.
     pub fn filled_resources(
         &self,
         request: ResourceRequest,

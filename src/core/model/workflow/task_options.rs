@@ -15,22 +15,23 @@ use crate::model::job::JobSpec;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[serde(default)]
 pub struct StepTaskOptions {
-    /// It is a service: it starts before the step's own task, and is stopped after it.
+    /// Whether the task is a service: it starts before the step's own task, and is stopped after
+    /// it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub service: bool,
-    /// It may run in the container of an earlier step.
+    /// Whether the task may run in the container of an earlier step.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub warm: bool,
-    /// It gets the files of its run's commit.
+    /// Whether the task gets the files of its run's commit.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub checkout: bool,
-    /// The questions that it may ask, by name.
+    /// The questions that the task may ask, by name.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub questions: BTreeMap<String, QuestionSpec>,
 }
 
 impl StepTaskOptions {
-    /// Whether none is set.
+    /// Whether no option is set.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }

@@ -16,7 +16,7 @@ use crate::model::topic::{TopicError, TopicId, TopicRight};
 /// A topic as a job file names it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TopicRef {
-    /// None: that of the job.
+    /// The topic's project; none: that of the job.
     project: Option<ProjectName>,
     name: Arc<str>,
 }
@@ -47,7 +47,7 @@ impl fmt::Display for TopicRef {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PublishStep {
     pub topic: TopicRef,
-    /// A text is sent as it is, anything else as JSON.
+    /// The message's body. A text is sent as it is, anything else as JSON.
     pub body: Value,
     pub subject: Option<String>,
     pub key: Option<String>,
@@ -59,7 +59,8 @@ pub struct PublishStep {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BacklogSource {
     pub topic: TopicRef,
-    /// None: the project's subscription with the largest backlog.
+    /// The subscription whose backlog counts; none: the project's subscription with the largest
+    /// backlog.
     pub subscription: Option<String>,
 }
 
@@ -72,7 +73,7 @@ pub enum TopicUse {
 }
 
 impl TopicUse {
-    /// Its key in the job file.
+    /// The job-file key of this use.
     pub fn key(self) -> &'static str {
         match self {
             Self::Trigger => "trigger.topic",
@@ -81,14 +82,14 @@ impl TopicUse {
         }
     }
 
-    /// The grant that it needs for a topic of another project.
+    /// The grant that this use needs for a topic of another project.
     pub fn right(self) -> TopicRight {
         if self == Self::Publish { TopicRight::Publish } else { TopicRight::Subscribe }
     }
 }
 
 impl Workflow {
-    /// Its triggers that wait for messages.
+    /// The workflow's triggers that wait for messages.
     pub fn topic_triggers(&self) -> impl Iterator<Item = (&TopicRef, &Trigger)> {
         self.triggers.iter().filter_map(|trigger| match &trigger.on {
             TriggerEvent::Topic(topic) => Some((topic, trigger)),

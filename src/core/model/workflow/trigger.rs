@@ -13,7 +13,7 @@ use crate::model::variable::VariablePath;
 /// A trigger, which starts runs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Trigger {
-    /// The event that fires it.
+    /// The event that fires the trigger.
     pub on: TriggerEvent,
     /// The values of inputs; texts may have expressions on `trigger`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -21,7 +21,7 @@ pub struct Trigger {
     /// What happens if an earlier run has not ended.
     #[serde(default)]
     pub overlap: OverlapPolicy,
-    /// It is paused after this many of its runs have failed in a row.
+    /// The number of the trigger's runs that have to fail in a row for it to be paused.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pause_after: Option<u32>,
 }
@@ -152,12 +152,12 @@ impl JobEvent {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[serde(rename_all = "lowercase")]
 pub enum OverlapPolicy {
-    /// It waits.
+    /// The new run waits.
     #[default]
     Queue,
-    /// It is not started.
+    /// The new run is not started.
     Skip,
-    /// The earlier one is cancelled.
+    /// The earlier run is cancelled.
     Cancel,
     /// Both run.
     Allow,

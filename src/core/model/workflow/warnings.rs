@@ -10,9 +10,9 @@ use super::{
 use crate::model::expression::check::{ITEM, Type};
 use crate::model::expression::{Value, text};
 
-/// The search ends after this many warnings.
+/// The number of warnings after which the search ends.
 const WARNINGS_SHOWN: usize = 20;
-/// Values of a matrix or an input that a comparison is checked against.
+/// The maximum number of values of a matrix or an input that a comparison is checked against.
 const VALUES_COMPARED: usize = 100;
 
 impl Workflow {
@@ -56,7 +56,8 @@ impl Workflow {
         needed.filter(|needed| needed.is_optional_approval()).map(warning).collect()
     }
 
-    /// `passed` of an approval that continues without an answer. With `when`, it has another use.
+    /// The warning about `passed` of an approval that continues without an answer. With `when`,
+    /// `passed` has another use.
     fn unanswered_approval(&self, step: &Step) -> Option<String> {
         let strict = step.needs.iter().filter(|need| need.until == RequiredOutcome::Passed);
         let Step { name, .. } =
@@ -71,7 +72,7 @@ impl Workflow {
         ))
     }
 
-    /// A cached step that is the same for all times of a schedule.
+    /// The warning about a cached step that is the same for all times of a schedule.
     fn cache_without_date(&self, step: &Step, task: &TaskStep) -> Option<String> {
         task.cache?;
         self.schedules().next()?;
@@ -167,7 +168,8 @@ impl Workflow {
         Ok(known.unwrap_or(Type::Any))
     }
 
-    /// Files of the same name from two needed steps, neither of which needs the other.
+    /// The warning about files of the same name from two needed steps, neither of which needs the
+    /// other.
     fn same_artifacts(&self, step: &Step, order: &StepAncestors) -> Option<String> {
         if !matches!(step.action, StepAction::Task(_)) {
             return None;
@@ -263,7 +265,7 @@ fn step_value_type(
     }
 }
 
-/// A failure in `retry.on` that can't happen.
+/// The warning about a failure in `retry.on` that can't happen.
 fn retry_warning(step: &Step, task: &TaskStep) -> Option<String> {
     let limits = [
         (StepFailure::Stall, "heartbeat", task.heartbeat),
@@ -278,7 +280,8 @@ fn retry_warning(step: &Step, task: &TaskStep) -> Option<String> {
     ))
 }
 
-/// An empty dimension, and `include` and `exclude` as GitHub Actions has them.
+/// The warning about an empty dimension, or about `include` and `exclude` as GitHub Actions has
+/// them.
 fn matrix_warning(step: &Step) -> Option<String> {
     if let Some((name, _)) =
         step.matrix.iter().find(|(_, axis)| **axis == MatrixAxis::Values(Vec::new()))
@@ -301,7 +304,7 @@ fn matrix_warning(step: &Step) -> Option<String> {
     ))
 }
 
-/// Mistakes in `run` that the shell does not report, or not by their cause.
+/// The warnings about mistakes in `run` that the shell does not report, or not by their cause.
 fn script_warnings(step: &TaskStep) -> Vec<String> {
     let script = step.run.as_deref().unwrap_or_default();
     let mut found = Vec::new();
