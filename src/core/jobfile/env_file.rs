@@ -3,15 +3,17 @@
 use std::collections::BTreeMap;
 
 use crate::budget::ExpansionBudget;
+use crate::reader::DiagnosticKind;
 
 /// A variable with its value.
 pub(crate) type Entry = (String, String);
 
-/// A syntax error in a line.
+/// A syntax error in a line, or the line that exceeds the budget.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct EnvFileError {
     pub(crate) line: usize,
     pub(crate) message: String,
+    pub(crate) kind: DiagnosticKind,
 }
 
 /// The kind of file that refers to the env file, which determines its syntax.
@@ -61,7 +63,13 @@ pub(crate) fn parse_after(
         let at = text.len() - rest.len();
         let wrong = |message: String| {
             let line = 1 + text[..at].matches('\n').count();
-            EnvFileError { line, message }
+            // Parsing ends at the line that exceeds the budget, so that this is then the cause.
+            let kind = if budget.is_exceeded() {
+                DiagnosticKind::ExceededBudget
+            } else {
+                DiagnosticKind::Other
+            };
+            EnvFileError { line, message, kind }
         };
         let (this, next) = rest.split_once('\n').unwrap_or((rest, ""));
         let this = this.trim();
@@ -128,7 +136,8 @@ pub(crate) fn parse_raw(
         }
         let pair = text.split_once('=');
         let name = key(pair.map_or(text, |(name, _)| name));
-        let name = name.map_err(|message| EnvFileError { line, message })?;
+        let name =
+            name.map_err(|message| EnvFileError { line, message, kind: DiagnosticKind::Other })?;
         let value = pair.map(|(_, value)| value.to_owned()).or_else(|| without_value(name));
         entries.extend(value.map(|value| (name.to_owned(), value)));
     }
@@ -256,7 +265,8 @@ mod tests {
             ("A=\"1\n2\"\nB=${X:?set it}", 3, "variable X is not set: set it"),
         ] {
             let message = message.to_owned();
-            assert_eq!(read(text), Err(EnvFileError { line, message }), "{text}");
+            let kind = DiagnosticKind::Other;
+            assert_eq!(read(text), Err(EnvFileError { line, message, kind }), "{text}");
         }
     }
 }

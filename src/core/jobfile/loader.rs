@@ -6,7 +6,7 @@ use crate::budget::ExpansionBudget;
 use crate::env_file::{Dialect, parse, parse_after, parse_raw};
 use crate::keys;
 use crate::limits::{ENV_FILES_MAX, MAP_ENTRIES_MAX};
-use crate::reader::{Diagnostics, Item};
+use crate::reader::{DiagnosticKind, Diagnostics, Item};
 use crate::task::{MapKind, entry};
 use crate::tree::Value;
 
@@ -62,7 +62,7 @@ impl DotEnvLoader {
         loader: Box<dyn FileLoader>,
         given: &BTreeMap<String, String>,
         budget: &ExpansionBudget,
-    ) -> (Self, Option<String>) {
+    ) -> (Self, Option<(String, DiagnosticKind)>) {
         let mut variables = BTreeMap::new();
         let mut problem = None;
         match loader.file(".env") {
@@ -73,11 +73,12 @@ impl DotEnvLoader {
                 match parse(&text, Dialect::Compose, &look_up, &mut Vec::new(), budget) {
                     Ok(found) => variables.extend(found),
                     Err(mistake) => {
-                        problem = Some(format!("line {}: {}", mistake.line, mistake.message))
+                        let message = format!("line {}: {}", mistake.line, mistake.message);
+                        problem = Some((message, mistake.kind));
                     }
                 }
             }
-            Err(why) => problem = Some(format!("can't be read: {why}")),
+            Err(why) => problem = Some((format!("can't be read: {why}"), DiagnosticKind::Other)),
         }
         variables.extend(given.clone());
         (Self { loader, variables }, problem)
@@ -216,7 +217,7 @@ fn add(
         Ok(entries) => entries,
         Err(mistake) => {
             let message = format!("{path}, line {}: {}", mistake.line, mistake.message);
-            return item.invalid_as_written(report, message);
+            return report.add_as(mistake.kind, item.at(), &item.path, message);
         }
     };
     for (key, value) in entries {

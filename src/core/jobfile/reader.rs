@@ -18,10 +18,21 @@ use crate::model::time::Millis;
 use crate::tree::{Entry, Node, Position, Value};
 use crate::variables;
 
+/// What a problem is about, if that decides how it is reported.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum DiagnosticKind {
+    /// Variables, files and aliases repeat too much text.
+    ExceededBudget,
+    /// A document in a file of a source is of no known kind.
+    UnknownDocument,
+    /// Any other problem.
+    Other,
+}
+
 /// Collects problems.
 #[derive(Default)]
 pub(super) struct Diagnostics {
-    problems: Vec<Problem>,
+    problems: Vec<(Problem, DiagnosticKind)>,
     omitted: usize,
     /// Warnings about keys without effect.
     pub(super) ignored: Vec<String>,
@@ -47,7 +58,18 @@ impl Diagnostics {
     }
 
     pub(super) fn add(&mut self, at: Position, field: &str, message: impl Into<String>) {
-        self.add_with(at, || (field.to_owned(), message.into()));
+        self.add_as(DiagnosticKind::Other, at, field, message);
+    }
+
+    /// Like [`add`](Self::add), for a problem of that kind.
+    pub(super) fn add_as(
+        &mut self,
+        kind: DiagnosticKind,
+        at: Position,
+        field: &str,
+        message: impl Into<String>,
+    ) {
+        self.record(kind, at, || (field.to_owned(), message.into()));
     }
 
     pub(super) fn add_syntax_error(&mut self, at: Position, message: &str) {
@@ -59,6 +81,15 @@ impl Diagnostics {
     /// Like [`add`](Self::add), for a field and a message that are costly to build: `describe` is
     /// called only if the problem is shown.
     pub(super) fn add_with(&mut self, at: Position, describe: impl FnOnce() -> (String, String)) {
+        self.record(DiagnosticKind::Other, at, describe);
+    }
+
+    fn record(
+        &mut self,
+        mut kind: DiagnosticKind,
+        at: Position,
+        describe: impl FnOnce() -> (String, String),
+    ) {
         if self.is_closed {
             return;
         }
@@ -68,13 +99,14 @@ impl Diagnostics {
             return;
         }
         let (field, mut message) = describe();
-        if self.is_closed && !message.ends_with(&ExpansionBudget::message()) {
+        if self.is_closed && kind != DiagnosticKind::ExceededBudget {
+            kind = DiagnosticKind::ExceededBudget;
             message = ExpansionBudget::message();
         }
         let file = at.file.max(self.file);
         let line = at.line;
         let column = at.column;
-        self.problems.push(Problem { file, line, column, field, message });
+        self.problems.push((Problem { file, line, column, field, message }, kind));
     }
 
     /// Whether further problems are only counted.
@@ -102,7 +134,7 @@ impl Diagnostics {
         let lines = text.lines().zip(1_u32..).filter(|(line, _)| line.contains('\u{a0}'));
         let lines: Vec<u32> = lines.map(|(_, number)| number).collect();
         for index in &self.syntax_errors {
-            let Some(problem) = self.problems.get_mut(*index) else { continue };
+            let Some((problem, _)) = self.problems.get_mut(*index) else { continue };
             let last = lines[..lines.partition_point(|line| *line <= problem.line)].last();
             if let Some(line) = last
                 && problem.file == file
@@ -115,24 +147,31 @@ impl Diagnostics {
     }
 
     /// All problems in the file's order; none if there are none.
-    pub(super) fn finish(mut self) -> Option<Vec<Problem>> {
+    pub(super) fn finish(self) -> Option<Vec<Problem>> {
+        let all = self.finish_with_kinds()?;
+        Some(all.into_iter().map(|(problem, _)| problem).collect())
+    }
+
+    /// Like [`finish`](Self::finish), with the kind of each problem.
+    pub(super) fn finish_with_kinds(mut self) -> Option<Vec<(Problem, DiagnosticKind)>> {
         if self.budget.is_exceeded() {
             self.add(Position::default(), "", ExpansionBudget::message());
         }
         if self.problems.is_empty() {
             return None;
         }
-        self.problems.sort_by_key(|problem| (problem.file, problem.line, problem.column));
+        self.problems.sort_by_key(|(problem, _)| (problem.file, problem.line, problem.column));
         // An alias repeats the problems of its target.
         self.problems.dedup();
         if self.omitted > 0 {
-            self.problems.push(Problem {
+            let rest = Problem {
                 file: 0,
                 line: 0,
                 column: 0,
                 field: String::new(),
                 message: format!("and {} more problems", self.omitted),
-            });
+            };
+            self.problems.push((rest, DiagnosticKind::Other));
         }
         Some(self.problems)
     }

@@ -13,6 +13,7 @@ use crate::model::name::{JobId, JobName, ProjectName};
 use crate::model::policy::Policy;
 use crate::model::problem::Problem;
 use crate::model::variable::{Layer, VariablePath};
+pub use crate::reader::DiagnosticKind;
 use crate::reader::{Diagnostics, Item};
 use crate::tree::{Node, Position, Value};
 use crate::{FileLoader, Format, compose, job, policy, yaml};
@@ -108,13 +109,13 @@ pub fn service_lines(text: &str) -> Vec<(String, u32)> {
 /// Reads jobs, policies and variables in any order. The caller checks for duplicates.
 ///
 /// # Errors
-/// All problems, among them each document of another project.
+/// All problems with their kinds, among them each document of another project.
 pub fn read_definitions(
     loader: Option<Box<dyn FileLoader>>,
     text: &str,
     format: Format,
     project: &ProjectName,
-) -> Result<FileDefinitions, Vec<Problem>> {
+) -> Result<FileDefinitions, Vec<(Problem, DiagnosticKind)>> {
     let mut report = loader.map(Diagnostics::with_loader).unwrap_or_default();
     let all = documents(text, format, &mut report);
     if items(&all).next().is_none() && report.is_empty() {
@@ -145,7 +146,7 @@ pub fn read_definitions(
         } else if node.get("services").or(node.get("groups")).is_some() {
             report.add(node.at, "", "services and groups need a file of their own; move them");
         } else {
-            report.add(node.at, "", UNKNOWN_DOCUMENT);
+            report.add_as(DiagnosticKind::UnknownDocument, node.at, "", UNKNOWN_DOCUMENT);
         }
         if let Some(other) = owner.filter(|owner| owner != project) {
             let message = format!("is {other}, but the source is in {project}; remove the key");
@@ -153,7 +154,7 @@ pub fn read_definitions(
         }
     }
     report.explain_spaces(0, text);
-    report.finish().map_or(Ok(found), Err)
+    report.finish_with_kinds().map_or(Ok(found), Err)
 }
 
 fn variables(

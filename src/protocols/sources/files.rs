@@ -15,7 +15,7 @@ use orch_git::Checkout;
 use self::loader::{CheckoutLoader, split_path};
 use crate::jobfile::compose::{self, ComposeFile, ComposeOptions, DEFAULT_NAMES, OVERRIDES};
 use crate::jobfile::source::{
-    DefinitionKind, IgnoreRules, UNKNOWN_DOCUMENT, VariableDefinition, classify, may_define,
+    DefinitionKind, DiagnosticKind, IgnoreRules, VariableDefinition, classify, may_define,
     read_definitions, service_lines,
 };
 use crate::jobfile::{FileLoader as _, Format, writer};
@@ -44,6 +44,7 @@ pub(crate) struct FileProblem {
     pub(crate) line: u32,
     pub(crate) column: u32,
     pub(crate) message: String,
+    pub(crate) kind: DiagnosticKind,
 }
 
 /// Something that a file defines.
@@ -317,7 +318,8 @@ impl SourceReader<'_> {
             }
             DefinitionKind::Documents => {
                 let all = read_definitions(Some(Box::new(loader)), &text, format, self.project);
-                let all = all.map_err(in_file)?;
+                let with_kind = |(one, kind)| FileProblem { kind, ..located(file, one) };
+                let all = all.map_err(|all| all.into_iter().map(with_kind).collect::<Vec<_>>())?;
                 found.jobs = items(file, all.jobs);
                 found.variables = items(file, all.variables);
                 found.policies = items(file, all.policies);
@@ -436,7 +438,7 @@ fn combine(outcomes: Vec<FileOutcome>, warnings: Vec<String>) -> ReadResult<Sour
     problems.extend(duplicates(&all.policies, |policy| format!("policy {}", policy.name)));
     problems.extend(duplicates(&all.rules, |file| format!("rule file {}", file.name)));
     // A file with a mistake may not have loaded its data files.
-    problems.sort_by_key(|problem| problem.message == UNKNOWN_DOCUMENT);
+    problems.sort_by_key(|problem| problem.kind == DiagnosticKind::UnknownDocument);
     problems.truncate(JOB_FILE_PROBLEMS_MAX);
     all.warnings.truncate(JOB_FILE_PROBLEMS_MAX);
     if problems.is_empty() { Ok(all) } else { Err(problems) }
@@ -460,11 +462,17 @@ fn items<T>(file: &str, all: Vec<(u32, T)>) -> Vec<FileItem<T>> {
 }
 
 fn problem(file: &str, line: u32, message: impl Into<String>) -> Vec<FileProblem> {
-    vec![FileProblem { file: file.to_owned(), line, column: line.min(1), message: message.into() }]
+    vec![FileProblem {
+        file: file.to_owned(),
+        line,
+        column: line.min(1),
+        message: message.into(),
+        kind: DiagnosticKind::Other,
+    }]
 }
 
 fn located(file: &str, problem: Problem) -> FileProblem {
     let Problem { line, column, field, message, .. } = problem;
     let message = if field.is_empty() { message } else { format!("{field}: {message}") };
-    FileProblem { file: file.to_owned(), line, column, message }
+    FileProblem { file: file.to_owned(), line, column, message, kind: DiagnosticKind::Other }
 }

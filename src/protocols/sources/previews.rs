@@ -11,6 +11,7 @@ use super::settings::{duration, invalid};
 use super::worker::{SourceWorker, TICK};
 use crate::control::admission::check_template;
 use crate::control::{Caller, Problem};
+use crate::jobfile::source::DiagnosticKind;
 use crate::limits::{PREVIEW_BRANCH_BYTES_MAX, PREVIEWS_MAX};
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::expose::HostPattern;
@@ -152,7 +153,8 @@ pub(super) fn restrict(
         if let Err(why) = separate_routes(&mut job.value, &origin.domain) {
             let file = job.file.clone();
             let message = why.to_string();
-            return Err(vec![FileProblem { file, line: job.line, column: 0, message }]);
+            let kind = DiagnosticKind::Other;
+            return Err(vec![FileProblem { file, line: job.line, column: 0, message, kind }]);
         }
     }
     Ok(files)

@@ -209,7 +209,7 @@ fn read(state: &State, checkout: &Checkout, id: &SourceId, spec: &SourceSpec) ->
             contents.applications = files.applications;
         }
         Err(problems) => {
-            for files::FileProblem { file, line, column, message } in problems {
+            for files::FileProblem { file, line, column, message, .. } in problems {
                 contents.problems.push(SyncProblem { file, line, column, message });
             }
         }

@@ -39,5 +39,5 @@ pub fn is_compose(text: &str) -> bool {
 pub fn dot_env(loader: Box<dyn FileLoader>) -> Result<BTreeMap<String, String>, String> {
     let (found, problem) =
         DotEnvLoader::load(loader, &BTreeMap::new(), &ExpansionBudget::default());
-    problem.map_or(Ok(found.variables), Err)
+    problem.map_or(Ok(found.variables), |(message, _)| Err(message))
 }

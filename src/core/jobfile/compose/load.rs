@@ -279,7 +279,7 @@ impl<'r> ComposeLoader<'r> {
                 Ok(found) => variables.extend(found),
                 Err(mistake) => {
                     let message = format!("{path}, line {}: {}", mistake.line, mistake.message);
-                    self.report.add(item.at, "include", message);
+                    self.report.add_as(mistake.kind, item.at, "include", message);
                 }
             }
         }

@@ -127,8 +127,8 @@ pub fn read(
     file_loader.set("COMPOSE_PROJECT_NAME", &named);
     report.loader = Some(Box::new(file_loader));
     report.is_interpolated = true;
-    if let Some(problem) = problem {
-        report.add(Position::default(), ".env", problem);
+    if let Some((message, kind)) = problem {
+        report.add_as(kind, Position::default(), ".env", message);
     }
     let mut loader = ComposeLoader::new(&mut report);
     let tree = loader.load(given);
