@@ -25,9 +25,6 @@ pub struct ProjectRead {
     pub consistency: ConsistencyChoice,
 }
 
-/// The parameter for a read without a leader.
-pub const STALE: &str = "?consistency=stale";
-
 /// A read of the cluster.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]

@@ -44,7 +44,6 @@ use crate::model::trace::SpanContext;
 use crate::net::OsNet;
 use crate::view::Page;
 use crate::view::problem::ProblemDetails;
-use crate::view::query::STALE;
 
 /// How long a server may take to accept a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -603,16 +602,6 @@ async fn read_error(response: Response, call: &ApiCall, server: &ApiServer) -> F
     failure
 }
 
-/// Error codes, the query parameters that their messages name, and the flags for those.
-const IN_FLAGS: [(&str, &str, &str); 6] = [
-    ("no_leader", STALE, "--stale"),
-    ("conflict", "?recursive=true", "--recursive"),
-    ("bad_request", "?if_version=", "--if-version"),
-    ("bad_request", "?where=", "--where "),
-    ("bad_request", "?at=", "--at "),
-    ("invalid", "name one with ?index=", "name one, for example JOB.0"),
-];
-
 /// The error in a response with this status and body.
 pub(super) fn parse_error(
     status: StatusCode,
@@ -625,11 +614,7 @@ pub(super) fn parse_error(
             .hint("--addr with the API address of an orch server");
     };
     // One line: it may quote what others wrote, for example the message of a policy.
-    let what =
-        IN_FLAGS.iter().filter(|(code, ..)| problem.code == *code).fold(
-            crate::output::format::printable(&problem.detail),
-            |what, (_, parameter, flag)| what.replace(parameter, flag),
-        );
+    let what = legacy::with_flags(&problem.code, crate::output::format::printable(&problem.detail));
     let mut failure = Failure::new(exit_of(status, &problem), what);
     failure.details = problem_lines("", None, &problem.problems);
     let sent = problem.reason_code.as_deref();

@@ -5,13 +5,13 @@ use std::time::Duration;
 use http::StatusCode;
 
 use crate::consensus::{ProposeError, ReadError};
+use crate::model::reason::legacy::STALE;
 use crate::model::topic::{TopicError, TopicErrorKind};
 use crate::rpc::AgentErrorCode;
 use crate::server::MetricsQueryError;
 use crate::server::secrets::vault::VaultError;
 use crate::state::{Rejected, RejectedCode};
 use crate::view::problem::{FieldProblem, ProblemDetails};
-use crate::view::query::STALE;
 
 /// `Retry-After` in seconds if there is no leader; an election takes less.
 const RETRY_AFTER_SECS: u32 = 1;

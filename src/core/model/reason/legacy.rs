@@ -26,6 +26,19 @@ pub const STANDBY: &str = "this server does not vote";
 /// that error by these words alone.
 pub const DAMAGED_DATA: &str = "damaged data";
 
+/// The parameter for a read without a leader. Command lines look for it in errors.
+pub const STALE: &str = "?consistency=stale";
+
+/// Error codes, the query parameters that their messages name, and the flags for those.
+const IN_FLAGS: [(&str, &str, &str); 6] = [
+    ("no_leader", STALE, "--stale"),
+    ("conflict", "?recursive=true", "--recursive"),
+    ("bad_request", "?if_version=", "--if-version"),
+    ("bad_request", "?where=", "--where "),
+    ("bad_request", "?at=", "--at "),
+    ("invalid", "name one with ?index=", "name one, for example JOB.0"),
+];
+
 /// The text that formats 1 and 2 store for a reason.
 pub fn text(reason: &Reason) -> String {
     text_with(reason, text)
@@ -346,6 +359,23 @@ pub fn is_damaged_data(message: &str) -> bool {
 /// The job that a server has not found, if that is its error.
 pub fn missing_job(message: &str) -> Option<JobId> {
     message.strip_prefix("there is no job ")?.parse().ok()
+}
+
+/// The message of an API error with this code, with the command line's flags in place of the query
+/// parameters that it names.
+pub fn with_flags(code: &str, message: String) -> String {
+    let of_code = IN_FLAGS.iter().filter(|(one, ..)| *one == code);
+    of_code.fold(message, |message, (_, parameter, flag)| message.replace(parameter, flag))
+}
+
+/// Whether a server's message about a source begins with the name of its state.
+pub fn begins_with_state(message: &str, state: &str) -> bool {
+    message.starts_with(state)
+}
+
+/// Whether a server's message about a source includes the text of this problem.
+pub fn mentions_problem(message: &str, problem: &str) -> bool {
+    message.contains(problem)
 }
 
 /// Whether a stored warning about an app says that a port is not exposed.

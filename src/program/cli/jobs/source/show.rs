@@ -5,6 +5,7 @@ use crate::client::ApiCall;
 use crate::context::Context;
 use crate::failure::Failure;
 use crate::jobs::plan::change_line;
+use crate::model::reason::legacy;
 use crate::model::source::{SourceId, short_commit};
 use crate::output::format::{age, age_or_dash, job_name, or_dash, printable};
 use crate::output::{Cell, Output, warn};
@@ -64,7 +65,7 @@ pub(super) fn section(headers: &[&str], rows: Vec<Vec<Cell>>, output: &Output) -
 
 pub(super) fn summary(row: &SourceRow) -> String {
     let SourceRow { project, name, state, message, .. } = row;
-    printable(&if message.starts_with(state.as_str()) {
+    printable(&if legacy::begins_with_state(message, state.as_str()) {
         format!("source {project}/{name} {message}")
     } else {
         format!("source {project}/{name} {state}: {message}")
@@ -128,7 +129,10 @@ fn settings(status: &SourceStatus) -> String {
 fn describe(status: &SourceStatus, output: &Output) -> String {
     let row = &status.row;
     let mut text = summary(row) + "\n";
-    let others = status.problems.iter().filter(|problem| !row.message.contains(&problem.text));
+    let others = status
+        .problems
+        .iter()
+        .filter(|problem| !legacy::mentions_problem(&row.message, &problem.text));
     text.extend(others.map(problem_line));
     text.push_str(&format!("git: {}\n", settings(status)));
     let roles = or_dash(status.roles.join(", "));
