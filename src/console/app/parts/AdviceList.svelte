@@ -19,7 +19,8 @@
   let shown = $state(50);
 
   /** Risks, then savings, then what could not be judged. */
-  const rank = ({ kind }: Row) => ({ too_large: 1, idle: 1, too_little_history: 2 })[kind] ?? 0;
+  const rank = ({ kind }: Row) =>
+    ({ too_large: 1, idle: 1, too_little_history: 2 })[kind as string] ?? 0;
   function subject({ project, job }: Row): { name: string; href: string } {
     if (!project) return { name: 'Cluster', href: '/ui/nodes' };
     if (!job) return { name: `Project ${project}`, href: projectPath(project) };
