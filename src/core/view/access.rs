@@ -8,33 +8,33 @@ use super::time::Time;
 /// An API token in a list, without its secret.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TokenRow {
-    /// Its name. Requests without a token use the one named `everybody`, if there is one.
+    /// The token's name. Requests without a token use the one named `everybody`, if there is one.
     pub name: String,
-    /// `viewer`, `operator`, `developer` or `admin`; absent: only `allow` counts.
+    /// The token's role: `viewer`, `operator`, `developer` or `admin`; absent: only `allow` counts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub role: Option<String>,
-    /// The only project where it is valid; absent: the whole cluster.
+    /// The only project where the token is valid; absent: the whole cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub project: Option<String>,
     /// Permissions beside those of the role, for example `exec:job`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub allow: Vec<String>,
-    /// The projects of which its name is a member, with its role there.
+    /// The projects of which the token's name is a member, with its role there.
     #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]
     pub member_of: std::collections::BTreeMap<String, String>,
-    /// The roles that it has by bindings.
+    /// The roles that the token has by bindings.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub bindings: Vec<TokenBinding>,
-    /// When it was created.
+    /// The time when the token was created.
     pub created_at: Time,
-    /// The token that created it.
+    /// The token that created this one.
     pub created_by: String,
-    /// When it expires; absent: never.
+    /// The time when the token expires; absent: never.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_at: Option<Time>,
-    /// Whether it has expired.
+    /// Whether the token has expired.
     pub expired: bool,
-    /// Of a login: its user, for example `user:sso/ann`.
+    /// The user of a login's token, for example `user:sso/ann`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub user: Option<String>,
 }
@@ -44,27 +44,27 @@ pub struct TokenRow {
 pub struct TokenBinding {
     /// The role.
     pub role: String,
-    /// The only project where it counts; absent: the whole cluster.
+    /// The only project where the binding counts; absent: the whole cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub project: Option<String>,
 }
 
-/// Creates an API token.
+/// A request to create an API token.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TokenRequest {
-    /// Its name; `everybody`: for requests without a token.
+    /// The token's name; `everybody`: for requests without a token.
     pub name: String,
-    /// `viewer`, `operator`, `developer` or `admin`.
+    /// The token's role: `viewer`, `operator`, `developer` or `admin`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub role: Option<String>,
-    /// The only project where it is valid.
+    /// The only project where the token is valid.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub project: Option<String>,
     /// Permissions beside those of the role, for example `exec:job`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub allow: Vec<String>,
-    /// How long it is valid, for example `90d`; absent: it never expires.
+    /// How long the token is valid, for example `90d`; absent: it never expires.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ttl: Option<String>,
 }
@@ -74,24 +74,25 @@ pub struct TokenRequest {
 pub struct TokenCreated {
     /// The token.
     pub token: TokenRow,
-    /// Its secret, for `Authorization: Bearer`. Only this reply has it; absent for `everybody`.
+    /// The token's secret, for `Authorization: Bearer`. Only this reply has it; absent for
+    /// `everybody`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secret: Option<String>,
 }
 
-/// Creates a join token.
+/// A request to create a join token.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct JoinTokenRequest {
-    /// `server`, `agent` or `proxy`.
+    /// The role of the hosts that join with the token: `server`, `agent` or `proxy`.
     pub role: String,
-    /// How long it is valid; absent: 24 hours.
+    /// How long the token is valid; absent: 24 hours.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ttl: Option<String>,
-    /// How many hosts can join with it; absent: any number.
+    /// The number of hosts that can join with the token; absent: any number.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub uses: Option<u32>,
-    /// Revoke all earlier join tokens of this role.
+    /// Whether to revoke all earlier join tokens of this role.
     #[serde(default)]
     pub rotate: bool,
 }
@@ -101,11 +102,11 @@ pub struct JoinTokenRequest {
 pub struct JoinTokenCreated {
     /// The token, which only this reply has.
     pub token: String,
-    /// The role of the hosts that join with it.
+    /// The role of the hosts that join with the token.
     pub role: String,
-    /// When it expires.
+    /// The time when the token expires.
     pub expires_at: Time,
-    /// How many can join with it; absent: any number.
+    /// The number of hosts that can join with the token; absent: any number.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub uses: Option<u32>,
     /// gRPC addresses of the servers, for `--join`.
@@ -115,24 +116,24 @@ pub struct JoinTokenCreated {
 /// A certificate authority of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AuthorityRow {
-    /// The SHA-256 digest of its certificate.
+    /// The SHA-256 digest of the authority's certificate.
     pub fingerprint: String,
-    /// Whether it signs new certificates.
+    /// Whether the authority signs new certificates.
     pub signs: bool,
-    /// When it was created.
+    /// The time when the authority was created.
     pub created_at: Time,
-    /// Until when it is still trusted after it was replaced.
+    /// The time until which a replaced authority is still trusted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub trusted_until: Option<Time>,
-    /// Its certificate in PEM format.
+    /// The authority's certificate in PEM format.
     pub certificate: String,
 }
 
-/// Replaces the certificate authority.
+/// A request to replace the certificate authority.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RotateRequest {
-    /// How long the current one is still trusted; absent: 24 hours.
+    /// How long the current authority is still trusted; absent: 24 hours.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keep: Option<String>,
 }
@@ -142,21 +143,21 @@ pub struct RotateRequest {
 pub struct Whoami {
     /// The name of the token, `everybody` without one, or a subject such as `user:sso/ann`.
     pub name: String,
-    /// Its role.
+    /// The caller's role.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub role: Option<String>,
-    /// The only project where it is valid.
+    /// The only project where the caller's token is valid.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub project: Option<String>,
     /// The project for commands that name none; only for a caller without access to `default`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub default_project: Option<String>,
-    /// Everything that it allows, for example `read:job`.
+    /// All permissions of the caller, for example `read:job`.
     pub permissions: Vec<String>,
-    /// The projects of which it is a member, with its role there.
+    /// The projects of which the caller is a member, with its role there.
     #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]
     pub member_of: std::collections::BTreeMap<String, String>,
-    /// Everything that it allows in each of those.
+    /// All permissions of the caller in each project of `member_of`.
     #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]
     pub permissions_in: std::collections::BTreeMap<String, Vec<String>>,
     /// The user's groups, as subjects.
@@ -172,7 +173,7 @@ pub struct Whoami {
     pub secure: bool,
 }
 
-/// Asks whether the caller may do something.
+/// Parameters of the question whether the caller may do something.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
@@ -196,7 +197,7 @@ pub struct CanReply {
     pub allowed: bool,
     /// The required permission, for example `exec:job`.
     pub permission: String,
-    /// Why, in a sentence.
+    /// The reason for the answer, in a sentence.
     pub reason: String,
 }
 

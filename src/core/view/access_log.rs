@@ -14,7 +14,7 @@ pub struct ReadAccessLog {
     pub project: Option<String>,
     /// Only requests to this replica.
     pub index: Option<u32>,
-    /// Keep the stream open and send new lines.
+    /// Whether to keep the stream open and send new lines.
     pub follow: bool,
     /// Only the last lines of each proxy, this many [default: all].
     pub tail: Option<u32>,
@@ -24,7 +24,7 @@ pub struct ReadAccessLog {
     pub until: Option<String>,
     /// Only lines that match this regular expression; `tail` counts only these.
     pub grep: Option<String>,
-    /// Ignore case in `grep`.
+    /// Whether to ignore case in `grep`.
     pub ignore_case: bool,
     /// Only lines whose fields meet these conditions, with commas between them, for example
     /// `status>=500,method!=GET`. Operators: `=`, `!=`, `<`, `<=`, `>`, `>=`.
@@ -36,13 +36,13 @@ pub struct ReadAccessLog {
 /// A line of an access log, a notice, an error, or only the position of a followed stream.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 pub struct AccessLogLine {
-    /// The end of the request.
+    /// The time when the request ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub at: Option<Time>,
     /// The proxy.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub proxy: String,
-    /// The position after it in that proxy's log, for `?after=`.
+    /// The position after this line in its proxy's log, for `?after=`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub offset: Option<u64>,
     /// The line as the proxy wrote it: a JSON object.

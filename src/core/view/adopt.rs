@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// Creates a job that adopts running containers.
+/// A request to create a job that adopts running containers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AdoptRequest {
@@ -13,7 +13,7 @@ pub struct AdoptRequest {
     pub file: String,
     /// The containers to adopt; at most as many as the job has replicas.
     pub tasks: Vec<AdoptTask>,
-    /// Only return what would be adopted, and change nothing.
+    /// Whether to only return what would be adopted, and change nothing.
     #[serde(default)]
     pub dry_run: bool,
 }
@@ -22,12 +22,12 @@ pub struct AdoptRequest {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AdoptTask {
-    /// Its ID, which the container has as the label `MESOS_TASK_ID`.
+    /// The task's ID, which the container has as the label `MESOS_TASK_ID`.
     pub task_id: String,
-    /// Its Mesos host: the name, address or host name of a node.
+    /// The task's Mesos host: the name, address or host name of a node.
     pub host: String,
-    /// Its host ports, in the order of the job's ports; ports published by the container take
-    /// precedence.
+    /// The task's host ports, in the order of the job's ports; ports published by the container
+    /// take precedence.
     #[serde(default)]
     pub ports: Vec<u16>,
 }
@@ -37,9 +37,9 @@ pub struct AdoptTask {
 pub struct AdoptReply {
     /// The owning project.
     pub project: String,
-    /// The job's name in it.
+    /// The job's name in its project.
     pub job: String,
-    /// Its version; 0 if nothing was changed.
+    /// The job's version; 0 if nothing was changed.
     pub version: u64,
     /// Containers that were adopted, or would be with `dry_run`.
     pub adopted: Vec<AdoptedTask>,
@@ -50,25 +50,25 @@ pub struct AdoptReply {
 /// An adopted container.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AdoptedTask {
-    /// Its Mesos task ID.
+    /// The container's Mesos task ID.
     pub task_id: String,
-    /// The number of its replica.
+    /// The number of the replica that the container becomes.
     pub index: u32,
-    /// Its node.
+    /// The container's node.
     pub node: String,
-    /// Its container ID.
+    /// The container's ID.
     pub container_id: String,
-    /// Its host ports, by port name.
+    /// The container's host ports, by port name.
     pub ports: BTreeMap<String, u16>,
 }
 
 /// A task that can't be adopted.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RefusedTask {
-    /// Its Mesos task ID.
+    /// The task's ID in Mesos.
     pub task_id: String,
-    /// Its host, as requested.
+    /// The task's host, as requested.
     pub host: String,
-    /// Why not.
+    /// The reason why the task can't be adopted.
     pub reason: String,
 }

@@ -7,7 +7,7 @@ use super::open_enum::open_enum;
 use super::project::Hours;
 use super::time::Time;
 
-/// What advice is wanted for.
+/// Parameters of a request for advice.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -18,7 +18,7 @@ pub struct AdviceQuery {
     pub job: Option<String>,
     /// How far back the use of jobs counts, 5m to 30d [default: 8d].
     pub history: Option<String>,
-    /// No advice rests on less [default: 1d, or `history` if that is shorter].
+    /// The shortest history that advice may rest on [default: 1d, or `history` if that is shorter].
     pub min_history: Option<String>,
 }
 
@@ -27,43 +27,43 @@ pub struct AdviceQuery {
 pub struct AdviceReport {
     /// The result in one sentence.
     pub summary: String,
-    /// By project and job.
+    /// The findings, ordered by project and job.
     pub advice: Vec<AdviceRow>,
-    /// The changes that follow from it, one for each job.
+    /// The changes that follow from the advice, one for each job.
     pub changes: Vec<AdvisedChange>,
-    /// What they save in 30 days; negative if they cost more; none without prices.
+    /// The money that the changes save in 30 days; negative if they cost more; none without prices.
     pub monthly_saving: Option<f64>,
     /// The unit of money.
     pub currency: String,
-    /// Why measurements are missing. Nothing is lowered then.
+    /// The reasons why measurements are missing. No reservation is lowered then.
     pub gaps: Vec<String>,
 }
 
 /// One finding.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
 pub struct AdviceRow {
-    /// `too_large`, `too_small`, `throttled`, `oom_killed`, `at_limit`, `memory_growing`, `idle`,
-    /// `quota_full`, `cluster_full` or `too_little_history`.
+    /// The kind of the finding.
     pub kind: AdviceKind,
-    /// None for the cluster.
+    /// The project that the finding is about; none for the cluster.
     pub project: Option<String>,
-    /// None for a quota or the cluster.
+    /// The job that the finding is about; none for a quota or the cluster.
     pub job: Option<String>,
-    /// None unless it is about one task.
+    /// The task that the finding is about; none unless it is about one task.
     pub task: Option<String>,
-    /// `cpu`, `memory` or `gpu`.
+    /// The resource that the finding is about: `cpu`, `memory` or `gpu`.
     pub resource: Option<String>,
     /// The finding as a sentence.
     pub message: String,
-    /// The days of measurements that it rests on, without gaps.
+    /// The days of measurements that the finding rests on, without gaps.
     pub days: f64,
-    /// The reservation, in cores, bytes or GPUs.
+    /// The current reservation, in cores, bytes or GPUs.
     pub current: Option<f64>,
-    /// The new reservation.
+    /// The recommended reservation.
     pub recommended: Option<f64>,
-    /// The measured windows of 5 minutes.
+    /// The number of measured windows of 5 minutes.
     pub windows: Option<u64>,
-    /// Those in which a replica used more than the new reservation.
+    /// The number of measured windows in which a replica used more than the recommended
+    /// reservation.
     pub exceeded: Option<u64>,
     /// Money saved in 30 days by all replicas; for an idle job, by stopping it.
     pub monthly_saving: Option<f64>,
@@ -102,9 +102,10 @@ pub struct AdvisedChange {
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ResizeRequest {
-    /// Refused unless the job is at this version.
+    /// The version that the job must be at; otherwise the request is refused.
     pub if_version: u64,
-    /// Refused unless the job was created at this time: versions begin again after a purge.
+    /// The time at which the job must have been created; otherwise the request is refused. Versions
+    /// begin again after a purge.
     pub if_created_at: Option<Time>,
     /// The tasks that change.
     pub tasks: Vec<TaskResize>,
@@ -118,11 +119,11 @@ pub struct TaskResize {
     pub task: String,
     /// Reserved thousandths of a core.
     pub cpu_milli: Option<u64>,
-    /// Their limit.
+    /// The CPU limit, in thousandths of a core.
     pub cpu_limit_milli: Option<u64>,
-    /// Reserved bytes.
+    /// The reserved memory, in bytes.
     pub memory: Option<u64>,
-    /// Their limit.
+    /// The memory limit, in bytes.
     pub memory_limit: Option<u64>,
 }
 
@@ -131,18 +132,18 @@ pub struct TaskResize {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct ComparisonQuery {
-    /// The last 1 to 30 days [default: 7].
+    /// The number of past days to compare, 1 to 30 [default: 7].
     pub days: Option<u32>,
 }
 
 /// Projects side by side.
 #[derive(Debug, Clone, Serialize, ToSchema)]
 pub struct ProjectComparison {
-    /// By name.
+    /// The projects, ordered by name.
     pub projects: Vec<ComparedProject>,
     /// The unit of money.
     pub currency: String,
-    /// Why measurements are missing.
+    /// The reasons why measurements are missing.
     pub gaps: Vec<String>,
 }
 
@@ -151,20 +152,20 @@ pub struct ProjectComparison {
 pub struct ComparedProject {
     /// The project.
     pub project: String,
-    /// The days with measurements.
+    /// The number of days with measurements.
     pub days: f64,
-    /// Reserved, used, and the cost.
+    /// The reserved and used resources of the whole time, and their cost.
     pub total: Hours,
-    /// The same for each 24 hours, oldest first.
+    /// The reserved and used resources and their cost for each 24 hours, oldest first.
     pub daily: Vec<Hours>,
-    /// Reserved and not used.
+    /// The core hours that were reserved and not used.
     pub core_hours_wasted: f64,
-    /// Reserved and not used.
+    /// The GiB hours of memory that were reserved and not used.
     pub memory_gib_hours_wasted: f64,
-    /// The price of both; none without prices.
+    /// The price of the wasted CPU and memory; none without prices.
     pub cost_wasted: Option<f64>,
     /// Steady change of used CPU per week, in percent of its mean; none with less than 4 days.
     pub cpu_trend_percent: Option<f64>,
-    /// The same for used memory.
+    /// Steady change of used memory per week, in percent of its mean; none with less than 4 days.
     pub memory_trend_percent: Option<f64>,
 }

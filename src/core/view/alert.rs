@@ -13,35 +13,36 @@ use crate::time::Time;
 /// An alert.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AlertRow {
-    /// The name of its rule.
+    /// The name of the alert's rule.
     pub name: String,
-    /// The project that sees it; null: it concerns the cluster.
+    /// The project that sees the alert; null: it concerns the cluster.
     pub project: Option<String>,
-    /// Identifies it within its project.
+    /// The identifier of the alert within its project.
     pub fingerprint: String,
-    /// `pending` or `firing`; in a test also `resolved`.
+    /// The alert's state; `resolved` occurs only in a test.
     pub state: AlertState,
     /// The label `severity`.
     pub severity: String,
-    /// The annotation `summary`, `description` or `message`, or else its labels.
+    /// The annotation `summary`, `description` or `message`, or else the alert's labels.
     pub summary: String,
-    /// Its labels.
+    /// The alert's labels.
     pub labels: BTreeMap<String, String>,
-    /// As of its last change of state. Built-in rules say what to do in `action` and `command`.
+    /// The alert's annotations, as of its last change of state. Built-in rules say what to do in
+    /// `action` and `command`.
     pub annotations: BTreeMap<String, String>,
-    /// The value at its last change of state; empty for a built-in rule.
+    /// The value at the alert's last change of state; empty for a built-in rule.
     pub value: String,
-    /// The file of its rule; empty for a built-in rule.
+    /// The file of the alert's rule; empty for a built-in rule.
     pub file: String,
-    /// Since when its condition holds.
+    /// The time since which the alert's condition holds.
     pub active_since: Time,
-    /// Null while it is pending.
+    /// The time since which the alert fires; null while it is pending.
     pub firing_since: Option<Time>,
-    /// In a test: when it would have ended.
+    /// The time when the alert would have ended; only in a test.
     pub resolved_at: Option<Time>,
-    /// The silence that holds back its notifications.
+    /// The silence that holds back the alert's notifications.
     pub silence: Option<u64>,
-    /// Why its notifications are held back; empty if they are not.
+    /// The reason why the alert's notifications are held back; empty if they are not.
     pub suppressed: String,
 }
 
@@ -98,29 +99,29 @@ pub fn severity_rank(severity: &str) -> u8 {
 /// A built-in rule, or one of a file.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AlertRuleRow {
-    /// Of its alerts, or of the series that it records.
+    /// The name of the rule's alerts, or of the series that it records.
     pub name: String,
-    /// The project of its file; null for the cluster's rules and built-in ones.
+    /// The project of the rule's file; null for the cluster's rules and built-in ones.
     pub project: Option<String>,
-    /// `builtin`, `alerting` or `recording`.
+    /// The rule's type: `builtin`, `alerting` or `recording`.
     pub r#type: String,
-    /// Empty for a built-in rule.
+    /// The rule's file; empty for a built-in rule.
     pub file: String,
-    /// Empty for a built-in rule.
+    /// The rule's group; empty for a built-in rule.
     pub group: String,
-    /// Its PromQL expression; for a built-in rule, its condition in words.
+    /// The rule's PromQL expression; for a built-in rule, its condition in words.
     pub expr: String,
     /// How long the condition must hold, for example `5m`.
     pub r#for: String,
-    /// The labels that it sets.
+    /// The labels that the rule sets.
     pub labels: BTreeMap<String, String>,
-    /// `inactive`, `pending`, `firing`, `recording` or `disabled`.
+    /// The rule's state.
     pub state: AlertRuleState,
-    /// `ok`, `err`, or `unknown` before its first evaluation.
+    /// The rule's health: `ok`, `err`, or `unknown` before its first evaluation.
     pub health: String,
-    /// Why it fails; empty if it does not.
+    /// The reason why the rule fails; empty if it does not.
     pub last_error: String,
-    /// Number of its pending and firing alerts.
+    /// The number of the rule's pending and firing alerts.
     pub alerts: u64,
 }
 
@@ -142,19 +143,19 @@ open_enum! {
 /// A rule file that was stored or tested.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RuleFileReport {
-    /// Its name.
+    /// The file's name.
     pub file: String,
-    /// Null: its rules see the whole cluster.
+    /// The file's project; null: its rules see the whole cluster.
     pub project: Option<String>,
-    /// Number of its rules.
+    /// The number of rules in the file.
     pub rules: u64,
-    /// For example about metrics that have no series.
+    /// Warnings about the file, for example about metrics that have no series.
     pub warnings: Vec<String>,
-    /// In a test: the alerts that would have fired.
+    /// The alerts that would have fired; only in a test.
     pub alerts: Vec<AlertRow>,
-    /// In a test: the number of further alerts.
+    /// The number of further alerts that are not listed; only in a test.
     pub more: u64,
-    /// In a test: why rules fail.
+    /// The reasons why rules fail; only in a test.
     pub errors: Vec<String>,
 }
 
@@ -167,11 +168,11 @@ pub struct ListAlerts {
     pub project: Option<String>,
     /// Only the rules, or the file, of this name.
     pub name: Option<String>,
-    /// `linearizable` or `stale` [default: linearizable].
+    /// The consistency of the read [default: linearizable].
     pub consistency: ConsistencyChoice,
     /// Maximum number of rows.
     pub limit: Option<usize>,
-    /// `next_cursor` of the previous page.
+    /// The `next_cursor` of the previous page.
     pub cursor: Option<String>,
 }
 
@@ -191,7 +192,7 @@ pub struct RuleOwnerQuery {
 pub struct RuleTestQuery {
     /// The project [default: the whole cluster, or the caller's only project].
     pub project: Option<String>,
-    /// From when, in RFC 3339 [default: a day ago].
+    /// The start of the tested time, in RFC 3339 [default: a day ago].
     #[param(value_type = Option<String>)]
     pub since: Option<Time>,
 }

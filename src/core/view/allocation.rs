@@ -15,58 +15,59 @@ use crate::open_enum::open_enum;
 pub struct AllocationRow {
     /// The owning project.
     pub project: String,
-    /// The job's name in it.
+    /// The job's name in its project.
     pub job: String,
     /// The replica number: `web.0` is the first.
     pub index: u32,
-    /// For example `a17`; absent if it is not placed.
+    /// The allocation's ID, for example `a17`; absent if the replica is not placed.
     pub id: Option<String>,
-    /// Its task ID, if a Mesos framework has launched it.
+    /// The allocation's task ID, if a Mesos framework has launched it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mesos_task_id: Option<String>,
-    /// The node; absent if it is not placed.
+    /// The node; absent if the replica is not placed.
     pub node: Option<String>,
     /// The version of the job.
     pub version: u64,
-    /// `pending`, `starting`, `running`, `stopping`, `stopped`, `complete`, `failed`, `lost`.
+    /// The allocation's state.
     pub state: AllocationState,
-    /// `healthy`, `unhealthy` or `unknown`.
+    /// The allocation's health: `healthy`, `unhealthy` or `unknown`.
     pub health: String,
-    /// Whether it receives traffic.
+    /// Whether the allocation receives traffic.
     #[serde(default)]
     pub ready: bool,
-    /// It failed and will not be rescheduled.
+    /// Whether the allocation has failed and will not be rescheduled.
     #[serde(default)]
     pub gave_up: bool,
-    /// Why it moves to another node once its replacement is ready; absent if it does not.
+    /// The reason why the allocation moves to another node once its replacement is ready; absent if
+    /// it does not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub moving: Option<String>,
     /// The latest check results; empty before the first ones, and without checks.
     #[serde(default)]
     pub checks: Vec<CheckRow>,
-    /// The container ID of its first task, or `pid:N` for a process.
+    /// The container ID of the allocation's first task, or `pid:N` for a process.
     pub container_id: Option<String>,
     /// The host port of each named port; the container's, if it is only on cluster networks.
     pub ports: BTreeMap<String, u16>,
-    /// The node's address, at which its ports are published.
+    /// The node's address, at which the allocation's ports are published.
     pub address: Option<String>,
-    /// Its own address on cluster networks.
+    /// The allocation's own address on cluster networks.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub network_address: Option<String>,
     /// The addresses of ports that are reached at another one than the node's, by name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub port_addresses: BTreeMap<String, String>,
-    /// Total restarts of all its tasks.
+    /// The total restarts of all tasks of the allocation.
     pub restarts: u32,
-    /// Restarts and reschedules of its replica in this version; absent if the same as `restarts`,
-    /// and once it has ended.
+    /// Restarts and reschedules of the allocation's replica in this version; absent if the same as
+    /// `restarts`, and once the allocation has ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replica_restarts: Option<u32>,
-    /// When the last of its tasks started; absent until all have.
+    /// The time when the last of the allocation's tasks started; absent until all have.
     pub started_at: Option<Time>,
-    /// When it was placed.
+    /// The time when the allocation was placed.
     pub created_at: Option<Time>,
-    /// Its current activity or error, or why it is not placed; may be empty.
+    /// The allocation's current activity or error, or why it is not placed; may be empty.
     pub message: String,
     /// A stable code for `message`, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -105,49 +106,49 @@ impl From<AllocStatus> for AllocationState {
 /// The details of an allocation.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct AllocationStatus {
-    /// The row of the list.
+    /// The allocation's row in the list of allocations.
     #[serde(flatten)]
     pub row: AllocationRow,
-    /// Its tasks, in the order of the job file.
+    /// The allocation's tasks, in the order of the job file.
     pub tasks: Vec<TaskRow>,
-    /// Resources reserved on its node.
+    /// The resources that the allocation reserves on its node.
     pub reserved: Resources,
-    /// GPU numbers.
+    /// The numbers of the allocation's GPUs.
     pub gpus: Vec<u32>,
-    /// Why it is being stopped; absent if it is not.
+    /// The reason why the allocation is being stopped; absent if it is not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stop_reason: Option<String>,
-    /// The allocation that it replaced.
+    /// The allocation that this one replaced.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previous: Option<String>,
-    /// Consecutive failed allocations of the same replica before it.
+    /// The number of consecutive failed allocations of the same replica before this one.
     pub failures: u32,
-    /// The last change of its state.
+    /// The time of the last change of the allocation's state.
     pub changed_at: Time,
-    /// The last change of its health.
+    /// The time of the last change of the allocation's health.
     pub health_since: Time,
-    /// Its history, oldest first.
+    /// The allocation's history, oldest first.
     pub notes: Vec<NoteRow>,
 }
 
 /// One task of an allocation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TaskRow {
-    /// Its name in the job.
+    /// The task's name in the job.
     pub task: String,
-    /// `pending`, `pulling`, `starting`, `running`, `waiting`, `ended`.
+    /// The task's state.
     pub state: TaskRowState,
     /// The container ID, or `pid:N` for a process.
     pub container_id: Option<String>,
-    /// The last start.
+    /// The time of the task's last start.
     pub started_at: Option<Time>,
-    /// The last exit.
+    /// The time of the task's last exit.
     pub finished_at: Option<Time>,
     /// The exit code of the last run; 128 + N for signal N.
     pub exit_code: Option<i32>,
-    /// Killed because it ran out of memory.
+    /// Whether the task was killed because it ran out of memory.
     pub oom_killed: bool,
-    /// Restarts since it was placed.
+    /// The number of the task's restarts since it was placed.
     pub restarts: u32,
     /// The last error; may be empty.
     pub error: String,
@@ -185,13 +186,14 @@ impl From<TaskPhase> for TaskRowState {
 pub struct CheckRow {
     /// The task.
     pub task: String,
-    /// `health` (restarts the task when it fails) or `readiness` (stops traffic while it fails).
+    /// The kind of the check: a failing health check restarts the task, and a failing readiness
+    /// check stops its traffic.
     pub kind: CheckRowKind,
-    /// Whether it passes.
+    /// Whether the check passes.
     pub passing: bool,
     /// The result, for example `GET /health answered 503`; may be empty when it passes.
     pub message: String,
-    /// Since when it has this result.
+    /// The time since which the check has this result.
     pub since: Time,
 }
 
@@ -208,9 +210,9 @@ open_enum! {
 /// An entry in the history of an allocation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NoteRow {
-    /// When.
+    /// The time of the entry.
     pub at: Time,
-    /// What happened.
+    /// The text of the entry: what happened.
     pub text: String,
     /// A stable code for `text`, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -223,7 +225,7 @@ pub struct NoteRow {
 /// `stream`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 pub struct LogLine {
-    /// Its timestamp: RFC 3339 with nanoseconds.
+    /// The line's timestamp: RFC 3339 with nanoseconds.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub at: String,
     /// The replica number.
@@ -235,13 +237,14 @@ pub struct LogLine {
     /// The task.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub task: String,
-    /// `stdout` or `stderr`.
+    /// The stream of the line: `stdout` or `stderr`.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub stream: String,
     /// The text without its line ending; invalid UTF-8 is replaced.
     #[serde(default)]
     pub line: String,
-    /// The line has more than 64 KiB, and continues in the next one of the same task and stream.
+    /// Whether the line has more than 64 KiB, and continues in the next one of the same task and
+    /// stream.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub more: bool,
     /// The project.
@@ -253,19 +256,20 @@ pub struct LogLine {
     /// The node.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub node: String,
-    /// `trace`, `debug`, `info`, `warn`, `error` or `fatal`, if the line has a level.
+    /// The line's level, if it has one: `trace`, `debug`, `info`, `warn`, `error` or `fatal`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub level: Option<String>,
-    /// With `before` or `after`: it is near a match, and does not match itself.
+    /// Whether the line is near a match, and does not match itself; only with `before` or `after`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub context: bool,
-    /// With `before` or `after`: lines of its task were skipped before it.
+    /// Whether lines of the same task were skipped before this one; only with `before` or `after`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub gap: bool,
-    /// With `note`: `earlier` or `later` lines were left out.
+    /// The lines that were left out, `earlier` or `later` ones; only with `note`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub omitted: Option<String>,
-    /// With `note` or `error`: the output no longer exists, so that another attempt does not help.
+    /// Whether the output no longer exists, so that another attempt does not help; only with `note`
+    /// or `error`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub gone: bool,
     /// Why the stream ends.
@@ -308,7 +312,7 @@ pub struct ExecControl {
 pub struct TerminalSize {
     /// Characters per line.
     pub columns: u32,
-    /// Lines.
+    /// The number of lines.
     pub rows: u32,
 }
 
@@ -318,7 +322,7 @@ pub struct ExecExit {
     /// The process's exit code.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub code: Option<i32>,
-    /// Why it could not run, or that the agent was lost.
+    /// The reason why the command could not run, or that the agent was lost.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
 }

@@ -16,18 +16,18 @@ pub struct AnomalyQuery {
     pub project: Option<String>,
     /// Only this job.
     pub job: Option<String>,
-    /// Only those that had not ended before this time (RFC 3339).
+    /// Only anomalies that had not ended before this time (RFC 3339).
     pub since: Option<String>,
-    /// Only those that had started by this time (RFC 3339).
+    /// Only anomalies that had started by this time (RFC 3339).
     pub until: Option<String>,
-    /// `linearizable` or `stale` [default: linearizable].
+    /// The consistency of the read [default: linearizable].
     pub consistency: ConsistencyChoice,
 }
 
 /// The anomalies that are kept.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct AnomalyList {
-    /// Newest first.
+    /// The anomalies, newest first.
     pub items: Vec<AnomalyRow>,
 }
 
@@ -36,28 +36,29 @@ pub struct AnomalyList {
 pub struct AnomalyRow {
     /// The owning project.
     pub project: String,
-    /// The job's name in it.
+    /// The job's name in its project.
     pub job: String,
-    /// `cpu` (cores per replica), `memory` (bytes per replica), `requests`, `errors` (both per
-    /// second) or `latency` (seconds).
+    /// The measurement: `cpu` (cores per replica), `memory` (bytes per replica), `requests`,
+    /// `errors` (both per second) or `latency` (seconds).
     pub signal: String,
     /// The replica that differs from its siblings; absent if the service differs from its past.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replica: Option<u32>,
-    /// The value when it was detected.
+    /// The value when the anomaly was detected.
     pub value: f64,
-    /// The lowest value that was expected then.
+    /// The lowest value that was expected when the anomaly was detected.
     pub expected_low: f64,
-    /// The highest value that was expected then.
+    /// The highest value that was expected when the anomaly was detected.
     pub expected_high: f64,
     /// Whether value and range are averages over an hour.
     pub hourly_average: bool,
     /// The start of the first measurement outside the range.
     pub started_at: Time,
-    /// The end of the last one; absent while the anomaly is ongoing.
+    /// The end of the last measurement outside the range; absent while the anomaly is ongoing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ended_at: Option<Time>,
-    /// For example `CPU of web.2 rose to 0.90 cores; expected 0.10 to 0.40 from the other replicas`.
+    /// The anomaly as a sentence, for example
+    /// `CPU of web.2 rose to 0.90 cores; expected 0.10 to 0.40 from the other replicas`.
     pub sentence: String,
 }
 

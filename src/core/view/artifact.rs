@@ -16,11 +16,11 @@ pub struct ArtifactSet {
     /// The cell, from 0; absent without a matrix.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cell: Option<u32>,
-    /// Its files and symbolic links, by path.
+    /// The stored files and symbolic links, by path.
     pub files: Vec<ArtifactFile>,
-    /// Whether it has more files than are listed; its archive has all.
+    /// Whether there are more files than are listed; the archive has all.
     pub truncated: bool,
-    /// Why its files can't be listed: they are lost, or their servers are unreachable.
+    /// The reason why the files can't be listed: they are lost, or their servers are unreachable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
 }
@@ -28,9 +28,9 @@ pub struct ArtifactSet {
 /// A file that a step has kept.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ArtifactFile {
-    /// Its path, relative to the step's working directory.
+    /// The file's path, relative to the step's working directory.
     pub path: String,
-    /// Its size in bytes.
+    /// The file's size in bytes.
     pub size: u64,
     /// The target of a symbolic link.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -44,13 +44,13 @@ pub struct ArtifactFile {
 pub struct ListArtifacts {
     /// The project [default: default].
     pub project: Option<String>,
-    /// Only those of this step.
+    /// Only the artifacts of this step.
     pub step: Option<String>,
     /// The maximum number of steps and cells; a page may have fewer, and still not be the last.
     pub limit: Option<usize>,
     /// The `next_cursor` of the previous page.
     pub cursor: Option<String>,
-    /// `linearizable` or `stale` [default: linearizable].
+    /// The consistency of the read [default: linearizable].
     pub consistency: ConsistencyChoice,
 }
 
@@ -64,9 +64,9 @@ pub struct DownloadArtifacts {
     pub step: String,
     /// The cell, if the step has a matrix.
     pub cell: Option<u32>,
-    /// One file; without it, all as a tar archive.
+    /// The path of one file to download; without it, all files as a tar archive.
     pub path: Option<String>,
-    /// `linearizable` or `stale` [default: linearizable].
+    /// The consistency of the read [default: linearizable].
     #[serde(default)]
     #[param(required = false)]
     pub consistency: ConsistencyChoice,

@@ -12,17 +12,18 @@ use super::time::Time;
 /// A row of a server's audit log.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AuditRow {
-    /// Numbered from 1 without gaps, on each server.
+    /// The row's number: from 1 without gaps, on each server.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub number: u64,
     /// When the request was answered.
     pub at: Time,
     /// The server that wrote the row.
     pub server: String,
-    /// `request` of the REST API or `call` of a member over gRPC. Of the log itself: `file` at the
-    /// beginning of each file, `torn` after a row that was being written when the server was killed,
-    /// `lost` after rows that could not be written or were cut off, `altered` after another program
-    /// has moved, removed or changed a file.
+    /// The kind of the row. `request` is of the REST API, and `call` of a member over gRPC. The
+    /// others are about the log itself: `file` at the beginning of each file, `torn` after a row
+    /// that was being written when the server was killed, `lost` after rows that could not be
+    /// written or were cut off, `altered` after another program has moved, removed or changed a
+    /// file.
     pub kind: AuditRowKind,
     /// The name of the API token, `everybody`, or the member, for example `agent n1`; absent if no
     /// valid token or certificate was shown.
@@ -38,36 +39,36 @@ pub struct AuditRow {
     /// connection before the answer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub status: Option<u16>,
-    /// The error code, if it failed.
+    /// The error code, if the request failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub code: Option<String>,
-    /// Why it was refused.
+    /// The reason why the request was refused.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub message: Option<String>,
-    /// The jobs that it changed, with their new versions.
+    /// The jobs that the request changed, with their new versions.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub jobs: Vec<AuditedJob>,
     /// What the request changed, or tried to: for example `role`, `subject` and `project` of a
     /// binding. Never the value of a secret or variable.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub details: BTreeMap<String, Value>,
-    /// Which change it was: of a variable the index of this write, of a member that of its admission,
-    /// otherwise the index of the last log entry that the request wrote.
+    /// The index that identifies the change: for a variable that of this write, for a member that
+    /// of its admission, otherwise that of the last log entry that the request wrote.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub index: Option<u64>,
-    /// How many refused requests or lost rows this row stands for; absent: one.
+    /// The number of refused requests or lost rows that this row stands for; absent: one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub count: Option<u64>,
     /// The time of the last request or row that `count` includes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub until: Option<Time>,
-    /// At the beginning of a file: the hash of the last row of the file before it.
+    /// The hash of the last row of the previous file; only at the beginning of a file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previous: Option<String>,
-    /// At the beginning of a file: how many files the server keeps.
+    /// The number of files that the server keeps; only at the beginning of a file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keeps: Option<u64>,
-    /// The SHA-256 digest of the hash of the row before it and of this row up to here.
+    /// The SHA-256 digest of the previous row's hash and of this row up to this field.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub hash: String,
 }
@@ -124,11 +125,11 @@ fn is_zero(number: &u64) -> bool {
 /// A job that a request has changed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AuditedJob {
-    /// Its project.
+    /// The job's project.
     pub project: String,
-    /// Its name.
+    /// The job's name.
     pub job: String,
-    /// Its version after the request.
+    /// The job's version after the request.
     pub version: u64,
 }
 
@@ -137,12 +138,12 @@ pub struct AuditedJob {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct ReadAudit {
-    /// Only of this token or member, for example `ci` or `n1`.
+    /// Only rows of this token or member, for example `ci` or `n1`.
     pub who: Option<String>,
     /// Only rows with this text in the request, in a detail (`role=admin`), in the name of a changed
     /// job, or in the error code.
     pub what: Option<String>,
-    /// Only since this time (RFC 3339).
+    /// Only rows since this time (RFC 3339).
     pub since: Option<Time>,
     /// Only the newest rows, this many [default: 200].
     pub limit: Option<usize>,

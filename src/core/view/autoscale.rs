@@ -12,19 +12,19 @@ use crate::model::time::Millis;
 /// The last decision about an autoscaled service.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct AutoscaleStatus {
-    /// The fewest replicas.
+    /// The minimum number of replicas.
     pub min: u32,
-    /// The most replicas.
+    /// The maximum number of replicas.
     pub max: u32,
-    /// The number of replicas, why, and what holds it back.
+    /// The decision as a sentence: the number of replicas, why, and what holds it back.
     pub sentence: String,
-    /// `submitted`, `load`, `minimum`, `schedule`, `forecast`, `idle`, `requested`, `pinned`,
-    /// `unpinned` or `stabilizing`.
+    /// The cause of the decision: `submitted`, `load`, `minimum`, `schedule`, `forecast`, `idle`,
+    /// `requested`, `pinned`, `unpinned` or `stabilizing`.
     pub cause: String,
-    /// `max`, `quota`, `unplaced` or `no_measurements`.
+    /// The limit that holds scaling back: `max`, `quota`, `unplaced` or `no_measurements`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub held_back_by: Option<String>,
-    /// When it was made.
+    /// The time when the decision was made.
     pub decided_at: Time,
     /// When autoscaling resumes, if the number is pinned.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -50,7 +50,8 @@ pub fn status(
     }
 }
 
-/// For example `12 replicas, since CPU was 91 % of a target of 70 %`.
+/// The last decision as a sentence, for example
+/// `12 replicas, since CPU was 91 % of a target of 70 %`.
 pub fn sentence(scaling: &ScalingState) -> String {
     let decision = &scaling.decision;
     let cause = match decision.cause {

@@ -8,7 +8,7 @@ use utoipa::ToSchema;
 
 use crate::open_enum::open_enum;
 
-/// Starts a backfill.
+/// A request to start a backfill.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct StartBackfill {
@@ -33,19 +33,19 @@ pub struct StartBackfill {
 /// The progress of a backfill.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BackfillStatus {
-    /// Its number among those of its workflow, from 1.
+    /// The backfill's number among those of its workflow, from 1.
     pub number: u32,
-    /// `running`, `succeeded`, `failed` or `cancelled`.
+    /// The backfill's state.
     pub state: BackfillState,
-    /// Its state and progress as a sentence.
+    /// The backfill's state and progress as a sentence.
     pub message: String,
-    /// The number of its times.
+    /// The number of scheduled times that the backfill covers.
     pub total: u32,
-    /// Those whose run has succeeded.
+    /// The number of times whose run has succeeded.
     pub succeeded: u32,
-    /// Those whose run has failed or was cancelled.
+    /// The number of times whose run has failed or was cancelled.
     pub failed: u32,
-    /// The first 100 of the latter.
+    /// The first 100 times whose run has failed or was cancelled.
     pub failed_times: Vec<String>,
 }
 

@@ -18,15 +18,15 @@ pub struct BackupSettings {
     pub to: String,
     /// S3's region [default: the one in a host name of Amazon, or us-east-1].
     pub region: Option<String>,
-    /// Save the cluster's state and keyring, and no volumes.
+    /// Whether to save the cluster's state and keyring, and no volumes.
     pub cluster: bool,
-    /// Save the volumes of all projects.
+    /// Whether to save the volumes of all projects.
     pub all_projects: bool,
-    /// Only these volumes [default: all that are not disposable].
+    /// The volumes to save [default: all that are not disposable].
     pub volumes: Vec<String>,
     /// The time between runs [default: 1h for the cluster, 24h for volumes].
     pub every: Option<String>,
-    /// Or their times, as a pattern of cron.
+    /// The times of runs as a cron pattern, instead of `every`.
     pub cron: Option<String>,
     /// The time zone of the schedule [default: UTC].
     pub zone: Option<String>,
@@ -34,9 +34,9 @@ pub struct BackupSettings {
     pub keep: Option<String>,
     /// How many of the last snapshots are kept at any age [default: 3].
     pub keep_last: Option<u32>,
-    /// By job, a shell command that runs first in each of its replicas.
+    /// A shell command for each job, which runs first in each of the job's replicas.
     pub before: BTreeMap<String, String>,
-    /// Read volumes while they are in use, without a local copy or a pause.
+    /// Whether to read volumes while they are in use, without a local copy or a pause.
     pub live: bool,
     /// The longest pause of a job [default: 30s].
     pub max_pause: Option<String>,
@@ -44,11 +44,11 @@ pub struct BackupSettings {
     pub timeout: Option<String>,
 }
 
-/// Adding or replacing a backup. For the same target, secrets that are left out stay.
+/// A request to add or replace a backup. For the same target, secrets that are left out stay.
 #[derive(Clone, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PutBackup {
-    /// Its settings.
+    /// The backup's settings.
     pub settings: BackupSettings,
     /// The repository's password. The cluster does not keep it.
     pub password: Option<String>,
@@ -61,29 +61,29 @@ pub struct PutBackup {
 /// A backup.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BackupRow {
-    /// Its name.
+    /// The backup's name.
     pub name: String,
-    /// Its project.
+    /// The backup's project.
     pub project: String,
-    /// Its settings, with all defaults.
+    /// The backup's settings, with all defaults.
     pub settings: BackupSettings,
-    /// What it saves, in words.
+    /// What the backup saves, in words.
     pub saves: String,
-    /// Its schedule, in words.
+    /// The backup's schedule, in words.
     pub schedule: String,
-    /// `running`, `paused`, `failed`, `late`, `succeeded`, or `pending` before its first run.
+    /// The backup's state; `pending` before its first run.
     pub status: BackupState,
-    /// What is wrong; may be empty.
+    /// The backup's current problem; may be empty.
     pub message: String,
-    /// The start of its last successful run.
+    /// The start of the backup's last successful run.
     pub last_success_at: Option<Time>,
-    /// The start of its next run.
+    /// The start of the backup's next run.
     pub next_run_at: Option<Time>,
-    /// Its last runs, newest first.
+    /// The backup's last runs, newest first.
     pub runs: Vec<BackupRunRow>,
-    /// The copies of volumes that it saves, the one with the oldest backup first.
+    /// The copies of volumes that the backup saves, the one with the oldest backup first.
     pub volumes: Vec<BackupVolumeRow>,
-    /// What it does not protect.
+    /// Warnings about what the backup does not protect.
     pub warnings: Vec<String>,
 }
 
@@ -104,25 +104,25 @@ open_enum! {
 /// A run of a backup.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BackupRunRow {
-    /// Its ID.
+    /// The run's ID.
     pub id: u64,
-    /// `running`, `succeeded` or `failed`.
+    /// The run's state.
     pub status: BackupRunState,
-    /// Its start.
+    /// The time when the run started.
     pub started_at: Time,
-    /// Its end.
+    /// The time when the run ended.
     pub ended_at: Option<Time>,
-    /// The copies of volumes that it has saved, or 1 for the cluster.
+    /// The number of copies of volumes that the run has saved, or 1 for the cluster.
     pub saved: u64,
-    /// Their size.
+    /// The size of the saved data, in bytes.
     pub bytes: u64,
-    /// What it has written to the target for them.
+    /// The bytes that the run has written to the target for the saved data.
     pub uploaded_bytes: u64,
-    /// The longest pause of a job.
+    /// The longest pause of a job, in milliseconds.
     pub pause_ms: u64,
-    /// Its first errors.
+    /// The run's first errors.
     pub errors: Vec<String>,
-    /// What it has left for a later run.
+    /// A warning about what the run has left for a later one.
     pub warning: Option<String>,
 }
 
@@ -138,15 +138,15 @@ open_enum! {
 /// The copy of a volume that a backup saves.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BackupVolumeRow {
-    /// Its name in the engine.
+    /// The volume's name in the engine.
     pub name: String,
-    /// Its node.
+    /// The copy's node.
     pub node: String,
-    /// When any backup last saved it.
+    /// The time when any backup last saved the copy.
     pub last_backup_at: Option<Time>,
-    /// That backup, if it is another.
+    /// The backup that last saved the copy, if it is not this one.
     pub saved_by: Option<String>,
-    /// As in the list of volumes.
+    /// The copy's state, as in the list of volumes.
     pub status: VolumeCopyState,
 }
 
@@ -160,30 +160,30 @@ pub struct BackupWritten {
 /// The snapshots in a backup's repository.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BackupSnapshots {
-    /// Newest first.
+    /// The snapshots, newest first.
     pub items: Vec<BackupSnapshotRow>,
-    /// The number of those that can't be read.
+    /// The number of snapshots that can't be read.
     pub damaged: u64,
 }
 
 /// A snapshot of restic's: the cluster, or volumes of one node at one moment.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BackupSnapshotRow {
-    /// The first digits of its ID, as restic shows them.
+    /// The first digits of the snapshot's ID, as restic shows them.
     pub id: String,
-    /// It has all that was written before this time.
+    /// The snapshot's time: it has all that was written before then.
     pub at: Time,
-    /// The node or server that it comes from.
+    /// The node or server that the snapshot comes from.
     pub host: String,
-    /// The names of its volumes, or `cluster`.
+    /// The names of the snapshot's volumes, or `cluster`.
     pub contents: Vec<String>,
-    /// Their size.
+    /// The size of the snapshot's contents, in bytes.
     pub bytes: u64,
-    /// It is of a copy that was reset or removed, or of another cluster.
+    /// Whether the snapshot is of a copy that was reset or removed, or of another cluster.
     pub earlier: bool,
 }
 
-/// Restoring a volume from a backup.
+/// A request to restore a volume from a backup.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RestoreBackup {
@@ -195,17 +195,17 @@ pub struct RestoreBackup {
     pub node: Option<String>,
     /// Another name for the restored volume.
     pub name: Option<String>,
-    /// Replace the contents of a volume that exists.
+    /// Whether to replace the contents of a volume that exists.
     #[serde(default)]
     pub replace: bool,
 }
 
-/// The outcome of that.
+/// The outcome of restoring a volume from a backup.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BackupRestored {
     /// The volume.
     pub volume: crate::volume::VolumeRestored,
-    /// Where its contents come from.
+    /// The snapshot that the volume's contents come from.
     pub snapshot: BackupSnapshotRow,
 }
 
@@ -217,7 +217,7 @@ pub struct BackupProject {
     pub project: Option<String>,
 }
 
-/// Removing a snapshot.
+/// Parameters for removing a snapshot.
 #[derive(Debug, Clone, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct RemoveBackupSnapshot {

@@ -21,11 +21,11 @@ pub struct Spending {
     pub step: String,
     /// The amounts by name: `cost`, and what steps have reported.
     pub spent: BTreeMap<String, f64>,
-    /// What running steps have left of their estimates.
+    /// The amounts that running steps have left of their estimates.
     pub reserved: BTreeMap<String, f64>,
-    /// Its budget; empty if it has none.
+    /// The limits of the budget, by name; empty if there is no budget.
     pub limits: BTreeMap<String, f64>,
-    /// Of a project's budget: `day`, `week` or `month`.
+    /// The period of a project's budget: `day`, `week` or `month`.
     pub period: Option<String>,
     /// The amounts and limits in words.
     pub message: String,
@@ -34,25 +34,25 @@ pub struct Spending {
 /// The costs of runs. Each list starts with the most expensive.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct CostReport {
-    /// Midnight in UTC before the time that was asked for.
+    /// The start of the report: midnight in UTC before the time that was asked for.
     pub since: Time,
     /// The unit of `cost`, from `orch/prices`; may be empty.
     pub currency: String,
     /// Whether `orch/prices` is set; if not, `cost` has only what steps report.
     pub has_prices: bool,
-    /// The sums since then.
+    /// The sums of the amounts since `since`, by name.
     pub total: BTreeMap<String, f64>,
     /// The cost in this calendar month.
     pub month: f64,
-    /// That cost at the end of the month, at its daily average so far.
+    /// The projected cost at the end of this month, at its daily average so far.
     pub projection: f64,
     /// The total and the projection in words.
     pub message: String,
     /// The budgets of projects in their current periods; empty with `job`.
     pub budgets: Vec<Spending>,
-    /// By workflow, without the workflows that it starts.
+    /// The spending of each workflow, without the workflows that it starts.
     pub workflows: Vec<Spending>,
-    /// The same by step.
+    /// The spending of each step, without the workflows that it starts.
     pub steps: Vec<Spending>,
     /// The most expensive runs that are still kept, each with the runs that it has started.
     pub runs: Vec<Spending>,
@@ -87,9 +87,9 @@ pub struct CostQuery {
     pub project: Option<String>,
     /// Only this workflow.
     pub job: Option<String>,
-    /// From the day of this time on [default: 30 days ago].
+    /// A time on the first day to report [default: 30 days ago].
     pub since: Option<String>,
-    /// `linearizable` or `stale` [default: linearizable].
+    /// The consistency of the read [default: linearizable].
     pub consistency: ConsistencyChoice,
 }
 
@@ -109,12 +109,13 @@ pub struct RaiseBudget {
 pub struct SetBudget {
     /// Limits by name; null removes one.
     pub limits: BTreeMap<String, Option<f64>>,
-    /// `day`, `week` or `month`.
+    /// The budget's period: `day`, `week` or `month`.
     pub period: Option<String>,
     /// The percentages of a limit that cause a warning.
     #[schema(value_type = Option<Vec<u32>>)]
     pub warn: Option<Vec<u8>>,
-    /// At a limit, runs `fail`, or wait for a higher one or the next period: `approve`.
+    /// The action at a limit: with `fail` runs fail, and with `approve` they wait for a higher
+    /// limit or the next period.
     #[serde(rename = "else")]
     pub otherwise: Option<String>,
 }

@@ -11,10 +11,10 @@ use crate::model::workflow::{CacheKeyPart, CacheMiss};
 pub struct CacheStatus {
     /// Whether the cell took an earlier result instead of running.
     pub hit: bool,
-    /// Of a hit: the run that produced the result, for example `release.11`. It may have expired.
+    /// The run that produced the result of a hit, for example `release.11`. It may have expired.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from: Option<String>,
-    /// The same in words; of a miss, what differed.
+    /// The outcome in words: for a hit the run, for a miss what differed.
     pub message: String,
 }
 

@@ -18,7 +18,8 @@ pub struct DeploymentSteps {
     /// The canaries' share of the requests, for example `5%`; absent if they have none of their own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub traffic: Option<String>,
-    /// It is at a manual pause before further steps, which a promotion would skip.
+    /// Whether the deployment is at a manual pause before further steps, which a promotion would
+    /// skip.
     pub needs_resume: bool,
     /// The current or last check.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -28,13 +29,13 @@ pub struct DeploymentSteps {
 /// A comparison of the old and the new version over the same time.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DeploymentCheck {
-    /// The number of its step, from 1.
+    /// The number of the check's step, from 1.
     pub step: usize,
-    /// The time that the figures cover.
+    /// The time that the figures cover, in seconds.
     pub seconds: u64,
-    /// The old version.
+    /// The figures of the old version.
     pub old: CheckFigures,
-    /// The new version.
+    /// The figures of the new version.
     pub new: CheckFigures,
     /// The figures as text, with their limits and results.
     pub criteria: Vec<CheckCriterion>,
@@ -43,29 +44,29 @@ pub struct DeploymentCheck {
 /// What a check has measured of one version.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CheckFigures {
-    /// Attempts of proxies on its replicas.
+    /// The number of attempts that proxies made on the version's replicas.
     pub requests: u64,
-    /// Those that failed, also if a retry succeeded.
+    /// The number of attempts that failed, also if a retry succeeded.
     pub errors: u64,
     /// The 95th percentile of the time until a response began, in microseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub p95_micros: Option<u32>,
-    /// Restarts of its tasks.
+    /// The number of restarts of the version's tasks.
     pub restarts: u64,
 }
 
 /// A row of the comparison. What does not apply is empty.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CheckCriterion {
-    /// `requests`, `errors`, `latency`, `restarts`, `query` or `job`.
+    /// The criterion: `requests`, `errors`, `latency`, `restarts`, `query` or `job`.
     pub name: String,
     /// The old version's value.
     pub old: String,
     /// The new version's value.
     pub new: String,
-    /// `pending`, `passed`, `failed` or `inconclusive`.
+    /// The result: `pending`, `passed`, `failed` or `inconclusive`.
     pub result: String,
-    /// What `update.checks` requires.
+    /// The limit that `update.checks` requires.
     pub limit: String,
 }
 

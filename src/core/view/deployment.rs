@@ -12,41 +12,43 @@ use crate::open_enum::open_enum;
 /// The change of a service or system job from one version to the next.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DeploymentRow {
-    /// For example `d17`; never reused.
+    /// The deployment's ID, for example `d17`; never reused.
     pub id: String,
     /// The owning project.
     pub project: String,
-    /// The job's name in it.
+    /// The job's name in its project.
     pub job: String,
     /// The new version.
     pub version: u64,
-    /// The last healthy version before it; absent if there was none.
+    /// The last healthy version before the new one; absent if there was none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from: Option<u64>,
-    /// `rolling`, `canary` or `blue-green`.
+    /// The strategy: `rolling`, `canary` or `blue-green`.
     pub strategy: String,
-    /// `running`, `paused`, `successful`, `failed` or `superseded`.
+    /// The deployment's status.
     pub status: DeploymentState,
-    /// Why it is in this status; may be empty.
+    /// The reason why the deployment is in this status; may be empty.
     pub reason: String,
     /// A stable code for `reason`, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason_code: Option<String>,
-    /// If it was reverted: `reason` without the revert.
+    /// The text of `reason` without the revert, if the deployment was reverted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<String>,
-    /// Its progress; absent if there is a newer deployment.
+    /// The deployment's progress; absent if there is a newer deployment.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub progress: Option<DeploymentProgress>,
-    /// What it is waiting for; absent if it is finished.
+    /// What the deployment is waiting for; absent if it is finished.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waits: Option<DeploymentWait>,
-    /// All canaries or the whole second set are ready, and it is waiting for promotion.
+    /// Whether all canaries or the whole second set are ready, and the deployment is waiting for
+    /// promotion.
     pub needs_promotion: bool,
-    /// Its steps, with the figures of both versions; absent if it has none or skips them.
+    /// The deployment's steps, with the figures of both versions; absent if it has none or skips
+    /// them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub steps: Option<DeploymentSteps>,
-    /// When it was promoted.
+    /// The time when the deployment was promoted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub promoted_at: Option<Time>,
     /// The failed deployment that this one reverts.
@@ -55,13 +57,13 @@ pub struct DeploymentRow {
     /// The deployment that reverts this one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reverted_by: Option<String>,
-    /// If it failed: the last failure of its replicas, with the end of their output; at most 3.
+    /// The last failure of a failed deployment's replicas, with the end of their output; at most 3.
     /// Absent in lists.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub failures: Vec<Failure>,
     /// When the version was submitted.
     pub started_at: Time,
-    /// The last change of its status.
+    /// The time of the last change of the deployment's status.
     pub changed_at: Time,
 }
 
@@ -106,17 +108,17 @@ pub struct DeploymentProgress {
 pub struct DeploymentWait {
     /// A phrase that fits after "waiting for": `web.3 to become ready`.
     pub what: String,
-    /// Since when.
+    /// The time when the wait began.
     pub since: Time,
     /// When the wait ends by itself; absent if it does not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub until: Option<Time>,
-    /// What happens then; empty without `until`.
+    /// The action at the time `until`; empty without `until`.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub then: String,
 }
 
-/// Aborts a deployment.
+/// A request to abort a deployment.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AbortRequest {
@@ -135,7 +137,7 @@ impl Default for AbortRequest {
     }
 }
 
-/// Rolls a job back to an earlier version.
+/// A request to roll a job back to an earlier version.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RollbackRequest {

@@ -10,11 +10,11 @@ use super::time::Time;
 pub struct Endpoints {
     /// The owning project.
     pub project: String,
-    /// The job's name in it.
+    /// The job's name in its project.
     pub job: String,
-    /// Index of the last log entry in the state it was read from.
+    /// The index of the last log entry in the state that the endpoints were read from.
     pub index: u64,
-    /// By replica, then port. Empty if no replica is ready.
+    /// The endpoints, ordered by replica, then port. Empty if no replica is ready.
     pub endpoints: Vec<Endpoint>,
 }
 
@@ -25,20 +25,21 @@ pub struct Endpoint {
     pub port: String,
     /// Host and port, for example `10.0.0.1:25001` or `[fd00::1]:25001`.
     pub address: String,
-    /// The address alone: that of the node, or the one that the job file sets for the port.
+    /// The address without the port: that of the node, or the one that the job file sets for the
+    /// port.
     pub host: String,
     /// The host port.
     pub host_port: u16,
-    /// `tcp` or `udp`.
+    /// The port's protocol: `tcp` or `udp`.
     pub protocol: String,
     /// The replica number.
     pub replica: u32,
-    /// The version of the job that it runs.
+    /// The version of the job that the replica runs.
     pub version: u64,
     /// The allocation.
     pub allocation: String,
-    /// Its node.
+    /// The replica's node.
     pub node: String,
-    /// When it became ready.
+    /// The time when the replica became ready.
     pub ready_since: Time,
 }

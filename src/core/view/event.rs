@@ -11,28 +11,34 @@ use crate::open_enum::open_enum;
 /// A change in the cluster. Which fields are present depends on `kind`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct EventRow {
-    /// Numbered from 1 without gaps; `?since=` resumes after it.
+    /// The event's number: from 1 without gaps; `?since=` resumes after it.
     pub index: u64,
-    /// When it was applied.
+    /// The time when the change was applied.
     pub at: Time,
-    /// `job`, `deployment`, `allocation`, `run`, `node`, `variable`, `secret`, `project`, `policy`,
-    /// `access`, `alert`, `anomaly`, `pool`, `source`, `volume`, `backup`, `time` or `restored`.
+    /// The kind of object that the event is about.
     pub kind: EventRowKind,
-    /// Jobs: `created`, `updated`, `scaled`, `stopped`, `completed`, `failed`, `purged`,
-    /// `reverted`, `rolled back`, `restarted`, `configured`. Deployments: `started`, `step`,
-    /// `promoted`, `paused`,
-    /// `resumed`, `successful`, `failed`, `superseded`. Allocations: `placed`, `stopping`,
-    /// `status`, `health`, `exited`, `oom`, `restarted`, `message`, `removed`, `moving`, `gave up`. Nodes: `joined`,
-    /// `registered`, `state`, `eligibility`, `draining`, `removed`. Variables: `written`,
-    /// `deleted`. Runs: `created`, `step`, `waiting`, `due`, `paused`, `resumed`, `cancelling`, `ended`,
-    /// `refused`. Projects: `created`, `changed`, `started`, `paused`, `completed`, `deleting`,
-    /// `deleted`, `restored`. Policies: `written`, `removed`, `scanning`, `allowed`, `refused`. Access: `authority created`, `authority rotated`, `join token created`, `member
-    /// admitted`, `member revoked`, `token created`, `token revoked`, `keys
-    /// added`. After a restored snapshot:
-    /// `restored`. Cluster time: `set`. Anomalies: `started`, `ended`.
-    /// Jobs with `autoscale` also: `autoscaled`.
+    /// The change, whose values depend on `kind`.
+    ///
+    /// - Jobs: `created`, `updated`, `scaled`, `stopped`, `completed`, `failed`, `purged`,
+    ///   `reverted`, `rolled back`, `restarted`, `configured`; with `autoscale` also `autoscaled`.
+    /// - Deployments: `started`, `step`, `promoted`, `paused`, `resumed`, `successful`, `failed`,
+    ///   `superseded`.
+    /// - Allocations: `placed`, `stopping`, `status`, `health`, `exited`, `oom`, `restarted`,
+    ///   `message`, `removed`, `moving`, `gave up`.
+    /// - Nodes: `joined`, `registered`, `state`, `eligibility`, `draining`, `removed`.
+    /// - Variables: `written`, `deleted`.
+    /// - Runs: `created`, `step`, `waiting`, `due`, `paused`, `resumed`, `cancelling`, `ended`,
+    ///   `refused`.
+    /// - Projects: `created`, `changed`, `started`, `paused`, `completed`, `deleting`, `deleted`,
+    ///   `restored`.
+    /// - Policies: `written`, `removed`, `scanning`, `allowed`, `refused`.
+    /// - Access: `authority created`, `authority rotated`, `join token created`, `member admitted`,
+    ///   `member revoked`, `token created`, `token revoked`, `keys added`.
+    /// - After a restored snapshot: `restored`.
+    /// - Cluster time: `set`.
+    /// - Anomalies: `started`, `ended`.
     pub change: String,
-    /// What it concerns, for example `shop/web.0` or `node n1`.
+    /// The object that the event concerns, for example `shop/web.0` or `node n1`.
     #[serde(default)]
     pub subject: String,
     /// Whether something has failed.
@@ -168,11 +174,11 @@ impl From<NodeState> for EventState {
 /// A page of events, with `?follow=false`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct EventPage {
-    /// Oldest first.
+    /// The events, oldest first.
     pub items: Vec<EventRow>,
     /// The `?since=` of the next page.
     pub next_since: u64,
-    /// With `last`: the number of matching events before this page.
+    /// The number of matching events before this page; only with `last`.
     #[serde(default)]
     pub earlier: u64,
     /// The time of the oldest event that is kept; absent if none has expired.

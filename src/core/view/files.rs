@@ -9,17 +9,17 @@ use super::time::Time;
 /// A file, directory or link of a task.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct FileStatus {
-    /// The last part of its path.
+    /// The last part of the file's path.
     pub name: String,
-    /// `file`, `directory`, `link` or `other`.
+    /// The file's type.
     pub kind: FileKind,
-    /// Whether it is a directory, or a link to one.
+    /// Whether the file is a directory, or a link to one.
     pub directory: bool,
-    /// Its size in bytes.
+    /// The file's size in bytes.
     pub size: u64,
-    /// Its permissions, for example `755`.
+    /// The file's permissions, for example `755`.
     pub mode: String,
-    /// The last modification.
+    /// The time of the last modification.
     pub modified: Time,
     /// The target of a link; empty otherwise.
     #[serde(default, skip_serializing_if = "String::is_empty")]

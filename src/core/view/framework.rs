@@ -9,18 +9,19 @@ use super::time::Time;
 /// The Mesos framework that launches the tasks of a job.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct FrameworkStatus {
-    /// Its ID in Mesos' API.
+    /// The framework's ID in Mesos' API.
     pub id: String,
-    /// The name that it has subscribed with.
+    /// The name that the framework has subscribed with.
     pub name: String,
-    /// `connected`, `disconnected` or `removed`.
+    /// The state of the framework's connection.
     pub state: FrameworkState,
-    /// When it entered that state.
+    /// The time when the framework entered its state.
     pub since: Time,
-    /// When its tasks are stopped unless it subscribes again; only while it is disconnected.
+    /// The time when the framework's tasks are stopped unless it subscribes again; only while it is
+    /// disconnected.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub teardown_at: Option<Time>,
-    /// Ended tasks whose last status update it has not acknowledged.
+    /// The number of ended tasks whose last status update the framework has not acknowledged.
     pub unacknowledged: u32,
 }
 

@@ -11,32 +11,33 @@ use super::time::Time;
 pub struct IncidentRow {
     /// The owning project.
     pub project: String,
-    /// The job's name in it.
+    /// The job's name in its project.
     pub job: String,
-    /// The first failure.
+    /// The time of the first failure.
     pub first_at: Time,
-    /// The last failure.
+    /// The time of the last failure.
     pub last_at: Time,
-    /// Failed exits and starts, and child processes killed for memory.
+    /// The number of failed exits and starts, and of child processes killed for memory.
     pub failures: u32,
-    /// Kills for memory among them.
+    /// The number of kills for memory among the failures.
     pub oom_kills: u32,
-    /// The job is meant to run, and has not been quiet for long enough.
+    /// Whether the job is meant to run, and has not been quiet for long enough.
     pub ongoing: bool,
-    /// For example `restarted 14 times in 8 minutes; last: exit code 1`.
+    /// The incident in one line, for example `restarted 14 times in 8 minutes; last: exit code 1`.
     pub summary: String,
     /// The replica number of the last failure.
     pub index: u32,
-    /// Its allocation.
+    /// The allocation of the last failure.
     pub allocation: String,
-    /// Its node.
+    /// The node of the last failure.
     pub node: String,
-    /// Its task.
+    /// The task of the last failure.
     pub task: String,
-    /// Its version of the job.
+    /// The job's version at the last failure.
     pub version: u64,
-    /// Its last lines of output; only of the newest incident, in the job's status.
+    /// The last lines of output of the last failure; only of the newest incident, in the job's
+    /// status.
     pub output_tail: String,
-    /// The command that shows the output of that time.
+    /// The command that shows the output at the time of the last failure.
     pub next_step: NextStep,
 }

@@ -20,19 +20,23 @@ use super::time::Time;
 pub struct JobRow {
     /// The owning project.
     pub project: String,
-    /// The job's name in it.
+    /// The job's name in its project.
     pub job: String,
     /// The current version, from 1.
     pub version: u64,
-    /// `service`, `batch`, `system`, `workflow` or `framework`.
+    /// The job's type: `service`, `batch`, `system`, `workflow` or `framework`.
     pub r#type: String,
-    /// Services and system jobs: `pending` (no replica is placed), `starting`, `updating` (old
-    /// replicas run until they are replaced), `running` (all replicas are ready and up to date),
-    /// `degraded` (some replicas are ready), `failed` (no replica is ready, and some have failed),
-    /// `stopping`, `stopped`. Batch jobs: `pending`, `starting`, `running`, `complete`, `failed`,
-    /// `stopping`, `stopped`. Workflows: `running` while a run has not ended, then `failed` or `waiting`
-    /// by how the last one has ended; `stopped`. Frameworks: `running` while connected, `degraded`
-    /// while disconnected, `stopping`, `stopped`.
+    /// The job's state, whose meaning depends on the job's type.
+    ///
+    /// - Services and system jobs: `pending` (no replica is placed), `starting`, `updating` (old
+    ///   replicas run until they are replaced), `running` (all replicas are ready and up to date),
+    ///   `degraded` (some replicas are ready), `failed` (no replica is ready, and some have
+    ///   failed), `stopping`, `stopped`.
+    /// - Batch jobs: `pending`, `starting`, `running`, `complete`, `failed`, `stopping`, `stopped`.
+    /// - Workflows: `running` while a run has not ended, then `failed` or `waiting` by how the last
+    ///   one has ended; `stopped`.
+    /// - Frameworks: `running` while connected, `degraded` while disconnected, `stopping`,
+    ///   `stopped`.
     pub state: JobState,
     /// Desired replicas; for a system job, the number of suitable nodes; for a workflow, the number of
     /// runs that have not ended; for a framework, that of such tasks.
@@ -45,7 +49,7 @@ pub struct JobRow {
     pub up_to_date: u32,
     /// Replicas that failed, or were rescheduled after a failure and are not healthy yet.
     pub failing: u32,
-    /// 1 (lowest) to 100.
+    /// The job's priority, from 1 (lowest) to 100.
     pub priority: u8,
     /// Why some replicas are not ready, or else `incident`, in one line; may be empty.
     pub message: String,
@@ -55,12 +59,12 @@ pub struct JobRow {
     /// Kills for memory since the job was created.
     #[serde(default)]
     pub oom_kills: u64,
-    /// The summary of its recent failures, until it has been quiet for a while.
+    /// The summary of the job's recent failures, until it has been quiet for a while.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub incident: Option<String>,
-    /// When it was first submitted.
+    /// The time when the job was first submitted.
     pub created_at: Time,
-    /// The last change by a user.
+    /// The time of the last change by a user.
     pub changed_at: Time,
 }
 
@@ -83,22 +87,22 @@ open_enum! {
 /// The status of a job.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct JobStatus {
-    /// The row of the list.
+    /// The job's row in the list of jobs.
     #[serde(flatten)]
     pub row: JobRow,
-    /// A one-line summary of its state and the reason.
+    /// A one-line summary of the job's state and the reason.
     #[serde(default)]
     pub sentence: String,
-    /// The source that owns it.
+    /// The source that owns the job.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<JobSource>,
-    /// Its latest deployments, newest first.
+    /// The job's latest deployments, newest first.
     #[serde(default)]
     pub deployments: Vec<DeploymentRow>,
     /// The current version as a job file, without passwords.
     #[schema(value_type = Object)]
     pub spec: Value,
-    /// Whether it is deleted once its allocations have ended.
+    /// Whether the job is deleted once its allocations have ended.
     pub purged: bool,
     /// Each desired replica, and those still stopping. At most 1000; the list of allocations has
     /// all.
@@ -108,46 +112,46 @@ pub struct JobStatus {
     pub unplaced: Option<Unplaced>,
     /// The last failure of each failing replica; at most 50.
     pub failures: Vec<Failure>,
-    /// Its last incidents, newest first.
+    /// The job's last incidents, newest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub incidents: Vec<IncidentRow>,
-    /// Its ongoing anomalies.
+    /// The job's ongoing anomalies.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub anomalies: Vec<AnomalyRow>,
-    /// Why it has its number of replicas, if it is autoscaled.
+    /// The reason why the job has its number of replicas, if it is autoscaled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub autoscale: Option<AutoscaleStatus>,
     /// Whether an earlier version was healthy and runs something else.
     #[serde(default)]
     pub can_roll_back: bool,
-    /// How its ports are reached through proxies.
+    /// The job's ports that are exposed through proxies, and how they are reached.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub exposed: Vec<ExposedPort>,
     /// The last runs of a workflow, newest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub runs: Vec<RunRow>,
-    /// When a workflow runs next.
+    /// The schedules of a workflow, with the times when it runs next.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub schedules: Vec<ScheduleRow>,
-    /// Fields of its app or pod in Marathon's API that are not honoured as they were sent.
+    /// Fields of the job's app or pod in Marathon's API that are not honoured as they were sent.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unmet: Vec<String>,
-    /// The images that the image names of its current version resolved to.
+    /// The images that the image names of the job's current version resolved to.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub images: Vec<PinnedImage>,
-    /// The copies of named volumes that its replicas have; at most 20.
+    /// The copies of named volumes that the job's replicas have; at most 20.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub volumes: Vec<super::volume::JobVolume>,
-    /// What may not work as expected, for example a volume that is not kept.
+    /// Warnings about what may not work as expected, for example a volume that is not kept.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
-    /// The job that keeps it from starting until an operator acts.
+    /// The job that keeps this one from starting until an operator acts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub blocked_by: Option<BlockingJob>,
-    /// The jobs of its project that are restarted after each of its updates.
+    /// The jobs of the same project that are restarted after each update of this one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub restarts_jobs: Vec<String>,
-    /// The Mesos framework that launches its tasks.
+    /// The Mesos framework that launches the job's tasks.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub framework: Option<FrameworkStatus>,
 }
@@ -157,13 +161,13 @@ pub struct JobStatus {
 pub struct PinnedImage {
     /// The name in the job file.
     pub name: String,
-    /// The digest in its registry.
+    /// The image's digest in its registry.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub digest: Option<String>,
     /// The IDs of images that were built or loaded on nodes; at most 5.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub local_ids: Vec<String>,
-    /// Whether its `HEALTHCHECK` is run.
+    /// Whether the image's `HEALTHCHECK` is run.
     pub checked: bool,
 }
 
@@ -172,9 +176,9 @@ pub struct PinnedImage {
 pub struct BlockingJob {
     /// The job, as `orch status` takes it.
     pub job: String,
-    /// Whether it exists.
+    /// Whether the job exists.
     pub exists: bool,
-    /// What is wrong with it, and the remedy.
+    /// The problem of the blocking job, and the remedy.
     pub message: String,
 }
 
@@ -183,12 +187,13 @@ pub struct BlockingJob {
 pub struct ExposedPort {
     /// The port's name.
     pub port: String,
-    /// Where it is exposed: a host name with a path, or `port 10000`.
+    /// The places where the port is exposed: a host name with a path, or `port 10000`.
     pub places: Vec<String>,
-    /// The keys of the rules that apply to it, such as `auth`.
+    /// The keys of the rules that apply to the port, such as `auth`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rules: Vec<String>,
-    /// Proxies on which a port for it is not open, and warnings about its rules.
+    /// Problems of the exposed port: proxies on which a port for it is not open, and warnings about
+    /// its rules.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<String>,
 }
@@ -200,13 +205,13 @@ pub struct Unplaced {
     pub replicas: u32,
     /// Number of nodes that were checked.
     pub nodes: u32,
-    /// Whether it would fit on no node even if all were empty.
+    /// Whether a replica would fit on no node even if all were empty.
     pub never_fits: bool,
     /// The reasons with their number of nodes, most frequent first.
     pub refusals: Vec<Refusal>,
     /// The explanation in one sentence.
     pub message: String,
-    /// `message` without the list of refusals.
+    /// The text of `message` without the list of refusals.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub summary: Option<String>,
 }
@@ -214,7 +219,7 @@ pub struct Unplaced {
 /// A reason why nodes can't take a replica.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Refusal {
-    /// For example `not enough free memory` or `constraint attr.zone != c`.
+    /// The reason in words, for example `not enough free memory` or `constraint attr.zone != c`.
     pub reason: String,
     /// A stable code for `reason`, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -233,7 +238,7 @@ pub struct Failure {
     /// The version of the job.
     #[serde(default)]
     pub version: u64,
-    /// Its node.
+    /// The allocation's node.
     pub node: String,
     /// The task.
     pub task: String,
@@ -244,11 +249,11 @@ pub struct Failure {
     /// The exit code of the last run; 128 + N for signal N.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub exit_code: Option<i32>,
-    /// Killed because it ran out of memory.
+    /// Whether the task was killed because it ran out of memory.
     pub oom_killed: bool,
     /// Number of restarts.
     pub restarts: u32,
-    /// The last exit.
+    /// The time of the task's last exit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub finished_at: Option<Time>,
     /// The last lines of output; may be empty.
@@ -258,7 +263,7 @@ pub struct Failure {
 /// The submitted jobs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SubmitReply {
-    /// One per document of the job file, in order.
+    /// The jobs, one per document of the job file, in order.
     pub jobs: Vec<SubmittedJob>,
 }
 
@@ -267,9 +272,9 @@ pub struct SubmitReply {
 pub struct SubmittedJob {
     /// The owning project.
     pub project: String,
-    /// The job's name in it.
+    /// The job's name in its project.
     pub job: String,
-    /// Its current version.
+    /// The job's current version.
     pub version: u64,
     /// Whether the submission created this version.
     pub changed: bool,
@@ -282,24 +287,24 @@ pub struct SubmittedJob {
 pub struct JobChanged {
     /// The owning project.
     pub project: String,
-    /// The job's name in it.
+    /// The job's name in its project.
     pub job: String,
-    /// Its current version.
+    /// The job's current version.
     pub version: u64,
     /// Whether anything changed.
     pub changed: bool,
-    /// What a new number of replicas means for its volumes.
+    /// Warnings about what a new number of replicas means for the job's volumes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }
 
-/// Changes the number of replicas of a service.
+/// A request to change the number of replicas of a service.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ScaleRequest {
     /// The new number of replicas.
     pub replicas: u32,
-    /// How long an autoscaled service keeps it, for example `2h` [default: 1h].
+    /// How long an autoscaled service keeps this number, for example `2h` [default: 1h].
     #[serde(rename = "for", default, skip_serializing_if = "Option::is_none")]
     pub duration: Option<String>,
 }
@@ -307,30 +312,31 @@ pub struct ScaleRequest {
 /// A version of a job.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct JobVersionRow {
-    /// Numbered from 1.
+    /// The version's number, from 1.
     pub version: u64,
-    /// When it was created.
+    /// The time when the version was created.
     pub at: Time,
-    /// What created it: `created`, `updated`, `scaled`, `reverted`, `rolled back`, `restarted`,
-    /// `configured`, `secret changed`, `image changed`, `dependency changed`, `resized`.
+    /// The change that created the version: `created`, `updated`, `scaled`, `reverted`,
+    /// `rolled back`, `restarted`, `configured`, `secret changed`, `image changed`,
+    /// `dependency changed`, `resized`.
     pub change: String,
-    /// Whether it is the current version.
+    /// Whether this is the current version.
     pub current: bool,
-    /// Whether all its replicas were ready once, so that a rollback may choose it.
+    /// Whether all replicas of the version were ready once, so that a rollback may choose it.
     #[serde(default)]
     pub was_healthy: bool,
-    /// The commit, if a source has created it.
+    /// The commit, if a source has created the version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub commit: Option<CommitRow>,
     /// The first version that runs identical replicas, if that is another one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub same_as: Option<u64>,
-    /// Its deployment; absent for batch jobs, and after it has expired.
+    /// The version's deployment; absent for batch jobs, and after it has expired.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deployment: Option<VersionDeployment>,
     /// The changes since the previous version; empty for the oldest version kept.
     pub changes: Vec<FieldChange>,
-    /// The images that its image names resolved to.
+    /// The images that the version's image names resolved to.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub images: Vec<PinnedImage>,
 }
@@ -338,9 +344,9 @@ pub struct JobVersionRow {
 /// The deployment of a version.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct VersionDeployment {
-    /// For example `d17`.
+    /// The deployment's ID, for example `d17`.
     pub id: String,
-    /// `running`, `paused`, `successful`, `failed` or `superseded`.
+    /// The deployment's status.
     pub status: DeploymentState,
     /// The reason for the status; may be empty.
     pub reason: String,
@@ -349,7 +355,7 @@ pub struct VersionDeployment {
 /// A changed field.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct FieldChange {
-    /// Its path in the job file, for example `tasks.web.environment.MODE`.
+    /// The field's path in the job file, for example `tasks.web.environment.MODE`.
     pub field: String,
     /// The old value; absent if the field was added.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -85,15 +85,15 @@ pub struct Page<T> {
 /// An amount of each resource.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 pub struct Resources {
-    /// Thousandths of a core.
+    /// CPU, in thousandths of a core.
     pub cpu_milli: u64,
-    /// Bytes.
+    /// Memory, in bytes.
     pub memory: u64,
-    /// Bytes.
+    /// Disk space, in bytes.
     pub disk: u64,
-    /// Whole devices, rounded up.
+    /// GPUs, rounded up to whole devices.
     pub gpu: u32,
-    /// The same exactly, in thousandths of a device.
+    /// GPUs exactly, in thousandths of a device.
     #[serde(default)]
     pub gpu_milli: u64,
 }

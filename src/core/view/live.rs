@@ -23,38 +23,38 @@ use super::run::{CellRow, RunRow, RunStatus, ScheduleRow, StepRow};
 use super::server::ServerRow;
 use super::zk::ZkImportRow;
 
-/// Which view.
+/// The name of a live view.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum ViewName {
-    /// [`Overview`].
+    /// The cluster at a glance: [`Overview`].
     Overview,
-    /// [`JobsView`].
+    /// All jobs: [`JobsView`].
     Jobs,
-    /// [`JobView`] of the job `name`.
+    /// The job `name`: [`JobView`].
     Job,
-    /// [`NodesView`].
+    /// All nodes: [`NodesView`].
     Nodes,
-    /// [`NodeView`] of the node `name`.
+    /// The node `name`: [`NodeView`].
     Node,
-    /// [`MapView`].
+    /// The cluster map: [`MapView`].
     Map,
-    /// [`ImportsView`].
+    /// All imports from ZooKeeper: [`ImportsView`].
     Imports,
-    /// [`RunsView`].
+    /// The runs of all workflows: [`RunsView`].
     Runs,
-    /// [`RunView`] of the run `name`.
+    /// The run `name`: [`RunView`].
     Run,
-    /// [`ProjectsView`].
+    /// All projects: [`ProjectsView`].
     Projects,
-    /// [`ProjectView`] of the project `project`.
+    /// The project `project`: [`ProjectView`].
     Project,
 }
 
 /// All projects.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ProjectsView {
-    /// By name.
+    /// The projects, by name.
     pub projects: BTreeMap<String, ProjectRow>,
     /// The resource usage of each project's replicas.
     pub used: BTreeMap<String, Used>,
@@ -66,9 +66,9 @@ pub struct ProjectsView {
 /// A project.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ProjectView {
-    /// Its state, its quota, and its jobs with unplaced replicas.
+    /// The project's state, its quota, and its jobs with unplaced replicas.
     pub status: ProjectStatus,
-    /// What its replicas use.
+    /// The resource usage of the project's replicas.
     pub used: Used,
 }
 
@@ -76,8 +76,7 @@ pub struct ProjectView {
 #[derive(Debug, Clone, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct LiveQuery {
-    /// `overview`, `jobs`, `job`, `nodes`, `node`, `map`, `imports`, `runs`, `run`, `projects` or
-    /// `project`.
+    /// The view to show.
     pub view: ViewName,
     /// The project: of a job or a run [default: default], of lists [default: all].
     pub project: Option<String>,
@@ -93,7 +92,7 @@ pub enum LiveMessage {
     /// `problem` says why.
     #[schema(value_type = Object)]
     Whole(Value),
-    /// What has changed since the last message, as a JSON merge patch (RFC 7396).
+    /// The changes since the last message, as a JSON merge patch (RFC 7396).
     #[schema(value_type = Object)]
     Change(Value),
 }
@@ -101,7 +100,7 @@ pub enum LiveMessage {
 /// The last measured resource usage.
 #[derive(Debug, Clone, Copy, PartialEq, Default, Serialize, Deserialize, ToSchema)]
 pub struct Used {
-    /// Cores.
+    /// CPU, in cores.
     pub cpu: f64,
     /// Bytes of memory.
     pub memory: u64,
@@ -112,13 +111,13 @@ pub struct Used {
 pub struct Overview {
     /// The server that answers.
     pub server: String,
-    /// Its version.
+    /// The version of the server that answers.
     pub version: String,
     /// Whether the server is in contact with a leader; without one, nothing can be changed.
     pub led: bool,
     /// Firing alerts, the most urgent first by key, at most 50. Empty without the permission read:alert.
     pub alerts: BTreeMap<String, crate::alert::AlertRow>,
-    /// What needs attention, the most urgent first by key.
+    /// The problems that need attention, the most urgent first by key.
     pub attention: BTreeMap<String, Attention>,
     /// The newest incidents of the last 24 hours, at most 50.
     pub incidents: BTreeMap<String, IncidentRow>,
@@ -140,18 +139,18 @@ pub struct Overview {
 /// Something that needs attention.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Attention {
-    /// `job`, `run`, `node`, `server` or `zookeeper`.
+    /// The kind of object that needs attention.
     pub kind: AttentionKind,
-    /// Its project, if it is a job or a run.
+    /// The object's project, if it is a job or a run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub project: Option<String>,
-    /// Its name.
+    /// The object's name.
     pub name: String,
-    /// `failing`, `waiting` (for a decision) or `notice`.
+    /// The urgency: `failing`, `waiting` (for a decision) or `notice`.
     pub urgency: String,
     /// The problem and its cause.
     pub sentence: String,
-    /// What to do.
+    /// The suggested remedy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next_step: Option<NextStep>,
 }
@@ -172,26 +171,26 @@ open_enum! {
 pub struct Capacity {
     /// Total resources.
     pub total: Resources,
-    /// What jobs have reserved.
+    /// The resources that jobs have reserved.
     pub reserved: Resources,
-    /// What is used, by the hosts as a whole.
+    /// The resource usage of the hosts as a whole.
     pub used: Used,
 }
 
 /// All jobs.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct JobsView {
-    /// By project and name.
+    /// The jobs, by project and name.
     pub jobs: BTreeMap<String, JobLine>,
 }
 
 /// A job in a list.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct JobLine {
-    /// As in the list of jobs.
+    /// The job's row in the list of jobs.
     #[serde(flatten)]
     pub row: JobRow,
-    /// What all its replicas use.
+    /// The resource usage of all replicas of the job.
     pub used: Used,
     /// The last deployment.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -201,41 +200,42 @@ pub struct JobLine {
 /// A job.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct JobView {
-    /// Its status; the allocations are in `replicas`.
+    /// The job's status; the allocations are in `replicas`.
     pub status: JobStatus,
-    /// By allocation, or `unplaced.INDEX`.
+    /// The job's replicas, by allocation or `unplaced.INDEX`.
     pub replicas: BTreeMap<String, AllocationRow>,
-    /// What they use, by allocation.
+    /// The resource usage of the replicas, by allocation.
     pub used: BTreeMap<String, Used>,
-    /// The images of its tasks and steps, as the job file names them.
+    /// The images of the job's tasks and steps, as the job file names them.
     #[serde(default)]
     pub images: Vec<String>,
-    /// The named volumes and host paths that they mount, as `SOURCE:TARGET` or `SOURCE:TARGET:ro`.
+    /// The named volumes and host paths that the job's tasks and steps mount, as `SOURCE:TARGET` or
+    /// `SOURCE:TARGET:ro`.
     #[serde(default)]
     pub mounts: Vec<String>,
     /// The name of a service or system job in the cluster's DNS.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dns_name: Option<String>,
-    /// The addresses of its ready replicas.
+    /// The addresses of the job's ready replicas.
     pub endpoints: Vec<Endpoint>,
-    /// What to do next.
+    /// Suggested commands for what to do next.
     pub next_steps: Vec<NextStep>,
 }
 
 /// All nodes.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct NodesView {
-    /// By name.
+    /// The nodes, by name.
     pub nodes: BTreeMap<String, NodeLine>,
 }
 
 /// A node in a list.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct NodeLine {
-    /// As in the list of nodes.
+    /// The node's row in the list of nodes.
     #[serde(flatten)]
     pub row: NodeRow,
-    /// What the host uses; absent if its agent is not connected.
+    /// The resource usage of the host; absent if its agent is not connected.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub used: Option<Used>,
 }
@@ -243,18 +243,18 @@ pub struct NodeLine {
 /// A node.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct NodeView {
-    /// Its status; its allocations are in `replicas`.
+    /// The node's status; its allocations are in `replicas`.
     pub status: NodeStatus,
-    /// By allocation.
+    /// The replicas on the node, by allocation.
     pub replicas: BTreeMap<String, AllocationRow>,
-    /// What they use, by allocation.
+    /// The resource usage of the replicas, by allocation.
     pub used: BTreeMap<String, Used>,
 }
 
 /// The nodes, their replicas, and the connections between jobs.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct MapView {
-    /// By name. Empty without the permission read:node.
+    /// The nodes, by name. Empty without the permission read:node.
     pub nodes: BTreeMap<String, MapHost>,
     /// The replicas, by `PROJECT/JOB` and allocation.
     pub jobs: BTreeMap<String, BTreeMap<String, MapDot>>,
@@ -270,13 +270,13 @@ pub struct MapView {
 /// A node on the map.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct MapHost {
-    /// Its state.
+    /// The node's state.
     pub state: NodeRowState,
-    /// Thousandths of a core.
+    /// The node's CPU for jobs, in thousandths of a core.
     pub cpu_milli: u64,
-    /// Bytes.
+    /// The node's memory for jobs, in bytes.
     pub memory: u64,
-    /// What the host uses; absent if its agent is not connected.
+    /// The resource usage of the host; absent if its agent is not connected.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub used: Option<Used>,
 }
@@ -286,15 +286,15 @@ pub struct MapHost {
 pub struct MapDot {
     /// The replica number.
     pub index: u32,
-    /// Its node.
+    /// The replica's node.
     pub node: String,
     /// The version of the job.
     pub version: u64,
-    /// Its state, as in the list of allocations.
+    /// The replica's state, as in the list of allocations.
     pub state: AllocationState,
-    /// Whether it receives traffic.
+    /// Whether the replica receives traffic.
     pub ready: bool,
-    /// What it uses; absent before it is measured.
+    /// The replica's resource usage; absent before it is measured.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub used: Option<Used>,
 }
@@ -302,30 +302,31 @@ pub struct MapDot {
 /// All imports from ZooKeeper.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ImportsView {
-    /// By name.
+    /// The imports, by name.
     pub imports: BTreeMap<String, ImportLine>,
 }
 
 /// An import from ZooKeeper.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ImportLine {
-    /// As in the list of imports.
+    /// The import's row in the list of imports.
     #[serde(flatten)]
     pub row: ZkImportRow,
-    /// What to do next, in words.
+    /// The operator's next step, in words.
     pub next_step: String,
 }
 
 /// Runs of all workflows.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct RunsView {
-    /// By project and ID. If there are more than 1000: those that have not ended, then the newest.
+    /// The runs, by project and ID. If there are more than 1000: those that have not ended, then
+    /// the newest.
     pub runs: BTreeMap<String, RunRow>,
     /// The number of all runs.
     pub total: u32,
     /// Steps that wait for approval.
     pub gates: BTreeMap<String, GateLine>,
-    /// When workflows run next.
+    /// The schedules of workflows, with the times when they run next.
     pub schedules: BTreeMap<String, ScheduleRow>,
 }
 
@@ -345,10 +346,11 @@ pub struct GateLine {
 /// A run.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct RunView {
-    /// Its status; the steps are in `steps`.
+    /// The run's status; the steps are in `steps`.
     pub status: RunStatus,
-    /// By position in the job file; their cells are in `cells`.
+    /// The run's steps, by position in the job file; their cells are in `cells`.
     pub steps: BTreeMap<String, StepRow>,
-    /// By step and number. At most 200 of each step: first those that have not succeeded.
+    /// The cells, by step and number. At most 200 of each step: first those that have not
+    /// succeeded.
     pub cells: BTreeMap<String, BTreeMap<String, CellRow>>,
 }

@@ -12,7 +12,7 @@ pub const COMPARISONS_HEADER: &str = "orch-log-comparisons";
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct AllocationLogs {
-    /// Keep the stream open and send new lines.
+    /// Whether to keep the stream open and send new lines.
     pub follow: bool,
     /// Only the last lines, this many [default: all].
     pub tail: Option<u32>,
@@ -24,14 +24,14 @@ pub struct AllocationLogs {
     pub task: Option<String>,
     /// Only lines that match this regular expression; `tail` counts only these.
     pub grep: Option<String>,
-    /// Ignore case in `grep`.
+    /// Whether to ignore case in `grep`.
     pub ignore_case: bool,
     /// Only lines whose fields meet these conditions, with commas between them, for example
     /// `level>=warn,status!=404`. Operators: `=`, `!=`, `<`, `<=`, `>`, `>=`.
     pub r#where: Option<String>,
-    /// Also this many lines before each match of `grep` and `where`.
+    /// The number of lines of context before each match of `grep` and `where`.
     pub before: Option<u32>,
-    /// Also this many lines after each match.
+    /// The number of lines of context after each match.
     pub after: Option<u32>,
 }
 
@@ -46,9 +46,10 @@ pub struct JobLogs {
     pub index: Option<u32>,
     /// Only replicas that run this version, including all ended ones that are kept.
     pub version: Option<u64>,
-    /// Include ended allocations that were replaced, for example earlier runs of a batch job.
+    /// Whether to include ended allocations that were replaced, for example earlier runs of a batch
+    /// job.
     pub all: bool,
-    /// Keep the stream open and send new lines, also of replicas placed later.
+    /// Whether to keep the stream open and send new lines, also of replicas placed later.
     pub follow: bool,
     /// Only the last lines of each replica, this many [default: all].
     pub tail: Option<u32>,
@@ -61,16 +62,16 @@ pub struct JobLogs {
     pub task: Option<String>,
     /// Only lines that match this regular expression; `tail` counts only these.
     pub grep: Option<String>,
-    /// Ignore case in `grep`.
+    /// Whether to ignore case in `grep`.
     pub ignore_case: bool,
     /// Only lines whose fields meet these conditions, with commas between them, for example
     /// `level>=warn,status!=404`. Operators: `=`, `!=`, `<`, `<=`, `>`, `>=`.
     pub r#where: Option<String>,
-    /// Also this many lines before each match of `grep` and `where`.
+    /// The number of lines of context before each match of `grep` and `where`.
     pub before: Option<u32>,
-    /// Also this many lines after each match.
+    /// The number of lines of context after each match.
     pub after: Option<u32>,
-    /// Include replicas that have ended since this time (RFC 3339), to resume after a disconnect.
+    /// The time since which ended replicas are included (RFC 3339), to resume after a disconnect.
     pub ended_since: Option<String>,
 }
 
@@ -81,7 +82,7 @@ pub struct JobLogs {
 pub struct SearchLogs {
     /// The project [default: with `job`, default; otherwise all whose logs the caller may read].
     pub project: Option<String>,
-    /// `NAME` or `PROJECT/NAME`, one parameter for each job [default: all].
+    /// The jobs as `NAME` or `PROJECT/NAME`, one parameter for each job [default: all].
     pub job: Vec<String>,
     /// Only replicas with this number.
     pub index: Option<u32>,
@@ -89,7 +90,7 @@ pub struct SearchLogs {
     pub allocation: Option<String>,
     /// Only tasks with this name.
     pub task: Option<String>,
-    /// Keep the stream open and send new lines, also of replicas placed later.
+    /// Whether to keep the stream open and send new lines, also of replicas placed later.
     pub follow: bool,
     /// Only lines since this time, inclusive (RFC 3339 with nanoseconds).
     pub since: Option<String>,
@@ -97,14 +98,14 @@ pub struct SearchLogs {
     pub until: Option<String>,
     /// Only lines that match this regular expression.
     pub grep: Option<String>,
-    /// Ignore case in `grep`.
+    /// Whether to ignore case in `grep`.
     pub ignore_case: bool,
     /// Only lines whose fields meet these conditions, with commas between them, for example
     /// `level>=warn,status!=404`. Operators: `=`, `!=`, `<`, `<=`, `>`, `>=`.
     pub r#where: Option<String>,
-    /// Also this many lines before each match of `grep` and `where`.
+    /// The number of lines of context before each match of `grep` and `where`.
     pub before: Option<u32>,
-    /// Also this many lines after each match.
+    /// The number of lines of context after each match.
     pub after: Option<u32>,
     /// Only the newest lines of all replicas together, this many, including context.
     pub last: Option<u32>,

@@ -12,13 +12,13 @@ use super::time::Time;
 pub struct MapReply {
     /// The time of the sample; one is taken every 15 seconds.
     pub at: Time,
-    /// By name.
+    /// The nodes, ordered by name.
     pub nodes: Vec<MapNode>,
-    /// By project, job and number.
+    /// The replicas, ordered by project, job and number.
     pub replicas: Vec<MapReplica>,
     /// Open and recent connections between jobs.
     pub connections: Vec<MapConnection>,
-    /// Why data is missing.
+    /// The reasons why data is missing.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub gaps: Vec<String>,
 }
@@ -26,9 +26,9 @@ pub struct MapReply {
 /// A node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct MapNode {
-    /// Its name.
+    /// The node's name.
     pub name: String,
-    /// Its state, as in the list of nodes.
+    /// The node's state, as in the list of nodes.
     pub state: NodeRowState,
 }
 
@@ -43,11 +43,11 @@ pub struct MapReplica {
     pub index: u32,
     /// The allocation.
     pub id: String,
-    /// Its node.
+    /// The replica's node.
     pub node: String,
     /// The version of the job.
     pub version: u64,
-    /// Its state, as in the list of allocations.
+    /// The replica's state, as in the list of allocations.
     pub state: AllocationState,
 }
 
@@ -68,7 +68,7 @@ pub struct MapConnection {
     /// Number of connections that were closed in the last minute; a lower bound for busy replicas.
     #[serde(default)]
     pub recent: u64,
-    /// Whether some of them pass through a proxy.
+    /// Whether some of the connections pass through a proxy.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub via_proxy: bool,
 }

@@ -18,13 +18,13 @@ pub struct MarathonStatus {
 /// A caller without a token.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AnonymousCaller {
-    /// Its IP address.
+    /// The caller's IP address.
     pub from: String,
-    /// The time of its last recorded request; one is recorded every ten minutes.
+    /// The time of the caller's last recorded request; one is recorded every ten minutes.
     pub at: Time,
-    /// The method and path of that request.
+    /// The method and path of the caller's last recorded request.
     pub request: String,
-    /// The role that it had; absent: it was refused.
+    /// The role that the caller had; absent: it was refused.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub role: Option<String>,
 }

@@ -5,7 +5,7 @@ use super::zk::{MigrationPhase, ZkClients, ZkImportRow};
 use crate::limits::ZK_CUTOVER_LAG_MAX;
 use crate::model::time::Millis;
 
-/// A zxid.
+/// Parses a zxid in hexadecimal digits.
 fn number(text: &str) -> Option<u64> {
     u64::from_str_radix(text.strip_prefix("0x").unwrap_or(text), 16).ok()
 }
@@ -35,7 +35,7 @@ pub fn has_no_contact(row: &ZkImportRow) -> bool {
         && row.heard_ms_ago.is_some_and(|ms| ms > SILENCE_MAX.0)
 }
 
-/// For example `77 of 80 sessions have reconnected; 3 waiting`.
+/// The state of the sessions in words, for example `77 of 80 sessions have reconnected; 3 waiting`.
 pub fn reconnected(clients: &ZkClients) -> String {
     let ZkClients { sessions, reconnected, waiting, expired, ended, .. } = clients;
     let others = [(waiting, "waiting"), (expired, "expired"), (ended, "ended")];
@@ -156,5 +156,6 @@ const EXPIRY_ALERT: Millis = Millis(3_600_000);
 /// The command that starts a cutover.
 const CUTOVER: &str = "orch zk migrate cutover";
 
-/// After this time without contact, the source counts as lost, whatever the state says. Internal.
+/// The time without contact after which the source counts as lost, whatever the state says.
+/// Internal.
 pub const SILENCE_MAX: Millis = Millis(10_000);

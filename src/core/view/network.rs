@@ -8,16 +8,16 @@ use utoipa::ToSchema;
 pub struct NetworkRow {
     /// The owning project.
     pub project: String,
-    /// Its name in job files.
+    /// The network's name in job files.
     pub name: String,
-    /// The allocations on it, by address.
+    /// The allocations on the network, by address.
     pub members: Vec<NetworkMemberRow>,
     /// The jobs with a service address.
     #[serde(default)]
     pub services: Vec<NetworkServiceRow>,
-    /// The jobs that its members admit, as `PROJECT/JOB`.
+    /// The jobs that the network's members admit, as `PROJECT/JOB`.
     pub allow: Vec<String>,
-    /// What needs attention.
+    /// Warnings about what needs attention.
     pub warnings: Vec<String>,
 }
 
@@ -28,7 +28,7 @@ pub struct NetworkServiceRow {
     pub job: String,
     /// The address.
     pub address: String,
-    /// The names that resolve to it.
+    /// The names that resolve to the address.
     pub names: Vec<String>,
 }
 
@@ -41,20 +41,20 @@ pub struct NetworkMemberRow {
     pub replica: u32,
     /// The allocation's ID.
     pub allocation: String,
-    /// Its node.
+    /// The allocation's node.
     pub node: String,
-    /// Its address on all its cluster networks.
+    /// The allocation's address on all its cluster networks.
     pub address: String,
-    /// Its further names.
+    /// The allocation's further names.
     pub aliases: Vec<String>,
-    /// Whether the job's name resolves to it.
+    /// Whether the job's name resolves to this allocation.
     pub ready: bool,
 }
 
 /// The nodes' part in cluster networks.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct TunnelList {
-    /// The addresses of all cluster networks.
+    /// The address range of all cluster networks.
     pub range: String,
     /// All nodes, by name.
     pub items: Vec<TunnelRow>,
@@ -65,19 +65,19 @@ pub struct TunnelList {
 pub struct TunnelRow {
     /// The node.
     pub node: String,
-    /// `kernel` or `userspace`; none if it can't take part.
+    /// The tunnel's backend: `kernel` or `userspace`; none if the node can't take part.
     pub backend: Option<String>,
-    /// Its addresses; none while it needs none.
+    /// The node's block of addresses; none while it needs none.
     pub block: Option<String>,
-    /// The UDP port of its tunnel.
+    /// The UDP port of the node's tunnel.
     pub port: Option<u16>,
-    /// Its public key, in Base64.
+    /// The public key of the node's tunnel, in Base64.
     pub public_key: Option<String>,
-    /// The addresses of its allocations that have not ended.
+    /// The number of addresses of the node's allocations that have not ended.
     pub addresses: usize,
-    /// The addresses of ended ones, which are not free yet.
+    /// The number of addresses of ended allocations, which are not free yet.
     pub held: usize,
-    /// Why it takes no further members, or can't be reached.
+    /// The reason why the node takes no further members, or can't be reached.
     pub problem: Option<String>,
 }
 
@@ -86,10 +86,11 @@ pub struct TunnelRow {
 pub struct PathRow {
     /// The sending node.
     pub from: String,
-    /// Its peer, or itself for a fault within its host; none if the test could not run.
+    /// The peer, or the sending node itself for a fault within its host; none if the test could not
+    /// run.
     pub to: Option<String>,
     /// The round trip in microseconds, if the path works.
     pub round_trip_micros: Option<u64>,
-    /// What is wrong, and the likely cause.
+    /// The problem, and its likely cause.
     pub problem: Option<String>,
 }

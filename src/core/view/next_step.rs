@@ -12,9 +12,9 @@ use crate::volume::VolumeCopyState;
 /// A suggested command.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NextStep {
-    /// As typed in a shell.
+    /// The command, as typed in a shell.
     pub command: String,
-    /// What it does.
+    /// The effect of the command.
     pub why: String,
 }
 

@@ -14,22 +14,22 @@ use crate::open_enum::open_enum;
 /// A node in a list.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct NodeRow {
-    /// Its name, chosen by the operator.
+    /// The node's name, chosen by the operator.
     pub name: String,
-    /// The ID of its agent's data directory, as 16 hexadecimal digits.
+    /// The ID of the data directory of the node's agent, as 16 hexadecimal digits.
     pub id: String,
-    /// `ready`, `probation`, `degraded` (its host has a fault), `draining`, `suspect` (heartbeats are missing), `lost` or `left`.
+    /// The node's state; `degraded`: its host has a fault; `suspect`: heartbeats are missing.
     pub state: NodeRowState,
     /// The reason for the state; empty when ready.
     pub reason: String,
     /// A stable code for `reason`, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason_code: Option<String>,
-    /// Whether new work may be placed on it.
+    /// Whether new work may be placed on the node.
     pub eligible: bool,
-    /// Its class, chosen by the operator; may be empty.
+    /// The node's class, chosen by the operator; may be empty.
     pub class: String,
-    /// The address at which its ports are published.
+    /// The address at which the node's ports are published.
     pub address: String,
     /// Detected attributes and those set by the operator.
     pub attributes: BTreeMap<String, String>,
@@ -37,20 +37,22 @@ pub struct NodeRow {
     pub resources: Resources,
     /// Reserved resources.
     pub allocated: Resources,
-    /// Allocations that have not ended.
+    /// The number of allocations that have not ended.
     pub allocations: u32,
     /// Available runtimes: `docker`, `process`.
     pub runtimes: Vec<String>,
-    /// The version of its agent.
+    /// The version of the node's agent.
     pub version: String,
-    /// When it first registered.
+    /// The time when the node first registered.
     pub registered_at: Time,
-    /// The last change of its state.
+    /// The time of the last change of the node's state.
     pub state_since: Time,
-    /// It was lost too often, or its starts fail, and it gets no new work until then.
+    /// The end of the node's probation: it was lost too often, or its starts fail, and it gets no
+    /// new work until then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub probation_until: Option<Time>,
-    /// When its agent last sent a heartbeat; absent if unknown, for example after a leader change.
+    /// The time when the node's agent last sent a heartbeat; absent if unknown, for example after a
+    /// leader change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_heard: Option<Time>,
 }
@@ -83,10 +85,11 @@ impl From<NodeState> for NodeRowState {
 /// The details of a node.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct NodeStatus {
-    /// The row of the list.
+    /// The node's row in the list of nodes.
     #[serde(flatten)]
     pub row: NodeRow,
-    /// The names of what its agent can do; absent for releases up to 0.4, and below format 5.
+    /// The names of the capabilities of the node's agent; absent for releases up to 0.4, and below
+    /// format 5.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub capabilities: Option<Vec<String>>,
     /// Directories from which host paths may be mounted.
@@ -94,20 +97,20 @@ pub struct NodeStatus {
     /// First and last host port for jobs.
     #[schema(value_type = Vec<u16>)]
     pub port_range: (u16, u16),
-    /// Its drain; absent if it is not draining.
+    /// The node's drain; absent if it is not draining.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drain: Option<DrainRow>,
     /// The last measured usage; absent if its agent is not connected.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub usage: Option<NodeUsage>,
-    /// Its allocations that have not ended.
+    /// The node's allocations that have not ended.
     pub placed: Vec<AllocationRow>,
 }
 
 /// The drain of a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DrainRow {
-    /// When it started.
+    /// The time when the drain started.
     pub since: Time,
     /// When everything left is stopped at once; absent: never.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -128,14 +131,15 @@ pub struct DrainRow {
 pub struct DrainLeft {
     /// The allocation.
     pub allocation: String,
-    /// Its replica, for example `db.0`.
+    /// The allocation's replica, for example `db.0`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replica: Option<String>,
     /// The replica and why it is left: `db.0 stays: its data (volume pg) is on n1`.
     pub message: String,
-    /// Whether it will move or stop by itself; others are stopped at the deadline, if there is one.
+    /// Whether the allocation will move or stop by itself; others are stopped at the deadline, if
+    /// there is one.
     pub moves: bool,
-    /// Whether it has no replacement yet: the deadline would stop it without one.
+    /// Whether the allocation has no replacement yet: the deadline would stop it without one.
     #[serde(default)]
     pub alone: bool,
 }
@@ -145,30 +149,30 @@ pub struct DrainLeft {
 pub struct NodeUsage {
     /// Cores in use.
     pub cpu_used: f64,
-    /// Bytes.
+    /// Memory in use, in bytes.
     pub memory_used: u64,
-    /// Bytes.
+    /// Disk space in use, in bytes.
     pub disk_used: u64,
     /// Running containers and processes of orch.
     pub containers_running: u32,
 }
 
-/// Changes whether a node is eligible for new work.
+/// A request to change whether a node is eligible for new work.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct EligibilityRequest {
-    /// Whether it accepts new work; `true` also ends a drain.
+    /// Whether the node accepts new work; `true` also ends a drain.
     pub eligible: bool,
 }
 
-/// Drains a node.
+/// A request to drain a node.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DrainRequest {
-    /// When everything left is stopped at once, for example `10m` [default: never].
+    /// The time after which everything left is stopped at once, for example `10m` [default: never].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deadline: Option<String>,
-    /// Move all named volumes with their jobs, not only those with `move: auto`.
+    /// Whether to move all named volumes with their jobs, not only those with `move: auto`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub move_volumes: bool,
 }

@@ -15,15 +15,16 @@ use crate::model::notification::ReceiverKind;
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct NotificationOwner {
-    /// Its project [default: the whole cluster, or the only project of the caller].
+    /// The project of the receiver or silence [default: the whole cluster, or the only project of
+    /// the caller].
     pub project: Option<String>,
 }
 
-/// Where notifications go. It is stored sealed, and never returned.
+/// The destination of notifications. It is stored sealed, and never returned.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct ReceiverDestination {
-    /// `webhook`, `pagerduty`, `slack`, `email`, `alertmanager` or `heartbeat`.
+    /// The receiver's type.
     #[serde(rename = "type")]
     pub kind: ReceiverType,
     /// The URL, for all types but `email` [default for `pagerduty`: its Events API].
@@ -34,11 +35,12 @@ pub struct ReceiverDestination {
     pub smtp: String,
     /// The sender [default: the first recipient].
     pub smtp_from: String,
-    /// `starttls`, `tls` or `none` [default: tls on port 465, none on loopback, else starttls].
+    /// The encryption of mail: `starttls`, `tls` or `none` [default: tls on port 465, none on
+    /// loopback, else starttls].
     pub smtp_tls: String,
     /// The user at the mail server.
     pub smtp_user: String,
-    /// Its password.
+    /// The password of the user at the mail server.
     pub smtp_password: String,
     /// The integration key of PagerDuty.
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -92,38 +94,40 @@ impl From<ReceiverKind> for ReceiverType {
 #[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct PutReceiver {
-    /// Where its notifications go.
+    /// The destination of the receiver's notifications.
     pub destination: ReceiverDestination,
-    /// Allows a host name that resolves to a loopback address.
+    /// Whether to allow a host name that resolves to a loopback address.
     pub local: bool,
-    /// It gets only alerts with all of these labels.
+    /// The labels that an alert must all have for the receiver to get it.
     pub matchers: BTreeMap<String, String>,
     /// Further conditions in Alertmanager's syntax, for example `severity=~"page|critical"`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub filters: Vec<String>,
-    /// Alerts with the same values of these labels share a notification [default: alertname, project].
+    /// The labels by which alerts are grouped: alerts with the same values share a notification
+    /// [default: alertname, project].
     pub group_by: Option<Vec<String>>,
     /// How long a change waits for others of its group [default: 5s].
     pub group_wait: Option<String>,
     /// The time between notifications about changes of a group [default: 30s].
     pub group_interval: Option<String>,
-    /// When a notification is repeated [default: 4h; for alertmanager and heartbeat: 1m].
+    /// The time after which a notification is repeated [default: 4h; for alertmanager and
+    /// heartbeat: 1m].
     pub repeat_interval: Option<String>,
 }
 
 /// A receiver.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ReceiverRow {
-    /// Its project; none: it gets all alerts of the cluster.
+    /// The receiver's project; none: it gets all alerts of the cluster.
     pub project: Option<String>,
-    /// Its name.
+    /// The receiver's name.
     pub name: String,
-    /// `webhook`, `pagerduty`, `slack`, `email`, `alertmanager` or `heartbeat`.
+    /// The receiver's type.
     #[serde(rename = "type")]
     pub kind: ReceiverType,
-    /// `unused`, `healthy` or `failing`.
+    /// The state of deliveries to the receiver.
     pub state: ReceiverState,
-    /// It gets only alerts with all of these labels.
+    /// The labels that an alert must all have for the receiver to get it.
     pub matchers: BTreeMap<String, String>,
     /// Further conditions in Alertmanager's syntax, for example `severity=~"page|critical"`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -134,17 +138,17 @@ pub struct ReceiverRow {
     pub group_wait: String,
     /// The time between notifications about changes of a group.
     pub group_interval: String,
-    /// When a notification is repeated.
+    /// The time after which a notification is repeated.
     pub repeat_interval: String,
-    /// Alerts whose firing or resolution is not delivered, suppressed ones included.
+    /// The number of alerts whose firing or resolution is not delivered, suppressed ones included.
     pub queued: u64,
-    /// Resolved alerts that did not fit into its queue.
+    /// The number of resolved alerts that did not fit into the receiver's queue.
     pub dropped: u64,
-    /// The last delivery.
+    /// The time of the last delivery.
     pub delivered_at: Option<Time>,
-    /// The last failure.
+    /// The time of the last failure.
     pub failed_at: Option<Time>,
-    /// Why it is failing.
+    /// The reason why the receiver is failing.
     pub error: Option<String>,
 }
 
@@ -164,15 +168,15 @@ open_enum! {
 pub struct PutSilence {
     /// The name of the alerts; empty: any.
     pub alert: String,
-    /// Only alerts with all of these labels.
+    /// The labels that an alert must all have to be silenced.
     pub matchers: BTreeMap<String, String>,
     /// Further conditions in Alertmanager's syntax, for example `severity=~"page|critical"`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub filters: Vec<String>,
-    /// When it begins [default: now].
+    /// The time when the silence begins [default: now].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub starts_at: Option<Time>,
-    /// How long it lasts, for example 2h.
+    /// How long the silence lasts, for example 2h.
     pub duration: String,
     /// The reason.
     pub comment: String,
@@ -181,26 +185,26 @@ pub struct PutSilence {
 /// A silence.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SilenceRow {
-    /// Its ID.
+    /// The silence's ID.
     pub id: u64,
-    /// Its project; none: it applies to the whole cluster.
+    /// The silence's project; none: it applies to the whole cluster.
     pub project: Option<String>,
     /// The name of the alerts; empty: any.
     pub alert: String,
-    /// Only alerts with all of these labels.
+    /// The labels that an alert must all have to be silenced.
     pub matchers: BTreeMap<String, String>,
     /// Further conditions in Alertmanager's syntax, for example `severity=~"page|critical"`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub filters: Vec<String>,
-    /// When it begins; absent if that was at once.
+    /// The time when the silence begins; absent if that was at once.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub starts_at: Option<Time>,
-    /// When it expires.
+    /// The time when the silence expires.
     pub until: Time,
-    /// The caller that created it.
+    /// The caller that created the silence.
     pub created_by: String,
     /// The reason.
     pub comment: String,
-    /// The number of firing alerts that it matches.
+    /// The number of firing alerts that the silence matches.
     pub firing: u64,
 }

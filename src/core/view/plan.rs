@@ -10,7 +10,7 @@ use super::job::{FieldChange, Unplaced};
 /// The plan of a job file.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct PlanReply {
-    /// One per document of the job file, in order.
+    /// The plans of the jobs, one per document of the job file, in order.
     pub jobs: Vec<JobPlan>,
 }
 
@@ -19,15 +19,15 @@ pub struct PlanReply {
 pub struct JobPlan {
     /// The owning project.
     pub project: String,
-    /// The job's name in it.
+    /// The job's name in its project.
     pub job: String,
-    /// `service`, `batch` or `system`.
+    /// The job's type: `service`, `batch` or `system`.
     pub r#type: String,
-    /// `create`, `update`, `start` (it is stopped or finished) or `none`.
+    /// The action on the job: `create`, `update`, `start` (it is stopped or finished) or `none`.
     pub action: String,
-    /// Its current version; 0 if it does not exist.
+    /// The job's current version; 0 if it does not exist.
     pub version_now: u64,
-    /// Its version after the submission.
+    /// The job's version after the submission.
     pub version_then: u64,
     /// Whether running replicas are unaffected.
     pub in_place: bool,

@@ -11,12 +11,12 @@ use crate::model::quota::Measure;
 /// A policy, as its file has it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PolicyRow {
-    /// Its name.
+    /// The policy's name.
     pub policy: String,
-    /// The project whose jobs it concerns; absent: all.
+    /// The project whose jobs the policy concerns; absent: all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub project: Option<String>,
-    /// Its rules.
+    /// The policy's rules.
     #[schema(value_type = Vec<Object>)]
     pub rules: Vec<Map<String, Value>>,
     /// The scanner that has to allow each image.
@@ -65,7 +65,7 @@ fn rule(rule: &PolicyRule) -> Map<String, Value> {
     std::iter::once((key.to_owned(), value)).chain(message).collect()
 }
 
-/// Which project's policies.
+/// The project whose policies a request is about.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -77,11 +77,11 @@ pub struct PolicyQuery {
 /// The existing jobs that policies would refuse.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PolicyTest {
-    /// The number of jobs that they concern.
+    /// The number of jobs that the policies concern.
     pub jobs: u64,
-    /// The number of their kept versions.
+    /// The number of kept versions of the jobs that the policies concern.
     pub versions: u64,
-    /// By job, newest version first.
+    /// The refusals, ordered by job, newest version first.
     pub refusals: Vec<PolicyRefusal>,
     /// The number of further refusals that are not listed.
     pub more: u64,
@@ -94,9 +94,9 @@ pub struct PolicyRefusal {
     pub project: String,
     /// The job.
     pub job: String,
-    /// The versions, newest first.
+    /// The versions that break the rule, newest first.
     pub versions: Vec<u64>,
-    /// Whether the current one is among them.
+    /// Whether the job's current version is among `versions`.
     pub current: bool,
     /// The policy.
     pub policy: String,

@@ -9,7 +9,7 @@ use crate::open_enum::open_enum;
 #[derive(Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PutPool {
-    /// All nodes of this class belong to the pool.
+    /// The class of the pool's nodes; all nodes of this class belong to the pool.
     pub class: String,
     /// The minimum number of nodes [default: 0].
     #[serde(default)]
@@ -26,18 +26,18 @@ pub struct PutPool {
     pub shrink_after: Option<String>,
     /// How long a node may take to join, to stop, or to reconnect [default: 10m].
     pub boot_timeout: Option<String>,
-    /// After this time a drain is cancelled [default: 10m].
+    /// The time after which a drain is cancelled [default: 10m].
     pub drain_timeout: Option<String>,
 }
 
 /// A pool.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct PoolRow {
-    /// Its name.
+    /// The pool's name.
     pub name: String,
-    /// The class of its nodes.
+    /// The class of the pool's nodes.
     pub class: String,
-    /// `steady`, `growing`, `shrinking` or `paused`.
+    /// The pool's state.
     pub state: PoolRowState,
     /// The minimum number of nodes.
     pub min: usize,
@@ -49,9 +49,9 @@ pub struct PoolRow {
     pub nodes: Vec<String>,
     /// The nodes that the provider is asked to start.
     pub booting: Vec<String>,
-    /// The nodes that it is asked to stop.
+    /// The nodes that the provider is asked to stop.
     pub stopping: Vec<String>,
-    /// The job that is its provider; absent with a webhook.
+    /// The job that is the pool's provider; absent with a webhook.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job: Option<String>,
     /// How long work waits before nodes are requested.
@@ -60,13 +60,13 @@ pub struct PoolRow {
     pub shrink_after: String,
     /// How long a node may take to join, to stop, or to reconnect.
     pub boot_timeout: String,
-    /// After this time a drain is cancelled.
+    /// The time after which a drain is cancelled.
     pub drain_timeout: String,
-    /// Why it grows, or does not.
+    /// The reason why the pool grows, or does not.
     pub growth: String,
-    /// Why it shrinks, or does not.
+    /// The reason why the pool shrinks, or does not.
     pub shrinking: String,
-    /// What needs an operator.
+    /// Warnings about what needs an operator.
     pub warnings: Vec<String>,
 }
 

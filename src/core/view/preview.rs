@@ -11,47 +11,48 @@ use crate::source::SourceRowState;
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PreviewSettings {
-    /// The branches that get one; `*` is any text.
+    /// The pattern of the branches that get a preview; `*` is any text.
     pub branches: String,
-    /// The project that each is a copy of [default: that of the source].
+    /// The project that each preview is a copy of [default: that of the source].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub like: Option<String>,
-    /// The quota of each [default: cpu=2,memory=4Gi,replicas=20,jobs=20, or the template's if lower].
+    /// The quota of each preview [default: cpu=2,memory=4Gi,replicas=20,jobs=20, or the template's
+    /// if lower].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max: Option<String>,
-    /// How long each stays after its last commit [default: 3d].
+    /// How long each preview stays after its last commit [default: 3d].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lifetime: Option<String>,
-    /// How many exist at once [default: 10].
+    /// The maximum number of previews that exist at once [default: 10].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limit: Option<u32>,
-    /// The domain of their host names [default: localhost].
+    /// The domain of the previews' host names [default: localhost].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub domain: Option<String>,
-    /// Their workflows keep their schedules.
+    /// Whether the workflows of previews keep their schedules.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub schedules: bool,
-    /// They get the secrets of `like`, which must be another project than the source's.
+    /// Whether previews get the secrets of `like`, which must be another project than the source's.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub secrets: bool,
 }
 
-/// A matching branch.
+/// A branch that matches a source's pattern of previews.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct PreviewRow {
-    /// Its name.
+    /// The branch's name.
     pub branch: String,
-    /// The project of its preview, which has a source of the same name as this one.
+    /// The project of the branch's preview, which has a source of the same name as this one.
     pub project: String,
-    /// The ID of its newest commit.
+    /// The ID of the branch's newest commit.
     pub commit: String,
-    /// That of the preview's source; without one `waiting`, `refused` or `ended`.
+    /// The state of the preview's source; without a source `waiting`, `refused` or `ended`.
     pub state: SourceRowState,
     /// The reason for the state.
     pub message: String,
-    /// Its host names.
+    /// The preview's host names.
     pub hosts: Vec<String>,
-    /// The end of its lifetime, while it exists.
+    /// The end of the preview's lifetime, while it exists.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_at: Option<Time>,
 }

@@ -6,7 +6,7 @@ use utoipa::ToSchema;
 /// An error response, as `application/problem+json`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ProblemDetails {
-    /// `urn:orch:problem:` followed by the code.
+    /// The problem's type: `urn:orch:problem:` followed by the code.
     pub r#type: String,
     /// A short description of the code.
     pub title: String,
@@ -17,13 +17,14 @@ pub struct ProblemDetails {
     /// A stable code: `not_found`, `conflict`, `invalid`, `too_large`, `key_reused`,
     /// `name_taken`, `no_leader`, `outcome_unknown`, `stopping`, …
     pub code: String,
-    /// Why a change was refused, if that has a code of its own, such as `tree_not_empty`.
+    /// The code of the reason why a change was refused, if that has a code of its own, such as
+    /// `tree_not_empty`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason_code: Option<String>,
     /// Each problem in a job file or request body, with its position.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<FieldProblem>,
-    /// For an event stream that can't be resumed: the smallest index that can.
+    /// The smallest index from which an event stream can be resumed; only for one that can't be.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub oldest_index: Option<u64>,
 }

@@ -11,49 +11,49 @@ use crate::model::ownership::NameKind;
 use crate::model::project::ProjectState;
 use crate::open_enum::open_enum;
 
-/// Stands for all projects where a name is shared.
+/// The name that stands for all projects where a name is shared.
 pub const ALL_PROJECTS: &str = "*";
 
 /// A project.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ProjectRow {
-    /// Its name.
+    /// The project's name.
     pub name: String,
-    /// `inactive`, `active`, `paused`, `completed` or `deleting`.
+    /// The project's state.
     pub state: ProjectRowState,
-    /// Since when it has that state.
+    /// The time since which the project has its state.
     pub state_since: Time,
-    /// What it is for; may be empty.
+    /// The project's purpose; may be empty.
     pub description: String,
-    /// Its labels.
+    /// The project's labels.
     pub labels: BTreeMap<String, String>,
-    /// Tokens with their role in it.
+    /// The tokens that are members of the project, with their role in it.
     pub members: BTreeMap<String, String>,
-    /// The highest priority of its jobs.
+    /// The highest priority that the project's jobs may have.
     pub max_priority: u8,
     /// The default reservations of tasks, in cores and bytes.
     pub defaults: BTreeMap<String, f64>,
-    /// Its jobs run only on nodes that match all of these constraints.
+    /// The constraints for the project's nodes; its jobs run only on nodes that match all of them.
     pub nodes: Vec<String>,
-    /// Whether other projects stay off those nodes.
+    /// Whether other projects stay off the nodes that match `nodes`.
     pub exclusive: bool,
-    /// Whether its processes have their own user, and its named volumes are its own.
+    /// Whether the project's processes have their own user, and its named volumes are its own.
     pub isolate: bool,
-    /// Its weight when projects share capacity beyond their guarantees.
+    /// The project's weight when projects share capacity beyond their guarantees.
     pub weight: u32,
-    /// The largest part of the cluster that it reserves of any resource, divided by its weight. Of
-    /// equal priorities, the project with the lowest is served first.
+    /// The largest part of the cluster that the project reserves of any resource, divided by its
+    /// weight. Of equal priorities, the project with the lowest is served first.
     pub share: f64,
-    /// What it reserves and may reserve: `cpu`, `memory`, `disk`, `gpu`, `replicas`, `jobs`,
-    /// `volumes`, `messages`.
+    /// The amounts that the project reserves and may reserve: `cpu`, `memory`, `disk`, `gpu`,
+    /// `replicas`, `jobs`, `volumes`, `messages`.
     pub quota: BTreeMap<String, QuotaRow>,
     /// The number of replicas that are not placed.
     pub waiting: u32,
-    /// What needs attention; may be empty.
+    /// The problem that needs attention; may be empty.
     pub message: String,
-    /// When it was created.
+    /// The time when the project was created.
     pub created_at: Time,
-    /// The token that created it; empty if a job, a variable or a token named it first.
+    /// The token that created the project; empty if a job, a variable or a token named it first.
     pub created_by: String,
 }
 
@@ -107,18 +107,19 @@ pub struct ProjectStatus {
     pub row: ProjectRow,
     /// Jobs with replicas that are not placed, by priority and age.
     pub waiting_jobs: Vec<WaitingJob>,
-    /// The budget of its runs in the current period, if it has one.
+    /// The budget of the project's runs in the current period, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub budget: Option<Spending>,
-    /// The policies that apply to its jobs.
+    /// The policies that apply to the project's jobs.
     pub policies: Vec<String>,
-    /// The names that are shared by it or with it, then the first of the others that it owns.
+    /// The names that are shared by the project or with it, then the first of the others that it
+    /// owns.
     #[serde(default)]
     pub names: Vec<NameRow>,
-    /// The number of further names that it owns.
+    /// The number of further names that the project owns.
     #[serde(default)]
     pub more_names: u64,
-    /// What its jobs keep from before projects were separated.
+    /// The exceptions that the project's jobs keep from before projects were separated.
     #[serde(default)]
     pub exceptions: Vec<ExceptionRow>,
 }
@@ -126,13 +127,14 @@ pub struct ProjectStatus {
 /// A host name, path, volume or network with its owner.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NameRow {
-    /// `host`, `path`, `volume`, `network` or `job`.
+    /// The kind of the name.
     pub kind: OwnedNameKind,
     /// The name.
     pub name: String,
-    /// The project that owns it; empty after a release.
+    /// The project that owns the name; empty after a release.
     pub owner: String,
-    /// The other projects that may use it; `*` for all. Empty for a project that is not the owner.
+    /// The other projects that may use the name; `*` for all. Empty for a project that is not the
+    /// owner.
     pub shared_with: Vec<String>,
 }
 
@@ -163,13 +165,13 @@ impl From<NameKind> for OwnedNameKind {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NameRequest {
-    /// `claim`, `release`, `share` or `unshare`.
+    /// The change: `claim`, `release`, `share` or `unshare`.
     pub action: String,
-    /// `host`, `path`, `volume`, `network` or `job`.
+    /// The kind of the name.
     pub kind: OwnedNameKind,
     /// The name.
     pub name: String,
-    /// To share and unshare: the other project, or `*` for all.
+    /// The other project, or `*` for all; only for `share` and `unshare`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub with: Option<String>,
 }
@@ -181,24 +183,24 @@ pub struct ExceptionRow {
     pub project: String,
     /// The job.
     pub job: String,
-    /// What it keeps, as the rest of a sentence that begins with the job.
+    /// The exception, as the rest of a sentence that begins with the job.
     pub keeps: String,
-    /// The permission that another job would need for it; empty for a name.
+    /// The permission that another job would need for the same; empty for a name.
     pub permission: String,
 }
 
 /// A job with replicas that are not placed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct WaitingJob {
-    /// Its name in the project.
+    /// The job's name in the project.
     pub job: String,
-    /// The number of those replicas; of a workflow, its steps that wait for a node.
+    /// The number of unplaced replicas; of a workflow, its steps that wait for a node.
     pub replicas: u32,
-    /// Its priority.
+    /// The job's priority.
     pub priority: u8,
-    /// When its version was submitted.
+    /// The time when the job's version was submitted.
     pub since: Time,
-    /// Why they wait.
+    /// The reason why the replicas wait.
     pub reason: String,
 }
 
@@ -216,39 +218,41 @@ pub enum Amount {
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct ProjectRequest {
-    /// To create it: its name.
+    /// The project's name; only when it is created.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
-    /// To create it: whether it stays inactive until it is started.
+    /// Whether the project stays inactive until it is started; only when it is created.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub inactive: bool,
-    /// To create it: the project whose settings, budget, variables and policies it gets; no secrets.
+    /// The project whose settings, budget, variables and policies a new project gets; no secrets.
+    /// Only when it is created.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub like: Option<String>,
-    /// What it is for.
+    /// The project's purpose.
     pub description: Option<String>,
-    /// Its labels.
+    /// The project's labels.
     pub labels: BTreeMap<String, Option<String>>,
     /// Tokens with their role: `viewer`, `operator`, `developer` or `admin`.
     pub members: BTreeMap<String, Option<String>>,
-    /// The highest priority of its jobs, 1 to 100.
+    /// The highest priority that the project's jobs may have, 1 to 100.
     pub max_priority: Option<u8>,
     /// The default reservations of tasks: `cpu`, `memory`, `disk`.
     #[schema(value_type = BTreeMap<String, Amount>)]
     pub defaults: BTreeMap<String, Option<Amount>>,
-    /// Constraints for its nodes, for example `node.class == gpu`.
+    /// Constraints for the project's nodes, for example `node.class == gpu`.
     pub nodes: Option<Vec<String>>,
-    /// Whether other projects stay off those nodes.
+    /// Whether other projects stay off the nodes that match `nodes`.
     pub exclusive: Option<bool>,
-    /// Whether its processes have their own user, and its named volumes are its own.
+    /// Whether the project's processes have their own user, and its named volumes are its own.
     pub isolate: Option<bool>,
-    /// Its guaranteed resources: `cpu`, `memory`, `disk`, `gpu`.
+    /// The project's guaranteed resources: `cpu`, `memory`, `disk`, `gpu`.
     #[schema(value_type = BTreeMap<String, Amount>)]
     pub guaranteed: BTreeMap<String, Option<Amount>>,
-    /// Its maximums: `cpu`, `memory`, `disk`, `gpu`, `replicas`, `jobs`, `volumes`, `messages`.
+    /// The project's maximums: `cpu`, `memory`, `disk`, `gpu`, `replicas`, `jobs`, `volumes`,
+    /// `messages`.
     #[schema(value_type = BTreeMap<String, Amount>)]
     pub max: BTreeMap<String, Option<Amount>>,
-    /// Its weight when projects share capacity beyond their guarantees.
+    /// The project's weight when projects share capacity beyond their guarantees.
     pub weight: Option<u32>,
 }
 
@@ -257,7 +261,7 @@ pub struct ProjectRequest {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct PauseProject {
-    /// Also stop its running replicas [default: false].
+    /// Whether to also stop the project's running replicas [default: false].
     pub stop: bool,
 }
 
@@ -266,7 +270,7 @@ pub struct PauseProject {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct DeleteProject {
-    /// With its jobs, variables, policies and tokens [default: false].
+    /// Whether to also delete the project's jobs, variables, policies and tokens [default: false].
     pub cascade: bool,
 }
 
@@ -275,11 +279,11 @@ pub struct DeleteProject {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct ProjectUsageQuery {
-    /// From this time (RFC 3339) [default: 30 days before `until`].
+    /// The start of the reported time (RFC 3339) [default: 30 days before `until`].
     pub since: Option<String>,
-    /// Up to this time [default: now].
+    /// The end of the reported time [default: now].
     pub until: Option<String>,
-    /// As CSV instead of JSON [default: false].
+    /// Whether to return CSV instead of JSON [default: false].
     pub csv: bool,
 }
 
@@ -288,33 +292,33 @@ pub struct ProjectUsageQuery {
 pub struct ProjectUsage {
     /// The project.
     pub project: String,
-    /// From when.
+    /// The start of the reported time.
     pub since: Time,
-    /// Until when.
+    /// The end of the reported time.
     pub until: Time,
-    /// By job, including deleted jobs.
+    /// The usage of each job, including deleted jobs.
     pub jobs: BTreeMap<String, Hours>,
-    /// Their sum.
+    /// The sum of the usage of all jobs.
     pub total: Hours,
-    /// The cluster's variable `orch/prices`, if it has one.
+    /// The prices in the cluster's variable `orch/prices`, if that exists.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub prices: Option<Prices>,
-    /// Why data is missing.
+    /// The reasons why data is missing.
     pub gaps: Vec<String>,
 }
 
 /// Resources multiplied by time.
 #[derive(Debug, Clone, Copy, PartialEq, Default, Serialize, Deserialize, ToSchema)]
 pub struct Hours {
-    /// Reserved cores.
+    /// Reserved core hours.
     pub core_hours: f64,
-    /// Used cores.
+    /// Used core hours.
     pub core_hours_used: f64,
-    /// Reserved GiB of memory.
+    /// Reserved GiB hours of memory.
     pub memory_gib_hours: f64,
-    /// Used GiB of memory.
+    /// Used GiB hours of memory.
     pub memory_gib_hours_used: f64,
-    /// GPUs.
+    /// GPU hours.
     pub gpu_hours: f64,
     /// The price of what was reserved.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -325,13 +329,13 @@ pub struct Hours {
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Prices {
-    /// Of a core.
+    /// The price of a core per hour.
     pub cpu: f64,
-    /// Of a GiB of memory.
+    /// The price of a GiB of memory per hour.
     pub memory: f64,
-    /// Of a GPU.
+    /// The price of a GPU per hour.
     pub gpu: f64,
-    /// Their unit, for example `EUR`.
+    /// The unit of the prices, for example `EUR`.
     pub currency: String,
 }
 

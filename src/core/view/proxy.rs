@@ -9,33 +9,33 @@ use super::time::Time;
 /// The status of a proxy, which it reports every few seconds.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ProxyRow {
-    /// Its name.
+    /// The proxy's name.
     pub name: String,
-    /// Its host, or the address on which it listens.
+    /// The proxy's host, or the address on which it listens.
     pub address: String,
-    /// Its release.
+    /// The proxy's release.
     pub version: String,
-    /// The names of what it can do; absent for releases up to 0.4.
+    /// The names of the proxy's capabilities; absent for releases up to 0.4.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub capabilities: Option<Vec<String>>,
-    /// When it was started.
+    /// The time when the proxy was started.
     pub started_at: Time,
-    /// Number of service ports that it proxies.
+    /// The number of service ports that the proxy serves.
     pub services: u32,
     /// Open connections of clients.
     pub connections: u32,
     /// Requests and connections a second, over the last seconds.
     pub requests: f64,
-    /// Its ports.
+    /// The proxy's ports.
     pub ports: Vec<ProxyPort>,
 }
 
 /// The proxies of the cluster.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ProxyList {
-    /// Those that report.
+    /// The proxies that report their status.
     pub items: Vec<ProxyRow>,
-    /// The names of those that have stopped reporting without signing off.
+    /// The names of the proxies that have stopped reporting without signing off.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lost: Vec<String>,
 }
@@ -45,9 +45,9 @@ pub struct ProxyList {
 pub struct ProxyPort {
     /// The port.
     pub port: u16,
-    /// What it is for: `http`, `https`, or a service as `PROJECT/JOB:PORT`.
+    /// The port's purpose: `http`, `https`, or a service as `PROJECT/JOB:PORT`.
     pub what: String,
-    /// Why it is not open; absent: it is.
+    /// The reason why the port is not open; absent: it is.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
 }
@@ -55,27 +55,27 @@ pub struct ProxyPort {
 /// A certificate of services, or why there is none for a host name.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CertificateRow {
-    /// Its host names; the first one names it.
+    /// The certificate's host names; the first one names it.
     pub hosts: Vec<String>,
-    /// `given` by an operator, or issued through `acme`.
+    /// The certificate's origin: `given` by an operator, or issued through `acme`.
     pub origin: String,
-    /// Of a certificate: `valid` or `expired`. Of a name without one, or whose renewal has begun:
-    /// `waiting`, `failed`, or `skipped` if it is not ordered.
+    /// The state of the certificate, or of the order for a name that has none or whose renewal has
+    /// begun; `skipped` if none is ordered.
     #[serde(default)]
     pub state: CertificateState,
-    /// The authority that has signed it.
+    /// The authority that has signed the certificate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub issuer: Option<String>,
-    /// Until when it is valid; absent: there is none yet.
+    /// The time until which the certificate is valid; absent: there is none yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub valid_until: Option<Time>,
-    /// Why the certificate authority has not issued it.
+    /// The reason why the certificate authority has not issued the certificate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
     /// The time of the next attempt.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub again_at: Option<Time>,
-    /// What needs an operator, each with its remedy.
+    /// Warnings that need an operator, each with its remedy.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }
@@ -106,6 +106,6 @@ pub struct RetryOrders {
 /// The ACME orders that are retried.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RetriedOrders {
-    /// Their host names.
+    /// The host names of the orders.
     pub hosts: Vec<String>,
 }

@@ -7,7 +7,7 @@ use utoipa::{IntoParams, ToSchema};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum ConsistencyChoice {
-    /// Includes every write acknowledged before the read.
+    /// A read that includes every write acknowledged before it.
     #[default]
     Linearizable,
     /// The state of this server, which may lag.
@@ -21,7 +21,7 @@ pub enum ConsistencyChoice {
 pub struct ProjectRead {
     /// The project [default: default].
     pub project: Option<String>,
-    /// `linearizable` or `stale` [default: linearizable].
+    /// The consistency of the read [default: linearizable].
     pub consistency: ConsistencyChoice,
 }
 
@@ -30,7 +30,7 @@ pub struct ProjectRead {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct Read {
-    /// `linearizable` or `stale` [default: linearizable].
+    /// The consistency of the read [default: linearizable].
     pub consistency: ConsistencyChoice,
 }
 
@@ -41,11 +41,11 @@ pub struct Read {
 pub struct ListJobs {
     /// Only this project [default: all].
     pub project: Option<String>,
-    /// `linearizable` or `stale` [default: linearizable].
+    /// The consistency of the read [default: linearizable].
     pub consistency: ConsistencyChoice,
     /// Maximum number of rows.
     pub limit: Option<usize>,
-    /// `next_cursor` of the previous page.
+    /// The `next_cursor` of the previous page.
     pub cursor: Option<String>,
 }
 
@@ -54,11 +54,11 @@ pub struct ListJobs {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct List {
-    /// `linearizable` or `stale` [default: linearizable].
+    /// The consistency of the read [default: linearizable].
     pub consistency: ConsistencyChoice,
     /// Maximum number of rows.
     pub limit: Option<usize>,
-    /// `next_cursor` of the previous page.
+    /// The `next_cursor` of the previous page.
     pub cursor: Option<String>,
 }
 
@@ -69,11 +69,11 @@ pub struct List {
 pub struct ListZkSessions {
     /// Only imported sessions whose clients have not reconnected yet.
     pub waiting: bool,
-    /// `linearizable` or `stale` [default: linearizable].
+    /// The consistency of the read [default: linearizable].
     pub consistency: ConsistencyChoice,
     /// Maximum number of rows.
     pub limit: Option<usize>,
-    /// `next_cursor` of the previous page.
+    /// The `next_cursor` of the previous page.
     pub cursor: Option<String>,
 }
 
@@ -86,11 +86,11 @@ pub struct UsageQuery {
     pub project: Option<String>,
     /// Only allocations of this job.
     pub job: Option<String>,
-    /// The usage of that time (RFC 3339, or the last 02:40 in UTC) instead of the latest.
+    /// The time whose usage is returned instead of the latest (RFC 3339, or the last 02:40 in UTC).
     pub at: Option<String>,
-    /// Also how the usage has changed since this time (RFC 3339).
+    /// The time since which the history of the usage is returned too (RFC 3339).
     pub since: Option<String>,
-    /// `linearizable` or `stale` [default: linearizable].
+    /// The consistency of the read [default: linearizable].
     pub consistency: ConsistencyChoice,
 }
 
@@ -101,7 +101,8 @@ pub struct UsageQuery {
 pub struct ReadServices {
     /// Only this project [default: all].
     pub project: Option<String>,
-    /// The traffic of that time (RFC 3339, or the last 02:40 in UTC) instead of the latest.
+    /// The time whose traffic is returned instead of the latest (RFC 3339, or the last 02:40 in
+    /// UTC).
     pub at: Option<String>,
 }
 
@@ -110,7 +111,7 @@ pub struct ReadServices {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct ReadMap {
-    /// RFC 3339, or the last 02:40 in UTC [default: now].
+    /// The point in time: RFC 3339, or the last 02:40 in UTC [default: now].
     pub at: Option<String>,
     /// Only this project [default: all].
     pub project: Option<String>,
@@ -124,7 +125,7 @@ pub struct PromQuery {
     pub query: String,
     /// The point in time: RFC 3339, or seconds since 1970 [default: now].
     pub time: Option<String>,
-    /// Shortens the timeout: seconds, or a duration such as 5s [default: 30s].
+    /// A shorter timeout: seconds, or a duration such as 5s [default: 30s].
     pub timeout: Option<String>,
     /// Maximum number of results [default: all].
     pub limit: Option<usize>,
@@ -140,9 +141,9 @@ pub struct PromRange {
     pub start: String,
     /// The last point in time.
     pub end: String,
-    /// Between two points in time: seconds, or a duration such as 5m.
+    /// The interval between two points in time: seconds, or a duration such as 5m.
     pub step: String,
-    /// Shortens the timeout: seconds, or a duration such as 5s [default: 30s].
+    /// A shorter timeout: seconds, or a duration such as 5s [default: 30s].
     pub timeout: Option<String>,
     /// Maximum number of results [default: all].
     pub limit: Option<usize>,
@@ -159,7 +160,7 @@ pub struct PromSeries {
     pub start: Option<String>,
     /// Only series with samples until this time [default: now].
     pub end: Option<String>,
-    /// Shortens the timeout: seconds, or a duration such as 5s [default: 30s].
+    /// A shorter timeout: seconds, or a duration such as 5s [default: 30s].
     pub timeout: Option<String>,
     /// Maximum number of results [default: all].
     pub limit: Option<usize>,
@@ -172,11 +173,11 @@ pub struct PromSeries {
 pub struct ListVersions {
     /// The project [default: default].
     pub project: Option<String>,
-    /// `linearizable` or `stale` [default: linearizable].
+    /// The consistency of the read [default: linearizable].
     pub consistency: ConsistencyChoice,
     /// Maximum number of rows.
     pub limit: Option<usize>,
-    /// `next_cursor` of the previous page.
+    /// The `next_cursor` of the previous page.
     pub cursor: Option<String>,
 }
 
@@ -191,13 +192,13 @@ pub struct ListAllocations {
     pub job: Option<String>,
     /// Only allocations on this node.
     pub node: Option<String>,
-    /// Include ended allocations that were replaced.
+    /// Whether to include ended allocations that were replaced.
     pub all: bool,
-    /// `linearizable` or `stale` [default: linearizable].
+    /// The consistency of the read [default: linearizable].
     pub consistency: ConsistencyChoice,
     /// Maximum number of rows.
     pub limit: Option<usize>,
-    /// `next_cursor` of the previous page.
+    /// The `next_cursor` of the previous page.
     pub cursor: Option<String>,
 }
 
@@ -212,15 +213,15 @@ pub struct ListDeployments {
     pub job: Option<String>,
     /// Only active deployments.
     pub active: bool,
-    /// `linearizable` or `stale` [default: linearizable].
+    /// The consistency of the read [default: linearizable].
     pub consistency: ConsistencyChoice,
     /// Maximum number of rows.
     pub limit: Option<usize>,
-    /// `next_cursor` of the previous page.
+    /// The `next_cursor` of the previous page.
     pub cursor: Option<String>,
 }
 
-/// Lists runs of workflows, or their schedules.
+/// Parameters of a list of workflows' runs, or of their schedules.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -231,11 +232,11 @@ pub struct ListRuns {
     pub job: Option<String>,
     /// Only runs that have not ended.
     pub active: bool,
-    /// `linearizable` or `stale` [default: linearizable].
+    /// The consistency of the read [default: linearizable].
     pub consistency: ConsistencyChoice,
     /// Maximum number of rows.
     pub limit: Option<usize>,
-    /// `next_cursor` of the previous page.
+    /// The `next_cursor` of the previous page.
     pub cursor: Option<String>,
 }
 
@@ -248,9 +249,9 @@ pub struct ReadEndpoints {
     pub project: Option<String>,
     /// Only this port, by name.
     pub port: Option<String>,
-    /// Keep the stream open and send changes.
+    /// Whether to keep the stream open and send changes.
     pub follow: bool,
-    /// `linearizable` or `stale` [default: linearizable].
+    /// The consistency of the read [default: linearizable].
     pub consistency: ConsistencyChoice,
 }
 
@@ -261,47 +262,49 @@ pub struct ReadEndpoints {
 pub struct ListVariables {
     /// Only this project.
     pub project: Option<String>,
-    /// The variables of this job of the project.
+    /// The job of the project whose variables are used.
     pub job: Option<String>,
-    /// Those of the cluster, which all projects inherit.
+    /// Whether to use the variables of the cluster, which all projects inherit.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub cluster: bool,
     /// Only paths with this prefix.
     pub prefix: Option<String>,
-    /// `linearizable` or `stale` [default: linearizable].
+    /// The consistency of the read [default: linearizable].
     pub consistency: ConsistencyChoice,
     /// Maximum number of rows.
     pub limit: Option<usize>,
-    /// `next_cursor` of the previous page.
+    /// The `next_cursor` of the previous page.
     pub cursor: Option<String>,
 }
 
-/// A submission.
+/// Parameters of the submission of a job file.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct Submit {
-    /// Resolve image names again, at their registry, and replace the replicas whose image has changed.
+    /// Whether to resolve image names again, at their registry, and replace the replicas whose
+    /// image has changed.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub pull: bool,
-    /// Only if this is the job's current version; 0: only if the job does not exist. Requires a job
-    /// file with one job.
+    /// The version that the job must currently have; 0: the job must not exist. Requires a job file
+    /// with one job.
     pub if_version: Option<u64>,
     /// The project of jobs that name none [default: default].
     pub project: Option<String>,
 }
 
-/// A plan.
+/// Parameters of the plan of a job file.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct PlanQuery {
-    /// Resolve image names again, at their registry, and replace the replicas whose image has changed.
+    /// Whether to resolve image names again, at their registry, and replace the replicas whose
+    /// image has changed.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub pull: bool,
     /// The project of jobs that name none [default: default].
     pub project: Option<String>,
-    /// `linearizable` or `stale` [default: linearizable].
+    /// The consistency of the read [default: linearizable].
     pub consistency: ConsistencyChoice,
 }
 
@@ -314,14 +317,14 @@ pub struct ProjectWrite {
     pub project: Option<String>,
 }
 
-/// Stopping a job.
+/// Parameters for stopping a job.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct StopJob {
     /// The project [default: default].
     pub project: Option<String>,
-    /// Also delete it, once its allocations have ended.
+    /// Whether to also delete the job, once its allocations have ended.
     pub purge: bool,
 }
 
@@ -334,11 +337,11 @@ pub struct ReadSpec {
     pub project: Option<String>,
     /// The version [default: the current one].
     pub version: Option<u64>,
-    /// `linearizable` or `stale` [default: linearizable].
+    /// The consistency of the read [default: linearizable].
     pub consistency: ConsistencyChoice,
 }
 
-/// Running a command in a task.
+/// Parameters for running a command in a task.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -347,9 +350,9 @@ pub struct Exec {
     pub command: Vec<String>,
     /// The task [default: the first one].
     pub task: Option<String>,
-    /// Allocate a terminal.
+    /// Whether to allocate a terminal.
     pub tty: bool,
-    /// Send standard input.
+    /// Whether to send standard input.
     pub stdin: bool,
     /// Width of the terminal in characters.
     pub columns: Option<u32>,
@@ -357,7 +360,7 @@ pub struct Exec {
     pub rows: Option<u32>,
     /// Environment variables as NAME=VALUE, one parameter each.
     pub env: Vec<String>,
-    /// USER or USER:GROUP, as names or numbers [default: the task's].
+    /// The user, as USER or USER:GROUP, with names or numbers [default: the task's].
     pub user: Option<String>,
     /// The working directory [default: the task's].
     pub workdir: Option<String>,
@@ -374,7 +377,7 @@ pub struct ExecReplica {
     pub index: Option<u32>,
 }
 
-/// Reading files of a task.
+/// Parameters for reading files of a task.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -383,11 +386,11 @@ pub struct ReadFiles {
     pub path: String,
     /// The task [default: the first one].
     pub task: Option<String>,
-    /// Only return the metadata.
+    /// Whether to only return the metadata.
     pub look: bool,
 }
 
-/// Writing files of a task.
+/// Parameters for writing files of a task.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -409,24 +412,24 @@ pub struct Forward {
     pub task: Option<String>,
 }
 
-/// Writing or deleting a variable.
+/// Parameters for writing or deleting a variable.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct WriteVariable {
     /// The project [default: default].
     pub project: Option<String>,
-    /// Only if the last write had this index; 0: only if the variable does not exist.
+    /// The index that the last write must have had; 0: the variable must not exist.
     pub if_index: Option<u64>,
-    /// The variables of this job of the project.
+    /// The job of the project whose variables are used.
     pub job: Option<String>,
-    /// Those of the cluster, which all projects inherit.
+    /// Whether to use the variables of the cluster, which all projects inherit.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub cluster: bool,
-    /// The value is JSON: a map is merged with what it inherits, and `null` removes.
+    /// Whether the value is JSON: a map is merged with what it inherits, and `null` removes.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub json: bool,
-    /// Whether lower layers can't change it [default: as before].
+    /// Whether lower layers can't change the variable [default: as before].
     pub lock: Option<bool>,
 }
 
@@ -437,25 +440,25 @@ pub struct WriteVariable {
 pub struct ReadVariable {
     /// The project [default: default].
     pub project: Option<String>,
-    /// The variables of this job of the project.
+    /// The job of the project whose variables are used.
     pub job: Option<String>,
-    /// Those of the cluster, which all projects inherit.
+    /// Whether to use the variables of the cluster, which all projects inherit.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub cluster: bool,
-    /// `linearizable` or `stale` [default: linearizable].
+    /// The consistency of the read [default: linearizable].
     pub consistency: ConsistencyChoice,
 }
 
-/// Rolling a variable back to a revision.
+/// Parameters for rolling a variable back to a revision.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct RollbackVariable {
     /// The project [default: default].
     pub project: Option<String>,
-    /// The variables of this job of the project.
+    /// The job of the project whose variables are used.
     pub job: Option<String>,
-    /// Those of the cluster, which all projects inherit.
+    /// Whether to use the variables of the cluster, which all projects inherit.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub cluster: bool,
     /// The revision [default: the one before the last].
@@ -469,7 +472,7 @@ pub struct RollbackVariable {
 pub struct SaveSnapshot {
     /// Only this project.
     pub project: Option<String>,
-    /// `linearizable` or `stale` [default: linearizable].
+    /// The consistency of the read [default: linearizable].
     pub consistency: ConsistencyChoice,
 }
 
@@ -478,19 +481,21 @@ pub struct SaveSnapshot {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct RestoreSnapshot {
-    /// Only this project of it; others stay as they are.
+    /// The only project to restore from the snapshot; others stay as they are.
     pub project: Option<String>,
-    /// Restore it even if its keyring is lost; what that keyring has sealed stays unreadable.
+    /// Whether to restore the snapshot even if its keyring is lost; what that keyring has sealed
+    /// stays unreadable.
     pub without_keyring: bool,
-    /// Leave ZooKeeper's tree, its sessions and migrations as they are.
+    /// Whether to leave ZooKeeper's tree, its sessions and migrations as they are.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub keep_zk: bool,
-    /// Also return existing topics, with their messages and subscriptions, to the snapshot.
+    /// Whether to also return existing topics, with their messages and subscriptions, to the
+    /// snapshot.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub replace_topics: bool,
 }
 
-/// Events.
+/// Parameters of a list or stream of events.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -513,17 +518,17 @@ pub struct EventsQuery {
     pub kind: Option<String>,
     /// Only these changes, with commas between them.
     pub change: Option<String>,
-    /// With `follow=false`: only events up to this time (RFC 3339).
+    /// Only events up to this time (RFC 3339); needs `follow=false`.
     pub until_time: Option<String>,
-    /// With `follow=false`: only events before this index.
+    /// Only events before this index; needs `follow=false`.
     pub before: Option<u64>,
-    /// With `follow=false`: the newest events instead of the oldest.
+    /// Whether to return the newest events instead of the oldest; needs `follow=false`.
     pub last: bool,
-    /// Keep the stream open and send new events [default: true].
+    /// Whether to keep the stream open and send new events [default: true].
     pub follow: Option<bool>,
     /// Maximum number of rows, with `follow=false`.
     pub limit: Option<usize>,
-    /// With `follow=false`: `linearizable` or `stale` [default: linearizable].
+    /// The consistency of the read, with `follow=false` [default: linearizable].
     pub consistency: ConsistencyChoice,
 }
 
@@ -531,47 +536,48 @@ pub struct EventsQuery {
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Header)]
 pub struct WriteHeaders {
-    /// A retry with the same key within a day returns the first response and changes nothing.
+    /// A key that identifies the write: a retry with the same key within a day returns the first
+    /// response and changes nothing.
     #[serde(rename = "Idempotency-Key")]
     pub idempotency_key: Option<String>,
 }
 
-/// Reading a znode.
+/// Parameters for reading a znode.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct ReadZkNode {
     /// The path of the znode [default: /].
     pub path: Option<String>,
-    /// Return only the raw data.
+    /// Whether to return only the raw data.
     pub raw: bool,
-    /// `linearizable` or `stale` [default: linearizable].
+    /// The consistency of the read [default: linearizable].
     pub consistency: ConsistencyChoice,
 }
 
-/// Writing a znode.
+/// Parameters for writing a znode.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct WriteZkNode {
     /// The path of the znode.
     pub path: String,
-    /// Only if the znode has this version.
+    /// The version that the znode must have.
     pub version: Option<i32>,
-    /// Create the znode if it does not exist.
+    /// Whether to create the znode if it does not exist.
     pub create: bool,
 }
 
-/// Deleting znodes.
+/// Parameters for deleting znodes.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct RemoveZkNode {
     /// The path of the znode.
     pub path: String,
-    /// Only if the znode has this version.
+    /// The version that the znode must have.
     pub version: Option<i32>,
-    /// Also delete all znodes below it.
+    /// Whether to also delete all znodes below this one.
     pub recursive: bool,
 }
 
@@ -582,11 +588,11 @@ pub struct RemoveZkNode {
 pub struct ListZkChildren {
     /// The path of the znode [default: /].
     pub path: Option<String>,
-    /// `linearizable` or `stale` [default: linearizable].
+    /// The consistency of the read [default: linearizable].
     pub consistency: ConsistencyChoice,
     /// Maximum number of rows.
     pub limit: Option<usize>,
-    /// `next_cursor` of the previous page.
+    /// The `next_cursor` of the previous page.
     pub cursor: Option<String>,
 }
 
@@ -601,7 +607,7 @@ pub struct ReadZkTree {
     pub depth: Option<u32>,
     /// Maximum number of rows [default: 1000].
     pub limit: Option<usize>,
-    /// `linearizable` or `stale` [default: linearizable].
+    /// The consistency of the read [default: linearizable].
     pub consistency: ConsistencyChoice,
 }
 
@@ -612,7 +618,7 @@ pub struct ReadZkTree {
 pub struct DumpZk {
     /// The path of the topmost znode [default: /].
     pub path: Option<String>,
-    /// `linearizable` or `stale` [default: linearizable].
+    /// The consistency of the read [default: linearizable].
     pub consistency: ConsistencyChoice,
 }
 
@@ -623,7 +629,7 @@ pub struct DumpZk {
 pub struct WatchZk {
     /// The path of the znode [default: /].
     pub path: Option<String>,
-    /// Include all znodes below it.
+    /// Whether to include all znodes below this one.
     pub recursive: bool,
     /// Only changes after this position [default: new changes].
     pub since: Option<u64>,
@@ -633,7 +639,7 @@ pub struct WatchZk {
 #[derive(Debug, Clone, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct ZkRowsQuery {
-    /// The `generation` of the import that they are for.
+    /// The `generation` of the import that the rows are for.
     pub generation: u64,
     /// The number of the first chunk in the body.
     #[serde(default)]
@@ -644,7 +650,7 @@ pub struct ZkRowsQuery {
 #[derive(Debug, Clone, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct ZkTransactionsQuery {
-    /// The `generation` of the import that they are for.
+    /// The `generation` of the import that the transactions are for.
     pub generation: u64,
     /// The newest zxid of the copy, for example `0x1f`.
     pub after: String,

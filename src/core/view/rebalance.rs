@@ -3,11 +3,11 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// Moves replicas to improve packing and spread.
+/// A request to move replicas, to improve packing and spread.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RebalanceRequest {
-    /// Only return the moves, and change nothing.
+    /// Whether to only return the moves, and change nothing.
     #[serde(default)]
     pub dry_run: bool,
     /// Maximum number of moves, up to 100 [default: 10].
@@ -35,9 +35,9 @@ pub struct MoveRow {
     pub index: u32,
     /// The allocation.
     pub id: String,
-    /// Its current node.
+    /// The replica's current node.
     pub from: String,
-    /// Its new node.
+    /// The replica's new node.
     pub to: String,
     /// The reason.
     pub why: String,

@@ -12,21 +12,21 @@ use crate::model::issuer::{AuthMethod, Issuer};
 /// A role.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RoleRow {
-    /// Its name.
+    /// The role's name.
     pub name: String,
-    /// Whether it is one of the four that every cluster has.
+    /// Whether the role is one of the four that every cluster has.
     pub built_in: bool,
-    /// What it allows, for example `write:job:web-*`.
+    /// The permissions of the role, for example `write:job:web-*`.
     pub rules: Vec<String>,
-    /// Those of its bindings that the caller may see.
+    /// The role's bindings that the caller may see.
     pub bindings: Vec<BindingRow>,
 }
 
-/// Creates or replaces a custom role.
+/// A request to create or replace a custom role.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RoleRequest {
-    /// What it allows: `VERB:KIND`, or `VERB:KIND:PATTERN`.
+    /// The permissions of the role: `VERB:KIND`, or `VERB:KIND:PATTERN`.
     pub rules: Vec<String>,
 }
 
@@ -34,9 +34,10 @@ pub struct RoleRequest {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct BindingRow {
-    /// `user:ISSUER/NAME`, `group:ISSUER/NAME`, `source:NAME`, `token:NAME` or `job:NAME`.
+    /// The holder: `user:ISSUER/NAME`, `group:ISSUER/NAME`, `source:NAME`, `token:NAME` or
+    /// `job:NAME`.
     pub subject: String,
-    /// The only project where it counts; absent: the whole cluster.
+    /// The only project where the binding counts; absent: the whole cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub project: Option<String>,
 }
@@ -45,10 +46,11 @@ pub struct BindingRow {
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct IssuerSettings {
-    /// The claim `iss` of its tokens.
+    /// The claim `iss` of the issuer's tokens.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub url: Option<String>,
-    /// The authorities of its web server (PEM) [default: those that a server's host trusts].
+    /// The authorities of the issuer's web server (PEM) [default: those that a server's host
+    /// trusts].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ca: Option<String>,
     /// orch's client ID at the issuer, for logins.
@@ -86,13 +88,13 @@ pub struct IssuerSettings {
 /// An issuer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct IssuerRow {
-    /// Its name in subjects.
+    /// The issuer's name in subjects.
     pub name: String,
-    /// Its settings.
+    /// The issuer's settings.
     pub settings: IssuerSettings,
-    /// When it was last written.
+    /// The time when the issuer was last written.
     pub changed_at: Time,
-    /// The caller that wrote it.
+    /// The caller that last wrote the issuer.
     pub changed_by: String,
 }
 
@@ -106,7 +108,7 @@ pub struct LoginChoices {
     pub device_flow: bool,
 }
 
-/// Begins a login.
+/// A request to begin a login.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct LoginRequest {
@@ -125,7 +127,7 @@ pub struct LoginBegun {
     pub ticket: String,
 }
 
-/// Finishes a login.
+/// A request to finish a login.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct LoginAnswer {
@@ -142,15 +144,15 @@ pub struct LoginAnswer {
 /// A login that has succeeded.
 #[derive(Clone, Serialize, Deserialize, ToSchema)]
 pub struct LoginFinished {
-    /// Its token.
+    /// The login's token.
     #[serde(flatten)]
     pub created: TokenCreated,
-    /// Why it may lack groups that the user has.
+    /// The reason why the login may lack groups that the user has.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
 }
 
-/// Begins a login by the device flow (RFC 8628).
+/// A request to begin a login by the device flow (RFC 8628).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DeviceRequest {
@@ -163,9 +165,9 @@ pub struct DeviceRequest {
 pub struct DeviceBegun {
     /// The issuer's page.
     pub url: String,
-    /// What the user enters there.
+    /// The code that the user enters on the issuer's page.
     pub user_code: String,
-    /// The same page with the code filled in, if the issuer has one.
+    /// The issuer's page with the code filled in, if the issuer has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub url_with_code: Option<String>,
     /// A secret with which the client polls.
@@ -176,7 +178,7 @@ pub struct DeviceBegun {
     pub expires_in: u64,
 }
 
-/// Asks whether a login by the device flow is confirmed.
+/// A poll for whether a login by the device flow is confirmed.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DevicePoll {
@@ -199,7 +201,7 @@ pub struct DevicePending {
 macro_rules! without_fields {
     ($($name:ident),*) => {$(
         impl std::fmt::Debug for $name {
-            /// Some are secret.
+            /// Omits the fields, since some are secret.
             fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
                 f.debug_struct(stringify!($name)).finish_non_exhaustive()
             }

@@ -14,14 +14,15 @@ pub struct RouteRow {
     pub port: String,
     /// The `mode` of the job file, for example `http`.
     pub mode: String,
-    /// Where it is exposed: a host name with a path, or `port 10000`.
+    /// The places where the port is exposed: a host name with a path, or `port 10000`.
     pub places: Vec<String>,
-    /// The groups of proxies that serve it, beside the proxies without a group.
+    /// The groups of proxies that serve the route, beside the proxies without a group.
     pub groups: Vec<String>,
-    /// The job-file keys of the rules that it uses, for example `rate_limit`.
+    /// The job-file keys of the rules that the route uses, for example `rate_limit`.
     pub rules: Vec<String>,
-    /// Number of replicas that receive its traffic.
+    /// The number of replicas that receive the route's traffic.
     pub ready: u32,
-    /// Why it is not served everywhere, for example a port that a proxy can't open.
+    /// The reasons why the route is not served everywhere, for example a port that a proxy can't
+    /// open.
     pub problems: Vec<String>,
 }

@@ -22,43 +22,43 @@ pub struct RunRow {
     pub project: String,
     /// The workflow.
     pub job: String,
-    /// Its number, from 1.
+    /// The run's number, from 1.
     pub run: u32,
-    /// Its ID in the project, for example `release.12`.
+    /// The run's ID in the project, for example `release.12`.
     pub id: String,
     /// The version of the workflow.
     pub version: u64,
-    /// `queued`, `running`, `succeeded`, `failed` or `cancelled`.
+    /// The run's state.
     pub state: RunState,
-    /// Whether it is paused, so that no step starts.
+    /// Whether the run is paused, so that no step starts.
     pub paused: bool,
-    /// Why it is in its state, or what it waits for; may be empty.
+    /// The reason why the run is in its state, or what it waits for; may be empty.
     pub message: String,
     /// A stable code for `message`, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason_code: Option<String>,
-    /// `message` without the command that lets the run continue, if it ends with one.
+    /// The text of `message` without the command that lets the run continue, if it ends with one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub summary: Option<String>,
-    /// What started it: `hand`, `schedule`, `webhook`, `run`, `variable`, `completed`, `failed`,
-    /// `deployed`, `push` or `backfill`.
+    /// The trigger that started the run: `hand`, `schedule`, `webhook`, `run`, `variable`,
+    /// `completed`, `failed`, `deployed`, `push` or `backfill`.
     pub trigger: String,
-    /// The ID of the Git commit that it is for.
+    /// The ID of the Git commit that the run is for.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub commit: Option<String>,
-    /// The scheduled time that it is for, with the offset of the schedule's zone.
+    /// The scheduled time that the run is for, with the offset of the schedule's zone.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub time: Option<String>,
-    /// The number of its steps.
+    /// The number of the run's steps.
     pub steps: u32,
     /// The number of steps that have ended.
     pub steps_ended: u32,
-    /// When it was created.
+    /// The time when the run was created.
     pub created_at: Time,
-    /// When its first step could start.
+    /// The time when the run's first step could start.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub started_at: Option<Time>,
-    /// When it ended.
+    /// The time when the run ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ended_at: Option<Time>,
 }
@@ -89,67 +89,67 @@ impl From<ModelRunStatus> for RunState {
 /// A run with its steps.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct RunStatus {
-    /// The row of the list.
+    /// The run's row in the list of runs.
     #[serde(flatten)]
     pub row: RunRow,
-    /// Its inputs.
+    /// The run's inputs.
     #[schema(value_type = Object)]
     pub inputs: BTreeMap<String, Value>,
-    /// Its outputs, once it has succeeded.
+    /// The run's outputs, once it has succeeded.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schema(value_type = Object)]
     pub outputs: BTreeMap<String, Value>,
-    /// Its steps, in the order of the job file.
+    /// The run's steps, in the order of the job file.
     pub tree: Vec<StepRow>,
-    /// What it and its steps have spent, with their budgets.
+    /// The amounts that the run and its steps have spent, with their budgets.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub spending: Vec<Spending>,
-    /// The hash of its ledger so far.
+    /// The hash of the run's ledger so far.
     pub ledger: String,
 }
 
 /// A step of a run.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct StepRow {
-    /// Its name.
+    /// The step's name.
     pub step: String,
-    /// `task`, `job`, `publish`, `approve`, `signal`, `sleep` or `check`.
+    /// The kind of the step.
     pub kind: StepKind,
-    /// `pending`, `queued`, `running`, `retrying`, `waiting`, `succeeded`, `failed`, `skipped` or
-    /// `cancelled`.
+    /// The step's state.
     pub state: StepRowState,
-    /// Why it is in its state, or what it waits for; may be empty.
+    /// The reason why the step is in its state, or what it waits for; may be empty.
     pub message: String,
     /// A stable code for `message`, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason_code: Option<String>,
-    /// `message` without the command that lets the run continue, if it ends with one.
+    /// The text of `message` without the command that lets the run continue, if it ends with one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub summary: Option<String>,
-    /// The command that lets it continue, if `message` suggests one.
+    /// The command that lets the step continue, if `message` suggests one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub command: Option<String>,
-    /// While it is retrying: `message` without the time until the next attempt.
+    /// The text of `message` without the time until the next attempt; only while the step is
+    /// retrying.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_failure: Option<String>,
-    /// The steps that it needs.
+    /// The steps that this one needs.
     pub needs: Vec<String>,
     /// The values that an approval or signal must provide, with their types.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub answers: BTreeMap<String, String>,
-    /// The number of its cells; 1 without a matrix.
+    /// The number of the step's cells; 1 without a matrix.
     pub cells: u32,
     /// The number of cells that have ended.
     pub cells_ended: u32,
     /// The number of cells that have failed.
     pub cells_failed: u32,
-    /// Its cells; those that have not succeeded come first, and at most 200 are shown. Without a matrix,
-    /// the only one.
+    /// The step's cells; those that have not succeeded come first, and at most 200 are shown.
+    /// Without a matrix, the only one.
     pub shown: Vec<CellRow>,
-    /// When it first could start.
+    /// The time when the step first could start.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub started_at: Option<Time>,
-    /// When it ended.
+    /// The time when the step ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ended_at: Option<Time>,
 }
@@ -212,40 +212,40 @@ impl From<StepStatus> for StepRowState {
 /// A cell of a step.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct CellRow {
-    /// Its number, from 0.
+    /// The cell's number, from 0.
     pub cell: u32,
     /// The values of the matrix.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schema(value_type = Object)]
     pub matrix: BTreeMap<String, Value>,
-    /// Its state, as that of a step.
+    /// The cell's state, as that of a step.
     pub state: StepRowState,
-    /// Why it is in its state, or what it waits for; may be empty.
+    /// The reason why the cell is in its state, or what it waits for; may be empty.
     pub message: String,
     /// A stable code for `message`, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason_code: Option<String>,
-    /// `message` without the command that lets the run continue, if it ends with one.
+    /// The text of `message` without the command that lets the run continue, if it ends with one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub summary: Option<String>,
-    /// The question that it asks while it runs.
+    /// The question that the cell asks while it runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub question: Option<QuestionRow>,
-    /// The number of its last attempt; 0 before the first.
+    /// The number of the cell's last attempt; 0 before the first.
     pub attempt: u32,
-    /// The allocation of that attempt.
+    /// The allocation of the last attempt.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub allocation: Option<String>,
-    /// Its node.
+    /// The node of the last attempt.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<String>,
-    /// The outcome of its lookup, if its step has `cache`.
+    /// The outcome of the cell's cache lookup, if its step has `cache`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cache: Option<CacheStatus>,
-    /// The job or run that it has started.
+    /// The job or run that the cell has started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job: Option<String>,
-    /// Its outputs, for later steps.
+    /// The cell's outputs, for later steps.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schema(value_type = Object)]
     pub outputs: BTreeMap<String, Value>,
@@ -254,7 +254,7 @@ pub struct CellRow {
 /// The ledger of a run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Ledger {
-    /// What has happened, oldest first.
+    /// The entries, oldest first.
     pub entries: Vec<LedgerRow>,
     /// The hash of the last entry, which covers all before it.
     pub hash: String,
@@ -265,14 +265,14 @@ pub struct Ledger {
 /// An entry of a ledger.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LedgerRow {
-    /// When.
+    /// The time of the entry.
     pub at: Time,
     /// The step, with its cell; empty: the whole run.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub step: String,
-    /// What happened, in one word.
+    /// The kind of the entry: what happened, in one word.
     pub what: String,
-    /// Who or what did it; may be empty.
+    /// The actor: who or what caused the entry; may be empty.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub by: String,
     /// Details; may be empty.
@@ -281,26 +281,26 @@ pub struct LedgerRow {
     /// A stable code for `text`, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason_code: Option<String>,
-    /// SHA-256 of the hash before and of this entry.
+    /// The SHA-256 digest of the previous entry's hash and of this entry.
     pub hash: String,
 }
 
-/// Starts a run.
+/// A request to start a run.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct StartRun {
     /// The workflow.
     pub job: String,
-    /// Cached steps run too, also those of the workflows that it starts.
+    /// Whether cached steps run too, also those of the workflows that the run starts.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub no_cache: bool,
-    /// Values for its inputs.
+    /// Values for the workflow's inputs.
     #[serde(default)]
     #[schema(value_type = Object)]
     pub inputs: BTreeMap<String, Value>,
 }
 
-/// Answers a gate of a run.
+/// A request to answer a gate of a run.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AnswerRequest {
@@ -317,19 +317,19 @@ pub struct AnswerRequest {
 /// An open question of a running step.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct QuestionRow {
-    /// The `step` of the answer: with a matrix, for example `test.2`.
+    /// The `step` to send with the answer: with a matrix, for example `test.2`.
     pub step: String,
     /// The name of the value in `answers`.
     pub name: String,
-    /// The type of that value.
+    /// The type of the answer's value.
     #[serde(rename = "type")]
     pub kind: AnswerType,
-    /// What the step asks.
+    /// The text of the question.
     pub text: String,
-    /// The answer after the timeout.
+    /// The answer that applies after the timeout.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub default: Option<String>,
-    /// The time of its timeout.
+    /// The time when the question times out.
     pub until: Time,
 }
 
@@ -354,19 +354,19 @@ impl From<ValueKind> for AnswerType {
     }
 }
 
-/// Pauses, resumes or cancels runs.
+/// A request to pause, resume or cancel runs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ControlRuns {
-    /// `pause`, `resume` or `cancel`.
+    /// The action: `pause`, `resume` or `cancel`.
     pub action: String,
     /// Only the runs of this workflow; without it, those of all in the project.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job: Option<String>,
-    /// Only this run of it.
+    /// The number of the only run of `job` to change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub run: Option<u32>,
-    /// With `cancel`: cleanup steps don't run, and those that do are stopped.
+    /// Whether cleanup steps don't run, and those that do are stopped; only with `cancel`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub now: bool,
 }
@@ -374,9 +374,9 @@ pub struct ControlRuns {
 /// The reply to a call of a webhook that has started no run, because of `overlap: skip`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RunSkipped {
-    /// Always `skipped`.
+    /// The run's state; always `skipped`.
     pub state: RunSkippedState,
-    /// Why.
+    /// The reason why no run was started.
     pub message: String,
 }
 
@@ -394,11 +394,11 @@ pub struct RunsChanged {
     pub changed: u32,
 }
 
-/// Runs steps again.
+/// A request to run steps again.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RetryRequest {
-    /// From this step on; without it, all that have failed.
+    /// The step from which to run again; without it, all steps that have failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from: Option<String>,
 }
@@ -406,7 +406,7 @@ pub struct RetryRequest {
 /// The secret with which programs start runs of a workflow. It is never shown again.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct HookCreated {
-    /// The path to which they send a POST request.
+    /// The path to which programs send a POST request.
     pub path: String,
     /// The secret.
     pub secret: String,
@@ -419,12 +419,12 @@ pub struct ScheduleRow {
     pub project: String,
     /// The workflow.
     pub job: String,
-    /// Its times, for example `30 2 * * * (Europe/Berlin)`.
+    /// The schedule's times, for example `30 2 * * * (Europe/Berlin)`.
     pub schedule: String,
-    /// The next run; absent if there is none.
+    /// The time of the next run; absent if there is none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next: Option<Time>,
-    /// Whether it is paused, so that it starts no runs.
+    /// Whether the schedule is paused, so that it starts no runs.
     pub paused: bool,
     /// The current or last backfill of the workflow.
     #[serde(default, skip_serializing_if = "Option::is_none")]

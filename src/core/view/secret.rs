@@ -9,21 +9,21 @@ use super::time::Time;
 /// A version of a secret.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SecretRow {
-    /// Its project.
+    /// The secret's project.
     pub project: String,
-    /// Its name.
+    /// The secret's name.
     pub name: String,
-    /// Numbered from 1.
+    /// The version's number, from 1.
     pub version: u64,
-    /// When it was written.
+    /// The time when the version was written.
     pub written_at: Time,
-    /// The caller that wrote it.
+    /// The caller that wrote the version.
     pub written_by: String,
-    /// The key of the keyring that has sealed it.
+    /// The key of the keyring that has sealed the version.
     pub key: String,
-    /// Whether the cluster lacks that key.
+    /// Whether the cluster lacks the key that has sealed the version.
     pub lost: bool,
-    /// Of the newest version: the jobs that use the secret.
+    /// The jobs that use the secret; only for the newest version.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub jobs: Vec<String>,
 }
@@ -33,7 +33,7 @@ pub struct SecretRow {
 pub struct SecretWritten {
     /// The version that has the value.
     pub version: u64,
-    /// Whether it is a new one.
+    /// Whether the write has created a new version.
     pub changed: bool,
     /// The jobs whose replicas are replaced.
     pub restarted: Vec<String>,
@@ -46,33 +46,33 @@ pub struct SecretWritten {
 pub struct Rekeyed {
     /// The new key.
     pub key: String,
-    /// The number of versions that it has sealed.
+    /// The number of versions that the new key has sealed.
     pub versions: u64,
     /// The secrets that no key opens.
     pub lost: Vec<String>,
 }
 
-/// Secrets.
+/// Parameters of a list of secrets.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct ListSecrets {
-    /// Only of this project.
+    /// Only the secrets of this project.
     pub project: Option<String>,
     /// Maximum number of rows.
     pub limit: Option<usize>,
-    /// `next_cursor` of the page before.
+    /// The `next_cursor` of the previous page.
     pub cursor: Option<String>,
-    /// `linearizable` or `stale` [default: linearizable].
+    /// The consistency of the read [default: linearizable].
     pub consistency: ConsistencyChoice,
 }
 
-/// One secret.
+/// Parameters of a request about one secret.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct OfSecret {
-    /// Its project [default: default].
+    /// The secret's project [default: default].
     pub project: Option<String>,
 }
 
@@ -81,17 +81,17 @@ pub struct OfSecret {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct ReadSecret {
-    /// Its project [default: default].
+    /// The secret's project [default: default].
     pub project: Option<String>,
     /// The version [default: the newest].
     pub version: Option<u64>,
 }
 
-/// A new key.
+/// Parameters of replacing the key that seals secrets.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct Rekey {
-    /// Discard the keys that no server has, and with them their secrets.
+    /// Whether to discard the keys that no server has, and with them their secrets.
     pub without_keyring: bool,
 }

@@ -12,36 +12,38 @@ pub const KEYRING_HEADER: &str = "orch-keyring";
 /// A server in a list.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ServerRow {
-    /// Its name, chosen by the operator.
+    /// The server's name, chosen by the operator.
     pub name: String,
-    /// The ID of its data directory, as 16 hexadecimal digits.
+    /// The ID of the server's data directory, as 16 hexadecimal digits.
     pub id: String,
-    /// `leader`, `follower` or `learner`.
+    /// The server's role: `leader`, `follower` or `learner`.
     pub role: String,
-    /// `host:port` of its gRPC port.
+    /// The address of the server's gRPC port, as `host:port`.
     pub rpc_addr: String,
-    /// `host:port` of its API.
+    /// The address of the server's API, as `host:port`.
     pub api_addr: String,
-    /// The index of its last log entry; absent if it is unreachable.
+    /// The index of the server's last log entry; absent if it is unreachable.
     pub last_log_index: Option<u64>,
-    /// The index of the last applied log entry; absent if it is unreachable.
+    /// The index of the last applied log entry; absent if the server is unreachable.
     pub applied_index: Option<u64>,
-    /// Whether it responded.
+    /// Whether the server responded.
     pub reachable: bool,
-    /// Its version; absent if it is unreachable.
+    /// The server's version; absent if it is unreachable.
     pub version: Option<String>,
-    /// The newest log format that it supports; absent if it is unreachable. The cluster uses the
-    /// newest format that all servers support.
+    /// The newest log format that the server supports; absent if it is unreachable. The cluster
+    /// uses the newest format that all servers support.
     #[serde(default)]
     pub format: Option<u32>,
-    /// `host:port` of its ZooKeeper endpoint; absent if it has none or is unreachable.
+    /// The address of the server's ZooKeeper endpoint, as `host:port`; absent if it has none or is
+    /// unreachable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zk_addr: Option<String>,
-    /// The same for TLS.
+    /// The address of the server's ZooKeeper endpoint with TLS, as `host:port`; absent if it has
+    /// none or is unreachable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zk_tls_addr: Option<String>,
-    /// By how many milliseconds its clock is ahead of cluster time; negative: behind. Absent if it
-    /// is unreachable, or of an older release.
+    /// The milliseconds by which the server's clock is ahead of cluster time; negative: behind.
+    /// Absent if the server is unreachable, or of an older release.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clock_ahead_ms: Option<i64>,
 }
@@ -53,9 +55,9 @@ pub struct ControllerErrorRow {
     pub server: String,
     /// The controller's name.
     pub controller: String,
-    /// When it happened, by the server's clock.
+    /// The time when the error happened, by the server's clock.
     pub at: Time,
-    /// What went wrong.
+    /// The error message.
     pub message: String,
 }
 
@@ -64,16 +66,17 @@ pub struct ControllerErrorRow {
 pub struct TimeStatus {
     /// The time by which schedules, deadlines and tokens are measured.
     pub cluster_time: Time,
-    /// Clocks that differ from it, and an authority that is not valid by the clock.
+    /// Warnings about clocks that differ from cluster time, and about an authority that is not
+    /// valid by the clock.
     pub warnings: Vec<TimeWarning>,
 }
 
 /// A problem caused by a wrong clock, or a number of servers other than `--expect`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TimeWarning {
-    /// `cluster time`, `clocks`, `authority` or `servers`.
+    /// The subject of the warning: `cluster time`, `clocks`, `authority` or `servers`.
     pub subject: String,
-    /// What is wrong.
+    /// The problem in words.
     pub sentence: String,
     /// The remedy.
     pub next_step: NextStep,
@@ -84,11 +87,12 @@ pub struct TimeWarning {
 pub struct SetTimeReply {
     /// Cluster time now.
     pub cluster_time: Time,
-    /// By how many milliseconds it was set; negative: back. 0: it was close to the clocks.
+    /// The milliseconds by which cluster time was moved; negative: back. 0: it was close to the
+    /// clocks.
     pub moved_ms: i64,
 }
 
-/// Transfers leadership to another server.
+/// A request to transfer leadership to another server.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TransferRequest {
@@ -124,18 +128,20 @@ pub struct ChecksumReply {
 pub struct RestoreReply {
     /// The size of the snapshot in bytes.
     pub bytes: u64,
-    /// The index of the log entry that restored it.
+    /// The index of the log entry that restored the snapshot.
     pub index: u64,
     /// The secrets that no key of this cluster opens.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lost_secrets: Vec<String>,
-    /// The number of ZooKeeper sessions that it has ended; absent if the znodes are unchanged.
+    /// The number of ZooKeeper sessions that the restore has ended; absent if the znodes are
+    /// unchanged.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zk_sessions_ended: Option<u64>,
     /// The number of sessions that continue, because the znodes are unchanged.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zk_sessions_kept: Option<u64>,
-    /// How many of the ended ones block new ephemeral znodes beside their own, until their clients know.
+    /// The number of ended sessions that block new ephemeral znodes beside their own, until their
+    /// clients know that they have ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zk_sessions_revoked: Option<u64>,
 }
@@ -145,29 +151,29 @@ pub struct RestoreReply {
 pub struct ProgramReply {
     /// The server that responded.
     pub server: String,
-    /// The version that it runs.
+    /// The version that the server runs.
     pub version: String,
-    /// The SHA-256 of the program that it runs.
+    /// The SHA-256 of the program that the server runs.
     pub sha256: String,
-    /// Changes with every start of the server.
+    /// An identifier that changes with every start of the server.
     pub instance: String,
-    /// Whether it has a leader, and has caught up with it.
+    /// Whether the server has a leader, and has caught up with it.
     pub ready: bool,
 }
 
 /// A program that a server has received and tried.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ProgramReceived {
-    /// The version that it prints.
+    /// The version that the program prints.
     pub version: String,
-    /// Its SHA-256.
+    /// The program's SHA-256.
     pub sha256: String,
 }
 
-/// Restarts a server with the program that it has received.
+/// A request to restart a server with the program that it has received.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct StartProgram {
-    /// The SHA-256 of that program.
+    /// The SHA-256 of the received program.
     pub sha256: String,
 }

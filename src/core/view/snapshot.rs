@@ -11,7 +11,7 @@ pub struct SnapshotSummary {
     pub cluster_id: String,
     /// Index of the last log entry.
     pub index: u64,
-    /// When that entry was applied.
+    /// The time when the last log entry was applied.
     pub at: Time,
     /// The project, if the snapshot has nothing else.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -26,9 +26,9 @@ pub struct SnapshotSummary {
     pub variables: u64,
     /// Number of topics.
     pub topics: u64,
-    /// Number of messages in them.
+    /// Number of messages in the topics.
     pub messages: u64,
-    /// The ZooKeeper data in it.
+    /// The ZooKeeper data in the snapshot.
     pub zookeeper: SavedZkSummary,
     /// Index of the last event.
     pub last_event: u64,
@@ -53,16 +53,16 @@ pub struct SavedZkSummary {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SavedMigration {
     pub name: String,
-    /// Its phase, in words.
+    /// The migration's phase, in words.
     pub phase: String,
-    /// Its ensemble.
+    /// The migration's ensemble.
     pub source: String,
 }
 
 /// What a restore would do, apart from ZooKeeper's tree.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, utoipa::ToSchema)]
 pub struct RestorePlan {
-    /// What it would lose or repeat, as sentences.
+    /// Warnings about what the restore would lose or repeat, as sentences.
     pub warnings: Vec<String>,
     /// The number of topics that stay as they are now.
     pub topics_kept: u64,
@@ -72,9 +72,9 @@ pub struct RestorePlan {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(untagged)]
 pub enum VerifiedSnapshot {
-    /// In a format that this release reads.
+    /// A snapshot in a format that this release reads.
     Known(Box<SnapshotSummary>),
-    /// In a newer one.
+    /// A snapshot in a format that is newer than this release.
     Newer {
         /// Size of the file in bytes.
         bytes: u64,

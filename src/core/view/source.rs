@@ -15,7 +15,7 @@ use crate::open_enum::open_enum;
 pub struct PutSource {
     /// The URL of the repository: HTTPS, HTTP or SSH, without a password.
     pub git: String,
-    /// A branch, a tag or a full name [default: HEAD, or that of `after`].
+    /// The Git reference: a branch, a tag or a full name [default: HEAD, or that of `after`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub r#ref: Option<String>,
     /// The directory with the files [default: the whole repository].
@@ -24,10 +24,10 @@ pub struct PutSource {
     /// The interval of polls [default: 1m].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub every: Option<String>,
-    /// Stop jobs, and remove other things, that are no longer in the repository.
+    /// Whether to stop jobs, and remove other things, that are no longer in the repository.
     #[serde(default)]
     pub prune: bool,
-    /// Sync only on request.
+    /// Whether to sync only on request.
     #[serde(default)]
     pub manual: bool,
     /// The name of the secret with the credentials.
@@ -39,25 +39,26 @@ pub struct PutSource {
     /// The text of an SSH allowed signers file; other commits are refused.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub signed_by: Option<String>,
-    /// Take only commits that this source has run healthy: `NAME` or `PROJECT/NAME`.
+    /// Another source, as `NAME` or `PROJECT/NAME`; only commits that it has run healthy are taken.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after: Option<String>,
-    /// For how long [default: 0s].
+    /// How long a commit must have been healthy in the source `after` [default: 0s].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub soak: Option<String>,
     /// The name of the secret with the URL that results are posted to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub notify: Option<String>,
-    /// Allow a server's loopback interface; implied if `git` names it.
+    /// Whether to allow a server's loopback interface; implied if `git` names it.
     #[serde(default)]
     pub local: bool,
     /// How long a sync waits for the batch jobs and runs that it would stop [default: 1h].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub grace: Option<String>,
-    /// Begin the names of each Compose application's jobs, volumes and networks with its own.
+    /// Whether the names of each Compose application's jobs, volumes and networks begin with the
+    /// application's name.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub separate: bool,
-    /// Give each matching branch a project of its own.
+    /// The settings of previews, which give each matching branch a project of its own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previews: Option<PreviewSettings>,
 }
@@ -66,24 +67,24 @@ pub struct PutSource {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SyncSource {
-    /// Only if the ID of the commit to apply starts with this.
+    /// The prefix that the ID of the commit to apply must have.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub commit: Option<String>,
-    /// Prune, however much that is.
+    /// Whether to prune, however much would be removed.
     #[serde(default)]
     pub prune: bool,
 }
 
-/// A suspension.
+/// A request to suspend a source.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SuspendSource {
-    /// Its duration [default: until it is resumed].
+    /// The suspension's duration [default: until it is resumed].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub r#for: Option<String>,
 }
 
-/// A rollback.
+/// A request to roll a source back.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RollbackSource {
@@ -95,11 +96,11 @@ pub struct RollbackSource {
 /// A commit.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct CommitRow {
-    /// Its full ID.
+    /// The commit's full ID.
     pub id: String,
-    /// `NAME <ADDRESS>`; empty if it could not be fetched.
+    /// The author, as `NAME <ADDRESS>`; empty if the commit could not be fetched.
     pub author: String,
-    /// The first line of its message.
+    /// The first line of the commit's message.
     pub subject: String,
     /// The principal whose signature was verified.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -111,7 +112,7 @@ pub struct CommitRow {
 pub struct SourceRow {
     /// The owning project.
     pub project: String,
-    /// Its name there.
+    /// The source's name in its project.
     pub name: String,
     /// The URL of the repository.
     pub git: String,
@@ -119,27 +120,27 @@ pub struct SourceRow {
     pub r#ref: String,
     /// The directory; empty for the whole repository.
     pub path: String,
-    /// `pending`, `syncing`, `deploying`, `synced`, `out_of_sync`, `drifted`, `reverted`, `blocked`,
-    /// `held`, `suspended`, `failed` or `unreachable`.
+    /// The source's state.
     pub state: SourceRowState,
     /// The reason for the state, and what to do.
     pub message: String,
     /// Whether `target` is applied and its work has succeeded, without drift, reverts or blocked pruning.
     pub in_sync: bool,
-    /// Of its jobs and runs: `healthy`, `progressing` or `degraded`; `unknown` before the first sync.
+    /// The health of the source's jobs and runs: `healthy`, `progressing` or `degraded`; `unknown`
+    /// before the first sync.
     pub health: String,
     /// The last commit that was applied completely.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub commit: Option<CommitRow>,
-    /// The ID of the commit that it should run.
+    /// The ID of the commit that the source should run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub target: Option<String>,
-    /// The number of its jobs.
+    /// The number of the source's jobs.
     pub jobs: u32,
-    /// The time of its last sync.
+    /// The time of the source's last sync.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub synced_at: Option<Time>,
-    /// The number of that sync; 0 without one.
+    /// The number of the last sync; 0 without one.
     pub last_sync: u64,
     /// Whether a requested sync or rollback has yet to end.
     pub requested: bool,
@@ -179,43 +180,44 @@ open_enum! {
 /// A source with what it owns, and its history.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct SourceStatus {
-    /// The row of the list.
+    /// The source's row in the list of sources.
     #[serde(flatten)]
     pub row: SourceRow,
-    /// Its settings.
+    /// The source's settings.
     pub settings: PutSource,
-    /// The caller that has last put it, and whose permissions it can't exceed.
+    /// The caller that has last put the source, and whose permissions it can't exceed.
     pub put_by: String,
-    /// What that caller has lost since, if the source is not suspended for it.
+    /// A warning about the access that `put_by` has lost since it put the source, if the source is
+    /// not suspended for that.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub put_by_warning: Option<String>,
-    /// The roles that are bound to it.
+    /// The roles that are bound to the source.
     pub roles: Vec<String>,
-    /// Whether it has a secret for webhooks.
+    /// Whether the source has a secret for webhooks.
     pub hook: bool,
-    /// Whether it is suspended.
+    /// Whether the source is suspended.
     pub suspended: bool,
     /// The end of the suspension, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub suspended_until: Option<Time>,
-    /// Since when `commit` is healthy.
+    /// The time since which `commit` is healthy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub healthy_since: Option<Time>,
     /// Why the last result was not delivered.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub notify_error: Option<String>,
-    /// Why `target` is refused.
+    /// The reasons why `target` is refused.
     pub problems: Vec<SourceProblem>,
-    /// What it owns.
+    /// The items that the source owns.
     pub items: Vec<SourceItemRow>,
-    /// Its syncs, newest first.
+    /// The source's syncs, newest first.
     pub history: Vec<SyncRow>,
-    /// The branches that match its pattern of previews.
+    /// The branches that match the source's pattern of previews.
     pub previews: Vec<PreviewRow>,
-    /// Why those are outdated or incomplete.
+    /// The reason why `previews` is outdated or incomplete.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previews_error: Option<String>,
-    /// `PROJECT/NAME` of the source whose preview it is.
+    /// The source whose preview this one is, as `PROJECT/NAME`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub preview_of: Option<String>,
 }
@@ -223,19 +225,19 @@ pub struct SourceStatus {
 /// Something that a source owns.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct SourceItemRow {
-    /// `job`, `variable`, `policy` or `rules`.
+    /// The kind of the item.
     pub kind: SourceItemKind,
-    /// Its name; `JOB:PATH` for a variable of a job.
+    /// The item's name; `JOB:PATH` for a variable of a job.
     pub name: String,
-    /// `synced`, `drifted`, `reverted`, or `orphaned` if it is no longer in the repository.
+    /// The item's state; `orphaned` if it is no longer in the repository.
     pub state: SourceItemState,
-    /// Of a job: `healthy`, `progressing` or `degraded`.
+    /// The health of a job: `healthy`, `progressing` or `degraded`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub health: Option<String>,
-    /// The caller that has changed it by hand.
+    /// The caller that has changed the item by hand.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub changed_by: Option<String>,
-    /// The time of that change.
+    /// The time of the change by hand.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub changed_at: Option<Time>,
 }
@@ -278,39 +280,39 @@ open_enum! {
 pub struct SourceProblem {
     /// The path in the repository; empty if it concerns no file.
     pub file: String,
-    /// From 1; 0 if unknown.
+    /// The line, from 1; 0 if unknown.
     pub line: u32,
-    /// From 1; 0 if unknown.
+    /// The column, from 1; 0 if unknown.
     pub column: u32,
-    /// What is wrong.
+    /// The problem in words.
     pub message: String,
-    /// All of it as one line.
+    /// The position and the message as one line.
     pub text: String,
 }
 
 /// One attempt to apply a commit.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct SyncRow {
-    /// Numbered from 1.
+    /// The sync's number, from 1.
     pub number: u64,
     /// The commit.
     pub commit: CommitRow,
-    /// `commit`, `drift`, `request` or `rollback`.
+    /// The cause of the sync: `commit`, `drift`, `request` or `rollback`.
     pub cause: String,
-    /// The caller that has asked for it.
+    /// The caller that has asked for the sync.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by: Option<String>,
-    /// `running`, `applied`, `blocked` (applied without pruning), `failed` or `superseded`.
+    /// The sync's state; `blocked`: applied without pruning.
     pub state: SyncRowState,
-    /// The last change of its state.
+    /// The time of the last change of the sync's state.
     pub at: Time,
     /// The number of planned changes.
     pub changed: u32,
-    /// The first of them, for example `update job web`.
+    /// The first planned changes, for example `update job web`.
     pub changes: Vec<String>,
-    /// Why it has failed.
+    /// The reasons why the sync has failed.
     pub problems: Vec<SourceProblem>,
-    /// Warnings about its files.
+    /// Warnings about the commit's files.
     pub warnings: Vec<String>,
 }
 
@@ -341,31 +343,31 @@ impl From<SyncState> for SyncRowState {
 /// What a requested sync would change.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct SourceDiff {
-    /// The commit that it would apply.
+    /// The commit that the sync would apply.
     pub commit: CommitRow,
     /// The changes, in their order.
     pub items: Vec<SourceDiffRow>,
     /// Whether pruning needs a confirmation.
     pub blocked: bool,
-    /// Why the commit would be refused.
+    /// The reasons why the commit would be refused.
     pub problems: Vec<SourceProblem>,
-    /// Warnings about its files.
+    /// Warnings about the commit's files.
     pub warnings: Vec<String>,
 }
 
 /// One change of a sync.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct SourceDiffRow {
-    /// `job`, `variable`, `policy` or `rules`.
+    /// The kind of the item.
     pub kind: SourceItemKind,
-    /// Its name.
+    /// The item's name.
     pub name: String,
-    /// `create`, `update`, `start`, `adopt` (it exists as defined), `prune`, or `orphan` (it is no
-    /// longer in the repository, and stays).
+    /// The action on the item: `create`, `update`, `start`, `adopt` (it exists as defined),
+    /// `prune`, or `orphan` (it is no longer in the repository, and stays).
     pub action: String,
-    /// The file that defines it; empty if none does.
+    /// The file that defines the item; empty if none does.
     pub file: String,
-    /// The caller whose change by hand it undoes.
+    /// The caller whose change by hand the sync undoes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub changed_by: Option<String>,
     /// The changed fields, if the caller may read this kind.
@@ -375,14 +377,14 @@ pub struct SourceDiffRow {
 /// The source that owns a job.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct JobSource {
-    /// Its name in the job's project.
+    /// The source's name in the job's project.
     pub name: String,
     /// The commit that has last changed the job.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub commit: Option<CommitRow>,
-    /// Whether it undoes a change by hand now.
+    /// Whether the source undoes a change by hand now.
     pub undoes_changes: bool,
-    /// What happens to a change by hand.
+    /// A warning about what happens to a change by hand.
     pub warning: String,
 }
 

@@ -12,24 +12,25 @@ use super::time::Time;
 pub struct TopicRow {
     /// The owning project.
     pub project: String,
-    /// Its name in that project.
+    /// The topic's name in its project.
     pub name: String,
-    /// The patterns of its subjects.
+    /// The patterns of the topic's subjects.
     pub subjects: Vec<String>,
     /// The number of stored messages.
     pub messages: u64,
-    /// What they count for `size`.
+    /// The bytes that the stored messages count for `size`.
     pub bytes: u64,
     /// The maximum of `bytes`.
     pub size: u64,
-    /// Set if the topic would refuse messages before it reaches `size`. Only for the owner.
+    /// The effective limit, if the topic would refuse messages before it reaches `size`. Only for
+    /// the owner.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limit: Option<TopicBound>,
     /// The age at which messages expire; none: never.
     pub keep: Option<String>,
-    /// `reject` or `drop-oldest`.
+    /// The behaviour of a full topic: `reject` or `drop-oldest`.
     pub on_full: String,
-    /// `limits`, `work-queue` or `interest`.
+    /// The retention policy: `limits`, `work-queue` or `interest`.
     pub retention: String,
     /// The last sequence number that was assigned.
     pub last_seq: u64,
@@ -38,26 +39,27 @@ pub struct TopicRow {
     /// Messages that were refused, or whose outcome is unknown.
     #[serde(default)]
     pub refused: u64,
-    /// The time, publisher and reason of the last one.
+    /// The time, publisher and reason of the last refusal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_refusal: Option<String>,
-    /// With the retention `interest`: messages that were not stored, as no subscription took them.
+    /// The number of messages that were not stored, as no subscription took them; only with the
+    /// retention `interest`.
     #[serde(default)]
     pub skipped: u64,
     /// The rights of other projects.
     pub grants: BTreeMap<String, Vec<String>>,
-    /// By project and name.
+    /// The subscriptions, ordered by project and name.
     pub subscriptions: Vec<SubscriptionRow>,
-    /// What needs attention.
+    /// Warnings about what needs attention.
     pub warnings: Vec<String>,
 }
 
-/// What a topic can reach as things are now.
+/// The size that a topic can reach as things are now.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct TopicBound {
     /// The maximum of the topic's `bytes`.
     pub bytes: u64,
-    /// What sets it, in words.
+    /// The limit that sets this maximum, in words.
     pub set_by: String,
 }
 
@@ -66,7 +68,7 @@ pub struct TopicBound {
 pub struct MessageLimitRow {
     /// The limit.
     pub size: u64,
-    /// What all projects use.
+    /// The bytes that all projects use.
     pub used: u64,
     /// The use from which a project gets only its share.
     pub nearly_full: u64,
@@ -78,7 +80,7 @@ pub struct MessageLimitRow {
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct MessageLimitSettings {
-    /// For example `2Gi`. A lower one removes no message.
+    /// The new limit, for example `2Gi`. A lower one removes no message.
     pub size: String,
 }
 
@@ -87,11 +89,11 @@ pub struct MessageLimitSettings {
 pub struct SubscriptionRow {
     /// The project that consumes.
     pub project: String,
-    /// Its name in that project.
+    /// The subscription's name in its project.
     pub name: String,
     /// Patterns of subjects; empty: all.
     pub filters: Vec<String>,
-    /// The time for an acknowledgement.
+    /// The time that a consumer has to acknowledge a delivery.
     pub ack_wait: String,
     /// Deliveries before a message becomes a dead letter; none: unlimited.
     pub max_deliver: Option<u32>,
@@ -103,7 +105,7 @@ pub struct SubscriptionRow {
     pub delayed: u64,
     /// Messages acknowledged so far.
     pub acked: u64,
-    /// Dead letters.
+    /// The number of dead letters.
     pub dead: u64,
     /// How long the oldest message has been due.
     pub oldest_seconds: u64,
@@ -113,14 +115,14 @@ pub struct SubscriptionRow {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct TopicSettings {
-    /// A duration, or `forever` [default: 7d].
+    /// How long messages are kept: a duration, or `forever` [default: 7d].
     pub keep: Option<String>,
-    /// The maximum of stored messages [default: 64Mi].
+    /// The maximum size of the stored messages [default: 64Mi].
     pub size: Option<String>,
-    /// `reject` or `drop-oldest` [default: reject].
+    /// The behaviour of a full topic: `reject` or `drop-oldest` [default: reject].
     pub on_full: Option<String>,
-    /// `limits`; `work-queue` removes acknowledged messages, `interest` also those that no
-    /// subscription takes [default: limits].
+    /// The retention policy: `limits`; `work-queue` removes acknowledged messages, `interest` also
+    /// those that no subscription takes [default: limits].
     pub retention: Option<String>,
 }
 
@@ -130,7 +132,7 @@ pub struct TopicSettings {
 pub struct TopicGrant {
     /// The other project.
     pub project: String,
-    /// `publish`, `subscribe` or both.
+    /// The rights: `publish`, `subscribe` or both.
     pub can: Vec<String>,
 }
 
@@ -138,11 +140,12 @@ pub struct TopicGrant {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct SubscriptionSettings {
-    /// `first`, `new` or a sequence number [default: first].
+    /// The position at which the subscription starts: `first`, `new` or a sequence number
+    /// [default: first].
     pub start: Option<String>,
     /// Patterns of subjects [default: all].
     pub filters: Option<Vec<String>>,
-    /// The time for an acknowledgement [default: 30s].
+    /// The time that a consumer has to acknowledge a delivery [default: 30s].
     pub ack_wait: Option<String>,
     /// Deliveries before a message becomes a dead letter [default: 5].
     pub max_deliver: Option<u32>,
@@ -154,17 +157,17 @@ pub struct SubscriptionSettings {
 pub struct NewMessage {
     /// The body as text.
     pub body: Option<String>,
-    /// Instead of `body`: any bytes.
+    /// The body as any bytes in Base64, instead of `body`.
     pub body_base64: Option<String>,
     /// One of the topic's subjects [default: its first].
     pub subject: Option<String>,
-    /// Messages with the same key are delivered one at a time, in order.
+    /// The ordering key: messages with the same key are delivered one at a time, in order.
     pub key: Option<String>,
-    /// A further message with this ID is dropped.
+    /// The ID for deduplication: a further message with this ID is dropped.
     pub id: Option<String>,
     /// The values of each header.
     pub headers: BTreeMap<String, Vec<String>>,
-    /// The time before its first delivery, for example `5m`.
+    /// The time before the message's first delivery, for example `5m`.
     pub delay: Option<String>,
 }
 
@@ -172,34 +175,34 @@ pub struct NewMessage {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PublishRequest {
-    /// In order; each is stored or refused by itself.
+    /// The messages, in order; each is stored or refused by itself.
     pub messages: Vec<NewMessage>,
 }
 
 /// A message that is on disk on a majority.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct PublishRow {
-    /// Its sequence number.
+    /// The message's sequence number.
     pub seq: u64,
-    /// It was dropped for its ID, and `seq` is that of the first one.
+    /// Whether the message was dropped for its ID; `seq` is then that of the first one.
     pub duplicate: bool,
 }
 
 /// A stored message.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct MessageRow {
-    /// Its sequence number.
+    /// The message's sequence number.
     pub seq: u64,
-    /// When it was published.
+    /// The time when the message was published.
     pub at: Time,
-    /// The project that published it.
+    /// The project that published the message.
     pub from: String,
-    /// Its subject.
+    /// The message's subject.
     pub subject: String,
-    /// Its key.
+    /// The message's key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,
-    /// Its ID.
+    /// The message's ID.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub id: Option<String>,
     /// The values of each header.
@@ -207,19 +210,19 @@ pub struct MessageRow {
     /// The body, if it is UTF-8.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub body: Option<String>,
-    /// Any other body.
+    /// The body in Base64, if it is not UTF-8.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub body_base64: Option<String>,
-    /// Of a delivery: identifies it to `settle`.
+    /// The receipt of a delivery, which identifies it to `settle`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub receipt: Option<String>,
-    /// Of a delivery or dead letter: how often it was delivered.
+    /// The number of times that the message was delivered; only for a delivery or dead letter.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deliveries: Option<u32>,
-    /// Of a dead letter: `timeout`, `nack` or `term`.
+    /// The cause of a dead letter: `timeout`, `nack` or `term`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<String>,
-    /// Of a dead letter: the consumer's text.
+    /// The consumer's text for a dead letter.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
 }
@@ -227,7 +230,7 @@ pub struct MessageRow {
 /// Messages that were read without consuming them.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct MessageList {
-    /// Oldest first; empty at the end.
+    /// The messages, oldest first; empty at the end.
     pub items: Vec<MessageRow>,
     /// The `from` of the next request.
     pub next: u64,
@@ -237,9 +240,9 @@ pub struct MessageList {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct PullMessages {
-    /// The maximum number [default: 1].
+    /// The maximum number of deliveries [default: 1].
     pub count: Option<u32>,
-    /// How long to wait for the first one [default: 0s].
+    /// How long to wait for the first delivery [default: 0s].
     pub wait: Option<String>,
 }
 
@@ -247,13 +250,13 @@ pub struct PullMessages {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct DeliveryAnswer {
-    /// That of the delivery.
+    /// The receipt of the delivery.
     pub receipt: String,
-    /// `ack`, `nack`, `extend`, `term` or `release`.
+    /// The answer: `ack`, `nack`, `extend`, `term` or `release`.
     pub action: String,
-    /// With `nack` the time until the next delivery, with `extend` the time from now on.
+    /// The delay: with `nack` the time until the next delivery, with `extend` the time from now on.
     pub delay: Option<String>,
-    /// With `nack` and `term`: kept with the dead letter.
+    /// The text that is kept with the dead letter; only with `nack` and `term`.
     pub reason: Option<String>,
 }
 
@@ -261,7 +264,7 @@ pub struct DeliveryAnswer {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SettleRequest {
-    /// In order; each is applied or refused by itself.
+    /// The answers, in order; each is applied or refused by itself.
     pub answers: Vec<DeliveryAnswer>,
 }
 
@@ -269,14 +272,14 @@ pub struct SettleRequest {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct RedriveRequest {
-    /// Only this one [default: all].
+    /// The sequence number of the only dead letter to deliver again [default: all].
     pub seq: Option<u64>,
 }
 
 /// The result of a change to several messages.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct MessageCount {
-    /// Their number.
+    /// The number of changed messages.
     pub count: u64,
 }
 
@@ -284,13 +287,13 @@ pub struct MessageCount {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct TopicSocketRequest {
-    /// Returned in the reply.
+    /// An ID that is returned in the reply.
     pub id: u64,
-    /// Publishes.
+    /// Messages to publish.
     pub publish: Option<PublishRequest>,
-    /// Takes deliveries.
+    /// A request for deliveries.
     pub pull: Option<PullMessages>,
-    /// Answers deliveries.
+    /// Answers to deliveries.
     pub settle: Option<SettleRequest>,
 }
 
@@ -301,7 +304,7 @@ pub struct TopicSocketRequest {
 pub struct SubscriptionQuery {
     /// The project that acts [default: the topic's if the token may, or else the token's].
     pub project: Option<String>,
-    /// The subscription's name in that project.
+    /// The subscription's name in the project that acts.
     pub subscription: Option<String>,
 }
 
@@ -314,7 +317,7 @@ pub struct ReadMessages {
     pub project: Option<String>,
     /// The first sequence number [default: the oldest].
     pub from: Option<u64>,
-    /// Instead of `from`: start this many sequence numbers before the end.
+    /// The start as a count of sequence numbers before the end, instead of `from`.
     pub last: Option<u64>,
     /// How long to wait for the first message [default: 0s].
     pub wait: Option<String>,
@@ -327,7 +330,7 @@ pub struct ReadMessages {
 pub struct ReadDeadLetters {
     /// The project that acts [default: the topic's if the token may, or else the token's].
     pub project: Option<String>,
-    /// The subscription's name in that project.
+    /// The subscription's name in the project that acts.
     pub subscription: Option<String>,
     /// The first sequence number [default: the oldest].
     pub from: Option<u64>,

@@ -20,7 +20,7 @@ pub struct UsageReply {
     /// The time of a past usage; absent for the latest.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub at: Option<Time>,
-    /// Why data of a past usage is missing.
+    /// The reasons why data of a past usage is missing.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub gaps: Vec<String>,
 }
@@ -33,7 +33,7 @@ pub struct ServicesReply {
     /// The time of a past traffic; absent for the latest.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub at: Option<Time>,
-    /// Why data is missing.
+    /// The reasons why data is missing.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub gaps: Vec<String>,
 }
@@ -41,9 +41,9 @@ pub struct ServicesReply {
 /// The traffic of a port of a service.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, ToSchema)]
 pub struct ServiceUse {
-    /// Its project.
+    /// The service's project.
     pub project: String,
-    /// Its job.
+    /// The service's job.
     pub job: String,
     /// The port's name.
     pub port: String,
@@ -68,7 +68,7 @@ pub struct ServiceUse {
 pub struct UsageHistory {
     /// The length of an interval in seconds.
     pub every: u64,
-    /// Cores, on average.
+    /// The average CPU usage in each interval, in cores.
     pub cpu: Vec<Option<f64>>,
     /// Peak memory in bytes.
     pub memory: Vec<Option<f64>>,
@@ -77,9 +77,9 @@ pub struct UsageHistory {
 /// The resource usage of a node.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct NodeUse {
-    /// Its name.
+    /// The node's name.
     pub node: String,
-    /// Its state, as in the list of nodes.
+    /// The node's state, as in the list of nodes.
     pub state: NodeRowState,
     /// Total resources for jobs.
     pub resources: Resources,
@@ -88,10 +88,10 @@ pub struct NodeUse {
     /// The last measured usage; absent before the first heartbeat.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub usage: Option<NodeUsage>,
-    /// When its agent last sent a heartbeat; absent if unknown.
+    /// The time when the node's agent last sent a heartbeat; absent if unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_heard: Option<Time>,
-    /// With `since`: how its usage has changed.
+    /// The history of the node's usage; only with `since`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history: Option<UsageHistory>,
 }
@@ -101,15 +101,15 @@ pub struct NodeUse {
 pub struct AllocationUse {
     /// The owning project.
     pub project: String,
-    /// The job's name in it.
+    /// The job's name in its project.
     pub job: String,
     /// The replica number.
     pub index: u32,
     /// The allocation.
     pub id: String,
-    /// Its node.
+    /// The replica's node.
     pub node: String,
-    /// Its state, as in the list of allocations.
+    /// The replica's state, as in the list of allocations.
     pub state: AllocationState,
     /// Cores in use.
     pub cpu: f64,
@@ -125,7 +125,7 @@ pub struct AllocationUse {
     /// Reserved memory in bytes.
     #[serde(default)]
     pub memory_reserved: u64,
-    /// With `since`: how its usage has changed.
+    /// The history of the replica's usage; only with `since`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history: Option<UsageHistory>,
 }

@@ -11,24 +11,24 @@ use super::time::Time;
 pub struct VariableRow {
     /// The owning project; empty for the cluster.
     pub project: String,
-    /// The job, if it is the variable of one.
+    /// The job, if the variable belongs to one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job: Option<String>,
-    /// Its path in it.
+    /// The variable's path within its project or job.
     pub path: String,
-    /// The size of its value in bytes.
+    /// The size of the variable's value in bytes.
     pub size: u64,
-    /// The index of its last write, for `?if_index=`.
+    /// The index of the variable's last write, for `?if_index=`.
     pub modified_index: u64,
-    /// When it was last written.
+    /// The time when the variable was last written.
     pub modified_at: Time,
-    /// The number of its revision.
+    /// The number of the variable's revision.
     #[serde(default)]
     pub revision: u64,
-    /// Whether its value is JSON.
+    /// Whether the variable's value is JSON.
     #[serde(default)]
     pub json: bool,
-    /// Whether lower layers can't change it.
+    /// Whether lower layers can't change the variable.
     #[serde(default)]
     pub locked: bool,
 }
@@ -38,7 +38,7 @@ pub struct VariableRow {
 pub struct VariableWritten {
     /// The index of this write, for the next `?if_index=`.
     pub index: u64,
-    /// Set if a source owns the variable, and will undo the write.
+    /// A warning if a source owns the variable, and will undo the write.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
 }
@@ -46,18 +46,18 @@ pub struct VariableWritten {
 /// A revision of a variable.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Revision {
-    /// Numbered from 1.
+    /// The revision's number, from 1.
     pub revision: u64,
-    /// When it was written.
+    /// The time when the revision was written.
     pub at: Time,
-    /// The index of that write.
+    /// The index of the write that created the revision.
     pub index: u64,
     /// The value as text; absent if the variable was deleted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub value: Option<String>,
     /// Whether the value is JSON.
     pub json: bool,
-    /// Whether lower layers can't change it.
+    /// Whether lower layers can't change the variable.
     pub locked: bool,
 }
 
@@ -66,31 +66,32 @@ pub struct Revision {
 pub struct Explanation {
     /// The key.
     pub path: String,
-    /// Its value; `null` if a layer has removed it.
+    /// The key's value; `null` if a layer has removed it.
     #[schema(value_type = Object)]
     pub value: Value,
-    /// The lowest layer that contributes to it: `cluster`, `project` or `job`.
+    /// The lowest layer that contributes to the value: `cluster`, `project` or `job`.
     pub layer: String,
-    /// The variables that define it, the cluster's first.
+    /// The variables that define the key, the cluster's first.
     pub sources: Vec<Source>,
 }
 
 /// A variable that defines a key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Source {
-    /// `cluster`, `project` or `job`.
+    /// The variable's layer: `cluster`, `project` or `job`.
     pub layer: String,
     /// The project or the job; empty for the cluster.
     pub name: String,
     /// The variable.
     pub path: String,
-    /// Its revision.
+    /// The variable's revision.
     pub revision: u64,
-    /// Its value for the key.
+    /// The variable's value for the key.
     #[schema(value_type = Object)]
     pub value: Value,
-    /// Whether lower layers can't change it.
+    /// Whether lower layers can't change the variable.
     pub locked: bool,
-    /// `used`, `partly used`, `overridden` by a lower layer, or `ignored` because of a lock.
+    /// The variable's effect on the value: `used`, `partly used`, `overridden` by a lower layer, or
+    /// `ignored` because of a lock.
     pub effect: String,
 }

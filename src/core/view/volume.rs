@@ -11,31 +11,31 @@ use crate::time::Time;
 /// A volume on one node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct VolumeRow {
-    /// Its name in the engine.
+    /// The volume's name in the engine.
     pub name: String,
-    /// Its project.
+    /// The volume's project.
     pub project: String,
-    /// Its node.
+    /// The volume's node.
     pub node: String,
-    /// Bytes of its files; null if they were not measured.
+    /// The size of the volume's files in bytes; null if they were not measured.
     pub size: Option<u64>,
-    /// The jobs that have it on this node, also stopped ones.
+    /// The jobs that have the volume on this node, also stopped ones.
     pub used_by: Vec<String>,
-    /// Whether a container mounts it, or a job that is not stopped needs it now.
+    /// Whether a container mounts the volume, or a job that is not stopped needs it now.
     pub in_use: bool,
-    /// Whether a scheduled job or workflow that is not stopped mounts it in its runs.
+    /// Whether a scheduled job or workflow that is not stopped mounts the volume in its runs.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub used_by_runs: bool,
-    /// Of an anonymous volume: the number of its replica.
+    /// The number of the replica of an anonymous volume.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replica: Option<u32>,
-    /// Of an anonymous volume: its path in the container.
+    /// The path of an anonymous volume in the container.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub target: Option<String>,
-    /// It is a directory of the agent, for processes.
+    /// Whether the volume is a directory of the agent, for processes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub process: bool,
-    /// What the cluster has recorded of it; absent for anonymous volumes and those with a driver.
+    /// The cluster's record of the volume; absent for anonymous volumes and those with a driver.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub record: Option<CopyRecord>,
 }
@@ -43,26 +43,27 @@ pub struct VolumeRow {
 /// The record of a named volume's copy on one node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CopyRecord {
-    /// `present`; `new` before its first use; `unreachable` while its node is not connected; or, if
-    /// its jobs wait for an operator: `missing`, `replaced`, `node_removed`. No job gets those of a
-    /// move: `incomplete` before its switch, `outdated` after it, `discarded` until it is removed.
+    /// The copy's state. It is `new` before its first use, and `unreachable` while its node is not
+    /// connected. With `missing`, `replaced` and `node_removed`, its jobs wait for an operator. No
+    /// job gets the copies of a move: `incomplete` before its switch, `outdated` after it,
+    /// `discarded` until it is removed.
     pub status: VolumeCopyState,
-    /// Whether no job depends on it.
+    /// Whether no job depends on the copy.
     pub disposable: bool,
     /// Whether the volume has no other copy.
     pub only_copy: bool,
-    /// The replicas that stay with it, also of purged jobs, for example `shop/db.0`.
+    /// The replicas that stay with the copy, also of purged jobs, for example `shop/db.0`.
     pub replicas: Vec<String>,
-    /// The replica that last mounted it for writing.
+    /// The replica that last mounted the copy for writing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_writer: Option<String>,
-    /// When it did.
+    /// The time when the copy was last mounted for writing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_mounted_at: Option<Time>,
-    /// The time of its last backup.
+    /// The time of the copy's last backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_backup_at: Option<Time>,
-    /// What an operator should know or do.
+    /// A warning with what an operator should know or do.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
 }
@@ -127,13 +128,13 @@ impl VolumeRow {
 /// The copy of a named volume that replicas of a job have.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct JobVolume {
-    /// Its name in the engine.
+    /// The volume's name in the engine.
     pub name: String,
-    /// Its node.
+    /// The volume's node.
     pub node: String,
-    /// As in the list of volumes.
+    /// The copy's state, as in the list of volumes.
     pub status: VolumeCopyState,
-    /// The time of its last backup.
+    /// The time of the copy's last backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_backup_at: Option<Time>,
 }
@@ -145,16 +146,16 @@ pub struct VolumeReset {
     pub name: String,
     /// The nodes whose copies were given up.
     pub nodes: Vec<String>,
-    /// Set if its jobs may get another copy, and not an empty one.
+    /// A warning if the volume's jobs may get another copy, and not an empty one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
 }
 
-/// Resetting a volume.
+/// Parameters for resetting a volume.
 #[derive(Debug, Clone, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct ResetVolume {
-    /// Its project [default: default].
+    /// The volume's project [default: default].
     pub project: Option<String>,
     /// The node of the copy [default: each one whose copy is gone].
     pub node: Option<String>,
@@ -165,7 +166,7 @@ pub struct ResetVolume {
 pub struct UnansweredNode {
     /// The node.
     pub node: String,
-    /// Why it did not answer.
+    /// The reason why the node did not answer.
     pub reason: String,
     /// Whether jobs are known to have volumes there that belong in the list.
     pub has_data: bool,
@@ -188,75 +189,78 @@ pub struct VolumePage {
 pub struct VolumeRestored {
     /// The volume's name in the engine.
     pub name: String,
-    /// Its project.
+    /// The volume's project.
     pub project: String,
-    /// Its node.
+    /// The volume's node.
     pub node: String,
     /// Whether the node had the volume before.
     pub replaced: bool,
-    /// Set if jobs will continue to use the volume of this name on another node.
+    /// A warning if jobs will continue to use the volume of this name on another node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
 }
 
-/// Listing volumes.
+/// Parameters for listing volumes.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub struct ListVolumes {
-    /// Only those of this project.
+    /// Only the volumes of this project.
     pub project: Option<String>,
-    /// Only those on this node.
+    /// Only the volumes on this node.
     pub node: Option<String>,
-    /// Only those with this name in the engine, in a job file or in a Compose file.
+    /// Only the volumes with this name in the engine, in a job file or in a Compose file.
     pub name: Option<String>,
-    /// Measure their sizes, which can take seconds.
+    /// Whether to measure the sizes of the volumes, which can take seconds.
     pub sizes: bool,
     /// The `next_cursor` of the previous page.
     pub cursor: Option<String>,
 }
 
-/// Removing a volume.
+/// Parameters for removing a volume.
 #[derive(Debug, Clone, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct RemoveVolume {
-    /// Its project [default: default].
+    /// The volume's project [default: default].
     pub project: Option<String>,
-    /// Its node.
+    /// The volume's node.
     pub node: String,
-    /// That of processes, if containers have one of the same name there.
+    /// Whether the volume of processes is meant, if containers have one of the same name on the
+    /// node.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub process: bool,
 }
 
-/// Saving a volume.
+/// Parameters for saving a volume.
 #[derive(Debug, Clone, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct SaveVolume {
-    /// Its project [default: default].
+    /// The volume's project [default: default].
     pub project: Option<String>,
-    /// Its node.
+    /// The volume's node.
     pub node: String,
-    /// That of processes, if containers have one of the same name there.
+    /// Whether the volume of processes is meant, if containers have one of the same name on the
+    /// node.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub process: bool,
-    /// Don't pause the tasks that use it.
+    /// Whether to save the volume without pausing the tasks that use it.
     #[serde(default)]
     pub live: bool,
 }
 
-/// Restoring a volume.
+/// Parameters for restoring a volume.
 #[derive(Debug, Clone, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct RestoreVolume {
-    /// Its project [default: default].
+    /// The volume's project [default: default].
     pub project: Option<String>,
-    /// Its node.
+    /// The volume's node.
     pub node: String,
-    /// That of processes, if containers have one of the same name there.
+    /// Whether the volume of processes is meant, if containers have one of the same name on the
+    /// node.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub process: bool,
-    /// Only check that it can be restored there; needs no body.
+    /// Whether to only check that the volume can be restored on the node; needs no body.
     #[serde(default)]
     pub dry_run: bool,
 }

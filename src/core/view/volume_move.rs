@@ -6,21 +6,22 @@ use utoipa::{IntoParams, ToSchema};
 use crate::open_enum::open_enum;
 use crate::time::Time;
 
-/// Moves a volume, with all that has to stay with it.
+/// A request to move a volume, with all that has to stay with it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct MoveRequest {
-    /// The node that has it.
+    /// The node that has the volume.
     pub from: String,
     /// The new node.
     pub to: String,
-    /// That of processes, if containers have one of the same name there.
+    /// Whether the volume of processes is meant, if containers have one of the same name on the
+    /// node.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub process: bool,
-    /// Bytes a second, for example `20Mi` [default: no limit].
+    /// The bandwidth limit in bytes a second, for example `20Mi` [default: no limit].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bandwidth: Option<String>,
-    /// Only check it, measure the volumes and estimate the pause.
+    /// Whether to only check the move, measure the volumes and estimate the pause.
     #[serde(default)]
     pub dry_run: bool,
 }
@@ -33,7 +34,7 @@ pub struct MoveProject {
     pub project: Option<String>,
 }
 
-/// What a move takes along.
+/// The volumes and jobs that a move takes along.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct MovePlan {
     /// The ID of the move; absent in a dry run.
@@ -47,65 +48,65 @@ pub struct MovePlan {
     pub volumes: Vec<PlannedVolume>,
     /// The jobs that are stopped for the last pass, and run on the new node afterwards.
     pub jobs: Vec<String>,
-    /// In a dry run: a rough estimate of the milliseconds for which they don't run.
+    /// A rough estimate of the milliseconds for which the jobs don't run; only in a dry run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub estimated_pause_ms: Option<u64>,
-    /// What stays behind, or delays it.
+    /// Warnings about what stays behind, or delays the move.
     pub warnings: Vec<String>,
 }
 
 /// A volume of a move.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PlannedVolume {
-    /// Its name in the engine.
+    /// The volume's name in the engine.
     pub name: String,
-    /// Bytes, without holes; only measured in a dry run.
+    /// The volume's size in bytes, without holes; only measured in a dry run.
     pub size: Option<u64>,
-    /// Files and directories; only counted in a dry run.
+    /// The number of files and directories; only counted in a dry run.
     pub files: Option<u64>,
 }
 
 /// A move that is in progress, or has ended.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct VolumeMoveRow {
-    /// Its ID.
+    /// The move's ID.
     pub id: u64,
-    /// Its project.
+    /// The move's project.
     pub project: String,
     /// The named volumes; the first one was requested.
     pub volumes: Vec<String>,
-    /// The jobs that move with them.
+    /// The jobs that move with the volumes.
     pub jobs: Vec<String>,
     /// The old node.
     pub from: String,
     /// The new node.
     pub to: String,
-    /// `copying`, `stopping`, `verifying`; after the switch `starting`, `done`; without one `failed`,
-    /// `cancelled`.
+    /// The move's state. `starting` and `done` come after the switch; a move that is `failed` or
+    /// `cancelled` has not switched.
     pub status: VolumeMoveState,
-    /// Its progress, or what it waits for, in words.
+    /// The move's progress, or what it waits for, in words.
     pub message: String,
-    /// Whether it can be cancelled.
+    /// Whether the move can be cancelled.
     pub cancellable: bool,
-    /// Whether it has ended, and no longer waits for its jobs to be ready.
+    /// Whether the move has ended, and no longer waits for its jobs to be ready.
     pub ended: bool,
-    /// Why it has failed or was interrupted, or which job did not become ready.
+    /// The reason why the move has failed or was interrupted, or which job did not become ready.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
     /// The number of the current pass, from 1; 0 before the first.
     pub pass: u32,
     /// Bytes of the volumes; 0 before the first pass.
     pub size: u64,
-    /// Those that this pass has compared.
+    /// Bytes of the volumes that the current pass has compared.
     pub compared: u64,
     /// Bytes that all passes have sent.
     pub sent: u64,
-    /// The limit, in bytes a second.
+    /// The bandwidth limit, in bytes a second.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bandwidth: Option<u64>,
-    /// When it began.
+    /// The time when the move began.
     pub started_at: Time,
-    /// Milliseconds from the last stop of its jobs until they were ready again.
+    /// Milliseconds from the last stop of the move's jobs until they were ready again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pause_ms: Option<u64>,
 }
@@ -127,16 +128,16 @@ open_enum! {
 /// A volume that follows a drain.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DrainVolume {
-    /// Its name in the engine.
+    /// The volume's name in the engine.
     pub name: String,
-    /// Its project.
+    /// The volume's project.
     pub project: String,
-    /// Its new node; absent if it can't move.
+    /// The volume's new node; absent if it can't move.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to: Option<String>,
-    /// Its progress, or why it can't move.
+    /// The volume's progress, or why it can't move.
     pub message: String,
-    /// In a dry run: what would move with it.
+    /// The volumes and jobs that would move with this volume; only in a dry run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub plan: Option<MovePlan>,
 }
@@ -145,7 +146,7 @@ pub struct DrainVolume {
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct PlanDrain {
-    /// All volumes, not only those with `move: auto`.
+    /// Whether to move all volumes, not only those with `move: auto`.
     #[serde(default)]
     pub move_volumes: bool,
 }

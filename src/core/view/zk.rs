@@ -12,33 +12,33 @@ use super::time::Time;
 /// The stat of a znode. Zxids and session IDs are hexadecimal, for example `0x1f`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkStat {
-    /// `persistent`, `ephemeral`, `container` or `ttl`.
+    /// The kind of the znode.
     pub kind: ZnodeKind,
-    /// The zxid of its creation.
+    /// The zxid of the znode's creation.
     pub czxid: String,
-    /// The zxid of the last change of its data.
+    /// The zxid of the last change of the znode's data.
     pub mzxid: String,
     /// The zxid of the last creation or deletion of a child.
     pub pzxid: String,
-    /// When it was created.
+    /// The time when the znode was created.
     pub created_at: Time,
-    /// When its data last changed.
+    /// The time when the znode's data last changed.
     pub modified_at: Time,
-    /// The version of its data, for `?version=`.
+    /// The version of the znode's data, for `?version=`.
     pub version: i32,
-    /// The number of changes of its children.
+    /// The number of changes of the znode's children.
     pub cversion: i32,
-    /// The number of changes of its ACL.
+    /// The number of changes of the znode's ACL.
     pub aversion: i32,
-    /// The session that owns it, if it is ephemeral.
+    /// The session that owns the znode, if it is ephemeral.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub session: Option<String>,
-    /// Its TTL in milliseconds.
+    /// The znode's TTL in milliseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ttl_ms: Option<i64>,
-    /// The size of its data in bytes.
+    /// The size of the znode's data in bytes.
     pub bytes: u64,
-    /// The number of its children.
+    /// The number of the znode's children.
     pub children: u32,
 }
 
@@ -66,35 +66,35 @@ pub struct ZkAcl {
 /// A znode.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkNode {
-    /// Its path.
+    /// The znode's path.
     pub path: String,
-    /// Its data in Base64; null if it has none, which differs from empty data.
+    /// The znode's data in Base64; null if it has none, which differs from empty data.
     pub data: Option<String>,
-    /// Its stat.
+    /// The znode's stat.
     pub stat: ZkStat,
-    /// Its ACL.
+    /// The znode's ACL.
     pub acl: Vec<ZkAcl>,
 }
 
 /// A child in a list.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkChild {
-    /// Its name.
+    /// The child's name.
     pub name: String,
-    /// Its path.
+    /// The child's path.
     pub path: String,
-    /// Its stat.
+    /// The child's stat.
     pub stat: ZkStat,
 }
 
 /// The result of writing a znode.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkWritten {
-    /// Its path.
+    /// The znode's path.
     pub path: String,
-    /// Whether it was created.
+    /// Whether the znode was created.
     pub created: bool,
-    /// Its new version.
+    /// The znode's new version.
     pub version: i32,
     /// The zxid of the change.
     pub zxid: String,
@@ -110,19 +110,19 @@ pub struct ZkRemoved {
 /// A znode with the totals of its subtree.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkTreeRow {
-    /// Its path.
+    /// The znode's path.
     pub path: String,
-    /// Its level below the topmost znode.
+    /// The znode's level below the topmost znode.
     pub depth: u32,
-    /// `persistent`, `ephemeral`, `container` or `ttl`.
+    /// The kind of the znode.
     pub kind: ZnodeKind,
-    /// The number of its children.
+    /// The number of the znode's children.
     pub children: u32,
-    /// The size of its data in bytes.
+    /// The size of the znode's data in bytes.
     pub bytes: u64,
-    /// The number of znodes in its subtree, including itself.
+    /// The number of znodes in the subtree, including this one.
     pub nodes: u64,
-    /// The size of the data in its subtree in bytes, including its own.
+    /// The size of the data in the subtree in bytes, including that of this znode.
     pub bytes_below: u64,
 }
 
@@ -150,7 +150,7 @@ pub struct ZkSummary {
     pub acls: u64,
     /// Number of sessions.
     pub sessions: u64,
-    /// How many of them were imported, and wait for their clients to reconnect.
+    /// The number of imported sessions that wait for their clients to reconnect.
     #[serde(default)]
     pub waiting_sessions: u64,
     /// Number of ephemeral znodes.
@@ -164,20 +164,20 @@ pub struct ZkSummary {
 /// A session of a ZooKeeper client.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkSession {
-    /// Its ID, for example `0x1f`.
+    /// The session's ID, for example `0x1f`.
     pub id: String,
-    /// `active`; `waiting`: imported, and its client has not reconnected yet; `revoked`: ended by a
-    /// restore, which its client may not know yet; `expired`; `ended`.
+    /// The session's state; `waiting`: imported, and its client has not reconnected yet; `revoked`:
+    /// ended by a restore, which its client may not know yet.
     pub state: ZkSessionState,
-    /// Its timeout in milliseconds.
+    /// The session's timeout in milliseconds.
     pub timeout_ms: i32,
     /// The minimum time left for a waiting session to reconnect; a new leader restarts it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub time_left_ms: Option<u64>,
-    /// The number of its ephemeral znodes.
+    /// The number of the session's ephemeral znodes.
     pub ephemerals: u64,
-    /// The first ten of their paths, shortened. Of a revoked session, the znodes below which it blocks
-    /// new ephemeral ones.
+    /// The first ten paths of the session's ephemeral znodes, shortened. Of a revoked session, the
+    /// znodes below which it blocks new ephemeral ones.
     pub ephemeral_paths: Vec<String>,
 }
 
@@ -197,26 +197,26 @@ open_enum! {
 /// The status of the sessions that came with a cutover or an import.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkClients {
-    /// Their number.
+    /// The number of sessions.
     pub sessions: u64,
-    /// How many have reconnected to orch.
+    /// The number of sessions that have reconnected to orch.
     pub reconnected: u64,
-    /// How many can still reconnect.
+    /// The number of sessions that can still reconnect.
     pub waiting: u64,
-    /// How many have expired without reconnecting.
+    /// The number of sessions that have expired without reconnecting.
     pub expired: u64,
-    /// How many were ended before they reconnected, by an operator or a restore.
+    /// The number of sessions that were ended before they reconnected, by an operator or a restore.
     pub ended: u64,
-    /// The first ten that wait, and the first ten that have expired.
+    /// The first ten sessions that wait, and the first ten that have expired.
     pub missing: Vec<ZkSession>,
 }
 
 /// A warning about ZooKeeper's clients that needs an operator.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkWarning {
-    /// `migration NAME` or `revoked sessions`.
+    /// The subject of the warning: `migration NAME` or `revoked sessions`.
     pub subject: String,
-    /// What is wrong.
+    /// The problem in words.
     pub sentence: String,
     /// The remedy.
     pub next_step: NextStep,
@@ -225,11 +225,11 @@ pub struct ZkWarning {
 /// A change of a znode.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkChange {
-    /// Its position in the change log, for `?since=`.
+    /// The position of the change in the change log, for `?since=`.
     pub position: u64,
-    /// `created`, `deleted` or `data`.
+    /// The kind of the change: `created`, `deleted` or `data`.
     pub change: String,
-    /// Its path.
+    /// The znode's path.
     pub path: String,
     /// The zxid of the change.
     pub zxid: String,
@@ -238,22 +238,22 @@ pub struct ZkChange {
 /// A client port of the source ensemble that was seen open.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkPortSeen {
-    /// `host:port`.
+    /// The port's address, as `host:port`.
     pub address: String,
-    /// The machine that saw it open.
+    /// The machine that saw the port open.
     pub from: String,
-    /// When it was last seen open.
+    /// The time when the port was last seen open.
     pub at: Time,
 }
 
 /// A server of the source ensemble.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkMember {
-    /// Its server ID.
+    /// The server's ID.
     pub id: i64,
-    /// `host:port` of its quorum port.
+    /// The address of the server's quorum port, as `host:port`.
     pub quorum: String,
-    /// `host:port` of its client port, if it is configured.
+    /// The address of the server's client port, as `host:port`, if it is configured.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client: Option<String>,
 }
@@ -261,16 +261,15 @@ pub struct ZkMember {
 /// An import of znodes, or a live migration.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkImportRow {
-    /// Its name.
+    /// The import's name.
     pub name: String,
     /// The source of the import.
     pub source: String,
-    /// Whether it is a live migration, which follows the source until the cutover.
+    /// Whether the import is a live migration, which follows the source until the cutover.
     pub live: bool,
-    /// `copying`, `catching_up`, `following`, `cut_over`, `stopped`, `finished`, `rolled_back` or
-    /// `aborted`.
+    /// The phase of the import.
     pub phase: MigrationPhase,
-    /// Why it was stopped or aborted.
+    /// The reason why the import was stopped or aborted.
     pub reason: String,
     /// A stable code for `reason`, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -298,7 +297,7 @@ pub struct ZkImportRow {
     pub digest_latin1: String,
     /// Number of znodes in the copy.
     pub nodes: u64,
-    /// The size of its paths and data in bytes.
+    /// The size of the copy's paths and data in bytes.
     pub bytes: u64,
     /// Number of sessions in the copy.
     pub sessions: u64,
@@ -333,21 +332,21 @@ pub struct ZkImportRow {
     pub heard: u64,
     /// The shortest session timeout in the copy, in milliseconds.
     pub shortest_timeout_ms: Option<i32>,
-    /// When it started.
+    /// The time when the import started.
     pub started_at: Time,
     /// When the source last sent anything.
     pub heard_at: Time,
-    /// Milliseconds since then, by the servers' clock; only of live migrations.
+    /// Milliseconds since `heard_at`, by the servers' clock; only of live migrations.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub heard_ms_ago: Option<u64>,
     /// When the cutover took place.
     pub cut_over_at: Option<Time>,
     /// The newest zxid of the source at the cutover.
     pub cut_over_zxid: Option<String>,
-    /// The sessions that came with it, while clients use its tree.
+    /// The sessions that came with the import, while clients use its tree.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clients: Option<ZkClients>,
-    /// What was merged; only in the response to the step `merge`.
+    /// The znodes that were merged; only in the response to the step `merge`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub merged: Option<ZkMerged>,
 }
@@ -369,9 +368,9 @@ open_enum! {
 /// The znodes that a merge brought.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkMerged {
-    /// Their number.
+    /// The number of merged znodes.
     pub nodes: u64,
-    /// The size of their paths and data in bytes.
+    /// The size of the merged znodes' paths and data in bytes.
     pub bytes: u64,
 }
 
@@ -383,42 +382,43 @@ pub enum ZkStep {
     Start {
         /// The source of the import.
         source: String,
-        /// Follow the source until the cutover.
+        /// Whether to follow the source until the cutover.
         #[serde(default)]
         live: bool,
-        /// Discard what was copied so far.
+        /// Whether to discard what was copied so far.
         #[serde(default)]
         again: bool,
     },
     /// Discards what was copied so far, and starts a new copy.
     Anew {
-        /// Only if the import has this `generation`.
+        /// The `generation` that the import must have.
         generation: u64,
         /// The reason; may be empty.
         #[serde(default)]
         why: String,
     },
-    /// All rows have been sent.
+    /// Reports that all rows have been sent.
     Copied {
-        /// Only if the import has this `generation`.
+        /// The `generation` that the import must have.
         generation: u64,
         /// The newest zxid that the copy certainly contains, for example `0x1f`.
         zxid: String,
-        /// Whether it may contain some newer transactions.
+        /// Whether the copy may contain some transactions that are newer than `zxid`.
         fuzzy: bool,
     },
-    /// All transactions have been sent that the copy may contain in part.
+    /// Reports that all transactions have been sent that the copy may contain in part.
     Exact {
-        /// Only if the import has this `generation`.
+        /// The `generation` that the import must have.
         generation: u64,
     },
     /// Requests a comparison of the copy with a fresh one, including ACLs and sessions.
     Compare,
     /// The cutover: the copy replaces the tree that clients see.
     CutOver {
-        /// Only if this is the newest zxid of the copy, for example `0x1f`.
+        /// The zxid that must be the newest of the copy, for example `0x1f`.
         at: String,
-        /// Only if no cutover was cancelled since the import had this `attempt`.
+        /// The import's `attempt`; the step applies only if no cutover was cancelled since it had
+        /// this value.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         attempt: Option<u64>,
         /// Extra time for sessions to reconnect, in milliseconds [default: 60000].
@@ -429,22 +429,23 @@ pub enum ZkStep {
     CallOff,
     /// Reports client ports of the source ensemble that are open.
     PortsOpen {
-        /// `host:port` of each.
+        /// The address of each port, as `host:port`.
         ports: Vec<String>,
-        /// The machine that saw them open.
+        /// The machine that saw the ports open.
         from: String,
     },
     /// Records settings of the source, in place of earlier ones of that kind.
     SourceSettings {
-        /// Values by key.
+        /// The values of the settings, by key.
         settings: BTreeMap<String, String>,
-        /// Whether they were read from its servers; otherwise they are from its `zoo.cfg`.
+        /// Whether the settings were read from the source's servers; otherwise they are from its
+        /// `zoo.cfg`.
         #[serde(default)]
         observed: bool,
     },
     /// Merges the copy, or a part of it, into the tree that clients see.
     Merge {
-        /// Only if the import has this `generation`.
+        /// The `generation` that the import must have.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         generation: Option<u64>,
         /// The target path; missing parents are created. At `/` the root keeps its own data and
@@ -452,7 +453,7 @@ pub enum ZkStep {
         at: String,
         /// The topmost znode to merge.
         only: String,
-        /// What to do with existing znodes: `refuse`, `keep`, `overwrite` or `replace`.
+        /// The action for existing znodes: `refuse`, `keep`, `overwrite` or `replace`.
         existing: String,
     },
     /// Finishes a migration: clients stay on orch.
@@ -464,11 +465,11 @@ pub enum ZkStep {
     Abort {
         /// The reason.
         reason: String,
-        /// Only if the import has this `generation`.
+        /// The `generation` that the import must have.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         generation: Option<u64>,
-        /// Open the ZooKeeper endpoint to clients, with the tree that orch has; also possible after
-        /// the import was aborted.
+        /// Whether to open the ZooKeeper endpoint to clients, with the tree that orch has; also
+        /// possible after the import was aborted.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         open: bool,
     },

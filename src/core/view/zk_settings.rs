@@ -11,20 +11,21 @@ use utoipa::ToSchema;
 pub struct ZkServers {
     /// The cluster's log format.
     pub format: u32,
-    /// By name.
+    /// The servers, ordered by name.
     pub servers: Vec<ZkServer>,
 }
 
 /// A server with its ZooKeeper endpoint.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkServer {
-    /// Its name.
+    /// The server's name.
     pub name: String,
-    /// Whether it responded.
+    /// Whether the server responded.
     pub reachable: bool,
-    /// Whether it has an endpoint, with or without TLS.
+    /// Whether the server has an endpoint, with or without TLS.
     pub has_endpoint: bool,
-    /// The endpoint's settings; null if it is unreachable, has none, or runs release 0.2.0.
+    /// The endpoint's settings; null if the server is unreachable, has no endpoint, or runs release
+    /// 0.2.0.
     pub settings: Option<ZkSettings>,
 }
 
@@ -32,31 +33,31 @@ pub struct ZkServer {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct ZkSettings {
-    /// Whether it has a port without TLS.
+    /// Whether the endpoint has a port without TLS.
     pub plain: bool,
-    /// Whether it has a port with TLS.
+    /// Whether the endpoint has a port with TLS.
     pub tls: bool,
-    /// Whether clients need a certificate there.
+    /// Whether clients need a certificate on the port with TLS.
     pub tls_client_ca: bool,
     /// The shortest session timeout.
     pub min_session_timeout_ms: i32,
     /// The longest session timeout.
     pub max_session_timeout_ms: i32,
-    /// Bytes of one request.
+    /// The maximum size of one request, in bytes.
     pub max_request: u64,
-    /// Connections from one address; 0: unlimited.
+    /// The maximum number of connections from one address; 0: unlimited.
     pub max_connections: u64,
-    /// The four-letter words that it answers, or `*`.
+    /// The four-letter words that the endpoint answers, or `*`.
     pub four_letter_words: BTreeSet<String>,
     /// Whether there is a super user.
     pub super_digest: bool,
-    /// The hash of passwords in ACLs.
+    /// The hash algorithm of passwords in ACLs.
     pub digest_algorithm: String,
     /// The users that can log in by SASL; null: no SASL.
     pub sasl_users: Option<BTreeSet<String>>,
-    /// Those of them that no ACL restricts.
+    /// The SASL users that no ACL restricts.
     pub sasl_super: BTreeSet<String>,
-    /// Clients need one of these schemes; empty: none.
+    /// The authentication schemes of which clients need one; empty: none.
     pub require_auth: BTreeSet<String>,
     /// Whether ACLs are ignored.
     pub skip_acl: bool,
@@ -71,7 +72,7 @@ pub struct ZkSettings {
 }
 
 impl Default for ZkSettings {
-    /// Those of a server with only `--zk-addr`.
+    /// The settings of a server with only `--zk-addr`.
     fn default() -> Self {
         Self {
             plain: true,
@@ -99,11 +100,11 @@ impl Default for ZkSettings {
 /// The settings and contents of a migration's source ensemble.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ZkSource {
-    /// The settings that were recorded from its `zoo.cfg`.
+    /// The settings that were recorded from the ensemble's `zoo.cfg`.
     pub settings: BTreeMap<String, String>,
-    /// The settings that its servers showed at the start.
+    /// The settings that the ensemble's servers showed at the start.
     pub observed: BTreeMap<String, String>,
-    /// What its copy holds; null until that is complete, and after the cutover.
+    /// The contents of the copy; null until that is complete, and after the cutover.
     pub contents: Option<ZkContents>,
 }
 
@@ -112,13 +113,13 @@ pub struct ZkSource {
 pub struct ZkContents {
     /// The number of sessions.
     pub sessions: u64,
-    /// Their shortest timeout.
+    /// The shortest timeout of the sessions.
     pub shortest_timeout_ms: Option<i32>,
-    /// Their longest timeout.
+    /// The longest timeout of the sessions.
     pub longest_timeout_ms: Option<i32>,
     /// The path of the largest znode, shortened.
     pub largest_path: String,
-    /// Bytes of a request that writes its data again.
+    /// Bytes of a request that writes the data of the largest znode again.
     pub largest_request: u64,
     /// The number of znodes with a TTL.
     pub ttl_nodes: u64,
