@@ -87,7 +87,7 @@ mod zk;
 
 pub use self::openapi::openapi;
 pub use self::program::Upgrades;
-pub use self::router::{router, start};
+pub use self::router::{requirements, router, start};
 pub use self::system::with_current_gauges;
 pub use self::zk::zk_settings;
 pub use crate::http::routes::Resources;

@@ -47,6 +47,11 @@ pub fn start(
     Box::pin(listen(listener, context, router, IdlePolicy::Close))
 }
 
+/// What each route requires of its caller.
+pub fn requirements(added: &[Resources]) -> Requirements {
+    with_requirements(added).1
+}
+
 fn with_requirements(added: &[Resources]) -> (Router<Context>, Requirements) {
     let mut router = Router::new();
     let mut requirements = Requirements::default();
@@ -122,32 +127,4 @@ async fn method_not_allowed(method: Method, uri: Uri) -> ProblemResponse {
         "method_not_allowed",
         format!("{} does not support {method}; see /v1/openapi.json", uri.path()),
     ))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::http::routes::{ProjectSource, Requirement};
-    use crate::model::access::Permission;
-    use crate::model::access::{Kind, Verb};
-    use crate::openapi;
-
-    #[test]
-    fn every_operation_has_one_requirement() {
-        let document = serde_json::to_value(openapi(&[])).unwrap();
-        let paths = document["paths"].as_object().unwrap().values();
-        let operations: usize = paths.map(|item| item.as_object().unwrap().len()).sum();
-        assert_eq!(with_requirements(&[]).1.operations(), operations);
-    }
-
-    #[test]
-    fn what_is_no_route_needs_a_token() {
-        let all = with_requirements(&[]).1;
-        assert_eq!(all.of(&Method::GET, None), Requirement::Token);
-        assert_eq!(all.of(&Method::PATCH, Some("/healthz")), Requirement::Token);
-        assert_eq!(all.of(&Method::HEAD, Some("/healthz")), Requirement::Nothing);
-        let write = Permission::new(Verb::Write, Kind::Variable);
-        let needs = all.of(&Method::PUT, Some("/v1/variables/{*path}"));
-        assert_eq!(needs, Requirement::Permission(write, ProjectSource::Project));
-    }
 }

@@ -2,6 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use http::Method;
+use orch::api::{openapi, requirements};
+use orch::http::routes::{ProjectSource, Requirement};
+use orch::model::access::{Kind, Permission, Verb};
 use serde_json::json;
 
 use super::with_token;
@@ -313,6 +317,25 @@ fn harmless(route: &str) -> String {
         _ => return path,
     };
     path + query
+}
+
+#[test]
+fn every_operation_has_one_requirement() {
+    let document = serde_json::to_value(openapi(&[])).unwrap();
+    let paths = document["paths"].as_object().unwrap().values();
+    let operations: usize = paths.map(|item| item.as_object().unwrap().len()).sum();
+    assert_eq!(requirements(&[]).operations(), operations);
+}
+
+#[test]
+fn what_is_no_route_needs_a_token() {
+    let all = requirements(&[]);
+    assert_eq!(all.of(&Method::GET, None), Requirement::Token);
+    assert_eq!(all.of(&Method::PATCH, Some("/healthz")), Requirement::Token);
+    assert_eq!(all.of(&Method::HEAD, Some("/healthz")), Requirement::Nothing);
+    let write = Permission::new(Verb::Write, Kind::Variable);
+    let needs = all.of(&Method::PUT, Some("/v1/variables/{*path}"));
+    assert_eq!(needs, Requirement::Permission(write, ProjectSource::Project));
 }
 
 #[test]
