@@ -73,6 +73,12 @@ impl Client {
         Ok(client)
     }
 
+    /// Waits that long for each reply.
+    pub fn with_timeout(self, timeout: Duration) -> Self {
+        self.stream.set_read_timeout(Some(timeout)).unwrap();
+        self
+    }
+
     fn send(&mut self, frame: &[u8]) -> std::io::Result<()> {
         self.stream.write_all(&Some(frame).to_bytes())
     }

@@ -47,7 +47,8 @@ fn check_memory(cluster: &mut Cluster) {
 fn connect(address: SocketAddr) -> Client {
     wait_until(&format!("a session at {address}"), LONG, || {
         match Client::connect(address, 600_000) {
-            Ok(client) if client.session_id != 0 => Ok(client),
+            // A large request takes each server seconds of CPU time.
+            Ok(client) if client.session_id != 0 => Ok(client.with_timeout(LONG)),
             Ok(_) => Err("no session".to_owned()),
             Err(error) => Err(error.to_string()),
         }
@@ -110,8 +111,8 @@ fn nodes_and_multis_of_fifty_megabytes_are_written_replicated_and_read() {
 
     // Many small nodes, and a few large ones, each all at once.
     at_follower.create("/many", b"", mode::PERSISTENT);
-    let many = paths("/many", 40_000, 50);
-    let reply = at_follower.multi(creations(&many, &[b'x'; 900]));
+    let many = paths("/many", 12_000, 170);
+    let reply = at_follower.multi(creations(&many, &[b'x'; 3000]));
     assert_eq!(results_of(&reply), vec![true; many.len()]);
     at_leader.create("/few", b"", mode::PERSISTENT);
     let few = paths("/few", 45, 2);
@@ -244,8 +245,8 @@ fn an_ensemble_with_a_large_buffer_moves_with_transactions_of_that_size() {
     };
     wait_for(zookeeper.zxid(0).unwrap());
 
-    let many = paths("/many", 40_000, 60);
-    assert_eq!(results_of(&client.multi(creations(&many, &[b'x'; 600]))), vec![true; many.len()]);
+    let many = paths("/many", 12_000, 200);
+    assert_eq!(results_of(&client.multi(creations(&many, &[b'x'; 2000]))), vec![true; many.len()]);
     client.create("/later", &later, mode::PERSISTENT);
     wait_for(zookeeper.zxid(zookeeper.leader()).unwrap());
     check_memory(&mut cluster);
