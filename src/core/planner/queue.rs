@@ -213,7 +213,7 @@ impl<'s> PlacementRound<'_, 's> {
             return self.placements.push(row);
         }
         let pending = self.fleet.free_capacity(request);
-        let kept = match overdue {
+        let kept = match *overdue {
             Some(at) if pending.is_none() => {
                 self.fleet.reserve_node(request, at, &mut ReservedNodes::new())
             }

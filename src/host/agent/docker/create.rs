@@ -258,7 +258,8 @@ fn body(
     };
     // A container port may be published more than once.
     let mut bindings: BTreeMap<String, Vec<PortBinding>> = BTreeMap::new();
-    if spec.options.network == NetworkMode::Bridge {
+    let is_published = spec.options.network == NetworkMode::Bridge;
+    if is_published {
         for published in order.opened_ports() {
             let address = published.address_on(order.bind_address);
             let binding = |address: std::net::IpAddr| PortBinding {
