@@ -7,7 +7,7 @@ export type paths = Record<string, never>;
 export type webhooks = Record<string, never>;
 export interface components {
     schemas: {
-        /** @description Aborts a deployment. */
+        /** @description A request to abort a deployment. */
         AbortRequest: {
             /** @description Whether to revert to the last healthy version [default: true]. */
             revert?: boolean;
@@ -23,7 +23,7 @@ export interface components {
             note?: string | null;
             /**
              * Format: int64
-             * @description The position after it in that proxy's log, for `?after=`.
+             * @description The position after this line in its proxy's log, for `?after=`.
              */
             offset?: number | null;
             /** @description The proxy. */
@@ -33,7 +33,7 @@ export interface components {
         AdoptReply: {
             /** @description Containers that were adopted, or would be with `dry_run`. */
             adopted: components["schemas"]["AdoptedTask"][];
-            /** @description The job's name in it. */
+            /** @description The job's name in its project. */
             job: string;
             /** @description The owning project. */
             project: string;
@@ -41,13 +41,13 @@ export interface components {
             refused: components["schemas"]["RefusedTask"][];
             /**
              * Format: int64
-             * @description Its version; 0 if nothing was changed.
+             * @description The job's version; 0 if nothing was changed.
              */
             version: number;
         };
-        /** @description Creates a job that adopts running containers. */
+        /** @description A request to create a job that adopts running containers. */
         AdoptRequest: {
-            /** @description Only return what would be adopted, and change nothing. */
+            /** @description Whether to only return what would be adopted, and change nothing. */
             dry_run?: boolean;
             /** @description A job file in YAML with this one job. */
             file: string;
@@ -56,47 +56,52 @@ export interface components {
         };
         /** @description A Mesos task that runs as a container. */
         AdoptTask: {
-            /** @description Its Mesos host: the name, address or host name of a node. */
+            /** @description The task's Mesos host: the name, address or host name of a node. */
             host: string;
             /**
-             * @description Its host ports, in the order of the job's ports; ports published by the container take
-             *     precedence.
+             * @description The task's host ports, in the order of the job's ports; ports published by the container
+             *     take precedence.
              */
             ports?: number[];
-            /** @description Its ID, which the container has as the label `MESOS_TASK_ID`. */
+            /** @description The task's ID, which the container has as the label `MESOS_TASK_ID`. */
             task_id: string;
         };
         /** @description An adopted container. */
         AdoptedTask: {
-            /** @description Its container ID. */
+            /** @description The container's ID. */
             container_id: string;
             /**
              * Format: int32
-             * @description The number of its replica.
+             * @description The number of the replica that the container becomes.
              */
             index: number;
-            /** @description Its node. */
+            /** @description The container's node. */
             node: string;
-            /** @description Its host ports, by port name. */
+            /** @description The container's host ports, by port name. */
             ports: {
                 [key: string]: number;
             };
-            /** @description Its Mesos task ID. */
+            /** @description The container's Mesos task ID. */
             task_id: string;
         };
+        /**
+         * @description What a row of advice has found.
+         * @enum {string}
+         */
+        AdviceKind: "too_large" | "too_small" | "throttled" | "oom_killed" | "at_limit" | "memory_growing" | "idle" | "quota_full" | "cluster_full" | "too_little_history";
         /** @description Advice from past use. */
         AdviceReport: {
-            /** @description By project and job. */
+            /** @description The findings, ordered by project and job. */
             advice: components["schemas"]["AdviceRow"][];
-            /** @description The changes that follow from it, one for each job. */
+            /** @description The changes that follow from the advice, one for each job. */
             changes: components["schemas"]["AdvisedChange"][];
             /** @description The unit of money. */
             currency: string;
-            /** @description Why measurements are missing. Nothing is lowered then. */
+            /** @description The reasons why measurements are missing. No reservation is lowered then. */
             gaps: string[];
             /**
              * Format: double
-             * @description What they save in 30 days; negative if they cost more; none without prices.
+             * @description The money that the changes save in 30 days; negative if they cost more; none without prices.
              */
             monthly_saving?: number | null;
             /** @description The result in one sentence. */
@@ -106,12 +111,12 @@ export interface components {
         AdviceRow: {
             /**
              * Format: double
-             * @description The reservation, in cores, bytes or GPUs.
+             * @description The current reservation, in cores, bytes or GPUs.
              */
             current?: number | null;
             /**
              * Format: double
-             * @description The days of measurements that it rests on, without gaps.
+             * @description The days of measurements that the finding rests on, without gaps.
              */
             days: number;
             /**
@@ -121,16 +126,14 @@ export interface components {
             days_left?: number | null;
             /**
              * Format: int64
-             * @description Those in which a replica used more than the new reservation.
+             * @description The number of measured windows in which a replica used more than the recommended
+             *     reservation.
              */
             exceeded?: number | null;
-            /** @description None for a quota or the cluster. */
+            /** @description The job that the finding is about; none for a quota or the cluster. */
             job?: string | null;
-            /**
-             * @description `too_large`, `too_small`, `throttled`, `oom_killed`, `at_limit`, `memory_growing`, `idle`,
-             *     `quota_full`, `cluster_full` or `too_little_history`.
-             */
-            kind: string;
+            /** @description The kind of the finding. */
+            kind: components["schemas"]["AdviceKind"];
             /** @description The finding as a sentence. */
             message: string;
             /**
@@ -138,20 +141,20 @@ export interface components {
              * @description Money saved in 30 days by all replicas; for an idle job, by stopping it.
              */
             monthly_saving?: number | null;
-            /** @description None for the cluster. */
+            /** @description The project that the finding is about; none for the cluster. */
             project?: string | null;
             /**
              * Format: double
-             * @description The new reservation.
+             * @description The recommended reservation.
              */
             recommended?: number | null;
-            /** @description `cpu`, `memory` or `gpu`. */
+            /** @description The resource that the finding is about: `cpu`, `memory` or `gpu`. */
             resource?: string | null;
-            /** @description None unless it is about one task. */
+            /** @description The task that the finding is about; none unless it is about one task. */
             task?: string | null;
             /**
              * Format: int64
-             * @description The measured windows of 5 minutes.
+             * @description The number of measured windows of 5 minutes.
              */
             windows?: number | null;
         };
@@ -166,105 +169,121 @@ export interface components {
         };
         /** @description An alert. */
         AlertRow: {
-            /** @description Since when its condition holds. */
+            /** @description The time since which the alert's condition holds. */
             active_since: components["schemas"]["Time"];
-            /** @description As of its last change of state. Built-in rules say what to do in `action` and `command`. */
+            /**
+             * @description The alert's annotations, as of its last change of state. Built-in rules say what to do in
+             *     `action` and `command`.
+             */
             annotations: {
                 [key: string]: string;
             };
-            /** @description The file of its rule; empty for a built-in rule. */
+            /** @description The file of the alert's rule; empty for a built-in rule. */
             file: string;
-            /** @description Identifies it within its project. */
+            /** @description The identifier of the alert within its project. */
             fingerprint: string;
             firing_since?: components["schemas"]["Time"] | null;
-            /** @description Its labels. */
+            /** @description The alert's labels. */
             labels: {
                 [key: string]: string;
             };
-            /** @description The name of its rule. */
+            /** @description The name of the alert's rule. */
             name: string;
-            /** @description The project that sees it; null: it concerns the cluster. */
+            /** @description The project that sees the alert; null: it concerns the cluster. */
             project?: string | null;
             resolved_at?: components["schemas"]["Time"] | null;
             /** @description The label `severity`. */
             severity: string;
             /**
              * Format: int64
-             * @description The silence that holds back its notifications.
+             * @description The silence that holds back the alert's notifications.
              */
             silence?: number | null;
-            /** @description `pending` or `firing`; in a test also `resolved`. */
-            state: string;
-            /** @description The annotation `summary`, `description` or `message`, or else its labels. */
+            /** @description The alert's state; `resolved` occurs only in a test. */
+            state: components["schemas"]["AlertState"];
+            /** @description The annotation `summary`, `description` or `message`, or else the alert's labels. */
             summary: string;
-            /** @description Why its notifications are held back; empty if they are not. */
+            /** @description The reason why the alert's notifications are held back; empty if they are not. */
             suppressed: string;
-            /** @description The value at its last change of state; empty for a built-in rule. */
+            /** @description The value at the alert's last change of state; empty for a built-in rule. */
             value: string;
         };
         /** @description A built-in rule, or one of a file. */
         AlertRuleRow: {
             /**
              * Format: int64
-             * @description Number of its pending and firing alerts.
+             * @description The number of the rule's pending and firing alerts.
              */
             alerts: number;
-            /** @description Its PromQL expression; for a built-in rule, its condition in words. */
+            /** @description The rule's PromQL expression; for a built-in rule, its condition in words. */
             expr: string;
-            /** @description Empty for a built-in rule. */
+            /** @description The rule's file; empty for a built-in rule. */
             file: string;
             /** @description How long the condition must hold, for example `5m`. */
             for: string;
-            /** @description Empty for a built-in rule. */
+            /** @description The rule's group; empty for a built-in rule. */
             group: string;
-            /** @description `ok`, `err`, or `unknown` before its first evaluation. */
+            /** @description The rule's health: `ok`, `err`, or `unknown` before its first evaluation. */
             health: string;
-            /** @description The labels that it sets. */
+            /** @description The labels that the rule sets. */
             labels: {
                 [key: string]: string;
             };
-            /** @description Why it fails; empty if it does not. */
+            /** @description The reason why the rule fails; empty if it does not. */
             last_error: string;
-            /** @description Of its alerts, or of the series that it records. */
+            /** @description The name of the rule's alerts, or of the series that it records. */
             name: string;
-            /** @description The project of its file; null for the cluster's rules and built-in ones. */
+            /** @description The project of the rule's file; null for the cluster's rules and built-in ones. */
             project?: string | null;
-            /** @description `inactive`, `pending`, `firing`, `recording` or `disabled`. */
-            state: string;
-            /** @description `builtin`, `alerting` or `recording`. */
+            /** @description The rule's state. */
+            state: components["schemas"]["AlertRuleState"];
+            /** @description The rule's type: `builtin`, `alerting` or `recording`. */
             type: string;
         };
+        /**
+         * @description The state of an alert rule or a recording rule.
+         * @enum {string}
+         */
+        AlertRuleState: "inactive" | "pending" | "firing" | "recording" | "disabled";
+        /**
+         * @description The state of an alert.
+         * @enum {string}
+         */
+        AlertState: "pending" | "firing" | "resolved";
         /** @description An allocation, or an unplaced replica (without ID and node). */
         AllocationRow: {
-            /** @description The node's address, at which its ports are published. */
+            /** @description The node's address, at which the allocation's ports are published. */
             address?: string | null;
             /** @description The latest check results; empty before the first ones, and without checks. */
             checks?: components["schemas"]["CheckRow"][];
-            /** @description The container ID of its first task, or `pid:N` for a process. */
+            /** @description The container ID of the allocation's first task, or `pid:N` for a process. */
             container_id?: string | null;
             created_at?: components["schemas"]["Time"] | null;
-            /** @description It failed and will not be rescheduled. */
+            /** @description Whether the allocation has failed and will not be rescheduled. */
             gave_up?: boolean;
-            /** @description `healthy`, `unhealthy` or `unknown`. */
+            /** @description The allocation's health: `healthy`, `unhealthy` or `unknown`. */
             health: string;
-            /** @description For example `a17`; absent if it is not placed. */
+            /** @description The allocation's ID, for example `a17`; absent if the replica is not placed. */
             id?: string | null;
             /**
              * Format: int32
              * @description The replica number: `web.0` is the first.
              */
             index: number;
-            /** @description The job's name in it. */
+            /** @description The job's name in its project. */
             job: string;
-            /** @description Its task ID, if a Mesos framework has launched it. */
+            /** @description The allocation's task ID, if a Mesos framework has launched it. */
             mesos_task_id?: string | null;
-            /** @description Its current activity or error, or why it is not placed; may be empty. */
+            /** @description The allocation's current activity or error, or why it is not placed; may be empty. */
             message: string;
-            /** @description Why it moves to another node once its replacement is ready; absent if it does not. */
+            /**
+             * @description The reason why the allocation moves to another node once its replacement is ready; absent if
+             *     it does not.
+             */
             moving?: string | null;
-            /** @description Its own address on cluster networks. */
+            /** @description The allocation's own address on cluster networks. */
             network_address?: string | null;
-            /** @description The node; absent if it is not placed. */
+            /** @description The node; absent if the replica is not placed. */
             node?: string | null;
             /** @description The addresses of ports that are reached at another one than the node's, by name. */
             port_addresses?: {
@@ -276,52 +295,57 @@ export interface components {
             };
             /** @description The owning project. */
             project: string;
-            /** @description Whether it receives traffic. */
+            /** @description Whether the allocation receives traffic. */
             ready?: boolean;
             /** @description A stable code for `message`, if it has one. */
             reason_code?: string | null;
             /**
              * Format: int32
-             * @description Restarts and reschedules of its replica in this version; absent if the same as `restarts`,
-             *     and once it has ended.
+             * @description Restarts and reschedules of the allocation's replica in this version; absent if the same as
+             *     `restarts`, and once the allocation has ended.
              */
             replica_restarts?: number | null;
             /**
              * Format: int32
-             * @description Total restarts of all its tasks.
+             * @description The total restarts of all tasks of the allocation.
              */
             restarts: number;
             started_at?: components["schemas"]["Time"] | null;
-            /** @description `pending`, `starting`, `running`, `stopping`, `stopped`, `complete`, `failed`, `lost`. */
-            state: string;
+            /** @description The allocation's state. */
+            state: components["schemas"]["AllocationState"];
             /**
              * Format: int64
              * @description The version of the job.
              */
             version: number;
         };
+        /**
+         * @description The state of an allocation.
+         * @enum {string}
+         */
+        AllocationState: "pending" | "starting" | "running" | "stopping" | "stopped" | "complete" | "failed" | "lost";
         /** @description The details of an allocation. */
         AllocationStatus: components["schemas"]["AllocationRow"] & {
-            /** @description The last change of its state. */
+            /** @description The time of the last change of the allocation's state. */
             changed_at: components["schemas"]["Time"];
             /**
              * Format: int32
-             * @description Consecutive failed allocations of the same replica before it.
+             * @description The number of consecutive failed allocations of the same replica before this one.
              */
             failures: number;
-            /** @description GPU numbers. */
+            /** @description The numbers of the allocation's GPUs. */
             gpus: number[];
-            /** @description The last change of its health. */
+            /** @description The time of the last change of the allocation's health. */
             health_since: components["schemas"]["Time"];
-            /** @description Its history, oldest first. */
+            /** @description The allocation's history, oldest first. */
             notes: components["schemas"]["NoteRow"][];
-            /** @description The allocation that it replaced. */
+            /** @description The allocation that this one replaced. */
             previous?: string | null;
-            /** @description Resources reserved on its node. */
+            /** @description The resources that the allocation reserves on its node. */
             reserved: components["schemas"]["Resources"];
-            /** @description Why it is being stopped; absent if it is not. */
+            /** @description The reason why the allocation is being stopped; absent if it is not. */
             stop_reason?: string | null;
-            /** @description Its tasks, in the order of the job file. */
+            /** @description The allocation's tasks, in the order of the job file. */
             tasks: components["schemas"]["TaskRow"][];
         };
         /** @description The resource usage of a replica. */
@@ -349,7 +373,7 @@ export interface components {
              * @description The replica number.
              */
             index: number;
-            /** @description The job's name in it. */
+            /** @description The job's name in its project. */
             job: string;
             /**
              * Format: int64
@@ -366,18 +390,18 @@ export interface components {
              * @description Reserved memory in bytes.
              */
             memory_reserved?: number;
-            /** @description Its node. */
+            /** @description The replica's node. */
             node: string;
             /** @description The owning project. */
             project: string;
-            /** @description Its state, as in the list of allocations. */
-            state: string;
+            /** @description The replica's state, as in the list of allocations. */
+            state: components["schemas"]["AllocationState"];
         };
         /** @description Cores, bytes or a count: a number, or a text as in job files, for example `8Gi`. */
         Amount: number | string;
         /** @description The anomalies that are kept. */
         AnomalyList: {
-            /** @description Newest first. */
+            /** @description The anomalies, newest first. */
             items: components["schemas"]["AnomalyRow"][];
         };
         /** @description A time in which a measurement of a service was outside its expected range. */
@@ -385,17 +409,17 @@ export interface components {
             ended_at?: components["schemas"]["Time"] | null;
             /**
              * Format: double
-             * @description The highest value that was expected then.
+             * @description The highest value that was expected when the anomaly was detected.
              */
             expected_high: number;
             /**
              * Format: double
-             * @description The lowest value that was expected then.
+             * @description The lowest value that was expected when the anomaly was detected.
              */
             expected_low: number;
             /** @description Whether value and range are averages over an hour. */
             hourly_average: boolean;
-            /** @description The job's name in it. */
+            /** @description The job's name in its project. */
             job: string;
             /** @description The owning project. */
             project: string;
@@ -404,33 +428,36 @@ export interface components {
              * @description The replica that differs from its siblings; absent if the service differs from its past.
              */
             replica?: number | null;
-            /** @description For example `CPU of web.2 rose to 0.90 cores; expected 0.10 to 0.40 from the other replicas`. */
+            /**
+             * @description The anomaly as a sentence, for example
+             *     `CPU of web.2 rose to 0.90 cores; expected 0.10 to 0.40 from the other replicas`.
+             */
             sentence: string;
             /**
-             * @description `cpu` (cores per replica), `memory` (bytes per replica), `requests`, `errors` (both per
-             *     second) or `latency` (seconds).
+             * @description The measurement: `cpu` (cores per replica), `memory` (bytes per replica), `requests`,
+             *     `errors` (both per second) or `latency` (seconds).
              */
             signal: string;
             /** @description The start of the first measurement outside the range. */
             started_at: components["schemas"]["Time"];
             /**
              * Format: double
-             * @description The value when it was detected.
+             * @description The value when the anomaly was detected.
              */
             value: number;
         };
         /** @description A caller without a token. */
         AnonymousCaller: {
-            /** @description The time of its last recorded request; one is recorded every ten minutes. */
+            /** @description The time of the caller's last recorded request; one is recorded every ten minutes. */
             at: components["schemas"]["Time"];
-            /** @description Its IP address. */
+            /** @description The caller's IP address. */
             from: string;
-            /** @description The method and path of that request. */
+            /** @description The method and path of the caller's last recorded request. */
             request: string;
-            /** @description The role that it had; absent: it was refused. */
+            /** @description The role that the caller had; absent: it was refused. */
             role?: string | null;
         };
-        /** @description Answers a gate of a run. */
+        /** @description A request to answer a gate of a run. */
         AnswerRequest: {
             /** @description The values that the gate requires. */
             answers?: Record<string, never>;
@@ -439,15 +466,20 @@ export interface components {
             /** @description Whether the run may continue. */
             yes: boolean;
         };
+        /**
+         * @description The type of the value that answers a question.
+         * @enum {string}
+         */
+        AnswerType: "string" | "number" | "boolean" | "json";
         /** @description A file that a step has kept. */
         ArtifactFile: {
             /** @description The target of a symbolic link. */
             link_target?: string | null;
-            /** @description Its path, relative to the step's working directory. */
+            /** @description The file's path, relative to the step's working directory. */
             path: string;
             /**
              * Format: int64
-             * @description Its size in bytes.
+             * @description The file's size in bytes.
              */
             size: number;
         };
@@ -458,38 +490,43 @@ export interface components {
              * @description The cell, from 0; absent without a matrix.
              */
             cell?: number | null;
-            /** @description Why its files can't be listed: they are lost, or their servers are unreachable. */
+            /** @description The reason why the files can't be listed: they are lost, or their servers are unreachable. */
             error?: string | null;
-            /** @description Its files and symbolic links, by path. */
+            /** @description The stored files and symbolic links, by path. */
             files: components["schemas"]["ArtifactFile"][];
             /** @description The step. */
             step: string;
-            /** @description Whether it has more files than are listed; its archive has all. */
+            /** @description Whether there are more files than are listed; the archive has all. */
             truncated: boolean;
         };
         /** @description Something that needs attention. */
         Attention: {
-            /** @description `job`, `run`, `node`, `server` or `zookeeper`. */
-            kind: string;
-            /** @description Its name. */
+            /** @description The kind of object that needs attention. */
+            kind: components["schemas"]["AttentionKind"];
+            /** @description The object's name. */
             name: string;
             next_step?: components["schemas"]["NextStep"] | null;
-            /** @description Its project, if it is a job or a run. */
+            /** @description The object's project, if it is a job or a run. */
             project?: string | null;
             /** @description The problem and its cause. */
             sentence: string;
-            /** @description `failing`, `waiting` (for a decision) or `notice`. */
+            /** @description The urgency: `failing`, `waiting` (for a decision) or `notice`. */
             urgency: string;
         };
+        /**
+         * @description The kind of object that needs attention.
+         * @enum {string}
+         */
+        AttentionKind: "job" | "run" | "node" | "server" | "zookeeper";
         /** @description A row of a server's audit log. */
         AuditRow: {
             /** @description When the request was answered. */
             at: components["schemas"]["Time"];
-            /** @description The error code, if it failed. */
+            /** @description The error code, if the request failed. */
             code?: string | null;
             /**
              * Format: int64
-             * @description How many refused requests or lost rows this row stands for; absent: one.
+             * @description The number of refused requests or lost rows that this row stands for; absent: one.
              */
             count?: number | null;
             /**
@@ -501,36 +538,37 @@ export interface components {
             };
             /** @description The address that the request came from. */
             from?: string | null;
-            /** @description The SHA-256 digest of the hash of the row before it and of this row up to here. */
+            /** @description The SHA-256 digest of the previous row's hash and of this row up to this field. */
             hash?: string;
             /**
              * Format: int64
-             * @description Which change it was: of a variable the index of this write, of a member that of its admission,
-             *     otherwise the index of the last log entry that the request wrote.
+             * @description The index that identifies the change: for a variable that of this write, for a member that
+             *     of its admission, otherwise that of the last log entry that the request wrote.
              */
             index?: number | null;
-            /** @description The jobs that it changed, with their new versions. */
+            /** @description The jobs that the request changed, with their new versions. */
             jobs?: components["schemas"]["AuditedJob"][];
             /**
              * Format: int64
-             * @description At the beginning of a file: how many files the server keeps.
+             * @description The number of files that the server keeps; only at the beginning of a file.
              */
             keeps?: number | null;
             /**
-             * @description `request` of the REST API or `call` of a member over gRPC. Of the log itself: `file` at the
-             *     beginning of each file, `torn` after a row that was being written when the server was killed,
-             *     `lost` after rows that could not be written or were cut off, `altered` after another program
-             *     has moved, removed or changed a file.
+             * @description The kind of the row. `request` is of the REST API, and `call` of a member over gRPC. The
+             *     others are about the log itself: `file` at the beginning of each file, `torn` after a row
+             *     that was being written when the server was killed, `lost` after rows that could not be
+             *     written or were cut off, `altered` after another program has moved, removed or changed a
+             *     file.
              */
-            kind: string;
-            /** @description Why it was refused. */
+            kind: components["schemas"]["AuditRowKind"];
+            /** @description The reason why the request was refused. */
             message?: string | null;
             /**
              * Format: int64
-             * @description Numbered from 1 without gaps, on each server.
+             * @description The row's number: from 1 without gaps, on each server.
              */
             number?: number;
-            /** @description At the beginning of a file: the hash of the last row of the file before it. */
+            /** @description The hash of the last row of the previous file; only at the beginning of a file. */
             previous?: string | null;
             /** @description The server that wrote the row. */
             server: string;
@@ -549,87 +587,97 @@ export interface components {
              */
             who?: string | null;
         };
+        /**
+         * @description What a row of the audit log records.
+         * @enum {string}
+         */
+        AuditRowKind: "request" | "call" | "file" | "torn" | "lost" | "altered";
         /** @description A job that a request has changed. */
         AuditedJob: {
-            /** @description Its name. */
+            /** @description The job's name. */
             job: string;
-            /** @description Its project. */
+            /** @description The job's project. */
             project: string;
             /**
              * Format: int64
-             * @description Its version after the request.
+             * @description The job's version after the request.
              */
             version: number;
         };
         /** @description A certificate authority of the cluster. */
         AuthorityRow: {
-            /** @description Its certificate in PEM format. */
+            /** @description The authority's certificate in PEM format. */
             certificate: string;
-            /** @description When it was created. */
+            /** @description The time when the authority was created. */
             created_at: components["schemas"]["Time"];
-            /** @description The SHA-256 digest of its certificate. */
+            /** @description The SHA-256 digest of the authority's certificate. */
             fingerprint: string;
-            /** @description Whether it signs new certificates. */
+            /** @description Whether the authority signs new certificates. */
             signs: boolean;
             trusted_until?: components["schemas"]["Time"] | null;
         };
         /** @description The last decision about an autoscaled service. */
         AutoscaleStatus: {
             /**
-             * @description `submitted`, `load`, `minimum`, `schedule`, `forecast`, `idle`, `requested`, `pinned`,
-             *     `unpinned` or `stabilizing`.
+             * @description The cause of the decision: `submitted`, `load`, `minimum`, `schedule`, `forecast`, `idle`,
+             *     `requested`, `pinned`, `unpinned` or `stabilizing`.
              */
             cause: string;
-            /** @description When it was made. */
+            /** @description The time when the decision was made. */
             decided_at: components["schemas"]["Time"];
-            /** @description `max`, `quota`, `unplaced` or `no_measurements`. */
+            /** @description The limit that holds scaling back: `max`, `quota`, `unplaced` or `no_measurements`. */
             held_back_by?: string | null;
             /**
              * Format: int32
-             * @description The most replicas.
+             * @description The maximum number of replicas.
              */
             max: number;
             /**
              * Format: int32
-             * @description The fewest replicas.
+             * @description The minimum number of replicas.
              */
             min: number;
             pinned_until?: components["schemas"]["Time"] | null;
-            /** @description The number of replicas, why, and what holds it back. */
+            /** @description The decision as a sentence: the number of replicas, why, and what holds it back. */
             sentence: string;
         };
+        /**
+         * @description The state of a backfill.
+         * @enum {string}
+         */
+        BackfillState: "running" | "succeeded" | "failed" | "cancelled";
         /** @description The progress of a backfill. */
         BackfillStatus: {
             /**
              * Format: int32
-             * @description Those whose run has failed or was cancelled.
+             * @description The number of times whose run has failed or was cancelled.
              */
             failed: number;
-            /** @description The first 100 of the latter. */
+            /** @description The first 100 times whose run has failed or was cancelled. */
             failed_times: string[];
-            /** @description Its state and progress as a sentence. */
+            /** @description The backfill's state and progress as a sentence. */
             message: string;
             /**
              * Format: int32
-             * @description Its number among those of its workflow, from 1.
+             * @description The backfill's number among those of its workflow, from 1.
              */
             number: number;
-            /** @description `running`, `succeeded`, `failed` or `cancelled`. */
-            state: string;
+            /** @description The backfill's state. */
+            state: components["schemas"]["BackfillState"];
             /**
              * Format: int32
-             * @description Those whose run has succeeded.
+             * @description The number of times whose run has succeeded.
              */
             succeeded: number;
             /**
              * Format: int32
-             * @description The number of its times.
+             * @description The number of scheduled times that the backfill covers.
              */
             total: number;
         };
-        /** @description The outcome of that. */
+        /** @description The outcome of restoring a volume from a backup. */
         BackupRestored: {
-            /** @description Where its contents come from. */
+            /** @description The snapshot that the volume's contents come from. */
             snapshot: components["schemas"]["BackupSnapshotRow"];
             /** @description The volume. */
             volume: components["schemas"]["VolumeRestored"];
@@ -637,86 +685,91 @@ export interface components {
         /** @description A backup. */
         BackupRow: {
             last_success_at?: components["schemas"]["Time"] | null;
-            /** @description What is wrong; may be empty. */
+            /** @description The backup's current problem; may be empty. */
             message: string;
-            /** @description Its name. */
+            /** @description The backup's name. */
             name: string;
             next_run_at?: components["schemas"]["Time"] | null;
-            /** @description Its project. */
+            /** @description The backup's project. */
             project: string;
-            /** @description Its last runs, newest first. */
+            /** @description The backup's last runs, newest first. */
             runs: components["schemas"]["BackupRunRow"][];
-            /** @description What it saves, in words. */
+            /** @description What the backup saves, in words. */
             saves: string;
-            /** @description Its schedule, in words. */
+            /** @description The backup's schedule, in words. */
             schedule: string;
-            /** @description Its settings, with all defaults. */
+            /** @description The backup's settings, with all defaults. */
             settings: components["schemas"]["BackupSettings"];
-            /** @description `running`, `paused`, `failed`, `late`, `succeeded`, or `pending` before its first run. */
-            status: string;
-            /** @description The copies of volumes that it saves, the one with the oldest backup first. */
+            /** @description The backup's state; `pending` before its first run. */
+            status: components["schemas"]["BackupState"];
+            /** @description The copies of volumes that the backup saves, the one with the oldest backup first. */
             volumes: components["schemas"]["BackupVolumeRow"][];
-            /** @description What it does not protect. */
+            /** @description Warnings about what the backup does not protect. */
             warnings: string[];
         };
         /** @description A run of a backup. */
         BackupRunRow: {
             /**
              * Format: int64
-             * @description Their size.
+             * @description The size of the saved data, in bytes.
              */
             bytes: number;
             ended_at?: components["schemas"]["Time"] | null;
-            /** @description Its first errors. */
+            /** @description The run's first errors. */
             errors: string[];
             /**
              * Format: int64
-             * @description Its ID.
+             * @description The run's ID.
              */
             id: number;
             /**
              * Format: int64
-             * @description The longest pause of a job.
+             * @description The longest pause of a job, in milliseconds.
              */
             pause_ms: number;
             /**
              * Format: int64
-             * @description The copies of volumes that it has saved, or 1 for the cluster.
+             * @description The number of copies of volumes that the run has saved, or 1 for the cluster.
              */
             saved: number;
-            /** @description Its start. */
+            /** @description The time when the run started. */
             started_at: components["schemas"]["Time"];
-            /** @description `running`, `succeeded` or `failed`. */
-            status: string;
+            /** @description The run's state. */
+            status: components["schemas"]["BackupRunState"];
             /**
              * Format: int64
-             * @description What it has written to the target for them.
+             * @description The bytes that the run has written to the target for the saved data.
              */
             uploaded_bytes: number;
-            /** @description What it has left for a later run. */
+            /** @description A warning about what the run has left for a later one. */
             warning?: string | null;
         };
+        /**
+         * @description The state of one run of a backup.
+         * @enum {string}
+         */
+        BackupRunState: "running" | "succeeded" | "failed";
         /** @description The settings of a backup. Those that are left out get their defaults. */
         BackupSettings: {
             /**
-             * @description Save the volumes of all projects.
+             * @description Whether to save the volumes of all projects.
              * @default false
              */
             all_projects: boolean;
             /**
-             * @description By job, a shell command that runs first in each of its replicas.
+             * @description A shell command for each job, which runs first in each of the job's replicas.
              * @default {}
              */
             before: {
                 [key: string]: string;
             };
             /**
-             * @description Save the cluster's state and keyring, and no volumes.
+             * @description Whether to save the cluster's state and keyring, and no volumes.
              * @default false
              */
             cluster: boolean;
             /**
-             * @description Or their times, as a pattern of cron.
+             * @description The times of runs as a cron pattern, instead of `every`.
              * @default null
              */
             cron: string | null;
@@ -737,7 +790,7 @@ export interface components {
              */
             keep_last: number | null;
             /**
-             * @description Read volumes while they are in use, without a local copy or a pause.
+             * @description Whether to read volumes while they are in use, without a local copy or a pause.
              * @default false
              */
             live: boolean;
@@ -762,7 +815,7 @@ export interface components {
              */
             to: string;
             /**
-             * @description Only these volumes [default: all that are not disposable].
+             * @description The volumes to save [default: all that are not disposable].
              * @default []
              */
             volumes: string[];
@@ -774,43 +827,48 @@ export interface components {
         };
         /** @description A snapshot of restic's: the cluster, or volumes of one node at one moment. */
         BackupSnapshotRow: {
-            /** @description It has all that was written before this time. */
+            /** @description The snapshot's time: it has all that was written before then. */
             at: components["schemas"]["Time"];
             /**
              * Format: int64
-             * @description Their size.
+             * @description The size of the snapshot's contents, in bytes.
              */
             bytes: number;
-            /** @description The names of its volumes, or `cluster`. */
+            /** @description The names of the snapshot's volumes, or `cluster`. */
             contents: string[];
-            /** @description It is of a copy that was reset or removed, or of another cluster. */
+            /** @description Whether the snapshot is of a copy that was reset or removed, or of another cluster. */
             earlier: boolean;
-            /** @description The node or server that it comes from. */
+            /** @description The node or server that the snapshot comes from. */
             host: string;
-            /** @description The first digits of its ID, as restic shows them. */
+            /** @description The first digits of the snapshot's ID, as restic shows them. */
             id: string;
         };
         /** @description The snapshots in a backup's repository. */
         BackupSnapshots: {
             /**
              * Format: int64
-             * @description The number of those that can't be read.
+             * @description The number of snapshots that can't be read.
              */
             damaged: number;
-            /** @description Newest first. */
+            /** @description The snapshots, newest first. */
             items: components["schemas"]["BackupSnapshotRow"][];
         };
+        /**
+         * @description The state of a backup.
+         * @enum {string}
+         */
+        BackupState: "pending" | "running" | "paused" | "failed" | "late" | "succeeded";
         /** @description The copy of a volume that a backup saves. */
         BackupVolumeRow: {
             last_backup_at?: components["schemas"]["Time"] | null;
-            /** @description Its name in the engine. */
+            /** @description The volume's name in the engine. */
             name: string;
-            /** @description Its node. */
+            /** @description The copy's node. */
             node: string;
-            /** @description That backup, if it is another. */
+            /** @description The backup that last saved the copy, if it is not this one. */
             saved_by?: string | null;
-            /** @description As in the list of volumes. */
-            status: string;
+            /** @description The copy's state, as in the list of volumes. */
+            status: components["schemas"]["VolumeCopyState"];
         };
         /** @description The outcome of a write. */
         BackupWritten: {
@@ -822,27 +880,30 @@ export interface components {
         };
         /** @description The holder of a role. */
         BindingRow: {
-            /** @description The only project where it counts; absent: the whole cluster. */
+            /** @description The only project where the binding counts; absent: the whole cluster. */
             project?: string | null;
-            /** @description `user:ISSUER/NAME`, `group:ISSUER/NAME`, `source:NAME`, `token:NAME` or `job:NAME`. */
+            /**
+             * @description The holder: `user:ISSUER/NAME`, `group:ISSUER/NAME`, `source:NAME`, `token:NAME` or
+             *     `job:NAME`.
+             */
             subject: string;
         };
         /** @description A job that another one depends on, directly or not, and that needs an operator. */
         BlockingJob: {
-            /** @description Whether it exists. */
+            /** @description Whether the job exists. */
             exists: boolean;
             /** @description The job, as `orch status` takes it. */
             job: string;
-            /** @description What is wrong with it, and the remedy. */
+            /** @description The problem of the blocking job, and the remedy. */
             message: string;
         };
         /** @description The outcome of a cell's cache lookup. */
         CacheStatus: {
-            /** @description Of a hit: the run that produced the result, for example `release.11`. It may have expired. */
+            /** @description The run that produced the result of a hit, for example `release.11`. It may have expired. */
             from?: string | null;
             /** @description Whether the cell took an earlier result instead of running. */
             hit: boolean;
-            /** @description The same in words; of a miss, what differed. */
+            /** @description The outcome in words: for a hit the run, for a miss what differed. */
             message: string;
         };
         /** @description Whether the caller may do something. */
@@ -851,89 +912,94 @@ export interface components {
             allowed: boolean;
             /** @description The required permission, for example `exec:job`. */
             permission: string;
-            /** @description Why, in a sentence. */
+            /** @description The reason for the answer, in a sentence. */
             reason: string;
         };
         /** @description The capacity of the cluster. */
         Capacity: {
-            /** @description What jobs have reserved. */
+            /** @description The resources that jobs have reserved. */
             reserved: components["schemas"]["Resources"];
             /** @description Total resources. */
             total: components["schemas"]["Resources"];
-            /** @description What is used, by the hosts as a whole. */
+            /** @description The resource usage of the hosts as a whole. */
             used: components["schemas"]["Used"];
         };
         /** @description A cell of a step. */
         CellRow: {
-            /** @description The allocation of that attempt. */
+            /** @description The allocation of the last attempt. */
             allocation?: string | null;
             /**
              * Format: int32
-             * @description The number of its last attempt; 0 before the first.
+             * @description The number of the cell's last attempt; 0 before the first.
              */
             attempt: number;
             cache?: components["schemas"]["CacheStatus"] | null;
             /**
              * Format: int32
-             * @description Its number, from 0.
+             * @description The cell's number, from 0.
              */
             cell: number;
-            /** @description The job or run that it has started. */
+            /** @description The job or run that the cell has started. */
             job?: string | null;
             /** @description The values of the matrix. */
             matrix?: Record<string, never>;
-            /** @description Why it is in its state, or what it waits for; may be empty. */
+            /** @description The reason why the cell is in its state, or what it waits for; may be empty. */
             message: string;
-            /** @description Its node. */
+            /** @description The node of the last attempt. */
             node?: string | null;
-            /** @description Its outputs, for later steps. */
+            /** @description The cell's outputs, for later steps. */
             outputs?: Record<string, never>;
             question?: components["schemas"]["QuestionRow"] | null;
             /** @description A stable code for `message`, if it has one. */
             reason_code?: string | null;
-            /** @description Its state, as that of a step. */
-            state: string;
-            /** @description `message` without the command that lets the run continue, if it ends with one. */
+            /** @description The cell's state, as that of a step. */
+            state: components["schemas"]["StepRowState"];
+            /** @description The text of `message` without the command that lets the run continue, if it ends with one. */
             summary?: string | null;
         };
         /** @description A certificate of services, or why there is none for a host name. */
         CertificateRow: {
             again_at?: components["schemas"]["Time"] | null;
-            /** @description Its host names; the first one names it. */
+            /** @description The certificate's host names; the first one names it. */
             hosts: string[];
-            /** @description The authority that has signed it. */
+            /** @description The authority that has signed the certificate. */
             issuer?: string | null;
-            /** @description `given` by an operator, or issued through `acme`. */
+            /** @description The certificate's origin: `given` by an operator, or issued through `acme`. */
             origin: string;
-            /** @description Why the certificate authority has not issued it. */
+            /** @description The reason why the certificate authority has not issued the certificate. */
             problem?: string | null;
             /**
-             * @description Of a certificate: `valid` or `expired`. Of a name without one, or whose renewal has begun:
-             *     `waiting`, `failed`, or `skipped` if it is not ordered.
+             * @description The state of the certificate, or of the order for a name that has none or whose renewal has
+             *     begun; `skipped` if none is ordered.
              */
-            state?: string;
+            state?: components["schemas"]["CertificateState"];
             valid_until?: components["schemas"]["Time"] | null;
-            /** @description What needs an operator, each with its remedy. */
+            /** @description Warnings that need an operator, each with its remedy. */
             warnings?: string[];
         };
+        /**
+         * @description The state of a certificate, or of the order for one.
+         * @enum {string}
+         */
+        CertificateState: "valid" | "expired" | "waiting" | "failed" | "skipped";
         /** @description A row of the comparison. What does not apply is empty. */
         CheckCriterion: {
-            /** @description What `update.checks` requires. */
+            /** @description The limit that `update.checks` requires. */
             limit: string;
-            /** @description `requests`, `errors`, `latency`, `restarts`, `query` or `job`. */
+            /** @description The criterion: `requests`, `errors`, `latency`, `restarts`, `query` or `job`. */
             name: string;
             /** @description The new version's value. */
             new: string;
             /** @description The old version's value. */
             old: string;
-            /** @description `pending`, `passed`, `failed` or `inconclusive`. */
+            /** @description The result: `pending`, `passed`, `failed` or `inconclusive`. */
             result: string;
         };
         /** @description What a check has measured of one version. */
         CheckFigures: {
             /**
              * Format: int64
-             * @description Those that failed, also if a retry succeeded.
+             * @description The number of attempts that failed, also if a retry succeeded.
              */
             errors: number;
             /**
@@ -943,28 +1009,36 @@ export interface components {
             p95_micros?: number | null;
             /**
              * Format: int64
-             * @description Attempts of proxies on its replicas.
+             * @description The number of attempts that proxies made on the version's replicas.
              */
             requests: number;
             /**
              * Format: int64
-             * @description Restarts of its tasks.
+             * @description The number of restarts of the version's tasks.
              */
             restarts: number;
         };
         /** @description The latest result of a check. */
         CheckRow: {
-            /** @description `health` (restarts the task when it fails) or `readiness` (stops traffic while it fails). */
-            kind: string;
+            /**
+             * @description The kind of the check: a failing health check restarts the task, and a failing readiness
+             *     check stops its traffic.
+             */
+            kind: components["schemas"]["CheckRowKind"];
             /** @description The result, for example `GET /health answered 503`; may be empty when it passes. */
             message: string;
-            /** @description Whether it passes. */
+            /** @description Whether the check passes. */
             passing: boolean;
-            /** @description Since when it has this result. */
+            /** @description The time since which the check has this result. */
             since: components["schemas"]["Time"];
             /** @description The task. */
             task: string;
         };
+        /**
+         * @description The kind of a check of a task.
+         * @enum {string}
+         */
+        CheckRowKind: "health" | "readiness";
         /** @description The checksum of a server's state. */
         ChecksumReply: {
             /**
@@ -987,25 +1061,25 @@ export interface components {
         };
         /** @description A commit. */
         CommitRow: {
-            /** @description `NAME <ADDRESS>`; empty if it could not be fetched. */
+            /** @description The author, as `NAME <ADDRESS>`; empty if the commit could not be fetched. */
             author: string;
-            /** @description Its full ID. */
+            /** @description The commit's full ID. */
             id: string;
             /** @description The principal whose signature was verified. */
             signer?: string | null;
-            /** @description The first line of its message. */
+            /** @description The first line of the commit's message. */
             subject: string;
         };
         /** @description Use, waste, cost and trend of a project. */
         ComparedProject: {
             /**
              * Format: double
-             * @description Reserved and not used.
+             * @description The core hours that were reserved and not used.
              */
             core_hours_wasted: number;
             /**
              * Format: double
-             * @description The price of both; none without prices.
+             * @description The price of the wasted CPU and memory; none without prices.
              */
             cost_wasted?: number | null;
             /**
@@ -1013,26 +1087,26 @@ export interface components {
              * @description Steady change of used CPU per week, in percent of its mean; none with less than 4 days.
              */
             cpu_trend_percent?: number | null;
-            /** @description The same for each 24 hours, oldest first. */
+            /** @description The reserved and used resources and their cost for each 24 hours, oldest first. */
             daily: components["schemas"]["Hours"][];
             /**
              * Format: double
-             * @description The days with measurements.
+             * @description The number of days with measurements.
              */
             days: number;
             /**
              * Format: double
-             * @description Reserved and not used.
+             * @description The GiB hours of memory that were reserved and not used.
              */
             memory_gib_hours_wasted: number;
             /**
              * Format: double
-             * @description The same for used memory.
+             * @description Steady change of used memory per week, in percent of its mean; none with less than 4 days.
              */
             memory_trend_percent?: number | null;
             /** @description The project. */
             project: string;
-            /** @description Reserved, used, and the cost. */
+            /** @description The reserved and used resources of the whole time, and their cost. */
             total: components["schemas"]["Hours"];
         };
         /**
@@ -1040,50 +1114,51 @@ export interface components {
          * @enum {string}
          */
         ConsistencyChoice: "linearizable" | "stale";
-        /** @description Pauses, resumes or cancels runs. */
+        /** @description A request to pause, resume or cancel runs. */
         ControlRuns: {
-            /** @description `pause`, `resume` or `cancel`. */
+            /** @description The action: `pause`, `resume` or `cancel`. */
             action: string;
             /** @description Only the runs of this workflow; without it, those of all in the project. */
             job?: string | null;
-            /** @description With `cancel`: cleanup steps don't run, and those that do are stopped. */
+            /** @description Whether cleanup steps don't run, and those that do are stopped; only with `cancel`. */
             now?: boolean;
             /**
              * Format: int32
-             * @description Only this run of it.
+             * @description The number of the only run of `job` to change.
              */
             run?: number | null;
         };
         /** @description The last error of a controller: background work of a server, such as the renewal of certificates. */
         ControllerErrorRow: {
-            /** @description When it happened, by the server's clock. */
+            /** @description The time when the error happened, by the server's clock. */
             at: components["schemas"]["Time"];
             /** @description The controller's name. */
             controller: string;
-            /** @description What went wrong. */
+            /** @description The error message. */
             message: string;
             /** @description The server's name. */
             server: string;
         };
         /** @description The record of a named volume's copy on one node. */
         CopyRecord: {
-            /** @description Whether no job depends on it. */
+            /** @description Whether no job depends on the copy. */
             disposable: boolean;
             last_backup_at?: components["schemas"]["Time"] | null;
             last_mounted_at?: components["schemas"]["Time"] | null;
-            /** @description The replica that last mounted it for writing. */
+            /** @description The replica that last mounted the copy for writing. */
             last_writer?: string | null;
             /** @description Whether the volume has no other copy. */
             only_copy: boolean;
-            /** @description The replicas that stay with it, also of purged jobs, for example `shop/db.0`. */
+            /** @description The replicas that stay with the copy, also of purged jobs, for example `shop/db.0`. */
             replicas: string[];
             /**
-             * @description `present`; `new` before its first use; `unreachable` while its node is not connected; or, if
-             *     its jobs wait for an operator: `missing`, `replaced`, `node_removed`. No job gets those of a
-             *     move: `incomplete` before its switch, `outdated` after it, `discarded` until it is removed.
+             * @description The copy's state. It is `new` before its first use, and `unreachable` while its node is not
+             *     connected. With `missing`, `replaced` and `node_removed`, its jobs wait for an operator. No
+             *     job gets the copies of a move: `incomplete` before its switch, `outdated` after it,
+             *     `discarded` until it is removed.
              */
-            status: string;
-            /** @description What an operator should know or do. */
+            status: components["schemas"]["VolumeCopyState"];
+            /** @description A warning with what an operator should know or do. */
             warning?: string | null;
         };
         /** @description The costs of runs. Each list starts with the most expensive. */
@@ -1103,20 +1178,20 @@ export interface components {
             month: number;
             /**
              * Format: double
-             * @description That cost at the end of the month, at its daily average so far.
+             * @description The projected cost at the end of this month, at its daily average so far.
              */
             projection: number;
             /** @description The most expensive runs that are still kept, each with the runs that it has started. */
             runs: components["schemas"]["Spending"][];
-            /** @description Midnight in UTC before the time that was asked for. */
+            /** @description The start of the report: midnight in UTC before the time that was asked for. */
             since: components["schemas"]["Time"];
-            /** @description The same by step. */
+            /** @description The spending of each step, without the workflows that it starts. */
             steps: components["schemas"]["Spending"][];
-            /** @description The sums since then. */
+            /** @description The sums of the amounts since `since`, by name. */
             total: {
                 [key: string]: number;
             };
-            /** @description By workflow, without the workflows that it starts. */
+            /** @description The spending of each workflow, without the workflows that it starts. */
             workflows: components["schemas"]["Spending"][];
         };
         /** @description The Marathon definition of a migrated job. */
@@ -1127,22 +1202,22 @@ export interface components {
         /** @description A consumer's answer to a delivery. */
         DeliveryAnswer: {
             /**
-             * @description `ack`, `nack`, `extend`, `term` or `release`.
+             * @description The answer: `ack`, `nack`, `extend`, `term` or `release`.
              * @default
              */
             action: string;
             /**
-             * @description With `nack` the time until the next delivery, with `extend` the time from now on.
+             * @description The delay: with `nack` the time until the next delivery, with `extend` the time from now on.
              * @default null
              */
             delay: string | null;
             /**
-             * @description With `nack` and `term`: kept with the dead letter.
+             * @description The text that is kept with the dead letter; only with `nack` and `term`.
              * @default null
              */
             reason: string | null;
             /**
-             * @description That of the delivery.
+             * @description The receipt of the delivery.
              * @default
              */
             receipt: string;
@@ -1151,16 +1226,16 @@ export interface components {
         DeploymentCheck: {
             /** @description The figures as text, with their limits and results. */
             criteria: components["schemas"]["CheckCriterion"][];
-            /** @description The new version. */
+            /** @description The figures of the new version. */
             new: components["schemas"]["CheckFigures"];
-            /** @description The old version. */
+            /** @description The figures of the old version. */
             old: components["schemas"]["CheckFigures"];
             /**
              * Format: int64
-             * @description The time that the figures cover.
+             * @description The time that the figures cover, in seconds.
              */
             seconds: number;
-            /** @description The number of its step, from 1. */
+            /** @description The number of the check's step, from 1. */
             step: number;
         };
         /** @description The progress of a deployment, in replicas. */
@@ -1188,31 +1263,34 @@ export interface components {
         };
         /** @description The change of a service or system job from one version to the next. */
         DeploymentRow: {
-            /** @description If it was reverted: `reason` without the revert. */
+            /** @description The text of `reason` without the revert, if the deployment was reverted. */
             cause?: string | null;
-            /** @description The last change of its status. */
+            /** @description The time of the last change of the deployment's status. */
             changed_at: components["schemas"]["Time"];
             /**
-             * @description If it failed: the last failure of its replicas, with the end of their output; at most 3.
+             * @description The last failure of a failed deployment's replicas, with the end of their output; at most 3.
              *     Absent in lists.
              */
             failures?: components["schemas"]["Failure"][];
             /**
              * Format: int64
-             * @description The last healthy version before it; absent if there was none.
+             * @description The last healthy version before the new one; absent if there was none.
              */
             from?: number | null;
-            /** @description For example `d17`; never reused. */
+            /** @description The deployment's ID, for example `d17`; never reused. */
             id: string;
-            /** @description The job's name in it. */
+            /** @description The job's name in its project. */
             job: string;
-            /** @description All canaries or the whole second set are ready, and it is waiting for promotion. */
+            /**
+             * @description Whether all canaries or the whole second set are ready, and the deployment is waiting for
+             *     promotion.
+             */
             needs_promotion: boolean;
             progress?: components["schemas"]["DeploymentProgress"] | null;
             /** @description The owning project. */
             project: string;
             promoted_at?: components["schemas"]["Time"] | null;
-            /** @description Why it is in this status; may be empty. */
+            /** @description The reason why the deployment is in this status; may be empty. */
             reason: string;
             /** @description A stable code for `reason`, if it has one. */
             reason_code?: string | null;
@@ -1222,10 +1300,10 @@ export interface components {
             reverts?: string | null;
             /** @description When the version was submitted. */
             started_at: components["schemas"]["Time"];
-            /** @description `running`, `paused`, `successful`, `failed` or `superseded`. */
-            status: string;
+            /** @description The deployment's status. */
+            status: components["schemas"]["DeploymentState"];
             steps?: components["schemas"]["DeploymentSteps"] | null;
-            /** @description `rolling`, `canary` or `blue-green`. */
+            /** @description The strategy: `rolling`, `canary` or `blue-green`. */
             strategy: string;
             /**
              * Format: int64
@@ -1234,6 +1312,11 @@ export interface components {
             version: number;
             waits?: components["schemas"]["DeploymentWait"] | null;
         };
+        /**
+         * @description The state of a deployment.
+         * @enum {string}
+         */
+        DeploymentState: "running" | "paused" | "successful" | "failed" | "superseded";
         /** @description The steps of a canary deployment. */
         DeploymentSteps: {
             /** @description All steps, for example `traffic 5%`. */
@@ -1241,16 +1324,19 @@ export interface components {
             check?: components["schemas"]["DeploymentCheck"] | null;
             /** @description The number of steps that are done. */
             done: number;
-            /** @description It is at a manual pause before further steps, which a promotion would skip. */
+            /**
+             * @description Whether the deployment is at a manual pause before further steps, which a promotion would
+             *     skip.
+             */
             needs_resume: boolean;
             /** @description The canaries' share of the requests, for example `5%`; absent if they have none of their own. */
             traffic?: string | null;
         };
         /** @description What a deployment is waiting for. */
         DeploymentWait: {
-            /** @description Since when. */
+            /** @description The time when the wait began. */
             since: components["schemas"]["Time"];
-            /** @description What happens then; empty without `until`. */
+            /** @description The action at the time `until`; empty without `until`. */
             then?: string;
             until?: components["schemas"]["Time"] | null;
             /** @description A phrase that fits after "waiting for": `web.3 to become ready`. */
@@ -1272,9 +1358,9 @@ export interface components {
             ticket: string;
             /** @description The issuer's page. */
             url: string;
-            /** @description The same page with the code filled in, if the issuer has one. */
+            /** @description The issuer's page with the code filled in, if the issuer has one. */
             url_with_code?: string | null;
-            /** @description What the user enters there. */
+            /** @description The code that the user enters on the issuer's page. */
             user_code: string;
         };
         /** @description A login by the device flow that is not confirmed yet. */
@@ -1287,14 +1373,14 @@ export interface components {
             /** @description Whether the client has to add 5 seconds to its interval. */
             slow_down: boolean;
         };
-        /** @description Asks whether a login by the device flow is confirmed. */
+        /** @description A poll for whether a login by the device flow is confirmed. */
         DevicePoll: {
             /** @description The issuer, as in the request that began the login. */
             issuer: string;
             /** @description The ticket that was returned when the login began. */
             ticket: string;
         };
-        /** @description Begins a login by the device flow (RFC 8628). */
+        /** @description A request to begin a login by the device flow (RFC 8628). */
         DeviceRequest: {
             /** @description The issuer. */
             issuer: string;
@@ -1303,20 +1389,23 @@ export interface components {
         DrainLeft: {
             /** @description The allocation. */
             allocation: string;
-            /** @description Whether it has no replacement yet: the deadline would stop it without one. */
+            /** @description Whether the allocation has no replacement yet: the deadline would stop it without one. */
             alone?: boolean;
             /** @description The replica and why it is left: `db.0 stays: its data (volume pg) is on n1`. */
             message: string;
-            /** @description Whether it will move or stop by itself; others are stopped at the deadline, if there is one. */
+            /**
+             * @description Whether the allocation will move or stop by itself; others are stopped at the deadline, if
+             *     there is one.
+             */
             moves: boolean;
-            /** @description Its replica, for example `db.0`. */
+            /** @description The allocation's replica, for example `db.0`. */
             replica?: string | null;
         };
-        /** @description Drains a node. */
+        /** @description A request to drain a node. */
         DrainRequest: {
-            /** @description When everything left is stopped at once, for example `10m` [default: never]. */
+            /** @description The time after which everything left is stopped at once, for example `10m` [default: never]. */
             deadline?: string | null;
-            /** @description Move all named volumes with their jobs, not only those with `move: auto`. */
+            /** @description Whether to move all named volumes with their jobs, not only those with `move: auto`. */
             move_volumes?: boolean;
         };
         /** @description The drain of a node. */
@@ -1326,26 +1415,26 @@ export interface components {
             left?: components["schemas"]["DrainLeft"][];
             /** @description Whether the deadline has passed. */
             overdue?: boolean;
-            /** @description When it started. */
+            /** @description The time when the drain started. */
             since: components["schemas"]["Time"];
             /** @description The volumes that follow the drain, and have not arrived yet; the first 50. */
             volumes?: components["schemas"]["DrainVolume"][];
         };
         /** @description A volume that follows a drain. */
         DrainVolume: {
-            /** @description Its progress, or why it can't move. */
+            /** @description The volume's progress, or why it can't move. */
             message: string;
-            /** @description Its name in the engine. */
+            /** @description The volume's name in the engine. */
             name: string;
             plan?: components["schemas"]["MovePlan"] | null;
-            /** @description Its project. */
+            /** @description The volume's project. */
             project: string;
-            /** @description Its new node; absent if it can't move. */
+            /** @description The volume's new node; absent if it can't move. */
             to?: string | null;
         };
-        /** @description Changes whether a node is eligible for new work. */
+        /** @description A request to change whether a node is eligible for new work. */
         EligibilityRequest: {
-            /** @description Whether it accepts new work; `true` also ends a drain. */
+            /** @description Whether the node accepts new work; `true` also ends a drain. */
             eligible: boolean;
         };
         /** @description The address of a port of a ready replica. */
@@ -1354,20 +1443,23 @@ export interface components {
             address: string;
             /** @description The allocation. */
             allocation: string;
-            /** @description The address alone: that of the node, or the one that the job file sets for the port. */
+            /**
+             * @description The address without the port: that of the node, or the one that the job file sets for the
+             *     port.
+             */
             host: string;
             /**
              * Format: int32
              * @description The host port.
              */
             host_port: number;
-            /** @description Its node. */
+            /** @description The replica's node. */
             node: string;
             /** @description The name of the port in the job file. */
             port: string;
-            /** @description `tcp` or `udp`. */
+            /** @description The port's protocol: `tcp` or `udp`. */
             protocol: string;
-            /** @description When it became ready. */
+            /** @description The time when the replica became ready. */
             ready_since: components["schemas"]["Time"];
             /**
              * Format: int32
@@ -1376,20 +1468,20 @@ export interface components {
             replica: number;
             /**
              * Format: int64
-             * @description The version of the job that it runs.
+             * @description The version of the job that the replica runs.
              */
             version: number;
         };
         /** @description All endpoints of a job at one moment. */
         Endpoints: {
-            /** @description By replica, then port. Empty if no replica is ready. */
+            /** @description The endpoints, ordered by replica, then port. Empty if no replica is ready. */
             endpoints: components["schemas"]["Endpoint"][];
             /**
              * Format: int64
-             * @description Index of the last log entry in the state it was read from.
+             * @description The index of the last log entry in the state that the endpoints were read from.
              */
             index: number;
-            /** @description The job's name in it. */
+            /** @description The job's name in its project. */
             job: string;
             /** @description The owning project. */
             project: string;
@@ -1398,10 +1490,10 @@ export interface components {
         EventPage: {
             /**
              * Format: int64
-             * @description With `last`: the number of matching events before this page.
+             * @description The number of matching events before this page; only with `last`.
              */
             earlier?: number;
-            /** @description Oldest first. */
+            /** @description The events, oldest first. */
             items: components["schemas"]["EventRow"][];
             kept_since?: components["schemas"]["Time"] | null;
             /**
@@ -1414,22 +1506,29 @@ export interface components {
         EventRow: {
             /** @description The allocation ID. */
             allocation?: string | null;
-            /** @description When it was applied. */
+            /** @description The time when the change was applied. */
             at: components["schemas"]["Time"];
             /**
-             * @description Jobs: `created`, `updated`, `scaled`, `stopped`, `completed`, `failed`, `purged`,
-             *     `reverted`, `rolled back`, `restarted`, `configured`. Deployments: `started`, `step`,
-             *     `promoted`, `paused`,
-             *     `resumed`, `successful`, `failed`, `superseded`. Allocations: `placed`, `stopping`,
-             *     `status`, `health`, `exited`, `oom`, `restarted`, `message`, `removed`, `moving`, `gave up`. Nodes: `joined`,
-             *     `registered`, `state`, `eligibility`, `draining`, `removed`. Variables: `written`,
-             *     `deleted`. Runs: `created`, `step`, `waiting`, `due`, `paused`, `resumed`, `cancelling`, `ended`,
-             *     `refused`. Projects: `created`, `changed`, `started`, `paused`, `completed`, `deleting`,
-             *     `deleted`, `restored`. Policies: `written`, `removed`, `scanning`, `allowed`, `refused`. Access: `authority created`, `authority rotated`, `join token created`, `member
-             *     admitted`, `member revoked`, `token created`, `token revoked`, `keys
-             *     added`. After a restored snapshot:
-             *     `restored`. Cluster time: `set`. Anomalies: `started`, `ended`.
-             *     Jobs with `autoscale` also: `autoscaled`.
+             * @description The change, whose values depend on `kind`.
+             *
+             *     - Jobs: `created`, `updated`, `scaled`, `stopped`, `completed`, `failed`, `purged`,
+             *       `reverted`, `rolled back`, `restarted`, `configured`; with `autoscale` also `autoscaled`.
+             *     - Deployments: `started`, `step`, `promoted`, `paused`, `resumed`, `successful`, `failed`,
+             *       `superseded`.
+             *     - Allocations: `placed`, `stopping`, `status`, `health`, `exited`, `oom`, `restarted`,
+             *       `message`, `removed`, `moving`, `gave up`.
+             *     - Nodes: `joined`, `registered`, `state`, `eligibility`, `draining`, `removed`.
+             *     - Variables: `written`, `deleted`.
+             *     - Runs: `created`, `step`, `waiting`, `due`, `paused`, `resumed`, `cancelling`, `ended`,
+             *       `refused`.
+             *     - Projects: `created`, `changed`, `started`, `paused`, `completed`, `deleting`, `deleted`,
+             *       `restored`.
+             *     - Policies: `written`, `removed`, `scanning`, `allowed`, `refused`.
+             *     - Access: `authority created`, `authority rotated`, `join token created`, `member admitted`,
+             *       `member revoked`, `token created`, `token revoked`, `keys added`.
+             *     - After a restored snapshot: `restored`.
+             *     - Cluster time: `set`.
+             *     - Anomalies: `started`, `ended`.
              */
             change: string;
             /** @description The deployment ID. */
@@ -1440,16 +1539,13 @@ export interface components {
             health?: string | null;
             /**
              * Format: int64
-             * @description Numbered from 1 without gaps; `?since=` resumes after it.
+             * @description The event's number: from 1 without gaps; `?since=` resumes after it.
              */
             index: number;
             /** @description The job, also of a deployment or allocation. */
             job?: string | null;
-            /**
-             * @description `job`, `deployment`, `allocation`, `run`, `node`, `variable`, `secret`, `project`, `policy`,
-             *     `access`, `alert`, `anomaly`, `pool`, `source`, `volume`, `backup`, `time` or `restored`.
-             */
-            kind: string;
+            /** @description The kind of object that the event is about. */
+            kind: components["schemas"]["EventRowKind"];
             /** @description Details; may be empty. */
             message?: string;
             /** @description The node, also of an allocation. */
@@ -1465,11 +1561,10 @@ export interface components {
              * @description The replica number; the number of a run.
              */
             replica?: number | null;
-            /** @description The new state of an allocation or node. */
-            state?: string | null;
+            state?: components["schemas"]["EventState"] | null;
             /** @description The step of a run. */
             step?: string | null;
-            /** @description What it concerns, for example `shop/web.0` or `node n1`. */
+            /** @description The object that the event concerns, for example `shop/web.0` or `node n1`. */
             subject?: string;
             /**
              * Format: int64
@@ -1477,13 +1572,23 @@ export interface components {
              */
             version?: number | null;
         };
+        /**
+         * @description What an event is about.
+         * @enum {string}
+         */
+        EventRowKind: "job" | "deployment" | "allocation" | "run" | "node" | "variable" | "secret" | "project" | "policy" | "access" | "alert" | "anomaly" | "pool" | "source" | "volume" | "backup" | "marathon" | "time" | "restored";
+        /**
+         * @description The state that an event reports for an allocation or a node.
+         * @enum {string}
+         */
+        EventState: "pending" | "starting" | "running" | "stopping" | "stopped" | "complete" | "failed" | "lost" | "ready" | "left";
         /** @description Something that a job keeps from before projects were separated. */
         ExceptionRow: {
             /** @description The job. */
             job: string;
-            /** @description What it keeps, as the rest of a sentence that begins with the job. */
+            /** @description The exception, as the rest of a sentence that begins with the job. */
             keeps: string;
-            /** @description The permission that another job would need for it; empty for a name. */
+            /** @description The permission that another job would need for the same; empty for a name. */
             permission: string;
             /** @description The job's project. */
             project: string;
@@ -1504,29 +1609,32 @@ export interface components {
              * @description The process's exit code.
              */
             code?: number | null;
-            /** @description Why it could not run, or that the agent was lost. */
+            /** @description The reason why the command could not run, or that the agent was lost. */
             error?: string | null;
         };
         /** @description The value of a key, and where it comes from. */
         Explanation: {
-            /** @description The lowest layer that contributes to it: `cluster`, `project` or `job`. */
+            /** @description The lowest layer that contributes to the value: `cluster`, `project` or `job`. */
             layer: string;
             /** @description The key. */
             path: string;
-            /** @description The variables that define it, the cluster's first. */
+            /** @description The variables that define the key, the cluster's first. */
             sources: components["schemas"]["Source"][];
-            /** @description Its value; `null` if a layer has removed it. */
+            /** @description The key's value; `null` if a layer has removed it. */
             value: Record<string, never>;
         };
         /** @description A port that is exposed through proxies. */
         ExposedPort: {
-            /** @description Where it is exposed: a host name with a path, or `port 10000`. */
+            /** @description The places where the port is exposed: a host name with a path, or `port 10000`. */
             places: string[];
             /** @description The port's name. */
             port: string;
-            /** @description Proxies on which a port for it is not open, and warnings about its rules. */
+            /**
+             * @description Problems of the exposed port: proxies on which a port for it is not open, and warnings about
+             *     its rules.
+             */
             problems?: string[];
-            /** @description The keys of the rules that apply to it, such as `auth`. */
+            /** @description The keys of the rules that apply to the port, such as `auth`. */
             rules?: string[];
         };
         /** @description The last failure of a replica. */
@@ -1546,9 +1654,9 @@ export interface components {
              * @description The replica number.
              */
             index: number;
-            /** @description Its node. */
+            /** @description The allocation's node. */
             node: string;
-            /** @description Killed because it ran out of memory. */
+            /** @description Whether the task was killed because it ran out of memory. */
             oom_killed: boolean;
             /** @description The last lines of output; may be empty. */
             output_tail: string;
@@ -1558,7 +1666,7 @@ export interface components {
              */
             restarts: number;
             /** @description The state of the allocation. */
-            state: string;
+            state: components["schemas"]["AllocationState"];
             /** @description The task. */
             task: string;
             /**
@@ -1570,9 +1678,9 @@ export interface components {
         /** @description The use of optional features. */
         Features: {
             /**
-             * @description Those that are known to be unused, of `networks`, `policies`, `pools`, `projects`, `proxies`,
-             *     `runs`, `secrets`, `sources`, `topics`, `variables`, `volumes` and `zookeeper`. One that the
-             *     caller may not read is never listed.
+             * @description The features that are known to be unused, of `networks`, `policies`, `pools`, `projects`,
+             *     `proxies`, `runs`, `secrets`, `sources`, `topics`, `variables`, `volumes` and `zookeeper`.
+             *     One that the caller may not read is never listed.
              */
             unused: string[];
         };
@@ -1582,7 +1690,7 @@ export interface components {
             after?: unknown;
             /** @description The old value; absent if the field was added. */
             before?: unknown;
-            /** @description Its path in the job file, for example `tasks.web.environment.MODE`. */
+            /** @description The field's path in the job file, for example `tasks.web.environment.MODE`. */
             field: string;
         };
         /** @description A problem in an input. */
@@ -1602,40 +1710,50 @@ export interface components {
             /** @description What is wrong, and what to use instead. */
             message: string;
         };
+        /**
+         * @description The type of a file in a task.
+         * @enum {string}
+         */
+        FileKind: "file" | "directory" | "link" | "other";
         /** @description A file, directory or link of a task. */
         FileStatus: {
-            /** @description Whether it is a directory, or a link to one. */
+            /** @description Whether the file is a directory, or a link to one. */
             directory: boolean;
-            /** @description `file`, `directory`, `link` or `other`. */
-            kind: string;
+            /** @description The file's type. */
+            kind: components["schemas"]["FileKind"];
             /** @description The target of a link; empty otherwise. */
             link_target?: string;
-            /** @description Its permissions, for example `755`. */
+            /** @description The file's permissions, for example `755`. */
             mode: string;
-            /** @description The last modification. */
+            /** @description The time of the last modification. */
             modified: components["schemas"]["Time"];
-            /** @description The last part of its path. */
+            /** @description The last part of the file's path. */
             name: string;
             /**
              * Format: int64
-             * @description Its size in bytes.
+             * @description The file's size in bytes.
              */
             size: number;
         };
+        /**
+         * @description The state of the connection of a Mesos framework.
+         * @enum {string}
+         */
+        FrameworkState: "connected" | "disconnected" | "removed";
         /** @description The Mesos framework that launches the tasks of a job. */
         FrameworkStatus: {
-            /** @description Its ID in Mesos' API. */
+            /** @description The framework's ID in Mesos' API. */
             id: string;
-            /** @description The name that it has subscribed with. */
+            /** @description The name that the framework has subscribed with. */
             name: string;
-            /** @description When it entered that state. */
+            /** @description The time when the framework entered its state. */
             since: components["schemas"]["Time"];
-            /** @description `connected`, `disconnected` or `removed`. */
-            state: string;
+            /** @description The state of the framework's connection. */
+            state: components["schemas"]["FrameworkState"];
             teardown_at?: components["schemas"]["Time"] | null;
             /**
              * Format: int32
-             * @description Ended tasks whose last status update it has not acknowledged.
+             * @description The number of ended tasks whose last status update the framework has not acknowledged.
              */
             unacknowledged: number;
         };
@@ -1652,15 +1770,15 @@ export interface components {
         };
         /** @description A job that needs another one. */
         GraphRow: {
-            /** @description The job's name in it. */
+            /** @description The job's name in its project. */
             job: string;
-            /** @description Why not; empty if it is. */
+            /** @description The reason why the dependency is not met; empty if it is. */
             message: string;
             /** @description Whether the dependency is met. */
             met: boolean;
-            /** @description That job's name. */
+            /** @description The name of the needed job. */
             needs: string;
-            /** @description The project of the job that it needs. */
+            /** @description The project of the needed job. */
             needs_project: string;
             /** @description The owning project. */
             project: string;
@@ -1672,7 +1790,7 @@ export interface components {
         };
         /** @description The secret with which programs start runs of a workflow. It is never shown again. */
         HookCreated: {
-            /** @description The path to which they send a POST request. */
+            /** @description The path to which programs send a POST request. */
             path: string;
             /** @description The secret. */
             secret: string;
@@ -1681,12 +1799,12 @@ export interface components {
         Hours: {
             /**
              * Format: double
-             * @description Reserved cores.
+             * @description Reserved core hours.
              */
             core_hours: number;
             /**
              * Format: double
-             * @description Used cores.
+             * @description Used core hours.
              */
             core_hours_used: number;
             /**
@@ -1696,86 +1814,89 @@ export interface components {
             cost?: number | null;
             /**
              * Format: double
-             * @description GPUs.
+             * @description GPU hours.
              */
             gpu_hours: number;
             /**
              * Format: double
-             * @description Reserved GiB of memory.
+             * @description Reserved GiB hours of memory.
              */
             memory_gib_hours: number;
             /**
              * Format: double
-             * @description Used GiB of memory.
+             * @description Used GiB hours of memory.
              */
             memory_gib_hours_used: number;
         };
         /** @description An import from ZooKeeper. */
         ImportLine: components["schemas"]["ZkImportRow"] & {
-            /** @description What to do next, in words. */
+            /** @description The operator's next step, in words. */
             next_step: string;
         };
         /** @description All imports from ZooKeeper. */
         ImportsView: {
-            /** @description By name. */
+            /** @description The imports, by name. */
             imports: {
                 [key: string]: components["schemas"]["ImportLine"];
             };
         };
         /** @description Failures of a job's tasks without a quiet time between them. */
         IncidentRow: {
-            /** @description Its allocation. */
+            /** @description The allocation of the last failure. */
             allocation: string;
             /**
              * Format: int32
-             * @description Failed exits and starts, and child processes killed for memory.
+             * @description The number of failed exits and starts, and of child processes killed for memory.
              */
             failures: number;
-            /** @description The first failure. */
+            /** @description The time of the first failure. */
             first_at: components["schemas"]["Time"];
             /**
              * Format: int32
              * @description The replica number of the last failure.
              */
             index: number;
-            /** @description The job's name in it. */
+            /** @description The job's name in its project. */
             job: string;
-            /** @description The last failure. */
+            /** @description The time of the last failure. */
             last_at: components["schemas"]["Time"];
-            /** @description The command that shows the output of that time. */
+            /** @description The command that shows the output at the time of the last failure. */
             next_step: components["schemas"]["NextStep"];
-            /** @description Its node. */
+            /** @description The node of the last failure. */
             node: string;
-            /** @description The job is meant to run, and has not been quiet for long enough. */
+            /** @description Whether the job is meant to run, and has not been quiet for long enough. */
             ongoing: boolean;
             /**
              * Format: int32
-             * @description Kills for memory among them.
+             * @description The number of kills for memory among the failures.
              */
             oom_kills: number;
-            /** @description Its last lines of output; only of the newest incident, in the job's status. */
+            /**
+             * @description The last lines of output of the last failure; only of the newest incident, in the job's
+             *     status.
+             */
             output_tail: string;
             /** @description The owning project. */
             project: string;
-            /** @description For example `restarted 14 times in 8 minutes; last: exit code 1`. */
+            /** @description The incident in one line, for example `restarted 14 times in 8 minutes; last: exit code 1`. */
             summary: string;
-            /** @description Its task. */
+            /** @description The task of the last failure. */
             task: string;
             /**
              * Format: int64
-             * @description Its version of the job.
+             * @description The job's version at the last failure.
              */
             version: number;
         };
         /** @description An issuer. */
         IssuerRow: {
-            /** @description When it was last written. */
+            /** @description The time when the issuer was last written. */
             changed_at: components["schemas"]["Time"];
-            /** @description The caller that wrote it. */
+            /** @description The caller that last wrote the issuer. */
             changed_by: string;
-            /** @description Its name in subjects. */
+            /** @description The issuer's name in subjects. */
             name: string;
-            /** @description Its settings. */
+            /** @description The issuer's settings. */
             settings: components["schemas"]["IssuerSettings"];
         };
         /** @description The settings of an issuer: `url` for OpenID Connect, or `client_ca` for client certificates. */
@@ -1786,7 +1907,8 @@ export interface components {
              */
             audience: string | null;
             /**
-             * @description The authorities of its web server (PEM) [default: those that a server's host trusts].
+             * @description The authorities of the issuer's web server (PEM) [default: those that a server's host
+             *     trusts].
              * @default null
              */
             ca: string | null;
@@ -1833,7 +1955,7 @@ export interface components {
              */
             ttl: string | null;
             /**
-             * @description The claim `iss` of its tokens.
+             * @description The claim `iss` of the issuer's tokens.
              * @default null
              */
             url: string | null;
@@ -1847,33 +1969,33 @@ export interface components {
         JobChanged: {
             /** @description Whether anything changed. */
             changed: boolean;
-            /** @description The job's name in it. */
+            /** @description The job's name in its project. */
             job: string;
             /** @description The owning project. */
             project: string;
             /**
              * Format: int64
-             * @description Its current version.
+             * @description The job's current version.
              */
             version: number;
-            /** @description What a new number of replicas means for its volumes. */
+            /** @description Warnings about what a new number of replicas means for the job's volumes. */
             warnings?: string[];
         };
         /** @description A job in a list. */
         JobLine: components["schemas"]["JobRow"] & {
             deployment?: components["schemas"]["DeploymentRow"] | null;
-            /** @description What all its replicas use. */
+            /** @description The resource usage of all replicas of the job. */
             used: components["schemas"]["Used"];
         };
         /** @description The plan of one job. */
         JobPlan: {
-            /** @description `create`, `update`, `start` (it is stopped or finished) or `none`. */
+            /** @description The action on the job: `create`, `update`, `start` (it is stopped or finished) or `none`. */
             action: string;
             /** @description The changed fields. */
             changes: components["schemas"]["FieldChange"][];
             /** @description Whether running replicas are unaffected. */
             in_place: boolean;
-            /** @description The job's name in it. */
+            /** @description The job's name in its project. */
             job: string;
             /** @description Replicas that would be placed, at once or step by step. */
             placements: components["schemas"]["PlannedPlacement"][];
@@ -1881,17 +2003,17 @@ export interface components {
             project: string;
             /** @description Allocations that would be stopped. */
             stops: components["schemas"]["PlannedStop"][];
-            /** @description `service`, `batch` or `system`. */
+            /** @description The job's type: `service`, `batch` or `system`. */
             type: string;
             unplaced?: components["schemas"]["Unplaced"] | null;
             /**
              * Format: int64
-             * @description Its current version; 0 if it does not exist.
+             * @description The job's current version; 0 if it does not exist.
              */
             version_now: number;
             /**
              * Format: int64
-             * @description Its version after the submission.
+             * @description The job's version after the submission.
              */
             version_then: number;
             /** @description Warnings, for example that no node fits the job. */
@@ -1899,9 +2021,9 @@ export interface components {
         };
         /** @description A job in a list. */
         JobRow: {
-            /** @description The last change by a user. */
+            /** @description The time of the last change by a user. */
             changed_at: components["schemas"]["Time"];
-            /** @description When it was first submitted. */
+            /** @description The time when the job was first submitted. */
             created_at: components["schemas"]["Time"];
             /**
              * Format: int32
@@ -1919,9 +2041,9 @@ export interface components {
              * @description Replicas that pass their checks and receive traffic.
              */
             healthy: number;
-            /** @description The summary of its recent failures, until it has been quiet for a while. */
+            /** @description The summary of the job's recent failures, until it has been quiet for a while. */
             incident?: string | null;
-            /** @description The job's name in it. */
+            /** @description The job's name in its project. */
             job: string;
             /** @description Why some replicas are not ready, or else `incident`, in one line; may be empty. */
             message: string;
@@ -1932,7 +2054,7 @@ export interface components {
             oom_kills?: number;
             /**
              * Format: int32
-             * @description 1 (lowest) to 100.
+             * @description The job's priority, from 1 (lowest) to 100.
              */
             priority: number;
             /** @description The owning project. */
@@ -1948,16 +2070,20 @@ export interface components {
              */
             running: number;
             /**
-             * @description Services and system jobs: `pending` (no replica is placed), `starting`, `updating` (old
-             *     replicas run until they are replaced), `running` (all replicas are ready and up to date),
-             *     `degraded` (some replicas are ready), `failed` (no replica is ready, and some have failed),
-             *     `stopping`, `stopped`. Batch jobs: `pending`, `starting`, `running`, `complete`, `failed`,
-             *     `stopping`, `stopped`. Workflows: `running` while a run has not ended, then `failed` or `waiting`
-             *     by how the last one has ended; `stopped`. Frameworks: `running` while connected, `degraded`
-             *     while disconnected, `stopping`, `stopped`.
+             * @description The job's state, whose meaning depends on the job's type.
+             *
+             *     - Services and system jobs: `pending` (no replica is placed), `starting`, `updating` (old
+             *       replicas run until they are replaced), `running` (all replicas are ready and up to date),
+             *       `degraded` (some replicas are ready), `failed` (no replica is ready, and some have
+             *       failed), `stopping`, `stopped`.
+             *     - Batch jobs: `pending`, `starting`, `running`, `complete`, `failed`, `stopping`, `stopped`.
+             *     - Workflows: `running` while a run has not ended, then `failed` or `waiting` by how the last
+             *       one has ended; `stopped`.
+             *     - Frameworks: `running` while connected, `degraded` while disconnected, `stopping`,
+             *       `stopped`.
              */
-            state: string;
-            /** @description `service`, `batch`, `system`, `workflow` or `framework`. */
+            state: components["schemas"]["JobState"];
+            /** @description The job's type: `service`, `batch`, `system`, `workflow` or `framework`. */
             type: string;
             /**
              * Format: int32
@@ -1973,13 +2099,18 @@ export interface components {
         /** @description The source that owns a job. */
         JobSource: {
             commit?: components["schemas"]["CommitRow"] | null;
-            /** @description Its name in the job's project. */
+            /** @description The source's name in the job's project. */
             name: string;
-            /** @description Whether it undoes a change by hand now. */
+            /** @description Whether the source undoes a change by hand now. */
             undoes_changes: boolean;
-            /** @description What happens to a change by hand. */
+            /** @description A warning about what happens to a change by hand. */
             warning: string;
         };
+        /**
+         * @description The state of a job. Which states occur depends on the type of the job.
+         * @enum {string}
+         */
+        JobState: "pending" | "starting" | "updating" | "running" | "degraded" | "waiting" | "complete" | "failed" | "stopping" | "stopped";
         /** @description The status of a job. */
         JobStatus: components["schemas"]["JobRow"] & {
             /**
@@ -1987,60 +2118,61 @@ export interface components {
              *     all.
              */
             allocations: components["schemas"]["AllocationRow"][];
-            /** @description Its ongoing anomalies. */
+            /** @description The job's ongoing anomalies. */
             anomalies?: components["schemas"]["AnomalyRow"][];
             autoscale?: components["schemas"]["AutoscaleStatus"] | null;
             blocked_by?: components["schemas"]["BlockingJob"] | null;
             /** @description Whether an earlier version was healthy and runs something else. */
             can_roll_back?: boolean;
-            /** @description Its latest deployments, newest first. */
+            /** @description The job's latest deployments, newest first. */
             deployments?: components["schemas"]["DeploymentRow"][];
-            /** @description How its ports are reached through proxies. */
+            /** @description The job's ports that are exposed through proxies, and how they are reached. */
             exposed?: components["schemas"]["ExposedPort"][];
             /** @description The last failure of each failing replica; at most 50. */
             failures: components["schemas"]["Failure"][];
             framework?: components["schemas"]["FrameworkStatus"] | null;
-            /** @description The images that the image names of its current version resolved to. */
+            /** @description The images that the image names of the job's current version resolved to. */
             images?: components["schemas"]["PinnedImage"][];
-            /** @description Its last incidents, newest first. */
+            /** @description The job's last incidents, newest first. */
             incidents?: components["schemas"]["IncidentRow"][];
-            /** @description Whether it is deleted once its allocations have ended. */
+            /** @description Whether the job is deleted once its allocations have ended. */
             purged: boolean;
-            /** @description The jobs of its project that are restarted after each of its updates. */
+            /** @description The jobs of the same project that are restarted after each update of this one. */
             restarts_jobs?: string[];
             /** @description The last runs of a workflow, newest first. */
             runs?: components["schemas"]["RunRow"][];
-            /** @description When a workflow runs next. */
+            /** @description The schedules of a workflow, with the times when it runs next. */
             schedules?: components["schemas"]["ScheduleRow"][];
-            /** @description A one-line summary of its state and the reason. */
+            /** @description A one-line summary of the job's state and the reason. */
             sentence?: string;
             source?: components["schemas"]["JobSource"] | null;
             /** @description The current version as a job file, without passwords. */
             spec: Record<string, never>;
-            /** @description Fields of its app or pod in Marathon's API that are not honoured as they were sent. */
+            /** @description Fields of the job's app or pod in Marathon's API that are not honoured as they were sent. */
             unmet?: string[];
             unplaced?: components["schemas"]["Unplaced"] | null;
-            /** @description The copies of named volumes that its replicas have; at most 20. */
+            /** @description The copies of named volumes that the job's replicas have; at most 20. */
             volumes?: components["schemas"]["JobVolume"][];
-            /** @description What may not work as expected, for example a volume that is not kept. */
+            /** @description Warnings about what may not work as expected, for example a volume that is not kept. */
             warnings?: string[];
         };
         /** @description A version of a job. */
         JobVersionRow: {
-            /** @description When it was created. */
+            /** @description The time when the version was created. */
             at: components["schemas"]["Time"];
             /**
-             * @description What created it: `created`, `updated`, `scaled`, `reverted`, `rolled back`, `restarted`,
-             *     `configured`, `secret changed`, `image changed`, `dependency changed`, `resized`.
+             * @description The change that created the version: `created`, `updated`, `scaled`, `reverted`,
+             *     `rolled back`, `restarted`, `configured`, `secret changed`, `image changed`,
+             *     `dependency changed`, `resized`.
              */
             change: string;
             /** @description The changes since the previous version; empty for the oldest version kept. */
             changes: components["schemas"]["FieldChange"][];
             commit?: components["schemas"]["CommitRow"] | null;
-            /** @description Whether it is the current version. */
+            /** @description Whether this is the current version. */
             current: boolean;
             deployment?: components["schemas"]["VersionDeployment"] | null;
-            /** @description The images that its image names resolved to. */
+            /** @description The images that the version's image names resolved to. */
             images?: components["schemas"]["PinnedImage"][];
             /**
              * Format: int64
@@ -2049,31 +2181,34 @@ export interface components {
             same_as?: number | null;
             /**
              * Format: int64
-             * @description Numbered from 1.
+             * @description The version's number, from 1.
              */
             version: number;
-            /** @description Whether all its replicas were ready once, so that a rollback may choose it. */
+            /** @description Whether all replicas of the version were ready once, so that a rollback may choose it. */
             was_healthy?: boolean;
         };
         /** @description A job. */
         JobView: {
             /** @description The name of a service or system job in the cluster's DNS. */
             dns_name?: string | null;
-            /** @description The addresses of its ready replicas. */
+            /** @description The addresses of the job's ready replicas. */
             endpoints: components["schemas"]["Endpoint"][];
-            /** @description The images of its tasks and steps, as the job file names them. */
+            /** @description The images of the job's tasks and steps, as the job file names them. */
             images?: string[];
-            /** @description The named volumes and host paths that they mount, as `SOURCE:TARGET` or `SOURCE:TARGET:ro`. */
+            /**
+             * @description The named volumes and host paths that the job's tasks and steps mount, as `SOURCE:TARGET` or
+             *     `SOURCE:TARGET:ro`.
+             */
             mounts?: string[];
-            /** @description What to do next. */
+            /** @description Suggested commands for what to do next. */
             next_steps: components["schemas"]["NextStep"][];
-            /** @description By allocation, or `unplaced.INDEX`. */
+            /** @description The job's replicas, by allocation or `unplaced.INDEX`. */
             replicas: {
                 [key: string]: components["schemas"]["AllocationRow"];
             };
-            /** @description Its status; the allocations are in `replicas`. */
+            /** @description The job's status; the allocations are in `replicas`. */
             status: components["schemas"]["JobStatus"];
-            /** @description What they use, by allocation. */
+            /** @description The resource usage of the replicas, by allocation. */
             used: {
                 [key: string]: components["schemas"]["Used"];
             };
@@ -2081,25 +2216,25 @@ export interface components {
         /** @description The copy of a named volume that replicas of a job have. */
         JobVolume: {
             last_backup_at?: components["schemas"]["Time"] | null;
-            /** @description Its name in the engine. */
+            /** @description The volume's name in the engine. */
             name: string;
-            /** @description Its node. */
+            /** @description The volume's node. */
             node: string;
-            /** @description As in the list of volumes. */
-            status: string;
+            /** @description The copy's state, as in the list of volumes. */
+            status: components["schemas"]["VolumeCopyState"];
         };
         /** @description All jobs. */
         JobsView: {
-            /** @description By project and name. */
+            /** @description The jobs, by project and name. */
             jobs: {
                 [key: string]: components["schemas"]["JobLine"];
             };
         };
         /** @description A new join token. */
         JoinTokenCreated: {
-            /** @description When it expires. */
+            /** @description The time when the token expires. */
             expires_at: components["schemas"]["Time"];
-            /** @description The role of the hosts that join with it. */
+            /** @description The role of the hosts that join with the token. */
             role: string;
             /** @description gRPC addresses of the servers, for `--join`. */
             servers: string[];
@@ -2107,27 +2242,27 @@ export interface components {
             token: string;
             /**
              * Format: int32
-             * @description How many can join with it; absent: any number.
+             * @description The number of hosts that can join with the token; absent: any number.
              */
             uses?: number | null;
         };
-        /** @description Creates a join token. */
+        /** @description A request to create a join token. */
         JoinTokenRequest: {
-            /** @description `server`, `agent` or `proxy`. */
+            /** @description The role of the hosts that join with the token: `server`, `agent` or `proxy`. */
             role: string;
-            /** @description Revoke all earlier join tokens of this role. */
+            /** @description Whether to revoke all earlier join tokens of this role. */
             rotate?: boolean;
-            /** @description How long it is valid; absent: 24 hours. */
+            /** @description How long the token is valid; absent: 24 hours. */
             ttl?: string | null;
             /**
              * Format: int32
-             * @description How many hosts can join with it; absent: any number.
+             * @description The number of hosts that can join with the token; absent: any number.
              */
             uses?: number | null;
         };
         /** @description The ledger of a run. */
         Ledger: {
-            /** @description What has happened, oldest first. */
+            /** @description The entries, oldest first. */
             entries: components["schemas"]["LedgerRow"][];
             /** @description The hash of the last entry, which covers all before it. */
             hash: string;
@@ -2136,11 +2271,11 @@ export interface components {
         };
         /** @description An entry of a ledger. */
         LedgerRow: {
-            /** @description When. */
+            /** @description The time of the entry. */
             at: components["schemas"]["Time"];
-            /** @description Who or what did it; may be empty. */
+            /** @description The actor: who or what caused the entry; may be empty. */
             by?: string;
-            /** @description SHA-256 of the hash before and of this entry. */
+            /** @description The SHA-256 digest of the previous entry's hash and of this entry. */
             hash: string;
             /** @description A stable code for `text`, if it has one. */
             reason_code?: string | null;
@@ -2148,7 +2283,7 @@ export interface components {
             step?: string;
             /** @description Details; may be empty. */
             text?: string;
-            /** @description What happened, in one word. */
+            /** @description The kind of the entry: what happened, in one word. */
             what: string;
         };
         /** @description A message of a live view. */
@@ -2159,7 +2294,7 @@ export interface components {
              */
             whole: Record<string, never>;
         } | {
-            /** @description What has changed since the last message, as a JSON merge patch (RFC 7396). */
+            /** @description The changes since the last message, as a JSON merge patch (RFC 7396). */
             change: Record<string, never>;
         };
         /**
@@ -2169,15 +2304,18 @@ export interface components {
          *     `stream`.
          */
         LogLine: {
-            /** @description Its timestamp: RFC 3339 with nanoseconds. */
+            /** @description The line's timestamp: RFC 3339 with nanoseconds. */
             at?: string;
-            /** @description With `before` or `after`: it is near a match, and does not match itself. */
+            /** @description Whether the line is near a match, and does not match itself; only with `before` or `after`. */
             context?: boolean;
             /** @description Why the stream ends. */
             error?: string | null;
-            /** @description With `before` or `after`: lines of its task were skipped before it. */
+            /** @description Whether lines of the same task were skipped before this one; only with `before` or `after`. */
             gap?: boolean;
-            /** @description With `note` or `error`: the output no longer exists, so that another attempt does not help. */
+            /**
+             * @description Whether the output no longer exists, so that another attempt does not help; only with `note`
+             *     or `error`.
+             */
             gone?: boolean;
             /** @description The allocation. */
             id?: string;
@@ -2188,26 +2326,29 @@ export interface components {
             index?: number;
             /** @description The job's name. */
             job?: string;
-            /** @description `trace`, `debug`, `info`, `warn`, `error` or `fatal`, if the line has a level. */
+            /** @description The line's level, if it has one: `trace`, `debug`, `info`, `warn`, `error` or `fatal`. */
             level?: string | null;
             /** @description The text without its line ending; invalid UTF-8 is replaced. */
             line?: string;
-            /** @description The line has more than 64 KiB, and continues in the next one of the same task and stream. */
+            /**
+             * @description Whether the line has more than 64 KiB, and continues in the next one of the same task and
+             *     stream.
+             */
             more?: boolean;
             /** @description The node. */
             node?: string;
             /** @description A notice instead of output, for example that the replica is unreachable for now. */
             note?: string | null;
-            /** @description With `note`: `earlier` or `later` lines were left out. */
+            /** @description The lines that were left out, `earlier` or `later` ones; only with `note`. */
             omitted?: string | null;
             /** @description The project. */
             project?: string;
-            /** @description `stdout` or `stderr`. */
+            /** @description The stream of the line: `stdout` or `stderr`. */
             stream?: string;
             /** @description The task. */
             task?: string;
         };
-        /** @description Finishes a login. */
+        /** @description A request to finish a login. */
         LoginAnswer: {
             /** @description The query with which the browser came back, without `?`. */
             answer: string;
@@ -2234,10 +2375,10 @@ export interface components {
         };
         /** @description A login that has succeeded. */
         LoginFinished: components["schemas"]["TokenCreated"] & {
-            /** @description Why it may lack groups that the user has. */
+            /** @description The reason why the login may lack groups that the user has. */
             warning?: string | null;
         };
-        /** @description Begins a login. */
+        /** @description A request to begin a login. */
         LoginRequest: {
             /** @description The issuer. */
             issuer: string;
@@ -2285,7 +2426,7 @@ export interface components {
              * @description Number of connection attempts that the destination has not answered yet.
              */
             unanswered: number;
-            /** @description Whether some of them pass through a proxy. */
+            /** @description Whether some of the connections pass through a proxy. */
             via_proxy?: boolean;
         };
         /** @description A replica on the map. */
@@ -2295,12 +2436,12 @@ export interface components {
              * @description The replica number.
              */
             index: number;
-            /** @description Its node. */
+            /** @description The replica's node. */
             node: string;
-            /** @description Whether it receives traffic. */
+            /** @description Whether the replica receives traffic. */
             ready: boolean;
-            /** @description Its state, as in the list of allocations. */
-            state: string;
+            /** @description The replica's state, as in the list of allocations. */
+            state: components["schemas"]["AllocationState"];
             used?: components["schemas"]["Used"] | null;
             /**
              * Format: int64
@@ -2312,24 +2453,24 @@ export interface components {
         MapHost: {
             /**
              * Format: int64
-             * @description Thousandths of a core.
+             * @description The node's CPU for jobs, in thousandths of a core.
              */
             cpu_milli: number;
             /**
              * Format: int64
-             * @description Bytes.
+             * @description The node's memory for jobs, in bytes.
              */
             memory: number;
-            /** @description Its state. */
-            state: string;
+            /** @description The node's state. */
+            state: components["schemas"]["NodeRowState"];
             used?: components["schemas"]["Used"] | null;
         };
         /** @description A node. */
         MapNode: {
-            /** @description Its name. */
+            /** @description The node's name. */
             name: string;
-            /** @description Its state, as in the list of nodes. */
-            state: string;
+            /** @description The node's state, as in the list of nodes. */
+            state: components["schemas"]["NodeRowState"];
         };
         /** @description A replica. */
         MapReplica: {
@@ -2342,12 +2483,12 @@ export interface components {
             index: number;
             /** @description The job. */
             job: string;
-            /** @description Its node. */
+            /** @description The replica's node. */
             node: string;
             /** @description The project. */
             project: string;
-            /** @description Its state, as in the list of allocations. */
-            state: string;
+            /** @description The replica's state, as in the list of allocations. */
+            state: components["schemas"]["AllocationState"];
             /**
              * Format: int64
              * @description The version of the job.
@@ -2360,11 +2501,11 @@ export interface components {
             at: components["schemas"]["Time"];
             /** @description Open and recent connections between jobs. */
             connections: components["schemas"]["MapConnection"][];
-            /** @description Why data is missing. */
+            /** @description The reasons why data is missing. */
             gaps?: string[];
-            /** @description By name. */
+            /** @description The nodes, ordered by name. */
             nodes: components["schemas"]["MapNode"][];
-            /** @description By project, job and number. */
+            /** @description The replicas, ordered by project, job and number. */
             replicas: components["schemas"]["MapReplica"][];
         };
         /** @description The nodes, their replicas, and the connections between jobs. */
@@ -2377,7 +2518,7 @@ export interface components {
                     [key: string]: components["schemas"]["MapDot"];
                 };
             };
-            /** @description By name. Empty without the permission read:node. */
+            /** @description The nodes, by name. Empty without the permission read:node. */
             nodes: {
                 [key: string]: components["schemas"]["MapHost"];
             };
@@ -2397,7 +2538,7 @@ export interface components {
         MessageCount: {
             /**
              * Format: int64
-             * @description Their number.
+             * @description The number of changed messages.
              */
             count: number;
         };
@@ -2420,18 +2561,18 @@ export interface components {
             size: number;
             /**
              * Format: int64
-             * @description What all projects use.
+             * @description The bytes that all projects use.
              */
             used: number;
         };
         /** @description A new limit of the cluster for messages. */
         MessageLimitSettings: {
-            /** @description For example `2Gi`. A lower one removes no message. */
+            /** @description The new limit, for example `2Gi`. A lower one removes no message. */
             size: string;
         };
         /** @description Messages that were read without consuming them. */
         MessageList: {
-            /** @description Oldest first; empty at the end. */
+            /** @description The messages, oldest first; empty at the end. */
             items: components["schemas"]["MessageRow"][];
             /**
              * Format: int64
@@ -2441,46 +2582,51 @@ export interface components {
         };
         /** @description A stored message. */
         MessageRow: {
-            /** @description When it was published. */
+            /** @description The time when the message was published. */
             at: components["schemas"]["Time"];
             /** @description The body, if it is UTF-8. */
             body?: string | null;
-            /** @description Any other body. */
+            /** @description The body in Base64, if it is not UTF-8. */
             body_base64?: string | null;
-            /** @description Of a dead letter: `timeout`, `nack` or `term`. */
+            /** @description The cause of a dead letter: `timeout`, `nack` or `term`. */
             cause?: string | null;
             /**
              * Format: int32
-             * @description Of a delivery or dead letter: how often it was delivered.
+             * @description The number of times that the message was delivered; only for a delivery or dead letter.
              */
             deliveries?: number | null;
-            /** @description The project that published it. */
+            /** @description The project that published the message. */
             from: string;
             /** @description The values of each header. */
             headers: {
                 [key: string]: string[];
             };
-            /** @description Its ID. */
+            /** @description The message's ID. */
             id?: string | null;
-            /** @description Its key. */
+            /** @description The message's key. */
             key?: string | null;
-            /** @description Of a dead letter: the consumer's text. */
+            /** @description The consumer's text for a dead letter. */
             reason?: string | null;
-            /** @description Of a delivery: identifies it to `settle`. */
+            /** @description The receipt of a delivery, which identifies it to `settle`. */
             receipt?: string | null;
             /**
              * Format: int64
-             * @description Its sequence number.
+             * @description The message's sequence number.
              */
             seq: number;
-            /** @description Its subject. */
+            /** @description The message's subject. */
             subject: string;
         };
-        /** @description What a move takes along. */
+        /**
+         * @description The phase of an import or a migration of ZooKeeper data.
+         * @enum {string}
+         */
+        MigrationPhase: "copying" | "catching_up" | "following" | "cut_over" | "stopped" | "finished" | "rolled_back" | "aborted";
+        /** @description The volumes and jobs that a move takes along. */
         MovePlan: {
             /**
              * Format: int64
-             * @description In a dry run: a rough estimate of the milliseconds for which they don't run.
+             * @description A rough estimate of the milliseconds for which the jobs don't run; only in a dry run.
              */
             estimated_pause_ms?: number | null;
             /** @description The old node. */
@@ -2496,25 +2642,28 @@ export interface components {
             to: string;
             /** @description The named volumes; in a dry run, also the anonymous ones. */
             volumes: components["schemas"]["PlannedVolume"][];
-            /** @description What stays behind, or delays it. */
+            /** @description Warnings about what stays behind, or delays the move. */
             warnings: string[];
         };
-        /** @description Moves a volume, with all that has to stay with it. */
+        /** @description A request to move a volume, with all that has to stay with it. */
         MoveRequest: {
-            /** @description Bytes a second, for example `20Mi` [default: no limit]. */
+            /** @description The bandwidth limit in bytes a second, for example `20Mi` [default: no limit]. */
             bandwidth?: string | null;
-            /** @description Only check it, measure the volumes and estimate the pause. */
+            /** @description Whether to only check the move, measure the volumes and estimate the pause. */
             dry_run?: boolean;
-            /** @description The node that has it. */
+            /** @description The node that has the volume. */
             from: string;
-            /** @description That of processes, if containers have one of the same name there. */
+            /**
+             * @description Whether the volume of processes is meant, if containers have one of the same name on the
+             *     node.
+             */
             process?: boolean;
             /** @description The new node. */
             to: string;
         };
         /** @description The move of a replica to another node. It stops only after its replacement is ready. */
         MoveRow: {
-            /** @description Its current node. */
+            /** @description The replica's current node. */
             from: string;
             /** @description The allocation. */
             id: string;
@@ -2527,46 +2676,49 @@ export interface components {
             job: string;
             /** @description The owning project. */
             project: string;
-            /** @description Its new node. */
+            /** @description The replica's new node. */
             to: string;
             /** @description The reason. */
             why: string;
         };
         /** @description A change of a name that a project owns. */
         NameRequest: {
-            /** @description `claim`, `release`, `share` or `unshare`. */
+            /** @description The change: `claim`, `release`, `share` or `unshare`. */
             action: string;
-            /** @description `host`, `path`, `volume`, `network` or `job`. */
-            kind: string;
+            /** @description The kind of the name. */
+            kind: components["schemas"]["OwnedNameKind"];
             /** @description The name. */
             name: string;
-            /** @description To share and unshare: the other project, or `*` for all. */
+            /** @description The other project, or `*` for all; only for `share` and `unshare`. */
             with?: string | null;
         };
         /** @description A host name, path, volume or network with its owner. */
         NameRow: {
-            /** @description `host`, `path`, `volume`, `network` or `job`. */
-            kind: string;
+            /** @description The kind of the name. */
+            kind: components["schemas"]["OwnedNameKind"];
             /** @description The name. */
             name: string;
-            /** @description The project that owns it; empty after a release. */
+            /** @description The project that owns the name; empty after a release. */
             owner: string;
-            /** @description The other projects that may use it; `*` for all. Empty for a project that is not the owner. */
+            /**
+             * @description The other projects that may use the name; `*` for all. Empty for a project that is not the
+             *     owner.
+             */
             shared_with: string[];
         };
         /** @description An allocation on a cluster network. */
         NetworkMemberRow: {
-            /** @description Its address on all its cluster networks. */
+            /** @description The allocation's address on all its cluster networks. */
             address: string;
-            /** @description Its further names. */
+            /** @description The allocation's further names. */
             aliases: string[];
             /** @description The allocation's ID. */
             allocation: string;
             /** @description The job's name. */
             job: string;
-            /** @description Its node. */
+            /** @description The allocation's node. */
             node: string;
-            /** @description Whether the job's name resolves to it. */
+            /** @description Whether the job's name resolves to this allocation. */
             ready: boolean;
             /**
              * Format: int32
@@ -2576,17 +2728,17 @@ export interface components {
         };
         /** @description A network with `scope: cluster`. */
         NetworkRow: {
-            /** @description The jobs that its members admit, as `PROJECT/JOB`. */
+            /** @description The jobs that the network's members admit, as `PROJECT/JOB`. */
             allow: string[];
-            /** @description The allocations on it, by address. */
+            /** @description The allocations on the network, by address. */
             members: components["schemas"]["NetworkMemberRow"][];
-            /** @description Its name in job files. */
+            /** @description The network's name in job files. */
             name: string;
             /** @description The owning project. */
             project: string;
             /** @description The jobs with a service address. */
             services?: components["schemas"]["NetworkServiceRow"][];
-            /** @description What needs attention. */
+            /** @description Warnings about what needs attention. */
             warnings: string[];
         };
         /** @description An address that stays, and leads to the ready replicas of a job. */
@@ -2595,7 +2747,7 @@ export interface components {
             address: string;
             /** @description The job's name. */
             job: string;
-            /** @description The names that resolve to it. */
+            /** @description The names that resolve to the address. */
             names: string[];
         };
         /** @description A message to publish. */
@@ -2606,12 +2758,12 @@ export interface components {
              */
             body: string | null;
             /**
-             * @description Instead of `body`: any bytes.
+             * @description The body as any bytes in Base64, instead of `body`.
              * @default null
              */
             body_base64: string | null;
             /**
-             * @description The time before its first delivery, for example `5m`.
+             * @description The time before the message's first delivery, for example `5m`.
              * @default null
              */
             delay: string | null;
@@ -2623,12 +2775,12 @@ export interface components {
                 [key: string]: string[];
             };
             /**
-             * @description A further message with this ID is dropped.
+             * @description The ID for deduplication: a further message with this ID is dropped.
              * @default null
              */
             id: string | null;
             /**
-             * @description Messages with the same key are delivered one at a time, in order.
+             * @description The ordering key: messages with the same key are delivered one at a time, in order.
              * @default null
              */
             key: string | null;
@@ -2640,9 +2792,9 @@ export interface components {
         };
         /** @description A suggested command. */
         NextStep: {
-            /** @description As typed in a shell. */
+            /** @description The command, as typed in a shell. */
             command: string;
-            /** @description What it does. */
+            /** @description The effect of the command. */
             why: string;
         };
         /** @description A node in a list. */
@@ -2651,52 +2803,60 @@ export interface components {
         };
         /** @description A node in a list. */
         NodeRow: {
-            /** @description The address at which its ports are published. */
+            /** @description The address at which the node's ports are published. */
             address: string;
             /** @description Reserved resources. */
             allocated: components["schemas"]["Resources"];
             /**
              * Format: int32
-             * @description Allocations that have not ended.
+             * @description The number of allocations that have not ended.
              */
             allocations: number;
             /** @description Detected attributes and those set by the operator. */
             attributes: {
                 [key: string]: string;
             };
-            /** @description Its class, chosen by the operator; may be empty. */
+            /** @description The node's class, chosen by the operator; may be empty. */
             class: string;
-            /** @description Whether new work may be placed on it. */
+            /** @description Whether new work may be placed on the node. */
             eligible: boolean;
-            /** @description The ID of its agent's data directory, as 16 hexadecimal digits. */
+            /** @description The ID of the data directory of the node's agent, as 16 hexadecimal digits. */
             id: string;
             last_heard?: components["schemas"]["Time"] | null;
-            /** @description Its name, chosen by the operator. */
+            /** @description The node's name, chosen by the operator. */
             name: string;
             probation_until?: components["schemas"]["Time"] | null;
             /** @description The reason for the state; empty when ready. */
             reason: string;
             /** @description A stable code for `reason`, if it has one. */
             reason_code?: string | null;
-            /** @description When it first registered. */
+            /** @description The time when the node first registered. */
             registered_at: components["schemas"]["Time"];
             /** @description Total resources for jobs. */
             resources: components["schemas"]["Resources"];
             /** @description Available runtimes: `docker`, `process`. */
             runtimes: string[];
-            /** @description `ready`, `probation`, `degraded` (its host has a fault), `draining`, `suspect` (heartbeats are missing), `lost` or `left`. */
-            state: string;
-            /** @description The last change of its state. */
+            /** @description The node's state; `degraded`: its host has a fault; `suspect`: heartbeats are missing. */
+            state: components["schemas"]["NodeRowState"];
+            /** @description The time of the last change of the node's state. */
             state_since: components["schemas"]["Time"];
-            /** @description The version of its agent. */
+            /** @description The version of the node's agent. */
             version: string;
         };
+        /**
+         * @description The state of a node.
+         * @enum {string}
+         */
+        NodeRowState: "ready" | "probation" | "degraded" | "draining" | "suspect" | "lost" | "left";
         /** @description The details of a node. */
         NodeStatus: components["schemas"]["NodeRow"] & {
-            /** @description The names of what its agent can do; absent for releases up to 0.4, and below format 5. */
+            /**
+             * @description The names of the capabilities of the node's agent; absent for releases up to 0.4, and below
+             *     format 5.
+             */
             capabilities?: string[] | null;
             drain?: components["schemas"]["DrainRow"] | null;
-            /** @description Its allocations that have not ended. */
+            /** @description The node's allocations that have not ended. */
             placed: components["schemas"]["AllocationRow"][];
             /** @description First and last host port for jobs. */
             port_range: number[];
@@ -2718,12 +2878,12 @@ export interface components {
             cpu_used: number;
             /**
              * Format: int64
-             * @description Bytes.
+             * @description Disk space in use, in bytes.
              */
             disk_used: number;
             /**
              * Format: int64
-             * @description Bytes.
+             * @description Memory in use, in bytes.
              */
             memory_used: number;
         };
@@ -2733,41 +2893,41 @@ export interface components {
             allocated: components["schemas"]["Resources"];
             history?: components["schemas"]["UsageHistory"] | null;
             last_heard?: components["schemas"]["Time"] | null;
-            /** @description Its name. */
+            /** @description The node's name. */
             node: string;
             /** @description Total resources for jobs. */
             resources: components["schemas"]["Resources"];
-            /** @description Its state, as in the list of nodes. */
-            state: string;
+            /** @description The node's state, as in the list of nodes. */
+            state: components["schemas"]["NodeRowState"];
             usage?: components["schemas"]["NodeUsage"] | null;
         };
         /** @description A node. */
         NodeView: {
-            /** @description By allocation. */
+            /** @description The replicas on the node, by allocation. */
             replicas: {
                 [key: string]: components["schemas"]["AllocationRow"];
             };
-            /** @description Its status; its allocations are in `replicas`. */
+            /** @description The node's status; its allocations are in `replicas`. */
             status: components["schemas"]["NodeStatus"];
-            /** @description What they use, by allocation. */
+            /** @description The resource usage of the replicas, by allocation. */
             used: {
                 [key: string]: components["schemas"]["Used"];
             };
         };
         /** @description All nodes. */
         NodesView: {
-            /** @description By name. */
+            /** @description The nodes, by name. */
             nodes: {
                 [key: string]: components["schemas"]["NodeLine"];
             };
         };
         /** @description An entry in the history of an allocation. */
         NoteRow: {
-            /** @description When. */
+            /** @description The time of the entry. */
             at: components["schemas"]["Time"];
             /** @description A stable code for `text`, if it has one. */
             reason_code?: string | null;
-            /** @description What happened. */
+            /** @description The text of the entry: what happened. */
             text: string;
         };
         /** @description The cluster at a glance. */
@@ -2776,7 +2936,7 @@ export interface components {
             alerts: {
                 [key: string]: components["schemas"]["AlertRow"];
             };
-            /** @description What needs attention, the most urgent first by key. */
+            /** @description The problems that need attention, the most urgent first by key. */
             attention: {
                 [key: string]: components["schemas"]["Attention"];
             };
@@ -2810,47 +2970,55 @@ export interface components {
             servers: {
                 [key: string]: components["schemas"]["ServerRow"];
             };
-            /** @description Its version. */
+            /** @description The version of the server that answers. */
             version: string;
         };
+        /**
+         * @description The kind of a name that a project can own.
+         * @enum {string}
+         */
+        OwnedNameKind: "host" | "path" | "volume" | "network" | "job";
         /** @description One page of a list. */
         Page_AlertRow: {
             /** @description The rows, in the list's order. */
             items: {
-                /** @description Since when its condition holds. */
+                /** @description The time since which the alert's condition holds. */
                 active_since: components["schemas"]["Time"];
-                /** @description As of its last change of state. Built-in rules say what to do in `action` and `command`. */
+                /**
+                 * @description The alert's annotations, as of its last change of state. Built-in rules say what to do in
+                 *     `action` and `command`.
+                 */
                 annotations: {
                     [key: string]: string;
                 };
-                /** @description The file of its rule; empty for a built-in rule. */
+                /** @description The file of the alert's rule; empty for a built-in rule. */
                 file: string;
-                /** @description Identifies it within its project. */
+                /** @description The identifier of the alert within its project. */
                 fingerprint: string;
                 firing_since?: components["schemas"]["Time"] | null;
-                /** @description Its labels. */
+                /** @description The alert's labels. */
                 labels: {
                     [key: string]: string;
                 };
-                /** @description The name of its rule. */
+                /** @description The name of the alert's rule. */
                 name: string;
-                /** @description The project that sees it; null: it concerns the cluster. */
+                /** @description The project that sees the alert; null: it concerns the cluster. */
                 project?: string | null;
                 resolved_at?: components["schemas"]["Time"] | null;
                 /** @description The label `severity`. */
                 severity: string;
                 /**
                  * Format: int64
-                 * @description The silence that holds back its notifications.
+                 * @description The silence that holds back the alert's notifications.
                  */
                 silence?: number | null;
-                /** @description `pending` or `firing`; in a test also `resolved`. */
-                state: string;
-                /** @description The annotation `summary`, `description` or `message`, or else its labels. */
+                /** @description The alert's state; `resolved` occurs only in a test. */
+                state: components["schemas"]["AlertState"];
+                /** @description The annotation `summary`, `description` or `message`, or else the alert's labels. */
                 summary: string;
-                /** @description Why its notifications are held back; empty if they are not. */
+                /** @description The reason why the alert's notifications are held back; empty if they are not. */
                 suppressed: string;
-                /** @description The value at its last change of state; empty for a built-in rule. */
+                /** @description The value at the alert's last change of state; empty for a built-in rule. */
                 value: string;
             }[];
             /** @description The `?cursor=` of the next page; absent on the last page. */
@@ -2862,32 +3030,32 @@ export interface components {
             items: {
                 /**
                  * Format: int64
-                 * @description Number of its pending and firing alerts.
+                 * @description The number of the rule's pending and firing alerts.
                  */
                 alerts: number;
-                /** @description Its PromQL expression; for a built-in rule, its condition in words. */
+                /** @description The rule's PromQL expression; for a built-in rule, its condition in words. */
                 expr: string;
-                /** @description Empty for a built-in rule. */
+                /** @description The rule's file; empty for a built-in rule. */
                 file: string;
                 /** @description How long the condition must hold, for example `5m`. */
                 for: string;
-                /** @description Empty for a built-in rule. */
+                /** @description The rule's group; empty for a built-in rule. */
                 group: string;
-                /** @description `ok`, `err`, or `unknown` before its first evaluation. */
+                /** @description The rule's health: `ok`, `err`, or `unknown` before its first evaluation. */
                 health: string;
-                /** @description The labels that it sets. */
+                /** @description The labels that the rule sets. */
                 labels: {
                     [key: string]: string;
                 };
-                /** @description Why it fails; empty if it does not. */
+                /** @description The reason why the rule fails; empty if it does not. */
                 last_error: string;
-                /** @description Of its alerts, or of the series that it records. */
+                /** @description The name of the rule's alerts, or of the series that it records. */
                 name: string;
-                /** @description The project of its file; null for the cluster's rules and built-in ones. */
+                /** @description The project of the rule's file; null for the cluster's rules and built-in ones. */
                 project?: string | null;
-                /** @description `inactive`, `pending`, `firing`, `recording` or `disabled`. */
-                state: string;
-                /** @description `builtin`, `alerting` or `recording`. */
+                /** @description The rule's state. */
+                state: components["schemas"]["AlertRuleState"];
+                /** @description The rule's type: `builtin`, `alerting` or `recording`. */
                 type: string;
             }[];
             /** @description The `?cursor=` of the next page; absent on the last page. */
@@ -2897,35 +3065,38 @@ export interface components {
         Page_AllocationRow: {
             /** @description The rows, in the list's order. */
             items: {
-                /** @description The node's address, at which its ports are published. */
+                /** @description The node's address, at which the allocation's ports are published. */
                 address?: string | null;
                 /** @description The latest check results; empty before the first ones, and without checks. */
                 checks?: components["schemas"]["CheckRow"][];
-                /** @description The container ID of its first task, or `pid:N` for a process. */
+                /** @description The container ID of the allocation's first task, or `pid:N` for a process. */
                 container_id?: string | null;
                 created_at?: components["schemas"]["Time"] | null;
-                /** @description It failed and will not be rescheduled. */
+                /** @description Whether the allocation has failed and will not be rescheduled. */
                 gave_up?: boolean;
-                /** @description `healthy`, `unhealthy` or `unknown`. */
+                /** @description The allocation's health: `healthy`, `unhealthy` or `unknown`. */
                 health: string;
-                /** @description For example `a17`; absent if it is not placed. */
+                /** @description The allocation's ID, for example `a17`; absent if the replica is not placed. */
                 id?: string | null;
                 /**
                  * Format: int32
                  * @description The replica number: `web.0` is the first.
                  */
                 index: number;
-                /** @description The job's name in it. */
+                /** @description The job's name in its project. */
                 job: string;
-                /** @description Its task ID, if a Mesos framework has launched it. */
+                /** @description The allocation's task ID, if a Mesos framework has launched it. */
                 mesos_task_id?: string | null;
-                /** @description Its current activity or error, or why it is not placed; may be empty. */
+                /** @description The allocation's current activity or error, or why it is not placed; may be empty. */
                 message: string;
-                /** @description Why it moves to another node once its replacement is ready; absent if it does not. */
+                /**
+                 * @description The reason why the allocation moves to another node once its replacement is ready; absent if
+                 *     it does not.
+                 */
                 moving?: string | null;
-                /** @description Its own address on cluster networks. */
+                /** @description The allocation's own address on cluster networks. */
                 network_address?: string | null;
-                /** @description The node; absent if it is not placed. */
+                /** @description The node; absent if the replica is not placed. */
                 node?: string | null;
                 /** @description The addresses of ports that are reached at another one than the node's, by name. */
                 port_addresses?: {
@@ -2937,24 +3108,24 @@ export interface components {
                 };
                 /** @description The owning project. */
                 project: string;
-                /** @description Whether it receives traffic. */
+                /** @description Whether the allocation receives traffic. */
                 ready?: boolean;
                 /** @description A stable code for `message`, if it has one. */
                 reason_code?: string | null;
                 /**
                  * Format: int32
-                 * @description Restarts and reschedules of its replica in this version; absent if the same as `restarts`,
-                 *     and once it has ended.
+                 * @description Restarts and reschedules of the allocation's replica in this version; absent if the same as
+                 *     `restarts`, and once the allocation has ended.
                  */
                 replica_restarts?: number | null;
                 /**
                  * Format: int32
-                 * @description Total restarts of all its tasks.
+                 * @description The total restarts of all tasks of the allocation.
                  */
                 restarts: number;
                 started_at?: components["schemas"]["Time"] | null;
-                /** @description `pending`, `starting`, `running`, `stopping`, `stopped`, `complete`, `failed`, `lost`. */
-                state: string;
+                /** @description The allocation's state. */
+                state: components["schemas"]["AllocationState"];
                 /**
                  * Format: int64
                  * @description The version of the job.
@@ -2973,13 +3144,13 @@ export interface components {
                  * @description The cell, from 0; absent without a matrix.
                  */
                 cell?: number | null;
-                /** @description Why its files can't be listed: they are lost, or their servers are unreachable. */
+                /** @description The reason why the files can't be listed: they are lost, or their servers are unreachable. */
                 error?: string | null;
-                /** @description Its files and symbolic links, by path. */
+                /** @description The stored files and symbolic links, by path. */
                 files: components["schemas"]["ArtifactFile"][];
                 /** @description The step. */
                 step: string;
-                /** @description Whether it has more files than are listed; its archive has all. */
+                /** @description Whether there are more files than are listed; the archive has all. */
                 truncated: boolean;
             }[];
             /** @description The `?cursor=` of the next page; absent on the last page. */
@@ -2989,13 +3160,13 @@ export interface components {
         Page_AuthorityRow: {
             /** @description The rows, in the list's order. */
             items: {
-                /** @description Its certificate in PEM format. */
+                /** @description The authority's certificate in PEM format. */
                 certificate: string;
-                /** @description When it was created. */
+                /** @description The time when the authority was created. */
                 created_at: components["schemas"]["Time"];
-                /** @description The SHA-256 digest of its certificate. */
+                /** @description The SHA-256 digest of the authority's certificate. */
                 fingerprint: string;
-                /** @description Whether it signs new certificates. */
+                /** @description Whether the authority signs new certificates. */
                 signs: boolean;
                 trusted_until?: components["schemas"]["Time"] | null;
             }[];
@@ -3007,26 +3178,26 @@ export interface components {
             /** @description The rows, in the list's order. */
             items: {
                 last_success_at?: components["schemas"]["Time"] | null;
-                /** @description What is wrong; may be empty. */
+                /** @description The backup's current problem; may be empty. */
                 message: string;
-                /** @description Its name. */
+                /** @description The backup's name. */
                 name: string;
                 next_run_at?: components["schemas"]["Time"] | null;
-                /** @description Its project. */
+                /** @description The backup's project. */
                 project: string;
-                /** @description Its last runs, newest first. */
+                /** @description The backup's last runs, newest first. */
                 runs: components["schemas"]["BackupRunRow"][];
-                /** @description What it saves, in words. */
+                /** @description What the backup saves, in words. */
                 saves: string;
-                /** @description Its schedule, in words. */
+                /** @description The backup's schedule, in words. */
                 schedule: string;
-                /** @description Its settings, with all defaults. */
+                /** @description The backup's settings, with all defaults. */
                 settings: components["schemas"]["BackupSettings"];
-                /** @description `running`, `paused`, `failed`, `late`, `succeeded`, or `pending` before its first run. */
-                status: string;
-                /** @description The copies of volumes that it saves, the one with the oldest backup first. */
+                /** @description The backup's state; `pending` before its first run. */
+                status: components["schemas"]["BackupState"];
+                /** @description The copies of volumes that the backup saves, the one with the oldest backup first. */
                 volumes: components["schemas"]["BackupVolumeRow"][];
-                /** @description What it does not protect. */
+                /** @description Warnings about what the backup does not protect. */
                 warnings: string[];
             }[];
             /** @description The `?cursor=` of the next page; absent on the last page. */
@@ -3037,21 +3208,21 @@ export interface components {
             /** @description The rows, in the list's order. */
             items: {
                 again_at?: components["schemas"]["Time"] | null;
-                /** @description Its host names; the first one names it. */
+                /** @description The certificate's host names; the first one names it. */
                 hosts: string[];
-                /** @description The authority that has signed it. */
+                /** @description The authority that has signed the certificate. */
                 issuer?: string | null;
-                /** @description `given` by an operator, or issued through `acme`. */
+                /** @description The certificate's origin: `given` by an operator, or issued through `acme`. */
                 origin: string;
-                /** @description Why the certificate authority has not issued it. */
+                /** @description The reason why the certificate authority has not issued the certificate. */
                 problem?: string | null;
                 /**
-                 * @description Of a certificate: `valid` or `expired`. Of a name without one, or whose renewal has begun:
-                 *     `waiting`, `failed`, or `skipped` if it is not ordered.
+                 * @description The state of the certificate, or of the order for a name that has none or whose renewal has
+                 *     begun; `skipped` if none is ordered.
                  */
-                state?: string;
+                state?: components["schemas"]["CertificateState"];
                 valid_until?: components["schemas"]["Time"] | null;
-                /** @description What needs an operator, each with its remedy. */
+                /** @description Warnings that need an operator, each with its remedy. */
                 warnings?: string[];
             }[];
             /** @description The `?cursor=` of the next page; absent on the last page. */
@@ -3061,11 +3232,11 @@ export interface components {
         Page_ControllerErrorRow: {
             /** @description The rows, in the list's order. */
             items: {
-                /** @description When it happened, by the server's clock. */
+                /** @description The time when the error happened, by the server's clock. */
                 at: components["schemas"]["Time"];
                 /** @description The controller's name. */
                 controller: string;
-                /** @description What went wrong. */
+                /** @description The error message. */
                 message: string;
                 /** @description The server's name. */
                 server: string;
@@ -3077,31 +3248,34 @@ export interface components {
         Page_DeploymentRow: {
             /** @description The rows, in the list's order. */
             items: {
-                /** @description If it was reverted: `reason` without the revert. */
+                /** @description The text of `reason` without the revert, if the deployment was reverted. */
                 cause?: string | null;
-                /** @description The last change of its status. */
+                /** @description The time of the last change of the deployment's status. */
                 changed_at: components["schemas"]["Time"];
                 /**
-                 * @description If it failed: the last failure of its replicas, with the end of their output; at most 3.
+                 * @description The last failure of a failed deployment's replicas, with the end of their output; at most 3.
                  *     Absent in lists.
                  */
                 failures?: components["schemas"]["Failure"][];
                 /**
                  * Format: int64
-                 * @description The last healthy version before it; absent if there was none.
+                 * @description The last healthy version before the new one; absent if there was none.
                  */
                 from?: number | null;
-                /** @description For example `d17`; never reused. */
+                /** @description The deployment's ID, for example `d17`; never reused. */
                 id: string;
-                /** @description The job's name in it. */
+                /** @description The job's name in its project. */
                 job: string;
-                /** @description All canaries or the whole second set are ready, and it is waiting for promotion. */
+                /**
+                 * @description Whether all canaries or the whole second set are ready, and the deployment is waiting for
+                 *     promotion.
+                 */
                 needs_promotion: boolean;
                 progress?: components["schemas"]["DeploymentProgress"] | null;
                 /** @description The owning project. */
                 project: string;
                 promoted_at?: components["schemas"]["Time"] | null;
-                /** @description Why it is in this status; may be empty. */
+                /** @description The reason why the deployment is in this status; may be empty. */
                 reason: string;
                 /** @description A stable code for `reason`, if it has one. */
                 reason_code?: string | null;
@@ -3111,10 +3285,10 @@ export interface components {
                 reverts?: string | null;
                 /** @description When the version was submitted. */
                 started_at: components["schemas"]["Time"];
-                /** @description `running`, `paused`, `successful`, `failed` or `superseded`. */
-                status: string;
+                /** @description The deployment's status. */
+                status: components["schemas"]["DeploymentState"];
                 steps?: components["schemas"]["DeploymentSteps"] | null;
-                /** @description `rolling`, `canary` or `blue-green`. */
+                /** @description The strategy: `rolling`, `canary` or `blue-green`. */
                 strategy: string;
                 /**
                  * Format: int64
@@ -3132,9 +3306,9 @@ export interface components {
             items: {
                 /** @description The job. */
                 job: string;
-                /** @description What it keeps, as the rest of a sentence that begins with the job. */
+                /** @description The exception, as the rest of a sentence that begins with the job. */
                 keeps: string;
-                /** @description The permission that another job would need for it; empty for a name. */
+                /** @description The permission that another job would need for the same; empty for a name. */
                 permission: string;
                 /** @description The job's project. */
                 project: string;
@@ -3146,13 +3320,13 @@ export interface components {
         Page_IssuerRow: {
             /** @description The rows, in the list's order. */
             items: {
-                /** @description When it was last written. */
+                /** @description The time when the issuer was last written. */
                 changed_at: components["schemas"]["Time"];
-                /** @description The caller that wrote it. */
+                /** @description The caller that last wrote the issuer. */
                 changed_by: string;
-                /** @description Its name in subjects. */
+                /** @description The issuer's name in subjects. */
                 name: string;
-                /** @description Its settings. */
+                /** @description The issuer's settings. */
                 settings: components["schemas"]["IssuerSettings"];
             }[];
             /** @description The `?cursor=` of the next page; absent on the last page. */
@@ -3162,9 +3336,9 @@ export interface components {
         Page_JobRow: {
             /** @description The rows, in the list's order. */
             items: {
-                /** @description The last change by a user. */
+                /** @description The time of the last change by a user. */
                 changed_at: components["schemas"]["Time"];
-                /** @description When it was first submitted. */
+                /** @description The time when the job was first submitted. */
                 created_at: components["schemas"]["Time"];
                 /**
                  * Format: int32
@@ -3182,9 +3356,9 @@ export interface components {
                  * @description Replicas that pass their checks and receive traffic.
                  */
                 healthy: number;
-                /** @description The summary of its recent failures, until it has been quiet for a while. */
+                /** @description The summary of the job's recent failures, until it has been quiet for a while. */
                 incident?: string | null;
-                /** @description The job's name in it. */
+                /** @description The job's name in its project. */
                 job: string;
                 /** @description Why some replicas are not ready, or else `incident`, in one line; may be empty. */
                 message: string;
@@ -3195,7 +3369,7 @@ export interface components {
                 oom_kills?: number;
                 /**
                  * Format: int32
-                 * @description 1 (lowest) to 100.
+                 * @description The job's priority, from 1 (lowest) to 100.
                  */
                 priority: number;
                 /** @description The owning project. */
@@ -3211,16 +3385,20 @@ export interface components {
                  */
                 running: number;
                 /**
-                 * @description Services and system jobs: `pending` (no replica is placed), `starting`, `updating` (old
-                 *     replicas run until they are replaced), `running` (all replicas are ready and up to date),
-                 *     `degraded` (some replicas are ready), `failed` (no replica is ready, and some have failed),
-                 *     `stopping`, `stopped`. Batch jobs: `pending`, `starting`, `running`, `complete`, `failed`,
-                 *     `stopping`, `stopped`. Workflows: `running` while a run has not ended, then `failed` or `waiting`
-                 *     by how the last one has ended; `stopped`. Frameworks: `running` while connected, `degraded`
-                 *     while disconnected, `stopping`, `stopped`.
+                 * @description The job's state, whose meaning depends on the job's type.
+                 *
+                 *     - Services and system jobs: `pending` (no replica is placed), `starting`, `updating` (old
+                 *       replicas run until they are replaced), `running` (all replicas are ready and up to date),
+                 *       `degraded` (some replicas are ready), `failed` (no replica is ready, and some have
+                 *       failed), `stopping`, `stopped`.
+                 *     - Batch jobs: `pending`, `starting`, `running`, `complete`, `failed`, `stopping`, `stopped`.
+                 *     - Workflows: `running` while a run has not ended, then `failed` or `waiting` by how the last
+                 *       one has ended; `stopped`.
+                 *     - Frameworks: `running` while connected, `degraded` while disconnected, `stopping`,
+                 *       `stopped`.
                  */
-                state: string;
-                /** @description `service`, `batch`, `system`, `workflow` or `framework`. */
+                state: components["schemas"]["JobState"];
+                /** @description The job's type: `service`, `batch`, `system`, `workflow` or `framework`. */
                 type: string;
                 /**
                  * Format: int32
@@ -3240,20 +3418,21 @@ export interface components {
         Page_JobVersionRow: {
             /** @description The rows, in the list's order. */
             items: {
-                /** @description When it was created. */
+                /** @description The time when the version was created. */
                 at: components["schemas"]["Time"];
                 /**
-                 * @description What created it: `created`, `updated`, `scaled`, `reverted`, `rolled back`, `restarted`,
-                 *     `configured`, `secret changed`, `image changed`, `dependency changed`, `resized`.
+                 * @description The change that created the version: `created`, `updated`, `scaled`, `reverted`,
+                 *     `rolled back`, `restarted`, `configured`, `secret changed`, `image changed`,
+                 *     `dependency changed`, `resized`.
                  */
                 change: string;
                 /** @description The changes since the previous version; empty for the oldest version kept. */
                 changes: components["schemas"]["FieldChange"][];
                 commit?: components["schemas"]["CommitRow"] | null;
-                /** @description Whether it is the current version. */
+                /** @description Whether this is the current version. */
                 current: boolean;
                 deployment?: components["schemas"]["VersionDeployment"] | null;
-                /** @description The images that its image names resolved to. */
+                /** @description The images that the version's image names resolved to. */
                 images?: components["schemas"]["PinnedImage"][];
                 /**
                  * Format: int64
@@ -3262,10 +3441,10 @@ export interface components {
                 same_as?: number | null;
                 /**
                  * Format: int64
-                 * @description Numbered from 1.
+                 * @description The version's number, from 1.
                  */
                 version: number;
-                /** @description Whether all its replicas were ready once, so that a rollback may choose it. */
+                /** @description Whether all replicas of the version were ready once, so that a rollback may choose it. */
                 was_healthy?: boolean;
             }[];
             /** @description The `?cursor=` of the next page; absent on the last page. */
@@ -3275,39 +3454,39 @@ export interface components {
         Page_MessageRow: {
             /** @description The rows, in the list's order. */
             items: {
-                /** @description When it was published. */
+                /** @description The time when the message was published. */
                 at: components["schemas"]["Time"];
                 /** @description The body, if it is UTF-8. */
                 body?: string | null;
-                /** @description Any other body. */
+                /** @description The body in Base64, if it is not UTF-8. */
                 body_base64?: string | null;
-                /** @description Of a dead letter: `timeout`, `nack` or `term`. */
+                /** @description The cause of a dead letter: `timeout`, `nack` or `term`. */
                 cause?: string | null;
                 /**
                  * Format: int32
-                 * @description Of a delivery or dead letter: how often it was delivered.
+                 * @description The number of times that the message was delivered; only for a delivery or dead letter.
                  */
                 deliveries?: number | null;
-                /** @description The project that published it. */
+                /** @description The project that published the message. */
                 from: string;
                 /** @description The values of each header. */
                 headers: {
                     [key: string]: string[];
                 };
-                /** @description Its ID. */
+                /** @description The message's ID. */
                 id?: string | null;
-                /** @description Its key. */
+                /** @description The message's key. */
                 key?: string | null;
-                /** @description Of a dead letter: the consumer's text. */
+                /** @description The consumer's text for a dead letter. */
                 reason?: string | null;
-                /** @description Of a delivery: identifies it to `settle`. */
+                /** @description The receipt of a delivery, which identifies it to `settle`. */
                 receipt?: string | null;
                 /**
                  * Format: int64
-                 * @description Its sequence number.
+                 * @description The message's sequence number.
                  */
                 seq: number;
-                /** @description Its subject. */
+                /** @description The message's subject. */
                 subject: string;
             }[];
             /** @description The `?cursor=` of the next page; absent on the last page. */
@@ -3317,17 +3496,17 @@ export interface components {
         Page_NetworkRow: {
             /** @description The rows, in the list's order. */
             items: {
-                /** @description The jobs that its members admit, as `PROJECT/JOB`. */
+                /** @description The jobs that the network's members admit, as `PROJECT/JOB`. */
                 allow: string[];
-                /** @description The allocations on it, by address. */
+                /** @description The allocations on the network, by address. */
                 members: components["schemas"]["NetworkMemberRow"][];
-                /** @description Its name in job files. */
+                /** @description The network's name in job files. */
                 name: string;
                 /** @description The owning project. */
                 project: string;
                 /** @description The jobs with a service address. */
                 services?: components["schemas"]["NetworkServiceRow"][];
-                /** @description What needs attention. */
+                /** @description Warnings about what needs attention. */
                 warnings: string[];
             }[];
             /** @description The `?cursor=` of the next page; absent on the last page. */
@@ -3337,44 +3516,44 @@ export interface components {
         Page_NodeRow: {
             /** @description The rows, in the list's order. */
             items: {
-                /** @description The address at which its ports are published. */
+                /** @description The address at which the node's ports are published. */
                 address: string;
                 /** @description Reserved resources. */
                 allocated: components["schemas"]["Resources"];
                 /**
                  * Format: int32
-                 * @description Allocations that have not ended.
+                 * @description The number of allocations that have not ended.
                  */
                 allocations: number;
                 /** @description Detected attributes and those set by the operator. */
                 attributes: {
                     [key: string]: string;
                 };
-                /** @description Its class, chosen by the operator; may be empty. */
+                /** @description The node's class, chosen by the operator; may be empty. */
                 class: string;
-                /** @description Whether new work may be placed on it. */
+                /** @description Whether new work may be placed on the node. */
                 eligible: boolean;
-                /** @description The ID of its agent's data directory, as 16 hexadecimal digits. */
+                /** @description The ID of the data directory of the node's agent, as 16 hexadecimal digits. */
                 id: string;
                 last_heard?: components["schemas"]["Time"] | null;
-                /** @description Its name, chosen by the operator. */
+                /** @description The node's name, chosen by the operator. */
                 name: string;
                 probation_until?: components["schemas"]["Time"] | null;
                 /** @description The reason for the state; empty when ready. */
                 reason: string;
                 /** @description A stable code for `reason`, if it has one. */
                 reason_code?: string | null;
-                /** @description When it first registered. */
+                /** @description The time when the node first registered. */
                 registered_at: components["schemas"]["Time"];
                 /** @description Total resources for jobs. */
                 resources: components["schemas"]["Resources"];
                 /** @description Available runtimes: `docker`, `process`. */
                 runtimes: string[];
-                /** @description `ready`, `probation`, `degraded` (its host has a fault), `draining`, `suspect` (heartbeats are missing), `lost` or `left`. */
-                state: string;
-                /** @description The last change of its state. */
+                /** @description The node's state; `degraded`: its host has a fault; `suspect`: heartbeats are missing. */
+                state: components["schemas"]["NodeRowState"];
+                /** @description The time of the last change of the node's state. */
                 state_since: components["schemas"]["Time"];
-                /** @description The version of its agent. */
+                /** @description The version of the node's agent. */
                 version: string;
             }[];
             /** @description The `?cursor=` of the next page; absent on the last page. */
@@ -3386,14 +3565,17 @@ export interface components {
             items: {
                 /** @description The sending node. */
                 from: string;
-                /** @description What is wrong, and the likely cause. */
+                /** @description The problem, and its likely cause. */
                 problem?: string | null;
                 /**
                  * Format: int64
                  * @description The round trip in microseconds, if the path works.
                  */
                 round_trip_micros?: number | null;
-                /** @description Its peer, or itself for a fault within its host; none if the test could not run. */
+                /**
+                 * @description The peer, or the sending node itself for a fault within its host; none if the test could not
+                 *     run.
+                 */
                 to?: string | null;
             }[];
             /** @description The `?cursor=` of the next page; absent on the last page. */
@@ -3403,11 +3585,11 @@ export interface components {
         Page_PolicyRow: {
             /** @description The rows, in the list's order. */
             items: {
-                /** @description Its name. */
+                /** @description The policy's name. */
                 policy: string;
-                /** @description The project whose jobs it concerns; absent: all. */
+                /** @description The project whose jobs the policy concerns; absent: all. */
                 project?: string | null;
-                /** @description Its rules. */
+                /** @description The policy's rules. */
                 rules: Record<string, never>[];
                 /** @description The scanner that has to allow each image. */
                 scanner?: Record<string, never> | null;
@@ -3423,35 +3605,35 @@ export interface components {
                 boot_timeout: string;
                 /** @description The nodes that the provider is asked to start. */
                 booting: string[];
-                /** @description The class of its nodes. */
+                /** @description The class of the pool's nodes. */
                 class: string;
-                /** @description After this time a drain is cancelled. */
+                /** @description The time after which a drain is cancelled. */
                 drain_timeout: string;
                 /** @description How long work waits before nodes are requested. */
                 grow_after: string;
-                /** @description Why it grows, or does not. */
+                /** @description The reason why the pool grows, or does not. */
                 growth: string;
-                /** @description The job that is its provider; absent with a webhook. */
+                /** @description The job that is the pool's provider; absent with a webhook. */
                 job?: string | null;
                 /** @description The maximum number of nodes. */
                 max: number;
                 /** @description The minimum number of nodes. */
                 min: number;
-                /** @description Its name. */
+                /** @description The pool's name. */
                 name: string;
                 /** @description The nodes that have joined, without those that are stopping. */
                 nodes: string[];
                 /** @description How long a node is not needed before it is drained. */
                 shrink_after: string;
-                /** @description Why it shrinks, or does not. */
+                /** @description The reason why the pool shrinks, or does not. */
                 shrinking: string;
-                /** @description `steady`, `growing`, `shrinking` or `paused`. */
-                state: string;
-                /** @description The nodes that it is asked to stop. */
+                /** @description The pool's state. */
+                state: components["schemas"]["PoolRowState"];
+                /** @description The nodes that the provider is asked to stop. */
                 stopping: string[];
                 /** @description The number of `nodes` and `booting`. */
                 wanted: number;
-                /** @description What needs an operator. */
+                /** @description Warnings about what needs an operator. */
                 warnings: string[];
             }[];
             /** @description The `?cursor=` of the next page; absent on the last page. */
@@ -3461,55 +3643,55 @@ export interface components {
         Page_ProjectRow: {
             /** @description The rows, in the list's order. */
             items: {
-                /** @description When it was created. */
+                /** @description The time when the project was created. */
                 created_at: components["schemas"]["Time"];
-                /** @description The token that created it; empty if a job, a variable or a token named it first. */
+                /** @description The token that created the project; empty if a job, a variable or a token named it first. */
                 created_by: string;
                 /** @description The default reservations of tasks, in cores and bytes. */
                 defaults: {
                     [key: string]: number;
                 };
-                /** @description What it is for; may be empty. */
+                /** @description The project's purpose; may be empty. */
                 description: string;
-                /** @description Whether other projects stay off those nodes. */
+                /** @description Whether other projects stay off the nodes that match `nodes`. */
                 exclusive: boolean;
-                /** @description Whether its processes have their own user, and its named volumes are its own. */
+                /** @description Whether the project's processes have their own user, and its named volumes are its own. */
                 isolate: boolean;
-                /** @description Its labels. */
+                /** @description The project's labels. */
                 labels: {
                     [key: string]: string;
                 };
                 /**
                  * Format: int32
-                 * @description The highest priority of its jobs.
+                 * @description The highest priority that the project's jobs may have.
                  */
                 max_priority: number;
-                /** @description Tokens with their role in it. */
+                /** @description The tokens that are members of the project, with their role in it. */
                 members: {
                     [key: string]: string;
                 };
-                /** @description What needs attention; may be empty. */
+                /** @description The problem that needs attention; may be empty. */
                 message: string;
-                /** @description Its name. */
+                /** @description The project's name. */
                 name: string;
-                /** @description Its jobs run only on nodes that match all of these constraints. */
+                /** @description The constraints for the project's nodes; its jobs run only on nodes that match all of them. */
                 nodes: string[];
                 /**
-                 * @description What it reserves and may reserve: `cpu`, `memory`, `disk`, `gpu`, `replicas`, `jobs`,
-                 *     `volumes`, `messages`.
+                 * @description The amounts that the project reserves and may reserve: `cpu`, `memory`, `disk`, `gpu`,
+                 *     `replicas`, `jobs`, `volumes`, `messages`.
                  */
                 quota: {
                     [key: string]: components["schemas"]["QuotaRow"];
                 };
                 /**
                  * Format: double
-                 * @description The largest part of the cluster that it reserves of any resource, divided by its weight. Of
-                 *     equal priorities, the project with the lowest is served first.
+                 * @description The largest part of the cluster that the project reserves of any resource, divided by its
+                 *     weight. Of equal priorities, the project with the lowest is served first.
                  */
                 share: number;
-                /** @description `inactive`, `active`, `paused`, `completed` or `deleting`. */
-                state: string;
-                /** @description Since when it has that state. */
+                /** @description The project's state. */
+                state: components["schemas"]["ProjectRowState"];
+                /** @description The time since which the project has its state. */
                 state_since: components["schemas"]["Time"];
                 /**
                  * Format: int32
@@ -3518,7 +3700,7 @@ export interface components {
                 waiting: number;
                 /**
                  * Format: int32
-                 * @description Its weight when projects share capacity beyond their guarantees.
+                 * @description The project's weight when projects share capacity beyond their guarantees.
                  */
                 weight: number;
             }[];
@@ -3529,11 +3711,11 @@ export interface components {
         Page_PublishRow: {
             /** @description The rows, in the list's order. */
             items: {
-                /** @description It was dropped for its ID, and `seq` is that of the first one. */
+                /** @description Whether the message was dropped for its ID; `seq` is then that of the first one. */
                 duplicate: boolean;
                 /**
                  * Format: int64
-                 * @description Its sequence number.
+                 * @description The message's sequence number.
                  */
                 seq: number;
             }[];
@@ -3547,10 +3729,10 @@ export interface components {
                 delivered_at?: components["schemas"]["Time"] | null;
                 /**
                  * Format: int64
-                 * @description Resolved alerts that did not fit into its queue.
+                 * @description The number of resolved alerts that did not fit into the receiver's queue.
                  */
                 dropped: number;
-                /** @description Why it is failing. */
+                /** @description The reason why the receiver is failing. */
                 error?: string | null;
                 failed_at?: components["schemas"]["Time"] | null;
                 /** @description Further conditions in Alertmanager's syntax, for example `severity=~"page|critical"`. */
@@ -3561,25 +3743,25 @@ export interface components {
                 group_interval: string;
                 /** @description How long a change waits for others of its group. */
                 group_wait: string;
-                /** @description It gets only alerts with all of these labels. */
+                /** @description The labels that an alert must all have for the receiver to get it. */
                 matchers: {
                     [key: string]: string;
                 };
-                /** @description Its name. */
+                /** @description The receiver's name. */
                 name: string;
-                /** @description Its project; none: it gets all alerts of the cluster. */
+                /** @description The receiver's project; none: it gets all alerts of the cluster. */
                 project?: string | null;
                 /**
                  * Format: int64
-                 * @description Alerts whose firing or resolution is not delivered, suppressed ones included.
+                 * @description The number of alerts whose firing or resolution is not delivered, suppressed ones included.
                  */
                 queued: number;
-                /** @description When a notification is repeated. */
+                /** @description The time after which a notification is repeated. */
                 repeat_interval: string;
-                /** @description `unused`, `healthy` or `failing`. */
-                state: string;
-                /** @description `webhook`, `pagerduty`, `slack`, `email`, `alertmanager` or `heartbeat`. */
-                type: string;
+                /** @description The state of deliveries to the receiver. */
+                state: components["schemas"]["ReceiverState"];
+                /** @description The receiver's type. */
+                type: components["schemas"]["ReceiverType"];
             }[];
             /** @description The `?cursor=` of the next page; absent on the last page. */
             next_cursor?: string | null;
@@ -3588,20 +3770,20 @@ export interface components {
         Page_Revision: {
             /** @description The rows, in the list's order. */
             items: {
-                /** @description When it was written. */
+                /** @description The time when the revision was written. */
                 at: components["schemas"]["Time"];
                 /**
                  * Format: int64
-                 * @description The index of that write.
+                 * @description The index of the write that created the revision.
                  */
                 index: number;
                 /** @description Whether the value is JSON. */
                 json: boolean;
-                /** @description Whether lower layers can't change it. */
+                /** @description Whether lower layers can't change the variable. */
                 locked: boolean;
                 /**
                  * Format: int64
-                 * @description Numbered from 1.
+                 * @description The revision's number, from 1.
                  */
                 revision: number;
                 /** @description The value as text; absent if the variable was deleted. */
@@ -3614,13 +3796,13 @@ export interface components {
         Page_RoleRow: {
             /** @description The rows, in the list's order. */
             items: {
-                /** @description Those of its bindings that the caller may see. */
+                /** @description The role's bindings that the caller may see. */
                 bindings: components["schemas"]["BindingRow"][];
-                /** @description Whether it is one of the four that every cluster has. */
+                /** @description Whether the role is one of the four that every cluster has. */
                 built_in: boolean;
-                /** @description Its name. */
+                /** @description The role's name. */
                 name: string;
-                /** @description What it allows, for example `write:job:web-*`. */
+                /** @description The permissions of the role, for example `write:job:web-*`. */
                 rules: string[];
             }[];
             /** @description The `?cursor=` of the next page; absent on the last page. */
@@ -3630,26 +3812,29 @@ export interface components {
         Page_RouteRow: {
             /** @description The rows, in the list's order. */
             items: {
-                /** @description The groups of proxies that serve it, beside the proxies without a group. */
+                /** @description The groups of proxies that serve the route, beside the proxies without a group. */
                 groups: string[];
                 /** @description The job. */
                 job: string;
                 /** @description The `mode` of the job file, for example `http`. */
                 mode: string;
-                /** @description Where it is exposed: a host name with a path, or `port 10000`. */
+                /** @description The places where the port is exposed: a host name with a path, or `port 10000`. */
                 places: string[];
                 /** @description The port's name. */
                 port: string;
-                /** @description Why it is not served everywhere, for example a port that a proxy can't open. */
+                /**
+                 * @description The reasons why the route is not served everywhere, for example a port that a proxy can't
+                 *     open.
+                 */
                 problems: string[];
                 /** @description The job's project. */
                 project: string;
                 /**
                  * Format: int32
-                 * @description Number of replicas that receive its traffic.
+                 * @description The number of replicas that receive the route's traffic.
                  */
                 ready: number;
-                /** @description The job-file keys of the rules that it uses, for example `rate_limit`. */
+                /** @description The job-file keys of the rules that the route uses, for example `rate_limit`. */
                 rules: string[];
             }[];
             /** @description The `?cursor=` of the next page; absent on the last page. */
@@ -3659,18 +3844,18 @@ export interface components {
         Page_RunRow: {
             /** @description The rows, in the list's order. */
             items: {
-                /** @description The ID of the Git commit that it is for. */
+                /** @description The ID of the Git commit that the run is for. */
                 commit?: string | null;
-                /** @description When it was created. */
+                /** @description The time when the run was created. */
                 created_at: components["schemas"]["Time"];
                 ended_at?: components["schemas"]["Time"] | null;
-                /** @description Its ID in the project, for example `release.12`. */
+                /** @description The run's ID in the project, for example `release.12`. */
                 id: string;
                 /** @description The workflow. */
                 job: string;
-                /** @description Why it is in its state, or what it waits for; may be empty. */
+                /** @description The reason why the run is in its state, or what it waits for; may be empty. */
                 message: string;
-                /** @description Whether it is paused, so that no step starts. */
+                /** @description Whether the run is paused, so that no step starts. */
                 paused: boolean;
                 /** @description The owning project. */
                 project: string;
@@ -3678,15 +3863,15 @@ export interface components {
                 reason_code?: string | null;
                 /**
                  * Format: int32
-                 * @description Its number, from 1.
+                 * @description The run's number, from 1.
                  */
                 run: number;
                 started_at?: components["schemas"]["Time"] | null;
-                /** @description `queued`, `running`, `succeeded`, `failed` or `cancelled`. */
-                state: string;
+                /** @description The run's state. */
+                state: components["schemas"]["RunState"];
                 /**
                  * Format: int32
-                 * @description The number of its steps.
+                 * @description The number of the run's steps.
                  */
                 steps: number;
                 /**
@@ -3694,13 +3879,13 @@ export interface components {
                  * @description The number of steps that have ended.
                  */
                 steps_ended: number;
-                /** @description `message` without the command that lets the run continue, if it ends with one. */
+                /** @description The text of `message` without the command that lets the run continue, if it ends with one. */
                 summary?: string | null;
-                /** @description The scheduled time that it is for, with the offset of the schedule's zone. */
+                /** @description The scheduled time that the run is for, with the offset of the schedule's zone. */
                 time?: string | null;
                 /**
-                 * @description What started it: `hand`, `schedule`, `webhook`, `run`, `variable`, `completed`, `failed`,
-                 *     `deployed`, `push` or `backfill`.
+                 * @description The trigger that started the run: `hand`, `schedule`, `webhook`, `run`, `variable`,
+                 *     `completed`, `failed`, `deployed`, `push` or `backfill`.
                  */
                 trigger: string;
                 /**
@@ -3721,11 +3906,11 @@ export interface components {
                 job: string;
                 last?: components["schemas"]["RunRow"] | null;
                 next?: components["schemas"]["Time"] | null;
-                /** @description Whether it is paused, so that it starts no runs. */
+                /** @description Whether the schedule is paused, so that it starts no runs. */
                 paused: boolean;
                 /** @description The owning project. */
                 project: string;
-                /** @description Its times, for example `30 2 * * * (Europe/Berlin)`. */
+                /** @description The schedule's times, for example `30 2 * * * (Europe/Berlin)`. */
                 schedule: string;
             }[];
             /** @description The `?cursor=` of the next page; absent on the last page. */
@@ -3735,24 +3920,24 @@ export interface components {
         Page_SecretRow: {
             /** @description The rows, in the list's order. */
             items: {
-                /** @description Of the newest version: the jobs that use the secret. */
+                /** @description The jobs that use the secret; only for the newest version. */
                 jobs?: string[];
-                /** @description The key of the keyring that has sealed it. */
+                /** @description The key of the keyring that has sealed the version. */
                 key: string;
-                /** @description Whether the cluster lacks that key. */
+                /** @description Whether the cluster lacks the key that has sealed the version. */
                 lost: boolean;
-                /** @description Its name. */
+                /** @description The secret's name. */
                 name: string;
-                /** @description Its project. */
+                /** @description The secret's project. */
                 project: string;
                 /**
                  * Format: int64
-                 * @description Numbered from 1.
+                 * @description The version's number, from 1.
                  */
                 version: number;
-                /** @description When it was written. */
+                /** @description The time when the version was written. */
                 written_at: components["schemas"]["Time"];
-                /** @description The caller that wrote it. */
+                /** @description The caller that wrote the version. */
                 written_by: string;
             }[];
             /** @description The `?cursor=` of the next page; absent on the last page. */
@@ -3762,45 +3947,51 @@ export interface components {
         Page_ServerRow: {
             /** @description The rows, in the list's order. */
             items: {
-                /** @description `host:port` of its API. */
+                /** @description The address of the server's API, as `host:port`. */
                 api_addr: string;
                 /**
                  * Format: int64
-                 * @description The index of the last applied log entry; absent if it is unreachable.
+                 * @description The index of the last applied log entry; absent if the server is unreachable.
                  */
                 applied_index?: number | null;
                 /**
                  * Format: int64
-                 * @description By how many milliseconds its clock is ahead of cluster time; negative: behind. Absent if it
-                 *     is unreachable, or of an older release.
+                 * @description The milliseconds by which the server's clock is ahead of cluster time; negative: behind.
+                 *     Absent if the server is unreachable, or of an older release.
                  */
                 clock_ahead_ms?: number | null;
                 /**
                  * Format: int32
-                 * @description The newest log format that it supports; absent if it is unreachable. The cluster uses the
-                 *     newest format that all servers support.
+                 * @description The newest log format that the server supports; absent if it is unreachable. The cluster
+                 *     uses the newest format that all servers support.
                  */
                 format?: number | null;
-                /** @description The ID of its data directory, as 16 hexadecimal digits. */
+                /** @description The ID of the server's data directory, as 16 hexadecimal digits. */
                 id: string;
                 /**
                  * Format: int64
-                 * @description The index of its last log entry; absent if it is unreachable.
+                 * @description The index of the server's last log entry; absent if it is unreachable.
                  */
                 last_log_index?: number | null;
-                /** @description Its name, chosen by the operator. */
+                /** @description The server's name, chosen by the operator. */
                 name: string;
-                /** @description Whether it responded. */
+                /** @description Whether the server responded. */
                 reachable: boolean;
-                /** @description `leader`, `follower` or `learner`. */
+                /** @description The server's role: `leader`, `follower` or `learner`. */
                 role: string;
-                /** @description `host:port` of its gRPC port. */
+                /** @description The address of the server's gRPC port, as `host:port`. */
                 rpc_addr: string;
-                /** @description Its version; absent if it is unreachable. */
+                /** @description The server's version; absent if it is unreachable. */
                 version?: string | null;
-                /** @description `host:port` of its ZooKeeper endpoint; absent if it has none or is unreachable. */
+                /**
+                 * @description The address of the server's ZooKeeper endpoint, as `host:port`; absent if it has none or is
+                 *     unreachable.
+                 */
                 zk_addr?: string | null;
-                /** @description The same for TLS. */
+                /**
+                 * @description The address of the server's ZooKeeper endpoint with TLS, as `host:port`; absent if it has
+                 *     none or is unreachable.
+                 */
                 zk_tls_addr?: string | null;
             }[];
             /** @description The `?cursor=` of the next page; absent on the last page. */
@@ -3814,28 +4005,28 @@ export interface components {
                 alert: string;
                 /** @description The reason. */
                 comment: string;
-                /** @description The caller that created it. */
+                /** @description The caller that created the silence. */
                 created_by: string;
                 /** @description Further conditions in Alertmanager's syntax, for example `severity=~"page|critical"`. */
                 filters?: string[];
                 /**
                  * Format: int64
-                 * @description The number of firing alerts that it matches.
+                 * @description The number of firing alerts that the silence matches.
                  */
                 firing: number;
                 /**
                  * Format: int64
-                 * @description Its ID.
+                 * @description The silence's ID.
                  */
                 id: number;
-                /** @description Only alerts with all of these labels. */
+                /** @description The labels that an alert must all have to be silenced. */
                 matchers: {
                     [key: string]: string;
                 };
-                /** @description Its project; none: it applies to the whole cluster. */
+                /** @description The silence's project; none: it applies to the whole cluster. */
                 project?: string | null;
                 starts_at?: components["schemas"]["Time"] | null;
-                /** @description When it expires. */
+                /** @description The time when the silence expires. */
                 until: components["schemas"]["Time"];
             }[];
             /** @description The `?cursor=` of the next page; absent on the last page. */
@@ -3850,23 +4041,26 @@ export interface components {
                 declined?: string | null;
                 /** @description The URL of the repository. */
                 git: string;
-                /** @description Of its jobs and runs: `healthy`, `progressing` or `degraded`; `unknown` before the first sync. */
+                /**
+                 * @description The health of the source's jobs and runs: `healthy`, `progressing` or `degraded`; `unknown`
+                 *     before the first sync.
+                 */
                 health: string;
                 /** @description Whether `target` is applied and its work has succeeded, without drift, reverts or blocked pruning. */
                 in_sync: boolean;
                 /**
                  * Format: int32
-                 * @description The number of its jobs.
+                 * @description The number of the source's jobs.
                  */
                 jobs: number;
                 /**
                  * Format: int64
-                 * @description The number of that sync; 0 without one.
+                 * @description The number of the last sync; 0 without one.
                  */
                 last_sync: number;
                 /** @description The reason for the state, and what to do. */
                 message: string;
-                /** @description Its name there. */
+                /** @description The source's name in its project. */
                 name: string;
                 /** @description The directory; empty for the whole repository. */
                 path: string;
@@ -3876,13 +4070,10 @@ export interface components {
                 ref: string;
                 /** @description Whether a requested sync or rollback has yet to end. */
                 requested: boolean;
-                /**
-                 * @description `pending`, `syncing`, `deploying`, `synced`, `out_of_sync`, `drifted`, `reverted`, `blocked`,
-                 *     `held`, `suspended`, `failed` or `unreachable`.
-                 */
-                state: string;
+                /** @description The source's state. */
+                state: components["schemas"]["SourceRowState"];
                 synced_at?: components["schemas"]["Time"] | null;
-                /** @description The ID of the commit that it should run. */
+                /** @description The ID of the commit that the source should run. */
                 target?: string | null;
                 /** @description Why a batch job or the pipeline of `commit` has failed. */
                 work_error?: string | null;
@@ -3898,26 +4089,26 @@ export interface components {
             items: {
                 /** @description Permissions beside those of the role, for example `exec:job`. */
                 allow?: string[];
-                /** @description The roles that it has by bindings. */
+                /** @description The roles that the token has by bindings. */
                 bindings?: components["schemas"]["TokenBinding"][];
-                /** @description When it was created. */
+                /** @description The time when the token was created. */
                 created_at: components["schemas"]["Time"];
-                /** @description The token that created it. */
+                /** @description The token that created this one. */
                 created_by: string;
-                /** @description Whether it has expired. */
+                /** @description Whether the token has expired. */
                 expired: boolean;
                 expires_at?: components["schemas"]["Time"] | null;
-                /** @description The projects of which its name is a member, with its role there. */
+                /** @description The projects of which the token's name is a member, with its role there. */
                 member_of?: {
                     [key: string]: string;
                 };
-                /** @description Its name. Requests without a token use the one named `everybody`, if there is one. */
+                /** @description The token's name. Requests without a token use the one named `everybody`, if there is one. */
                 name: string;
-                /** @description The only project where it is valid; absent: the whole cluster. */
+                /** @description The only project where the token is valid; absent: the whole cluster. */
                 project?: string | null;
-                /** @description `viewer`, `operator`, `developer` or `admin`; absent: only `allow` counts. */
+                /** @description The token's role: `viewer`, `operator`, `developer` or `admin`; absent: only `allow` counts. */
                 role?: string | null;
-                /** @description Of a login: its user, for example `user:sso/ann`. */
+                /** @description The user of a login's token, for example `user:sso/ann`. */
                 user?: string | null;
             }[];
             /** @description The `?cursor=` of the next page; absent on the last page. */
@@ -3929,7 +4120,7 @@ export interface components {
             items: {
                 /**
                  * Format: int64
-                 * @description What they count for `size`.
+                 * @description The bytes that the stored messages count for `size`.
                  */
                 bytes: number;
                 /**
@@ -3943,7 +4134,7 @@ export interface components {
                 };
                 /** @description The age at which messages expire; none: never. */
                 keep?: string | null;
-                /** @description The time, publisher and reason of the last one. */
+                /** @description The time, publisher and reason of the last refusal. */
                 last_refusal?: string | null;
                 /**
                  * Format: int64
@@ -3956,9 +4147,9 @@ export interface components {
                  * @description The number of stored messages.
                  */
                 messages: number;
-                /** @description Its name in that project. */
+                /** @description The topic's name in its project. */
                 name: string;
-                /** @description `reject` or `drop-oldest`. */
+                /** @description The behaviour of a full topic: `reject` or `drop-oldest`. */
                 on_full: string;
                 /** @description The owning project. */
                 project: string;
@@ -3967,7 +4158,7 @@ export interface components {
                  * @description Messages that were refused, or whose outcome is unknown.
                  */
                 refused?: number;
-                /** @description `limits`, `work-queue` or `interest`. */
+                /** @description The retention policy: `limits`, `work-queue` or `interest`. */
                 retention: string;
                 /**
                  * Format: int64
@@ -3976,14 +4167,15 @@ export interface components {
                 size: number;
                 /**
                  * Format: int64
-                 * @description With the retention `interest`: messages that were not stored, as no subscription took them.
+                 * @description The number of messages that were not stored, as no subscription took them; only with the
+                 *     retention `interest`.
                  */
                 skipped?: number;
-                /** @description The patterns of its subjects. */
+                /** @description The patterns of the topic's subjects. */
                 subjects: string[];
-                /** @description By project and name. */
+                /** @description The subscriptions, ordered by project and name. */
                 subscriptions: components["schemas"]["SubscriptionRow"][];
-                /** @description What needs attention. */
+                /** @description Warnings about what needs attention. */
                 warnings: string[];
             }[];
             /** @description The `?cursor=` of the next page; absent on the last page. */
@@ -3993,31 +4185,31 @@ export interface components {
         Page_VariableRow: {
             /** @description The rows, in the list's order. */
             items: {
-                /** @description The job, if it is the variable of one. */
+                /** @description The job, if the variable belongs to one. */
                 job?: string | null;
-                /** @description Whether its value is JSON. */
+                /** @description Whether the variable's value is JSON. */
                 json?: boolean;
-                /** @description Whether lower layers can't change it. */
+                /** @description Whether lower layers can't change the variable. */
                 locked?: boolean;
-                /** @description When it was last written. */
+                /** @description The time when the variable was last written. */
                 modified_at: components["schemas"]["Time"];
                 /**
                  * Format: int64
-                 * @description The index of its last write, for `?if_index=`.
+                 * @description The index of the variable's last write, for `?if_index=`.
                  */
                 modified_index: number;
-                /** @description Its path in it. */
+                /** @description The variable's path within its project or job. */
                 path: string;
                 /** @description The owning project; empty for the cluster. */
                 project: string;
                 /**
                  * Format: int64
-                 * @description The number of its revision.
+                 * @description The number of the variable's revision.
                  */
                 revision?: number;
                 /**
                  * Format: int64
-                 * @description The size of its value in bytes.
+                 * @description The size of the variable's value in bytes.
                  */
                 size: number;
             }[];
@@ -4030,30 +4222,30 @@ export interface components {
             items: {
                 /**
                  * Format: int64
-                 * @description The limit, in bytes a second.
+                 * @description The bandwidth limit, in bytes a second.
                  */
                 bandwidth?: number | null;
-                /** @description Whether it can be cancelled. */
+                /** @description Whether the move can be cancelled. */
                 cancellable: boolean;
                 /**
                  * Format: int64
-                 * @description Those that this pass has compared.
+                 * @description Bytes of the volumes that the current pass has compared.
                  */
                 compared: number;
-                /** @description Whether it has ended, and no longer waits for its jobs to be ready. */
+                /** @description Whether the move has ended, and no longer waits for its jobs to be ready. */
                 ended: boolean;
-                /** @description Why it has failed or was interrupted, or which job did not become ready. */
+                /** @description The reason why the move has failed or was interrupted, or which job did not become ready. */
                 error?: string | null;
                 /** @description The old node. */
                 from: string;
                 /**
                  * Format: int64
-                 * @description Its ID.
+                 * @description The move's ID.
                  */
                 id: number;
-                /** @description The jobs that move with them. */
+                /** @description The jobs that move with the volumes. */
                 jobs: string[];
-                /** @description Its progress, or what it waits for, in words. */
+                /** @description The move's progress, or what it waits for, in words. */
                 message: string;
                 /**
                  * Format: int32
@@ -4062,10 +4254,10 @@ export interface components {
                 pass: number;
                 /**
                  * Format: int64
-                 * @description Milliseconds from the last stop of its jobs until they were ready again.
+                 * @description Milliseconds from the last stop of the move's jobs until they were ready again.
                  */
                 pause_ms?: number | null;
-                /** @description Its project. */
+                /** @description The move's project. */
                 project: string;
                 /**
                  * Format: int64
@@ -4077,13 +4269,13 @@ export interface components {
                  * @description Bytes of the volumes; 0 before the first pass.
                  */
                 size: number;
-                /** @description When it began. */
+                /** @description The time when the move began. */
                 started_at: components["schemas"]["Time"];
                 /**
-                 * @description `copying`, `stopping`, `verifying`; after the switch `starting`, `done`; without one `failed`,
-                 *     `cancelled`.
+                 * @description The move's state. `starting` and `done` come after the switch; a move that is `failed` or
+                 *     `cancelled` has not switched.
                  */
-                status: string;
+                status: components["schemas"]["VolumeMoveState"];
                 /** @description The new node. */
                 to: string;
                 /** @description The named volumes; the first one was requested. */
@@ -4096,11 +4288,11 @@ export interface components {
         Page_ZkChild: {
             /** @description The rows, in the list's order. */
             items: {
-                /** @description Its name. */
+                /** @description The child's name. */
                 name: string;
-                /** @description Its path. */
+                /** @description The child's path. */
                 path: string;
-                /** @description Its stat. */
+                /** @description The child's stat. */
                 stat: components["schemas"]["ZkStat"];
             }[];
             /** @description The `?cursor=` of the next page; absent on the last page. */
@@ -4117,7 +4309,7 @@ export interface components {
                 attempt: number;
                 /**
                  * Format: int64
-                 * @description The size of its paths and data in bytes.
+                 * @description The size of the copy's paths and data in bytes.
                  */
                 bytes: number;
                 clients?: components["schemas"]["ZkClients"] | null;
@@ -4153,7 +4345,7 @@ export interface components {
                 heard_at: components["schemas"]["Time"];
                 /**
                  * Format: int64
-                 * @description Milliseconds since then, by the servers' clock; only of live migrations.
+                 * @description Milliseconds since `heard_at`, by the servers' clock; only of live migrations.
                  */
                 heard_ms_ago?: number | null;
                 /** @description Whether the ZooKeeper endpoint stays closed to clients although the import has ended. */
@@ -4168,7 +4360,7 @@ export interface components {
                  * @description Number of transactions that the copy lags behind the source; null if unknown.
                  */
                 lag_transactions?: number | null;
-                /** @description Whether it is a live migration, which follows the source until the cutover. */
+                /** @description Whether the import is a live migration, which follows the source until the cutover. */
                 live: boolean;
                 /** @description The servers of the source ensemble, from its `/zookeeper/config`. */
                 members: components["schemas"]["ZkMember"][];
@@ -4178,7 +4370,7 @@ export interface components {
                  * @description Number of transactions with a digest mismatch.
                  */
                 mismatches: number;
-                /** @description Its name. */
+                /** @description The import's name. */
                 name: string;
                 /**
                  * Format: int64
@@ -4195,11 +4387,8 @@ export interface components {
                  * @description Number of ephemeral znodes without a session: they stay until they are deleted.
                  */
                 orphans?: number;
-                /**
-                 * @description `copying`, `catching_up`, `following`, `cut_over`, `stopped`, `finished`, `rolled_back` or
-                 *     `aborted`.
-                 */
-                phase: string;
+                /** @description The phase of the import. */
+                phase: components["schemas"]["MigrationPhase"];
                 /** @description Client ports of the source ensemble that were seen open. */
                 ports_seen: components["schemas"]["ZkPortSeen"][];
                 /**
@@ -4207,7 +4396,7 @@ export interface components {
                  * @description Number of transactions verified by equal digests.
                  */
                 proven: number;
-                /** @description Why it was stopped or aborted. */
+                /** @description The reason why the import was stopped or aborted. */
                 reason: string;
                 /** @description A stable code for `reason`, if it has one. */
                 reason_code?: string | null;
@@ -4225,7 +4414,7 @@ export interface components {
                 source: string;
                 /** @description The newest known zxid of the source. */
                 source_zxid: string;
-                /** @description When it started. */
+                /** @description The time when the import started. */
                 started_at: components["schemas"]["Time"];
                 /**
                  * Format: int64
@@ -4251,22 +4440,22 @@ export interface components {
             /** @description The rows, in the list's order. */
             items: {
                 /**
-                 * @description The first ten of their paths, shortened. Of a revoked session, the znodes below which it blocks
-                 *     new ephemeral ones.
+                 * @description The first ten paths of the session's ephemeral znodes, shortened. Of a revoked session, the
+                 *     znodes below which it blocks new ephemeral ones.
                  */
                 ephemeral_paths: string[];
                 /**
                  * Format: int64
-                 * @description The number of its ephemeral znodes.
+                 * @description The number of the session's ephemeral znodes.
                  */
                 ephemerals: number;
-                /** @description Its ID, for example `0x1f`. */
+                /** @description The session's ID, for example `0x1f`. */
                 id: string;
                 /**
-                 * @description `active`; `waiting`: imported, and its client has not reconnected yet; `revoked`: ended by a
-                 *     restore, which its client may not know yet; `expired`; `ended`.
+                 * @description The session's state; `waiting`: imported, and its client has not reconnected yet; `revoked`:
+                 *     ended by a restore, which its client may not know yet.
                  */
-                state: string;
+                state: components["schemas"]["ZkSessionState"];
                 /**
                  * Format: int64
                  * @description The minimum time left for a waiting session to reconnect; a new leader restarts it.
@@ -4274,7 +4463,7 @@ export interface components {
                 time_left_ms?: number | null;
                 /**
                  * Format: int32
-                 * @description Its timeout in milliseconds.
+                 * @description The session's timeout in milliseconds.
                  */
                 timeout_ms: number;
             }[];
@@ -4287,9 +4476,9 @@ export interface components {
             items: {
                 /** @description The remedy. */
                 next_step: components["schemas"]["NextStep"];
-                /** @description What is wrong. */
+                /** @description The problem in words. */
                 sentence: string;
-                /** @description `migration NAME` or `revoked sessions`. */
+                /** @description The subject of the warning: `migration NAME` or `revoked sessions`. */
                 subject: string;
             }[];
             /** @description The `?cursor=` of the next page; absent on the last page. */
@@ -4299,21 +4488,24 @@ export interface components {
         PathRow: {
             /** @description The sending node. */
             from: string;
-            /** @description What is wrong, and the likely cause. */
+            /** @description The problem, and its likely cause. */
             problem?: string | null;
             /**
              * Format: int64
              * @description The round trip in microseconds, if the path works.
              */
             round_trip_micros?: number | null;
-            /** @description Its peer, or itself for a fault within its host; none if the test could not run. */
+            /**
+             * @description The peer, or the sending node itself for a fault within its host; none if the test could not
+             *     run.
+             */
             to?: string | null;
         };
         /** @description The image that an image name resolved to in a version. */
         PinnedImage: {
-            /** @description Whether its `HEALTHCHECK` is run. */
+            /** @description Whether the image's `HEALTHCHECK` is run. */
             checked: boolean;
-            /** @description The digest in its registry. */
+            /** @description The image's digest in its registry. */
             digest?: string | null;
             /** @description The IDs of images that were built or loaded on nodes; at most 5. */
             local_ids?: string[];
@@ -4322,7 +4514,7 @@ export interface components {
         };
         /** @description The plan of a job file. */
         PlanReply: {
-            /** @description One per document of the job file, in order. */
+            /** @description The plans of the jobs, one per document of the job file, in order. */
             jobs: components["schemas"]["JobPlan"][];
         };
         /** @description A replica that would be placed. */
@@ -4363,20 +4555,20 @@ export interface components {
         PlannedVolume: {
             /**
              * Format: int64
-             * @description Files and directories; only counted in a dry run.
+             * @description The number of files and directories; only counted in a dry run.
              */
             files?: number | null;
-            /** @description Its name in the engine. */
+            /** @description The volume's name in the engine. */
             name: string;
             /**
              * Format: int64
-             * @description Bytes, without holes; only measured in a dry run.
+             * @description The volume's size in bytes, without holes; only measured in a dry run.
              */
             size?: number | null;
         };
         /** @description A rule that versions of a job break. */
         PolicyRefusal: {
-            /** @description Whether the current one is among them. */
+            /** @description Whether the job's current version is among `versions`. */
             current: boolean;
             /** @description The job. */
             job: string;
@@ -4386,16 +4578,16 @@ export interface components {
             policy: string;
             /** @description The job's project. */
             project: string;
-            /** @description The versions, newest first. */
+            /** @description The versions that break the rule, newest first. */
             versions: number[];
         };
         /** @description A policy, as its file has it. */
         PolicyRow: {
-            /** @description Its name. */
+            /** @description The policy's name. */
             policy: string;
-            /** @description The project whose jobs it concerns; absent: all. */
+            /** @description The project whose jobs the policy concerns; absent: all. */
             project?: string | null;
-            /** @description Its rules. */
+            /** @description The policy's rules. */
             rules: Record<string, never>[];
             /** @description The scanner that has to allow each image. */
             scanner?: Record<string, never> | null;
@@ -4404,7 +4596,7 @@ export interface components {
         PolicyTest: {
             /**
              * Format: int64
-             * @description The number of jobs that they concern.
+             * @description The number of jobs that the policies concern.
              */
             jobs: number;
             /**
@@ -4412,11 +4604,11 @@ export interface components {
              * @description The number of further refusals that are not listed.
              */
             more: number;
-            /** @description By job, newest version first. */
+            /** @description The refusals, ordered by job, newest version first. */
             refusals: components["schemas"]["PolicyRefusal"][];
             /**
              * Format: int64
-             * @description The number of their kept versions.
+             * @description The number of kept versions of the jobs that the policies concern.
              */
             versions: number;
         };
@@ -4426,97 +4618,105 @@ export interface components {
             boot_timeout: string;
             /** @description The nodes that the provider is asked to start. */
             booting: string[];
-            /** @description The class of its nodes. */
+            /** @description The class of the pool's nodes. */
             class: string;
-            /** @description After this time a drain is cancelled. */
+            /** @description The time after which a drain is cancelled. */
             drain_timeout: string;
             /** @description How long work waits before nodes are requested. */
             grow_after: string;
-            /** @description Why it grows, or does not. */
+            /** @description The reason why the pool grows, or does not. */
             growth: string;
-            /** @description The job that is its provider; absent with a webhook. */
+            /** @description The job that is the pool's provider; absent with a webhook. */
             job?: string | null;
             /** @description The maximum number of nodes. */
             max: number;
             /** @description The minimum number of nodes. */
             min: number;
-            /** @description Its name. */
+            /** @description The pool's name. */
             name: string;
             /** @description The nodes that have joined, without those that are stopping. */
             nodes: string[];
             /** @description How long a node is not needed before it is drained. */
             shrink_after: string;
-            /** @description Why it shrinks, or does not. */
+            /** @description The reason why the pool shrinks, or does not. */
             shrinking: string;
-            /** @description `steady`, `growing`, `shrinking` or `paused`. */
-            state: string;
-            /** @description The nodes that it is asked to stop. */
+            /** @description The pool's state. */
+            state: components["schemas"]["PoolRowState"];
+            /** @description The nodes that the provider is asked to stop. */
             stopping: string[];
             /** @description The number of `nodes` and `booting`. */
             wanted: number;
-            /** @description What needs an operator. */
+            /** @description Warnings about what needs an operator. */
             warnings: string[];
         };
-        /** @description A matching branch. */
+        /**
+         * @description The state of a pool of nodes.
+         * @enum {string}
+         */
+        PoolRowState: "steady" | "growing" | "shrinking" | "paused";
+        /** @description A branch that matches a source's pattern of previews. */
         PreviewRow: {
-            /** @description Its name. */
+            /** @description The branch's name. */
             branch: string;
-            /** @description The ID of its newest commit. */
+            /** @description The ID of the branch's newest commit. */
             commit: string;
             expires_at?: components["schemas"]["Time"] | null;
-            /** @description Its host names. */
+            /** @description The preview's host names. */
             hosts: string[];
             /** @description The reason for the state. */
             message: string;
-            /** @description The project of its preview, which has a source of the same name as this one. */
+            /** @description The project of the branch's preview, which has a source of the same name as this one. */
             project: string;
-            /** @description That of the preview's source; without one `waiting`, `refused` or `ended`. */
-            state: string;
+            /** @description The state of the preview's source; without a source `waiting`, `refused` or `ended`. */
+            state: components["schemas"]["SourceRowState"];
         };
         /** @description The settings of previews. They need write:project. */
         PreviewSettings: {
-            /** @description The branches that get one; `*` is any text. */
+            /** @description The pattern of the branches that get a preview; `*` is any text. */
             branches: string;
-            /** @description The domain of their host names [default: localhost]. */
+            /** @description The domain of the previews' host names [default: localhost]. */
             domain?: string | null;
-            /** @description How long each stays after its last commit [default: 3d]. */
+            /** @description How long each preview stays after its last commit [default: 3d]. */
             lifetime?: string | null;
-            /** @description The project that each is a copy of [default: that of the source]. */
+            /** @description The project that each preview is a copy of [default: that of the source]. */
             like?: string | null;
             /**
              * Format: int32
-             * @description How many exist at once [default: 10].
+             * @description The maximum number of previews that exist at once [default: 10].
              */
             limit?: number | null;
-            /** @description The quota of each [default: cpu=2,memory=4Gi,replicas=20,jobs=20, or the template's if lower]. */
+            /**
+             * @description The quota of each preview [default: cpu=2,memory=4Gi,replicas=20,jobs=20, or the template's
+             *     if lower].
+             */
             max?: string | null;
-            /** @description Their workflows keep their schedules. */
+            /** @description Whether the workflows of previews keep their schedules. */
             schedules?: boolean;
-            /** @description They get the secrets of `like`, which must be another project than the source's. */
+            /** @description Whether previews get the secrets of `like`, which must be another project than the source's. */
             secrets?: boolean;
         };
         /** @description Prices per hour. */
         Prices: {
             /**
              * Format: double
-             * @description Of a core.
+             * @description The price of a core per hour.
              * @default 0
              */
             cpu: number;
             /**
-             * @description Their unit, for example `EUR`.
+             * @description The unit of the prices, for example `EUR`.
              * @default
              */
             currency: string;
             /**
              * Format: double
-             * @description Of a GPU.
+             * @description The price of a GPU per hour.
              * @default 0
              */
             gpu: number;
             /**
              * Format: double
-             * @description Of a GiB of memory.
+             * @description The price of a GiB of memory per hour.
              * @default 0
              */
             memory: number;
@@ -4532,12 +4732,15 @@ export interface components {
             detail: string;
             /**
              * Format: int64
-             * @description For an event stream that can't be resumed: the smallest index that can.
+             * @description The smallest index from which an event stream can be resumed; only for one that can't be.
              */
             oldest_index?: number | null;
             /** @description Each problem in a job file or request body, with its position. */
             problems?: components["schemas"]["FieldProblem"][];
-            /** @description Why a change was refused, if that has a code of its own, such as `tree_not_empty`. */
+            /**
+             * @description The code of the reason why a change was refused, if that has a code of its own, such as
+             *     `tree_not_empty`.
+             */
             reason_code?: string | null;
             /**
              * Format: int32
@@ -4546,36 +4749,36 @@ export interface components {
             status: number;
             /** @description A short description of the code. */
             title: string;
-            /** @description `urn:orch:problem:` followed by the code. */
+            /** @description The problem's type: `urn:orch:problem:` followed by the code. */
             type: string;
         };
         /** @description A program that a server has received and tried. */
         ProgramReceived: {
-            /** @description Its SHA-256. */
+            /** @description The program's SHA-256. */
             sha256: string;
-            /** @description The version that it prints. */
+            /** @description The version that the program prints. */
             version: string;
         };
         /** @description The program of a server. */
         ProgramReply: {
-            /** @description Changes with every start of the server. */
+            /** @description An identifier that changes with every start of the server. */
             instance: string;
-            /** @description Whether it has a leader, and has caught up with it. */
+            /** @description Whether the server has a leader, and has caught up with it. */
             ready: boolean;
             /** @description The server that responded. */
             server: string;
-            /** @description The SHA-256 of the program that it runs. */
+            /** @description The SHA-256 of the program that the server runs. */
             sha256: string;
-            /** @description The version that it runs. */
+            /** @description The version that the server runs. */
             version: string;
         };
         /** @description Projects side by side. */
         ProjectComparison: {
             /** @description The unit of money. */
             currency: string;
-            /** @description Why measurements are missing. */
+            /** @description The reasons why measurements are missing. */
             gaps: string[];
-            /** @description By name. */
+            /** @description The projects, ordered by name. */
             projects: components["schemas"]["ComparedProject"][];
         };
         /** @description Settings of a project. What is absent stays as it is; in maps, `null` removes a key. */
@@ -4588,46 +4791,48 @@ export interface components {
                 [key: string]: components["schemas"]["Amount"];
             };
             /**
-             * @description What it is for.
+             * @description The project's purpose.
              * @default null
              */
             description: string | null;
             /**
-             * @description Whether other projects stay off those nodes.
+             * @description Whether other projects stay off the nodes that match `nodes`.
              * @default null
              */
             exclusive: boolean | null;
             /**
-             * @description Its guaranteed resources: `cpu`, `memory`, `disk`, `gpu`.
+             * @description The project's guaranteed resources: `cpu`, `memory`, `disk`, `gpu`.
              * @default {}
              */
             guaranteed: {
                 [key: string]: components["schemas"]["Amount"];
             };
             /**
-             * @description To create it: whether it stays inactive until it is started.
+             * @description Whether the project stays inactive until it is started; only when it is created.
              * @default false
              */
             inactive: boolean;
             /**
-             * @description Whether its processes have their own user, and its named volumes are its own.
+             * @description Whether the project's processes have their own user, and its named volumes are its own.
              * @default null
              */
             isolate: boolean | null;
             /**
-             * @description Its labels.
+             * @description The project's labels.
              * @default {}
              */
             labels: {
                 [key: string]: string | null;
             };
             /**
-             * @description To create it: the project whose settings, budget, variables and policies it gets; no secrets.
+             * @description The project whose settings, budget, variables and policies a new project gets; no secrets.
+             *     Only when it is created.
              * @default null
              */
             like: string | null;
             /**
-             * @description Its maximums: `cpu`, `memory`, `disk`, `gpu`, `replicas`, `jobs`, `volumes`, `messages`.
+             * @description The project's maximums: `cpu`, `memory`, `disk`, `gpu`, `replicas`, `jobs`, `volumes`,
+             *     `messages`.
              * @default {}
              */
             max: {
@@ -4635,7 +4840,7 @@ export interface components {
             };
             /**
              * Format: int32
-             * @description The highest priority of its jobs, 1 to 100.
+             * @description The highest priority that the project's jobs may have, 1 to 100.
              * @default null
              */
             max_priority: number | null;
@@ -4647,73 +4852,73 @@ export interface components {
                 [key: string]: string | null;
             };
             /**
-             * @description To create it: its name.
+             * @description The project's name; only when it is created.
              * @default null
              */
             name: string | null;
             /**
-             * @description Constraints for its nodes, for example `node.class == gpu`.
+             * @description Constraints for the project's nodes, for example `node.class == gpu`.
              * @default null
              */
             nodes: string[] | null;
             /**
              * Format: int32
-             * @description Its weight when projects share capacity beyond their guarantees.
+             * @description The project's weight when projects share capacity beyond their guarantees.
              * @default null
              */
             weight: number | null;
         };
         /** @description A project. */
         ProjectRow: {
-            /** @description When it was created. */
+            /** @description The time when the project was created. */
             created_at: components["schemas"]["Time"];
-            /** @description The token that created it; empty if a job, a variable or a token named it first. */
+            /** @description The token that created the project; empty if a job, a variable or a token named it first. */
             created_by: string;
             /** @description The default reservations of tasks, in cores and bytes. */
             defaults: {
                 [key: string]: number;
             };
-            /** @description What it is for; may be empty. */
+            /** @description The project's purpose; may be empty. */
             description: string;
-            /** @description Whether other projects stay off those nodes. */
+            /** @description Whether other projects stay off the nodes that match `nodes`. */
             exclusive: boolean;
-            /** @description Whether its processes have their own user, and its named volumes are its own. */
+            /** @description Whether the project's processes have their own user, and its named volumes are its own. */
             isolate: boolean;
-            /** @description Its labels. */
+            /** @description The project's labels. */
             labels: {
                 [key: string]: string;
             };
             /**
              * Format: int32
-             * @description The highest priority of its jobs.
+             * @description The highest priority that the project's jobs may have.
              */
             max_priority: number;
-            /** @description Tokens with their role in it. */
+            /** @description The tokens that are members of the project, with their role in it. */
             members: {
                 [key: string]: string;
             };
-            /** @description What needs attention; may be empty. */
+            /** @description The problem that needs attention; may be empty. */
             message: string;
-            /** @description Its name. */
+            /** @description The project's name. */
             name: string;
-            /** @description Its jobs run only on nodes that match all of these constraints. */
+            /** @description The constraints for the project's nodes; its jobs run only on nodes that match all of them. */
             nodes: string[];
             /**
-             * @description What it reserves and may reserve: `cpu`, `memory`, `disk`, `gpu`, `replicas`, `jobs`,
-             *     `volumes`, `messages`.
+             * @description The amounts that the project reserves and may reserve: `cpu`, `memory`, `disk`, `gpu`,
+             *     `replicas`, `jobs`, `volumes`, `messages`.
              */
             quota: {
                 [key: string]: components["schemas"]["QuotaRow"];
             };
             /**
              * Format: double
-             * @description The largest part of the cluster that it reserves of any resource, divided by its weight. Of
-             *     equal priorities, the project with the lowest is served first.
+             * @description The largest part of the cluster that the project reserves of any resource, divided by its
+             *     weight. Of equal priorities, the project with the lowest is served first.
              */
             share: number;
-            /** @description `inactive`, `active`, `paused`, `completed` or `deleting`. */
-            state: string;
-            /** @description Since when it has that state. */
+            /** @description The project's state. */
+            state: components["schemas"]["ProjectRowState"];
+            /** @description The time since which the project has its state. */
             state_since: components["schemas"]["Time"];
             /**
              * Format: int32
@@ -4722,56 +4927,64 @@ export interface components {
             waiting: number;
             /**
              * Format: int32
-             * @description Its weight when projects share capacity beyond their guarantees.
+             * @description The project's weight when projects share capacity beyond their guarantees.
              */
             weight: number;
         };
+        /**
+         * @description The state of a project.
+         * @enum {string}
+         */
+        ProjectRowState: "inactive" | "active" | "paused" | "completed" | "deleting";
         /** @description A project, with its jobs that have unplaced replicas. */
         ProjectStatus: components["schemas"]["ProjectRow"] & {
             budget?: components["schemas"]["Spending"] | null;
-            /** @description What its jobs keep from before projects were separated. */
+            /** @description The exceptions that the project's jobs keep from before projects were separated. */
             exceptions?: components["schemas"]["ExceptionRow"][];
             /**
              * Format: int64
-             * @description The number of further names that it owns.
+             * @description The number of further names that the project owns.
              */
             more_names?: number;
-            /** @description The names that are shared by it or with it, then the first of the others that it owns. */
+            /**
+             * @description The names that are shared by the project or with it, then the first of the others that it
+             *     owns.
+             */
             names?: components["schemas"]["NameRow"][];
-            /** @description The policies that apply to its jobs. */
+            /** @description The policies that apply to the project's jobs. */
             policies: string[];
             /** @description Jobs with replicas that are not placed, by priority and age. */
             waiting_jobs: components["schemas"]["WaitingJob"][];
         };
         /** @description What a project has reserved and used. */
         ProjectUsage: {
-            /** @description Why data is missing. */
+            /** @description The reasons why data is missing. */
             gaps: string[];
-            /** @description By job, including deleted jobs. */
+            /** @description The usage of each job, including deleted jobs. */
             jobs: {
                 [key: string]: components["schemas"]["Hours"];
             };
             prices?: components["schemas"]["Prices"] | null;
             /** @description The project. */
             project: string;
-            /** @description From when. */
+            /** @description The start of the reported time. */
             since: components["schemas"]["Time"];
-            /** @description Their sum. */
+            /** @description The sum of the usage of all jobs. */
             total: components["schemas"]["Hours"];
-            /** @description Until when. */
+            /** @description The end of the reported time. */
             until: components["schemas"]["Time"];
         };
         /** @description A project. */
         ProjectView: {
-            /** @description Its state, its quota, and its jobs with unplaced replicas. */
+            /** @description The project's state, its quota, and its jobs with unplaced replicas. */
             status: components["schemas"]["ProjectStatus"];
-            /** @description What its replicas use. */
+            /** @description The resource usage of the project's replicas. */
             used: components["schemas"]["Used"];
         };
         /** @description All projects. */
         ProjectsView: {
             capacity?: components["schemas"]["Resources"] | null;
-            /** @description By name. */
+            /** @description The projects, by name. */
             projects: {
                 [key: string]: components["schemas"]["ProjectRow"];
             };
@@ -4782,9 +4995,9 @@ export interface components {
         };
         /** @description The proxies of the cluster. */
         ProxyList: {
-            /** @description Those that report. */
+            /** @description The proxies that report their status. */
             items: components["schemas"]["ProxyRow"][];
-            /** @description The names of those that have stopped reporting without signing off. */
+            /** @description The names of the proxies that have stopped reporting without signing off. */
             lost?: string[];
         };
         /** @description A port of a proxy. */
@@ -4794,25 +5007,25 @@ export interface components {
              * @description The port.
              */
             port: number;
-            /** @description Why it is not open; absent: it is. */
+            /** @description The reason why the port is not open; absent: it is. */
             problem?: string | null;
-            /** @description What it is for: `http`, `https`, or a service as `PROJECT/JOB:PORT`. */
+            /** @description The port's purpose: `http`, `https`, or a service as `PROJECT/JOB:PORT`. */
             what: string;
         };
         /** @description The status of a proxy, which it reports every few seconds. */
         ProxyRow: {
-            /** @description Its host, or the address on which it listens. */
+            /** @description The proxy's host, or the address on which it listens. */
             address: string;
-            /** @description The names of what it can do; absent for releases up to 0.4. */
+            /** @description The names of the proxy's capabilities; absent for releases up to 0.4. */
             capabilities?: string[] | null;
             /**
              * Format: int32
              * @description Open connections of clients.
              */
             connections: number;
-            /** @description Its name. */
+            /** @description The proxy's name. */
             name: string;
-            /** @description Its ports. */
+            /** @description The proxy's ports. */
             ports: components["schemas"]["ProxyPort"][];
             /**
              * Format: double
@@ -4821,26 +5034,26 @@ export interface components {
             requests: number;
             /**
              * Format: int32
-             * @description Number of service ports that it proxies.
+             * @description The number of service ports that the proxy serves.
              */
             services: number;
-            /** @description When it was started. */
+            /** @description The time when the proxy was started. */
             started_at: components["schemas"]["Time"];
-            /** @description Its release. */
+            /** @description The proxy's release. */
             version: string;
         };
         /** @description Messages to publish. */
         PublishRequest: {
-            /** @description In order; each is stored or refused by itself. */
+            /** @description The messages, in order; each is stored or refused by itself. */
             messages: components["schemas"]["NewMessage"][];
         };
         /** @description A message that is on disk on a majority. */
         PublishRow: {
-            /** @description It was dropped for its ID, and `seq` is that of the first one. */
+            /** @description Whether the message was dropped for its ID; `seq` is then that of the first one. */
             duplicate: boolean;
             /**
              * Format: int64
-             * @description Its sequence number.
+             * @description The message's sequence number.
              */
             seq: number;
         };
@@ -4848,17 +5061,17 @@ export interface components {
         PullMessages: {
             /**
              * Format: int32
-             * @description The maximum number [default: 1].
+             * @description The maximum number of deliveries [default: 1].
              * @default null
              */
             count: number | null;
             /**
-             * @description How long to wait for the first one [default: 0s].
+             * @description How long to wait for the first delivery [default: 0s].
              * @default null
              */
             wait: string | null;
         };
-        /** @description Adding or replacing a backup. For the same target, secrets that are left out stay. */
+        /** @description A request to add or replace a backup. For the same target, secrets that are left out stay. */
         PutBackup: {
             /** @description S3's access key ID. */
             access_key_id?: string | null;
@@ -4866,16 +5079,16 @@ export interface components {
             password?: string | null;
             /** @description S3's secret access key. */
             secret_access_key?: string | null;
-            /** @description Its settings. */
+            /** @description The backup's settings. */
             settings: components["schemas"]["BackupSettings"];
         };
         /** @description The settings of a pool, with either `webhook` or `job`. */
         PutPool: {
             /** @description How long a node may take to join, to stop, or to reconnect [default: 10m]. */
             boot_timeout?: string | null;
-            /** @description All nodes of this class belong to the pool. */
+            /** @description The class of the pool's nodes; all nodes of this class belong to the pool. */
             class: string;
-            /** @description After this time a drain is cancelled [default: 10m]. */
+            /** @description The time after which a drain is cancelled [default: 10m]. */
             drain_timeout?: string | null;
             /** @description How long work waits before nodes are requested [default: 5s]. */
             grow_after?: string | null;
@@ -4893,7 +5106,7 @@ export interface components {
         /** @description The settings of a receiver. */
         PutReceiver: {
             /**
-             * @description Where its notifications go.
+             * @description The destination of the receiver's notifications.
              * @default {
              *       "type": "",
              *       "url": "",
@@ -4912,7 +5125,8 @@ export interface components {
              */
             filters: string[];
             /**
-             * @description Alerts with the same values of these labels share a notification [default: alertname, project].
+             * @description The labels by which alerts are grouped: alerts with the same values share a notification
+             *     [default: alertname, project].
              * @default null
              */
             group_by: string[] | null;
@@ -4927,19 +5141,20 @@ export interface components {
              */
             group_wait: string | null;
             /**
-             * @description Allows a host name that resolves to a loopback address.
+             * @description Whether to allow a host name that resolves to a loopback address.
              * @default false
              */
             local: boolean;
             /**
-             * @description It gets only alerts with all of these labels.
+             * @description The labels that an alert must all have for the receiver to get it.
              * @default {}
              */
             matchers: {
                 [key: string]: string;
             };
             /**
-             * @description When a notification is repeated [default: 4h; for alertmanager and heartbeat: 1m].
+             * @description The time after which a notification is repeated [default: 4h; for alertmanager and
+             *     heartbeat: 1m].
              * @default null
              */
             repeat_interval: string | null;
@@ -4957,7 +5172,7 @@ export interface components {
              */
             comment: string;
             /**
-             * @description How long it lasts, for example 2h.
+             * @description How long the silence lasts, for example 2h.
              * @default
              */
             duration: string;
@@ -4967,7 +5182,7 @@ export interface components {
              */
             filters: string[];
             /**
-             * @description Only alerts with all of these labels.
+             * @description The labels that an alert must all have to be silenced.
              * @default {}
              */
             matchers: {
@@ -4978,7 +5193,7 @@ export interface components {
         };
         /** @description The settings of a source. What is left out gets its default. */
         PutSource: {
-            /** @description Take only commits that this source has run healthy: `NAME` or `PROJECT/NAME`. */
+            /** @description Another source, as `NAME` or `PROJECT/NAME`; only commits that it has run healthy are taken. */
             after?: string | null;
             /** @description The CA certificates of the Git server, in PEM. */
             ca?: string | null;
@@ -4990,39 +5205,42 @@ export interface components {
             git: string;
             /** @description How long a sync waits for the batch jobs and runs that it would stop [default: 1h]. */
             grace?: string | null;
-            /** @description Allow a server's loopback interface; implied if `git` names it. */
+            /** @description Whether to allow a server's loopback interface; implied if `git` names it. */
             local?: boolean;
-            /** @description Sync only on request. */
+            /** @description Whether to sync only on request. */
             manual?: boolean;
             /** @description The name of the secret with the URL that results are posted to. */
             notify?: string | null;
             /** @description The directory with the files [default: the whole repository]. */
             path?: string | null;
             previews?: components["schemas"]["PreviewSettings"] | null;
-            /** @description Stop jobs, and remove other things, that are no longer in the repository. */
+            /** @description Whether to stop jobs, and remove other things, that are no longer in the repository. */
             prune?: boolean;
-            /** @description A branch, a tag or a full name [default: HEAD, or that of `after`]. */
+            /** @description The Git reference: a branch, a tag or a full name [default: HEAD, or that of `after`]. */
             ref?: string | null;
-            /** @description Begin the names of each Compose application's jobs, volumes and networks with its own. */
+            /**
+             * @description Whether the names of each Compose application's jobs, volumes and networks begin with the
+             *     application's name.
+             */
             separate?: boolean;
             /** @description The text of an SSH allowed signers file; other commits are refused. */
             signed_by?: string | null;
-            /** @description For how long [default: 0s]. */
+            /** @description How long a commit must have been healthy in the source `after` [default: 0s]. */
             soak?: string | null;
         };
         /** @description An open question of a running step. */
         QuestionRow: {
-            /** @description The answer after the timeout. */
+            /** @description The answer that applies after the timeout. */
             default?: string | null;
             /** @description The name of the value in `answers`. */
             name: string;
-            /** @description The `step` of the answer: with a matrix, for example `test.2`. */
+            /** @description The `step` to send with the answer: with a matrix, for example `test.2`. */
             step: string;
-            /** @description What the step asks. */
+            /** @description The text of the question. */
             text: string;
-            /** @description The type of that value. */
-            type: string;
-            /** @description The time of its timeout. */
+            /** @description The type of the answer's value. */
+            type: components["schemas"]["AnswerType"];
+            /** @description The time when the question times out. */
             until: components["schemas"]["Time"];
         };
         /** @description One resource of a project, in cores, bytes or as a count. */
@@ -5069,9 +5287,9 @@ export interface components {
             /** @description The moves, best first; empty if placement can't be improved. */
             moves: components["schemas"]["MoveRow"][];
         };
-        /** @description Moves replicas to improve packing and spread. */
+        /** @description A request to move replicas, to improve packing and spread. */
         RebalanceRequest: {
-            /** @description Only return the moves, and change nothing. */
+            /** @description Whether to only return the moves, and change nothing. */
             dry_run?: boolean;
             /**
              * Format: int32
@@ -5079,7 +5297,7 @@ export interface components {
              */
             max_moves?: number | null;
         };
-        /** @description Where notifications go. It is stored sealed, and never returned. */
+        /** @description The destination of notifications. It is stored sealed, and never returned. */
         ReceiverDestination: {
             /**
              * @description The console's address in links [default: that of the server that sends].
@@ -5119,12 +5337,13 @@ export interface components {
              */
             smtp_from: string;
             /**
-             * @description Its password.
+             * @description The password of the user at the mail server.
              * @default
              */
             smtp_password: string;
             /**
-             * @description `starttls`, `tls` or `none` [default: tls on port 465, none on loopback, else starttls].
+             * @description The encryption of mail: `starttls`, `tls` or `none` [default: tls on port 465, none on
+             *     loopback, else starttls].
              * @default
              */
             smtp_tls: string;
@@ -5139,10 +5358,10 @@ export interface components {
              */
             template: string;
             /**
-             * @description `webhook`, `pagerduty`, `slack`, `email`, `alertmanager` or `heartbeat`.
+             * @description The receiver's type.
              * @default
              */
-            type: string;
+            type: components["schemas"]["ReceiverType"];
             /**
              * @description The URL, for all types but `email` [default for `pagerduty`: its Events API].
              * @default
@@ -5154,10 +5373,10 @@ export interface components {
             delivered_at?: components["schemas"]["Time"] | null;
             /**
              * Format: int64
-             * @description Resolved alerts that did not fit into its queue.
+             * @description The number of resolved alerts that did not fit into the receiver's queue.
              */
             dropped: number;
-            /** @description Why it is failing. */
+            /** @description The reason why the receiver is failing. */
             error?: string | null;
             failed_at?: components["schemas"]["Time"] | null;
             /** @description Further conditions in Alertmanager's syntax, for example `severity=~"page|critical"`. */
@@ -5168,31 +5387,41 @@ export interface components {
             group_interval: string;
             /** @description How long a change waits for others of its group. */
             group_wait: string;
-            /** @description It gets only alerts with all of these labels. */
+            /** @description The labels that an alert must all have for the receiver to get it. */
             matchers: {
                 [key: string]: string;
             };
-            /** @description Its name. */
+            /** @description The receiver's name. */
             name: string;
-            /** @description Its project; none: it gets all alerts of the cluster. */
+            /** @description The receiver's project; none: it gets all alerts of the cluster. */
             project?: string | null;
             /**
              * Format: int64
-             * @description Alerts whose firing or resolution is not delivered, suppressed ones included.
+             * @description The number of alerts whose firing or resolution is not delivered, suppressed ones included.
              */
             queued: number;
-            /** @description When a notification is repeated. */
+            /** @description The time after which a notification is repeated. */
             repeat_interval: string;
-            /** @description `unused`, `healthy` or `failing`. */
-            state: string;
-            /** @description `webhook`, `pagerduty`, `slack`, `email`, `alertmanager` or `heartbeat`. */
-            type: string;
+            /** @description The state of deliveries to the receiver. */
+            state: components["schemas"]["ReceiverState"];
+            /** @description The receiver's type. */
+            type: components["schemas"]["ReceiverType"];
         };
+        /**
+         * @description Whether notifications reach a receiver.
+         * @enum {string}
+         */
+        ReceiverState: "unused" | "healthy" | "failing";
+        /**
+         * @description The type of a receiver of notifications.
+         * @enum {string}
+         */
+        ReceiverType: "webhook" | "pagerduty" | "slack" | "email" | "alertmanager" | "heartbeat";
         /** @description The dead letters to deliver again. */
         RedriveRequest: {
             /**
              * Format: int64
-             * @description Only this one [default: all].
+             * @description The sequence number of the only dead letter to deliver again [default: all].
              * @default null
              */
             seq: number | null;
@@ -5204,18 +5433,18 @@ export interface components {
              * @description Number of nodes with this reason.
              */
             nodes: number;
-            /** @description For example `not enough free memory` or `constraint attr.zone != c`. */
+            /** @description The reason in words, for example `not enough free memory` or `constraint attr.zone != c`. */
             reason: string;
             /** @description A stable code for `reason`, if it has one. */
             reason_code?: string | null;
         };
         /** @description A task that can't be adopted. */
         RefusedTask: {
-            /** @description Its host, as requested. */
+            /** @description The task's host, as requested. */
             host: string;
-            /** @description Why not. */
+            /** @description The reason why the task can't be adopted. */
             reason: string;
-            /** @description Its Mesos task ID. */
+            /** @description The task's ID in Mesos. */
             task_id: string;
         };
         /** @description The result of replacing the key. */
@@ -5226,7 +5455,7 @@ export interface components {
             lost: string[];
             /**
              * Format: int64
-             * @description The number of versions that it has sealed.
+             * @description The number of versions that the new key has sealed.
              */
             versions: number;
         };
@@ -5235,7 +5464,7 @@ export interface components {
             if_created_at?: components["schemas"]["Time"] | null;
             /**
              * Format: int64
-             * @description Refused unless the job is at this version.
+             * @description The version that the job must be at; otherwise the request is refused.
              */
             if_version: number;
             /** @description The tasks that change. */
@@ -5245,37 +5474,37 @@ export interface components {
         Resources: {
             /**
              * Format: int64
-             * @description Thousandths of a core.
+             * @description CPU, in thousandths of a core.
              */
             cpu_milli: number;
             /**
              * Format: int64
-             * @description Bytes.
+             * @description Disk space, in bytes.
              */
             disk: number;
             /**
              * Format: int32
-             * @description Whole devices, rounded up.
+             * @description GPUs, rounded up to whole devices.
              */
             gpu: number;
             /**
              * Format: int64
-             * @description The same exactly, in thousandths of a device.
+             * @description GPUs exactly, in thousandths of a device.
              */
             gpu_milli?: number;
             /**
              * Format: int64
-             * @description Bytes.
+             * @description Memory, in bytes.
              */
             memory: number;
         };
-        /** @description Restoring a volume from a backup. */
+        /** @description A request to restore a volume from a backup. */
         RestoreBackup: {
             /** @description Another name for the restored volume. */
             name?: string | null;
             /** @description The node [default: the one that has or had the volume]. */
             node?: string | null;
-            /** @description Replace the contents of a volume that exists. */
+            /** @description Whether to replace the contents of a volume that exists. */
             replace?: boolean;
             /** @description The snapshot [default: the last one of the volume]. */
             snapshot?: string | null;
@@ -5289,7 +5518,7 @@ export interface components {
              * @description The number of topics that stay as they are now.
              */
             topics_kept: number;
-            /** @description What it would lose or repeat, as sentences. */
+            /** @description Warnings about what the restore would lose or repeat, as sentences. */
             warnings: string[];
         };
         /** @description The result of restoring a snapshot. */
@@ -5301,14 +5530,15 @@ export interface components {
             bytes: number;
             /**
              * Format: int64
-             * @description The index of the log entry that restored it.
+             * @description The index of the log entry that restored the snapshot.
              */
             index: number;
             /** @description The secrets that no key of this cluster opens. */
             lost_secrets?: string[];
             /**
              * Format: int64
-             * @description The number of ZooKeeper sessions that it has ended; absent if the znodes are unchanged.
+             * @description The number of ZooKeeper sessions that the restore has ended; absent if the znodes are
+             *     unchanged.
              */
             zk_sessions_ended?: number | null;
             /**
@@ -5318,58 +5548,59 @@ export interface components {
             zk_sessions_kept?: number | null;
             /**
              * Format: int64
-             * @description How many of the ended ones block new ephemeral znodes beside their own, until their clients know.
+             * @description The number of ended sessions that block new ephemeral znodes beside their own, until their
+             *     clients know that they have ended.
              */
             zk_sessions_revoked?: number | null;
         };
         /** @description The ACME orders that are retried. */
         RetriedOrders: {
-            /** @description Their host names. */
+            /** @description The host names of the orders. */
             hosts: string[];
         };
-        /** @description Runs steps again. */
+        /** @description A request to run steps again. */
         RetryRequest: {
-            /** @description From this step on; without it, all that have failed. */
+            /** @description The step from which to run again; without it, all steps that have failed. */
             from?: string | null;
         };
         /** @description A revision of a variable. */
         Revision: {
-            /** @description When it was written. */
+            /** @description The time when the revision was written. */
             at: components["schemas"]["Time"];
             /**
              * Format: int64
-             * @description The index of that write.
+             * @description The index of the write that created the revision.
              */
             index: number;
             /** @description Whether the value is JSON. */
             json: boolean;
-            /** @description Whether lower layers can't change it. */
+            /** @description Whether lower layers can't change the variable. */
             locked: boolean;
             /**
              * Format: int64
-             * @description Numbered from 1.
+             * @description The revision's number, from 1.
              */
             revision: number;
             /** @description The value as text; absent if the variable was deleted. */
             value?: string | null;
         };
-        /** @description Creates or replaces a custom role. */
+        /** @description A request to create or replace a custom role. */
         RoleRequest: {
-            /** @description What it allows: `VERB:KIND`, or `VERB:KIND:PATTERN`. */
+            /** @description The permissions of the role: `VERB:KIND`, or `VERB:KIND:PATTERN`. */
             rules: string[];
         };
         /** @description A role. */
         RoleRow: {
-            /** @description Those of its bindings that the caller may see. */
+            /** @description The role's bindings that the caller may see. */
             bindings: components["schemas"]["BindingRow"][];
-            /** @description Whether it is one of the four that every cluster has. */
+            /** @description Whether the role is one of the four that every cluster has. */
             built_in: boolean;
-            /** @description Its name. */
+            /** @description The role's name. */
             name: string;
-            /** @description What it allows, for example `write:job:web-*`. */
+            /** @description The permissions of the role, for example `write:job:web-*`. */
             rules: string[];
         };
-        /** @description Rolls a job back to an earlier version. */
+        /** @description A request to roll a job back to an earlier version. */
         RollbackRequest: {
             /**
              * Format: int64
@@ -5378,77 +5609,80 @@ export interface components {
              */
             version?: number | null;
         };
-        /** @description A rollback. */
+        /** @description A request to roll a source back. */
         RollbackSource: {
             /** @description The start of the ID of an applied commit [default: the previous healthy release]. */
             to?: string | null;
         };
-        /** @description Replaces the certificate authority. */
+        /** @description A request to replace the certificate authority. */
         RotateRequest: {
-            /** @description How long the current one is still trusted; absent: 24 hours. */
+            /** @description How long the current authority is still trusted; absent: 24 hours. */
             keep?: string | null;
         };
         /** @description A port of a job that is exposed through proxies. */
         RouteRow: {
-            /** @description The groups of proxies that serve it, beside the proxies without a group. */
+            /** @description The groups of proxies that serve the route, beside the proxies without a group. */
             groups: string[];
             /** @description The job. */
             job: string;
             /** @description The `mode` of the job file, for example `http`. */
             mode: string;
-            /** @description Where it is exposed: a host name with a path, or `port 10000`. */
+            /** @description The places where the port is exposed: a host name with a path, or `port 10000`. */
             places: string[];
             /** @description The port's name. */
             port: string;
-            /** @description Why it is not served everywhere, for example a port that a proxy can't open. */
+            /**
+             * @description The reasons why the route is not served everywhere, for example a port that a proxy can't
+             *     open.
+             */
             problems: string[];
             /** @description The job's project. */
             project: string;
             /**
              * Format: int32
-             * @description Number of replicas that receive its traffic.
+             * @description The number of replicas that receive the route's traffic.
              */
             ready: number;
-            /** @description The job-file keys of the rules that it uses, for example `rate_limit`. */
+            /** @description The job-file keys of the rules that the route uses, for example `rate_limit`. */
             rules: string[];
         };
         /** @description A rule file that was stored or tested. */
         RuleFileReport: {
-            /** @description In a test: the alerts that would have fired. */
+            /** @description The alerts that would have fired; only in a test. */
             alerts: components["schemas"]["AlertRow"][];
-            /** @description In a test: why rules fail. */
+            /** @description The reasons why rules fail; only in a test. */
             errors: string[];
-            /** @description Its name. */
+            /** @description The file's name. */
             file: string;
             /**
              * Format: int64
-             * @description In a test: the number of further alerts.
+             * @description The number of further alerts that are not listed; only in a test.
              */
             more: number;
-            /** @description Null: its rules see the whole cluster. */
+            /** @description The file's project; null: its rules see the whole cluster. */
             project?: string | null;
             /**
              * Format: int64
-             * @description Number of its rules.
+             * @description The number of rules in the file.
              */
             rules: number;
-            /** @description For example about metrics that have no series. */
+            /** @description Warnings about the file, for example about metrics that have no series. */
             warnings: string[];
         };
         /** @description A run in a list. */
         RunRow: {
-            /** @description The ID of the Git commit that it is for. */
+            /** @description The ID of the Git commit that the run is for. */
             commit?: string | null;
-            /** @description When it was created. */
+            /** @description The time when the run was created. */
             created_at: components["schemas"]["Time"];
             ended_at?: components["schemas"]["Time"] | null;
-            /** @description Its ID in the project, for example `release.12`. */
+            /** @description The run's ID in the project, for example `release.12`. */
             id: string;
             /** @description The workflow. */
             job: string;
-            /** @description Why it is in its state, or what it waits for; may be empty. */
+            /** @description The reason why the run is in its state, or what it waits for; may be empty. */
             message: string;
-            /** @description Whether it is paused, so that no step starts. */
+            /** @description Whether the run is paused, so that no step starts. */
             paused: boolean;
             /** @description The owning project. */
             project: string;
@@ -5456,15 +5690,15 @@ export interface components {
             reason_code?: string | null;
             /**
              * Format: int32
-             * @description Its number, from 1.
+             * @description The run's number, from 1.
              */
             run: number;
             started_at?: components["schemas"]["Time"] | null;
-            /** @description `queued`, `running`, `succeeded`, `failed` or `cancelled`. */
-            state: string;
+            /** @description The run's state. */
+            state: components["schemas"]["RunState"];
             /**
              * Format: int32
-             * @description The number of its steps.
+             * @description The number of the run's steps.
              */
             steps: number;
             /**
@@ -5472,13 +5706,13 @@ export interface components {
              * @description The number of steps that have ended.
              */
             steps_ended: number;
-            /** @description `message` without the command that lets the run continue, if it ends with one. */
+            /** @description The text of `message` without the command that lets the run continue, if it ends with one. */
             summary?: string | null;
-            /** @description The scheduled time that it is for, with the offset of the schedule's zone. */
+            /** @description The scheduled time that the run is for, with the offset of the schedule's zone. */
             time?: string | null;
             /**
-             * @description What started it: `hand`, `schedule`, `webhook`, `run`, `variable`, `completed`, `failed`,
-             *     `deployed`, `push` or `backfill`.
+             * @description The trigger that started the run: `hand`, `schedule`, `webhook`, `run`, `variable`,
+             *     `completed`, `failed`, `deployed`, `push` or `backfill`.
              */
             trigger: string;
             /**
@@ -5489,35 +5723,48 @@ export interface components {
         };
         /** @description The reply to a call of a webhook that has started no run, because of `overlap: skip`. */
         RunSkipped: {
-            /** @description Why. */
+            /** @description The reason why no run was started. */
             message: string;
-            /** @description Always `skipped`. */
-            state: string;
+            /** @description The run's state; always `skipped`. */
+            state: components["schemas"]["RunSkippedState"];
         };
+        /**
+         * @description The state of a run that was not started.
+         * @enum {string}
+         */
+        RunSkippedState: "skipped";
+        /**
+         * @description The state of a run.
+         * @enum {string}
+         */
+        RunState: "queued" | "running" | "succeeded" | "failed" | "cancelled";
         /** @description A run with its steps. */
         RunStatus: components["schemas"]["RunRow"] & {
-            /** @description Its inputs. */
+            /** @description The run's inputs. */
             inputs: Record<string, never>;
-            /** @description The hash of its ledger so far. */
+            /** @description The hash of the run's ledger so far. */
             ledger: string;
-            /** @description Its outputs, once it has succeeded. */
+            /** @description The run's outputs, once it has succeeded. */
             outputs?: Record<string, never>;
-            /** @description What it and its steps have spent, with their budgets. */
+            /** @description The amounts that the run and its steps have spent, with their budgets. */
             spending?: components["schemas"]["Spending"][];
-            /** @description Its steps, in the order of the job file. */
+            /** @description The run's steps, in the order of the job file. */
             tree: components["schemas"]["StepRow"][];
         };
         /** @description A run. */
         RunView: {
-            /** @description By step and number. At most 200 of each step: first those that have not succeeded. */
+            /**
+             * @description The cells, by step and number. At most 200 of each step: first those that have not
+             *     succeeded.
+             */
             cells: {
                 [key: string]: {
                     [key: string]: components["schemas"]["CellRow"];
                 };
             };
-            /** @description Its status; the steps are in `steps`. */
+            /** @description The run's status; the steps are in `steps`. */
             status: components["schemas"]["RunStatus"];
-            /** @description By position in the job file; their cells are in `cells`. */
+            /** @description The run's steps, by position in the job file; their cells are in `cells`. */
             steps: {
                 [key: string]: components["schemas"]["StepRow"];
             };
@@ -5536,11 +5783,14 @@ export interface components {
             gates: {
                 [key: string]: components["schemas"]["GateLine"];
             };
-            /** @description By project and ID. If there are more than 1000: those that have not ended, then the newest. */
+            /**
+             * @description The runs, by project and ID. If there are more than 1000: those that have not ended, then
+             *     the newest.
+             */
             runs: {
                 [key: string]: components["schemas"]["RunRow"];
             };
-            /** @description When workflows run next. */
+            /** @description The schedules of workflows, with the times when they run next. */
             schedules: {
                 [key: string]: components["schemas"]["ScheduleRow"];
             };
@@ -5550,9 +5800,9 @@ export interface components {
              */
             total: number;
         };
-        /** @description Changes the number of replicas of a service. */
+        /** @description A request to change the number of replicas of a service. */
         ScaleRequest: {
-            /** @description How long an autoscaled service keeps it, for example `2h` [default: 1h]. */
+            /** @description How long an autoscaled service keeps this number, for example `2h` [default: 1h]. */
             for?: string | null;
             /**
              * Format: int32
@@ -5567,38 +5817,38 @@ export interface components {
             job: string;
             last?: components["schemas"]["RunRow"] | null;
             next?: components["schemas"]["Time"] | null;
-            /** @description Whether it is paused, so that it starts no runs. */
+            /** @description Whether the schedule is paused, so that it starts no runs. */
             paused: boolean;
             /** @description The owning project. */
             project: string;
-            /** @description Its times, for example `30 2 * * * (Europe/Berlin)`. */
+            /** @description The schedule's times, for example `30 2 * * * (Europe/Berlin)`. */
             schedule: string;
         };
         /** @description A version of a secret. */
         SecretRow: {
-            /** @description Of the newest version: the jobs that use the secret. */
+            /** @description The jobs that use the secret; only for the newest version. */
             jobs?: string[];
-            /** @description The key of the keyring that has sealed it. */
+            /** @description The key of the keyring that has sealed the version. */
             key: string;
-            /** @description Whether the cluster lacks that key. */
+            /** @description Whether the cluster lacks the key that has sealed the version. */
             lost: boolean;
-            /** @description Its name. */
+            /** @description The secret's name. */
             name: string;
-            /** @description Its project. */
+            /** @description The secret's project. */
             project: string;
             /**
              * Format: int64
-             * @description Numbered from 1.
+             * @description The version's number, from 1.
              */
             version: number;
-            /** @description When it was written. */
+            /** @description The time when the version was written. */
             written_at: components["schemas"]["Time"];
-            /** @description The caller that wrote it. */
+            /** @description The caller that wrote the version. */
             written_by: string;
         };
         /** @description The result of a write. */
         SecretWritten: {
-            /** @description Whether it is a new one. */
+            /** @description Whether the write has created a new version. */
             changed: boolean;
             /** @description The jobs whose replicas are replaced. */
             restarted: string[];
@@ -5612,45 +5862,51 @@ export interface components {
         };
         /** @description A server in a list. */
         ServerRow: {
-            /** @description `host:port` of its API. */
+            /** @description The address of the server's API, as `host:port`. */
             api_addr: string;
             /**
              * Format: int64
-             * @description The index of the last applied log entry; absent if it is unreachable.
+             * @description The index of the last applied log entry; absent if the server is unreachable.
              */
             applied_index?: number | null;
             /**
              * Format: int64
-             * @description By how many milliseconds its clock is ahead of cluster time; negative: behind. Absent if it
-             *     is unreachable, or of an older release.
+             * @description The milliseconds by which the server's clock is ahead of cluster time; negative: behind.
+             *     Absent if the server is unreachable, or of an older release.
              */
             clock_ahead_ms?: number | null;
             /**
              * Format: int32
-             * @description The newest log format that it supports; absent if it is unreachable. The cluster uses the
-             *     newest format that all servers support.
+             * @description The newest log format that the server supports; absent if it is unreachable. The cluster
+             *     uses the newest format that all servers support.
              */
             format?: number | null;
-            /** @description The ID of its data directory, as 16 hexadecimal digits. */
+            /** @description The ID of the server's data directory, as 16 hexadecimal digits. */
             id: string;
             /**
              * Format: int64
-             * @description The index of its last log entry; absent if it is unreachable.
+             * @description The index of the server's last log entry; absent if it is unreachable.
              */
             last_log_index?: number | null;
-            /** @description Its name, chosen by the operator. */
+            /** @description The server's name, chosen by the operator. */
             name: string;
-            /** @description Whether it responded. */
+            /** @description Whether the server responded. */
             reachable: boolean;
-            /** @description `leader`, `follower` or `learner`. */
+            /** @description The server's role: `leader`, `follower` or `learner`. */
             role: string;
-            /** @description `host:port` of its gRPC port. */
+            /** @description The address of the server's gRPC port, as `host:port`. */
             rpc_addr: string;
-            /** @description Its version; absent if it is unreachable. */
+            /** @description The server's version; absent if it is unreachable. */
             version?: string | null;
-            /** @description `host:port` of its ZooKeeper endpoint; absent if it has none or is unreachable. */
+            /**
+             * @description The address of the server's ZooKeeper endpoint, as `host:port`; absent if it has none or is
+             *     unreachable.
+             */
             zk_addr?: string | null;
-            /** @description The same for TLS. */
+            /**
+             * @description The address of the server's ZooKeeper endpoint with TLS, as `host:port`; absent if it has
+             *     none or is unreachable.
+             */
             zk_tls_addr?: string | null;
         };
         /** @description The traffic of a port of a service. */
@@ -5665,7 +5921,7 @@ export interface components {
              * @description Responses with a status of 500 or above, per second.
              */
             errors: number;
-            /** @description Its job. */
+            /** @description The service's job. */
             job: string;
             /**
              * Format: double
@@ -5674,7 +5930,7 @@ export interface components {
             median?: number | null;
             /** @description The port's name. */
             port: string;
-            /** @description Its project. */
+            /** @description The service's project. */
             project: string;
             /**
              * Format: double
@@ -5695,7 +5951,7 @@ export interface components {
         /** @description The traffic through proxies. */
         ServicesReply: {
             at?: components["schemas"]["Time"] | null;
-            /** @description Why data is missing. */
+            /** @description The reasons why data is missing. */
             gaps?: string[];
             /** @description Ports of services, the busiest first. */
             services: components["schemas"]["ServiceUse"][];
@@ -5711,7 +5967,8 @@ export interface components {
         /** @description Changes of a project's budget; what is not named stays. */
         SetBudget: {
             /**
-             * @description At a limit, runs `fail`, or wait for a higher one or the next period: `approve`.
+             * @description The action at a limit: with `fail` runs fail, and with `approve` they wait for a higher
+             *     limit or the next period.
              * @default null
              */
             else: string | null;
@@ -5723,7 +5980,7 @@ export interface components {
                 [key: string]: number | null;
             };
             /**
-             * @description `day`, `week` or `month`.
+             * @description The budget's period: `day`, `week` or `month`.
              * @default null
              */
             period: string | null;
@@ -5739,13 +5996,14 @@ export interface components {
             cluster_time: components["schemas"]["Time"];
             /**
              * Format: int64
-             * @description By how many milliseconds it was set; negative: back. 0: it was close to the clocks.
+             * @description The milliseconds by which cluster time was moved; negative: back. 0: it was close to the
+             *     clocks.
              */
             moved_ms: number;
         };
         /** @description Answers to deliveries. */
         SettleRequest: {
-            /** @description In order; each is applied or refused by itself. */
+            /** @description The answers, in order; each is applied or refused by itself. */
             answers: components["schemas"]["DeliveryAnswer"][];
         };
         /** @description A silence. */
@@ -5754,37 +6012,40 @@ export interface components {
             alert: string;
             /** @description The reason. */
             comment: string;
-            /** @description The caller that created it. */
+            /** @description The caller that created the silence. */
             created_by: string;
             /** @description Further conditions in Alertmanager's syntax, for example `severity=~"page|critical"`. */
             filters?: string[];
             /**
              * Format: int64
-             * @description The number of firing alerts that it matches.
+             * @description The number of firing alerts that the silence matches.
              */
             firing: number;
             /**
              * Format: int64
-             * @description Its ID.
+             * @description The silence's ID.
              */
             id: number;
-            /** @description Only alerts with all of these labels. */
+            /** @description The labels that an alert must all have to be silenced. */
             matchers: {
                 [key: string]: string;
             };
-            /** @description Its project; none: it applies to the whole cluster. */
+            /** @description The silence's project; none: it applies to the whole cluster. */
             project?: string | null;
             starts_at?: components["schemas"]["Time"] | null;
-            /** @description When it expires. */
+            /** @description The time when the silence expires. */
             until: components["schemas"]["Time"];
         };
         /** @description A variable that defines a key. */
         Source: {
-            /** @description `used`, `partly used`, `overridden` by a lower layer, or `ignored` because of a lock. */
+            /**
+             * @description The variable's effect on the value: `used`, `partly used`, `overridden` by a lower layer, or
+             *     `ignored` because of a lock.
+             */
             effect: string;
-            /** @description `cluster`, `project` or `job`. */
+            /** @description The variable's layer: `cluster`, `project` or `job`. */
             layer: string;
-            /** @description Whether lower layers can't change it. */
+            /** @description Whether lower layers can't change the variable. */
             locked: boolean;
             /** @description The project or the job; empty for the cluster. */
             name: string;
@@ -5792,74 +6053,84 @@ export interface components {
             path: string;
             /**
              * Format: int64
-             * @description Its revision.
+             * @description The variable's revision.
              */
             revision: number;
-            /** @description Its value for the key. */
+            /** @description The variable's value for the key. */
             value: Record<string, never>;
         };
         /** @description What a requested sync would change. */
         SourceDiff: {
             /** @description Whether pruning needs a confirmation. */
             blocked: boolean;
-            /** @description The commit that it would apply. */
+            /** @description The commit that the sync would apply. */
             commit: components["schemas"]["CommitRow"];
             /** @description The changes, in their order. */
             items: components["schemas"]["SourceDiffRow"][];
-            /** @description Why the commit would be refused. */
+            /** @description The reasons why the commit would be refused. */
             problems: components["schemas"]["SourceProblem"][];
-            /** @description Warnings about its files. */
+            /** @description Warnings about the commit's files. */
             warnings: string[];
         };
         /** @description One change of a sync. */
         SourceDiffRow: {
             /**
-             * @description `create`, `update`, `start`, `adopt` (it exists as defined), `prune`, or `orphan` (it is no
-             *     longer in the repository, and stays).
+             * @description The action on the item: `create`, `update`, `start`, `adopt` (it exists as defined),
+             *     `prune`, or `orphan` (it is no longer in the repository, and stays).
              */
             action: string;
-            /** @description The caller whose change by hand it undoes. */
+            /** @description The caller whose change by hand the sync undoes. */
             changed_by?: string | null;
             /** @description The changed fields, if the caller may read this kind. */
             changes: components["schemas"]["FieldChange"][];
-            /** @description The file that defines it; empty if none does. */
+            /** @description The file that defines the item; empty if none does. */
             file: string;
-            /** @description `job`, `variable`, `policy` or `rules`. */
-            kind: string;
-            /** @description Its name. */
+            /** @description The kind of the item. */
+            kind: components["schemas"]["SourceItemKind"];
+            /** @description The item's name. */
             name: string;
         };
+        /**
+         * @description The kind of an item that a source declares.
+         * @enum {string}
+         */
+        SourceItemKind: "job" | "variable" | "policy" | "rules";
         /** @description Something that a source owns. */
         SourceItemRow: {
             changed_at?: components["schemas"]["Time"] | null;
-            /** @description The caller that has changed it by hand. */
+            /** @description The caller that has changed the item by hand. */
             changed_by?: string | null;
-            /** @description Of a job: `healthy`, `progressing` or `degraded`. */
+            /** @description The health of a job: `healthy`, `progressing` or `degraded`. */
             health?: string | null;
-            /** @description `job`, `variable`, `policy` or `rules`. */
-            kind: string;
-            /** @description Its name; `JOB:PATH` for a variable of a job. */
+            /** @description The kind of the item. */
+            kind: components["schemas"]["SourceItemKind"];
+            /** @description The item's name; `JOB:PATH` for a variable of a job. */
             name: string;
-            /** @description `synced`, `drifted`, `reverted`, or `orphaned` if it is no longer in the repository. */
-            state: string;
+            /** @description The item's state; `orphaned` if it is no longer in the repository. */
+            state: components["schemas"]["SourceItemState"];
         };
+        /**
+         * @description Whether an item of a source is as its repository declares it.
+         * @enum {string}
+         */
+        SourceItemState: "synced" | "drifted" | "reverted" | "orphaned";
         /** @description Why a commit is refused. */
         SourceProblem: {
             /**
              * Format: int32
-             * @description From 1; 0 if unknown.
+             * @description The column, from 1; 0 if unknown.
              */
             column: number;
             /** @description The path in the repository; empty if it concerns no file. */
             file: string;
             /**
              * Format: int32
-             * @description From 1; 0 if unknown.
+             * @description The line, from 1; 0 if unknown.
              */
             line: number;
-            /** @description What is wrong. */
+            /** @description The problem in words. */
             message: string;
-            /** @description All of it as one line. */
+            /** @description The position and the message as one line. */
             text: string;
         };
         /** @description A source in a list. */
@@ -5869,23 +6140,26 @@ export interface components {
             declined?: string | null;
             /** @description The URL of the repository. */
             git: string;
-            /** @description Of its jobs and runs: `healthy`, `progressing` or `degraded`; `unknown` before the first sync. */
+            /**
+             * @description The health of the source's jobs and runs: `healthy`, `progressing` or `degraded`; `unknown`
+             *     before the first sync.
+             */
             health: string;
             /** @description Whether `target` is applied and its work has succeeded, without drift, reverts or blocked pruning. */
             in_sync: boolean;
             /**
              * Format: int32
-             * @description The number of its jobs.
+             * @description The number of the source's jobs.
              */
             jobs: number;
             /**
              * Format: int64
-             * @description The number of that sync; 0 without one.
+             * @description The number of the last sync; 0 without one.
              */
             last_sync: number;
             /** @description The reason for the state, and what to do. */
             message: string;
-            /** @description Its name there. */
+            /** @description The source's name in its project. */
             name: string;
             /** @description The directory; empty for the whole repository. */
             path: string;
@@ -5895,47 +6169,53 @@ export interface components {
             ref: string;
             /** @description Whether a requested sync or rollback has yet to end. */
             requested: boolean;
-            /**
-             * @description `pending`, `syncing`, `deploying`, `synced`, `out_of_sync`, `drifted`, `reverted`, `blocked`,
-             *     `held`, `suspended`, `failed` or `unreachable`.
-             */
-            state: string;
+            /** @description The source's state. */
+            state: components["schemas"]["SourceRowState"];
             synced_at?: components["schemas"]["Time"] | null;
-            /** @description The ID of the commit that it should run. */
+            /** @description The ID of the commit that the source should run. */
             target?: string | null;
             /** @description Why a batch job or the pipeline of `commit` has failed. */
             work_error?: string | null;
             /** @description Whether batch jobs or runs of `commit` are under way, other than at a gate. */
             working?: boolean;
         };
+        /**
+         * @description The state of a source or a preview. Only a preview without a source is `waiting`, `refused`
+         *     or `ended`.
+         * @enum {string}
+         */
+        SourceRowState: "pending" | "syncing" | "deploying" | "synced" | "out_of_sync" | "drifted" | "reverted" | "blocked" | "held" | "suspended" | "failed" | "unreachable" | "waiting" | "refused" | "ended";
         /** @description A source with what it owns, and its history. */
         SourceStatus: components["schemas"]["SourceRow"] & {
             healthy_since?: components["schemas"]["Time"] | null;
-            /** @description Its syncs, newest first. */
+            /** @description The source's syncs, newest first. */
             history: components["schemas"]["SyncRow"][];
-            /** @description Whether it has a secret for webhooks. */
+            /** @description Whether the source has a secret for webhooks. */
             hook: boolean;
-            /** @description What it owns. */
+            /** @description The items that the source owns. */
             items: components["schemas"]["SourceItemRow"][];
             /** @description Why the last result was not delivered. */
             notify_error?: string | null;
-            /** @description `PROJECT/NAME` of the source whose preview it is. */
+            /** @description The source whose preview this one is, as `PROJECT/NAME`. */
             preview_of?: string | null;
-            /** @description The branches that match its pattern of previews. */
+            /** @description The branches that match the source's pattern of previews. */
             previews: components["schemas"]["PreviewRow"][];
-            /** @description Why those are outdated or incomplete. */
+            /** @description The reason why `previews` is outdated or incomplete. */
             previews_error?: string | null;
-            /** @description Why `target` is refused. */
+            /** @description The reasons why `target` is refused. */
             problems: components["schemas"]["SourceProblem"][];
-            /** @description The caller that has last put it, and whose permissions it can't exceed. */
+            /** @description The caller that has last put the source, and whose permissions it can't exceed. */
             put_by: string;
-            /** @description What that caller has lost since, if the source is not suspended for it. */
+            /**
+             * @description A warning about the access that `put_by` has lost since it put the source, if the source is
+             *     not suspended for that.
+             */
             put_by_warning?: string | null;
-            /** @description The roles that are bound to it. */
+            /** @description The roles that are bound to the source. */
             roles: string[];
-            /** @description Its settings. */
+            /** @description The source's settings. */
             settings: components["schemas"]["PutSource"];
-            /** @description Whether it is suspended. */
+            /** @description Whether the source is suspended. */
             suspended: boolean;
             suspended_until?: components["schemas"]["Time"] | null;
         };
@@ -5943,17 +6223,17 @@ export interface components {
         Spending: {
             /** @description The workflow; empty for a whole project. */
             job: string;
-            /** @description Its budget; empty if it has none. */
+            /** @description The limits of the budget, by name; empty if there is no budget. */
             limits: {
                 [key: string]: number;
             };
             /** @description The amounts and limits in words. */
             message: string;
-            /** @description Of a project's budget: `day`, `week` or `month`. */
+            /** @description The period of a project's budget: `day`, `week` or `month`. */
             period?: string | null;
             /** @description The project. */
             project: string;
-            /** @description What running steps have left of their estimates. */
+            /** @description The amounts that running steps have left of their estimates. */
             reserved: {
                 [key: string]: number;
             };
@@ -5969,7 +6249,7 @@ export interface components {
             /** @description The step; empty for all. */
             step: string;
         };
-        /** @description Starts a backfill. */
+        /** @description A request to start a backfill. */
         StartBackfill: {
             /** @description The first day or time, in the zone of the schedule, for example `2026-06-01`. */
             from: string;
@@ -5987,20 +6267,25 @@ export interface components {
             /** @description The last day or time, inclusive. */
             until: string;
         };
-        /** @description Restarts a server with the program that it has received. */
+        /** @description A request to restart a server with the program that it has received. */
         StartProgram: {
-            /** @description The SHA-256 of that program. */
+            /** @description The SHA-256 of the received program. */
             sha256: string;
         };
-        /** @description Starts a run. */
+        /** @description A request to start a run. */
         StartRun: {
-            /** @description Values for its inputs. */
+            /** @description Values for the workflow's inputs. */
             inputs?: Record<string, never>;
             /** @description The workflow. */
             job: string;
-            /** @description Cached steps run too, also those of the workflows that it starts. */
+            /** @description Whether cached steps run too, also those of the workflows that the run starts. */
             no_cache?: boolean;
         };
+        /**
+         * @description What a step of a workflow does.
+         * @enum {string}
+         */
+        StepKind: "task" | "job" | "publish" | "approve" | "signal" | "sleep" | "check";
         /** @description A step of a run. */
         StepRow: {
             /** @description The values that an approval or signal must provide, with their types. */
@@ -6009,7 +6294,7 @@ export interface components {
             };
             /**
              * Format: int32
-             * @description The number of its cells; 1 without a matrix.
+             * @description The number of the step's cells; 1 without a matrix.
              */
             cells: number;
             /**
@@ -6022,51 +6307,56 @@ export interface components {
              * @description The number of cells that have failed.
              */
             cells_failed: number;
-            /** @description The command that lets it continue, if `message` suggests one. */
+            /** @description The command that lets the step continue, if `message` suggests one. */
             command?: string | null;
             ended_at?: components["schemas"]["Time"] | null;
-            /** @description `task`, `job`, `publish`, `approve`, `signal`, `sleep` or `check`. */
-            kind: string;
-            /** @description While it is retrying: `message` without the time until the next attempt. */
+            /** @description The kind of the step. */
+            kind: components["schemas"]["StepKind"];
+            /**
+             * @description The text of `message` without the time until the next attempt; only while the step is
+             *     retrying.
+             */
             last_failure?: string | null;
-            /** @description Why it is in its state, or what it waits for; may be empty. */
+            /** @description The reason why the step is in its state, or what it waits for; may be empty. */
             message: string;
-            /** @description The steps that it needs. */
+            /** @description The steps that this one needs. */
             needs: string[];
             /** @description A stable code for `message`, if it has one. */
             reason_code?: string | null;
             /**
-             * @description Its cells; those that have not succeeded come first, and at most 200 are shown. Without a matrix,
-             *     the only one.
+             * @description The step's cells; those that have not succeeded come first, and at most 200 are shown.
+             *     Without a matrix, the only one.
              */
             shown: components["schemas"]["CellRow"][];
             started_at?: components["schemas"]["Time"] | null;
-            /**
-             * @description `pending`, `queued`, `running`, `retrying`, `waiting`, `succeeded`, `failed`, `skipped` or
-             *     `cancelled`.
-             */
-            state: string;
-            /** @description Its name. */
+            /** @description The step's state. */
+            state: components["schemas"]["StepRowState"];
+            /** @description The step's name. */
             step: string;
-            /** @description `message` without the command that lets the run continue, if it ends with one. */
+            /** @description The text of `message` without the command that lets the run continue, if it ends with one. */
             summary?: string | null;
         };
+        /**
+         * @description The state of a step of a run, or of one cell of its matrix.
+         * @enum {string}
+         */
+        StepRowState: "pending" | "queued" | "running" | "retrying" | "waiting" | "succeeded" | "failed" | "skipped" | "cancelled";
         /** @description The submitted jobs. */
         SubmitReply: {
-            /** @description One per document of the job file, in order. */
+            /** @description The jobs, one per document of the job file, in order. */
             jobs: components["schemas"]["SubmittedJob"][];
         };
         /** @description A submitted job. */
         SubmittedJob: {
             /** @description Whether the submission created this version. */
             changed: boolean;
-            /** @description The job's name in it. */
+            /** @description The job's name in its project. */
             job: string;
             /** @description The owning project. */
             project: string;
             /**
              * Format: int64
-             * @description Its current version.
+             * @description The job's current version.
              */
             version: number;
             /** @description Warnings, for example that no node fits the job. */
@@ -6074,7 +6364,7 @@ export interface components {
         };
         /** @description A subscription of a topic. */
         SubscriptionRow: {
-            /** @description The time for an acknowledgement. */
+            /** @description The time that a consumer has to acknowledge a delivery. */
             ack_wait: string;
             /**
              * Format: int64
@@ -6088,7 +6378,7 @@ export interface components {
             backlog: number;
             /**
              * Format: int64
-             * @description Dead letters.
+             * @description The number of dead letters.
              */
             dead: number;
             /**
@@ -6108,7 +6398,7 @@ export interface components {
              * @description Deliveries before a message becomes a dead letter; none: unlimited.
              */
             max_deliver?: number | null;
-            /** @description Its name in that project. */
+            /** @description The subscription's name in its project. */
             name: string;
             /**
              * Format: int64
@@ -6121,7 +6411,7 @@ export interface components {
         /** @description Settings of a subscription. Absent ones stay as they are. */
         SubscriptionSettings: {
             /**
-             * @description The time for an acknowledgement [default: 30s].
+             * @description The time that a consumer has to acknowledge a delivery [default: 30s].
              * @default null
              */
             ack_wait: string | null;
@@ -6137,57 +6427,63 @@ export interface components {
              */
             max_deliver: number | null;
             /**
-             * @description `first`, `new` or a sequence number [default: first].
+             * @description The position at which the subscription starts: `first`, `new` or a sequence number
+             *     [default: first].
              * @default null
              */
             start: string | null;
         };
-        /** @description A suspension. */
+        /** @description A request to suspend a source. */
         SuspendSource: {
-            /** @description Its duration [default: until it is resumed]. */
+            /** @description The suspension's duration [default: until it is resumed]. */
             for?: string | null;
         };
         /** @description One attempt to apply a commit. */
         SyncRow: {
-            /** @description The last change of its state. */
+            /** @description The time of the last change of the sync's state. */
             at: components["schemas"]["Time"];
-            /** @description The caller that has asked for it. */
+            /** @description The caller that has asked for the sync. */
             by?: string | null;
-            /** @description `commit`, `drift`, `request` or `rollback`. */
+            /** @description The cause of the sync: `commit`, `drift`, `request` or `rollback`. */
             cause: string;
             /**
              * Format: int32
              * @description The number of planned changes.
              */
             changed: number;
-            /** @description The first of them, for example `update job web`. */
+            /** @description The first planned changes, for example `update job web`. */
             changes: string[];
             /** @description The commit. */
             commit: components["schemas"]["CommitRow"];
             /**
              * Format: int64
-             * @description Numbered from 1.
+             * @description The sync's number, from 1.
              */
             number: number;
-            /** @description Why it has failed. */
+            /** @description The reasons why the sync has failed. */
             problems: components["schemas"]["SourceProblem"][];
-            /** @description `running`, `applied`, `blocked` (applied without pruning), `failed` or `superseded`. */
-            state: string;
-            /** @description Warnings about its files. */
+            /** @description The sync's state; `blocked`: applied without pruning. */
+            state: components["schemas"]["SyncRowState"];
+            /** @description Warnings about the commit's files. */
             warnings: string[];
         };
+        /**
+         * @description The state of one sync of a source.
+         * @enum {string}
+         */
+        SyncRowState: "running" | "applied" | "blocked" | "failed" | "superseded";
         /** @description A request for a sync. */
         SyncSource: {
-            /** @description Only if the ID of the commit to apply starts with this. */
+            /** @description The prefix that the ID of the commit to apply must have. */
             commit?: string | null;
-            /** @description Prune, however much that is. */
+            /** @description Whether to prune, however much would be removed. */
             prune?: boolean;
         };
         /** @description New values of one task; absent ones stay. */
         TaskResize: {
             /**
              * Format: int64
-             * @description Their limit.
+             * @description The CPU limit, in thousandths of a core.
              */
             cpu_limit_milli?: number | null;
             /**
@@ -6197,12 +6493,12 @@ export interface components {
             cpu_milli?: number | null;
             /**
              * Format: int64
-             * @description Reserved bytes.
+             * @description The reserved memory, in bytes.
              */
             memory?: number | null;
             /**
              * Format: int64
-             * @description Their limit.
+             * @description The memory limit, in bytes.
              */
             memory_limit?: number | null;
             /** @description The task's name. */
@@ -6220,21 +6516,26 @@ export interface components {
              */
             exit_code?: number | null;
             finished_at?: components["schemas"]["Time"] | null;
-            /** @description Killed because it ran out of memory. */
+            /** @description Whether the task was killed because it ran out of memory. */
             oom_killed: boolean;
             /** @description The last lines of output before the last failure; may be empty. */
             output_tail: string;
             /**
              * Format: int32
-             * @description Restarts since it was placed.
+             * @description The number of the task's restarts since it was placed.
              */
             restarts: number;
             started_at?: components["schemas"]["Time"] | null;
-            /** @description `pending`, `pulling`, `starting`, `running`, `waiting`, `ended`. */
-            state: string;
-            /** @description Its name in the job. */
+            /** @description The task's state. */
+            state: components["schemas"]["TaskRowState"];
+            /** @description The task's name in the job. */
             task: string;
         };
+        /**
+         * @description The state of one task of an allocation.
+         * @enum {string}
+         */
+        TaskRowState: "pending" | "pulling" | "starting" | "running" | "waiting" | "ended";
         /** @description A terminal's size in characters. */
         TerminalSize: {
             /**
@@ -6244,7 +6545,7 @@ export interface components {
             columns: number;
             /**
              * Format: int32
-             * @description Lines.
+             * @description The number of lines.
              */
             rows: number;
         };
@@ -6257,84 +6558,90 @@ export interface components {
         TimeStatus: {
             /** @description The time by which schedules, deadlines and tokens are measured. */
             cluster_time: components["schemas"]["Time"];
-            /** @description Clocks that differ from it, and an authority that is not valid by the clock. */
+            /**
+             * @description Warnings about clocks that differ from cluster time, and about an authority that is not
+             *     valid by the clock.
+             */
             warnings: components["schemas"]["TimeWarning"][];
         };
         /** @description A problem caused by a wrong clock, or a number of servers other than `--expect`. */
         TimeWarning: {
             /** @description The remedy. */
             next_step: components["schemas"]["NextStep"];
-            /** @description What is wrong. */
+            /** @description The problem in words. */
             sentence: string;
-            /** @description `cluster time`, `clocks`, `authority` or `servers`. */
+            /** @description The subject of the warning: `cluster time`, `clocks`, `authority` or `servers`. */
             subject: string;
         };
         /** @description A role that a token has by a binding. */
         TokenBinding: {
-            /** @description The only project where it counts; absent: the whole cluster. */
+            /** @description The only project where the binding counts; absent: the whole cluster. */
             project?: string | null;
             /** @description The role. */
             role: string;
         };
         /** @description A new API token. */
         TokenCreated: {
-            /** @description Its secret, for `Authorization: Bearer`. Only this reply has it; absent for `everybody`. */
+            /**
+             * @description The token's secret, for `Authorization: Bearer`. Only this reply has it; absent for
+             *     `everybody`.
+             */
             secret?: string | null;
             /** @description The token. */
             token: components["schemas"]["TokenRow"];
         };
-        /** @description Creates an API token. */
+        /** @description A request to create an API token. */
         TokenRequest: {
             /** @description Permissions beside those of the role, for example `exec:job`. */
             allow?: string[];
-            /** @description Its name; `everybody`: for requests without a token. */
+            /** @description The token's name; `everybody`: for requests without a token. */
             name: string;
-            /** @description The only project where it is valid. */
+            /** @description The only project where the token is valid. */
             project?: string | null;
-            /** @description `viewer`, `operator`, `developer` or `admin`. */
+            /** @description The token's role: `viewer`, `operator`, `developer` or `admin`. */
             role?: string | null;
-            /** @description How long it is valid, for example `90d`; absent: it never expires. */
+            /** @description How long the token is valid, for example `90d`; absent: it never expires. */
             ttl?: string | null;
         };
         /** @description An API token in a list, without its secret. */
         TokenRow: {
             /** @description Permissions beside those of the role, for example `exec:job`. */
             allow?: string[];
-            /** @description The roles that it has by bindings. */
+            /** @description The roles that the token has by bindings. */
             bindings?: components["schemas"]["TokenBinding"][];
-            /** @description When it was created. */
+            /** @description The time when the token was created. */
             created_at: components["schemas"]["Time"];
-            /** @description The token that created it. */
+            /** @description The token that created this one. */
             created_by: string;
-            /** @description Whether it has expired. */
+            /** @description Whether the token has expired. */
             expired: boolean;
             expires_at?: components["schemas"]["Time"] | null;
-            /** @description The projects of which its name is a member, with its role there. */
+            /** @description The projects of which the token's name is a member, with its role there. */
             member_of?: {
                 [key: string]: string;
             };
-            /** @description Its name. Requests without a token use the one named `everybody`, if there is one. */
+            /** @description The token's name. Requests without a token use the one named `everybody`, if there is one. */
             name: string;
-            /** @description The only project where it is valid; absent: the whole cluster. */
+            /** @description The only project where the token is valid; absent: the whole cluster. */
             project?: string | null;
-            /** @description `viewer`, `operator`, `developer` or `admin`; absent: only `allow` counts. */
+            /** @description The token's role: `viewer`, `operator`, `developer` or `admin`; absent: only `allow` counts. */
             role?: string | null;
-            /** @description Of a login: its user, for example `user:sso/ann`. */
+            /** @description The user of a login's token, for example `user:sso/ann`. */
             user?: string | null;
         };
-        /** @description What a topic can reach as things are now. */
+        /** @description The size that a topic can reach as things are now. */
         TopicBound: {
             /**
              * Format: int64
              * @description The maximum of the topic's `bytes`.
              */
             bytes: number;
-            /** @description What sets it, in words. */
+            /** @description The limit that sets this maximum, in words. */
             set_by: string;
         };
         /** @description Rights of another project, to add or to revoke. */
         TopicGrant: {
-            /** @description `publish`, `subscribe` or both. */
+            /** @description The rights: `publish`, `subscribe` or both. */
             can: string[];
             /** @description The other project. */
             project: string;
@@ -6343,7 +6650,7 @@ export interface components {
         TopicRow: {
             /**
              * Format: int64
-             * @description What they count for `size`.
+             * @description The bytes that the stored messages count for `size`.
              */
             bytes: number;
             /**
@@ -6357,7 +6664,7 @@ export interface components {
             };
             /** @description The age at which messages expire; none: never. */
             keep?: string | null;
-            /** @description The time, publisher and reason of the last one. */
+            /** @description The time, publisher and reason of the last refusal. */
             last_refusal?: string | null;
             /**
              * Format: int64
@@ -6370,9 +6677,9 @@ export interface components {
              * @description The number of stored messages.
              */
             messages: number;
-            /** @description Its name in that project. */
+            /** @description The topic's name in its project. */
             name: string;
-            /** @description `reject` or `drop-oldest`. */
+            /** @description The behaviour of a full topic: `reject` or `drop-oldest`. */
             on_full: string;
             /** @description The owning project. */
             project: string;
@@ -6381,7 +6688,7 @@ export interface components {
              * @description Messages that were refused, or whose outcome is unknown.
              */
             refused?: number;
-            /** @description `limits`, `work-queue` or `interest`. */
+            /** @description The retention policy: `limits`, `work-queue` or `interest`. */
             retention: string;
             /**
              * Format: int64
@@ -6390,36 +6697,37 @@ export interface components {
             size: number;
             /**
              * Format: int64
-             * @description With the retention `interest`: messages that were not stored, as no subscription took them.
+             * @description The number of messages that were not stored, as no subscription took them; only with the
+             *     retention `interest`.
              */
             skipped?: number;
-            /** @description The patterns of its subjects. */
+            /** @description The patterns of the topic's subjects. */
             subjects: string[];
-            /** @description By project and name. */
+            /** @description The subscriptions, ordered by project and name. */
             subscriptions: components["schemas"]["SubscriptionRow"][];
-            /** @description What needs attention. */
+            /** @description Warnings about what needs attention. */
             warnings: string[];
         };
         /** @description Settings of a topic. Absent ones have their default, or with `PATCH` stay as they are. */
         TopicSettings: {
             /**
-             * @description A duration, or `forever` [default: 7d].
+             * @description How long messages are kept: a duration, or `forever` [default: 7d].
              * @default null
              */
             keep: string | null;
             /**
-             * @description `reject` or `drop-oldest` [default: reject].
+             * @description The behaviour of a full topic: `reject` or `drop-oldest` [default: reject].
              * @default null
              */
             on_full: string | null;
             /**
-             * @description `limits`; `work-queue` removes acknowledged messages, `interest` also those that no
-             *     subscription takes [default: limits].
+             * @description The retention policy: `limits`; `work-queue` removes acknowledged messages, `interest` also
+             *     those that no subscription takes [default: limits].
              * @default null
              */
             retention: string | null;
             /**
-             * @description The maximum of stored messages [default: 64Mi].
+             * @description The maximum size of the stored messages [default: 64Mi].
              * @default null
              */
             size: string | null;
@@ -6428,7 +6736,7 @@ export interface components {
         TopicSocketRequest: {
             /**
              * Format: int64
-             * @description Returned in the reply.
+             * @description An ID that is returned in the reply.
              * @default 0
              */
             id: number;
@@ -6444,7 +6752,7 @@ export interface components {
             /** @description The new leader. */
             leader: string;
         };
-        /** @description Transfers leadership to another server. */
+        /** @description A request to transfer leadership to another server. */
         TransferRequest: {
             /** @description The new leader [default: the most up-to-date server]. */
             to?: string | null;
@@ -6453,29 +6761,29 @@ export interface components {
         TunnelList: {
             /** @description All nodes, by name. */
             items: components["schemas"]["TunnelRow"][];
-            /** @description The addresses of all cluster networks. */
+            /** @description The address range of all cluster networks. */
             range: string;
         };
         /** @description One node's part in cluster networks. */
         TunnelRow: {
-            /** @description The addresses of its allocations that have not ended. */
+            /** @description The number of addresses of the node's allocations that have not ended. */
             addresses: number;
-            /** @description `kernel` or `userspace`; none if it can't take part. */
+            /** @description The tunnel's backend: `kernel` or `userspace`; none if the node can't take part. */
             backend?: string | null;
-            /** @description Its addresses; none while it needs none. */
+            /** @description The node's block of addresses; none while it needs none. */
             block?: string | null;
-            /** @description The addresses of ended ones, which are not free yet. */
+            /** @description The number of addresses of ended allocations, which are not free yet. */
             held: number;
             /** @description The node. */
             node: string;
             /**
              * Format: int32
-             * @description The UDP port of its tunnel.
+             * @description The UDP port of the node's tunnel.
              */
             port?: number | null;
-            /** @description Why it takes no further members, or can't be reached. */
+            /** @description The reason why the node takes no further members, or can't be reached. */
             problem?: string | null;
-            /** @description Its public key, in Base64. */
+            /** @description The public key of the node's tunnel, in Base64. */
             public_key?: string | null;
         };
         /** @description A node whose volumes are missing from a list. */
@@ -6484,14 +6792,14 @@ export interface components {
             has_data: boolean;
             /** @description The node. */
             node: string;
-            /** @description Why it did not answer. */
+            /** @description The reason why the node did not answer. */
             reason: string;
         };
         /** @description Why replicas of a job are not placed. */
         Unplaced: {
             /** @description The explanation in one sentence. */
             message: string;
-            /** @description Whether it would fit on no node even if all were empty. */
+            /** @description Whether a replica would fit on no node even if all were empty. */
             never_fits: boolean;
             /**
              * Format: int32
@@ -6505,12 +6813,12 @@ export interface components {
              * @description Number of unplaced replicas.
              */
             replicas: number;
-            /** @description `message` without the list of refusals. */
+            /** @description The text of `message` without the list of refusals. */
             summary?: string | null;
         };
         /** @description Usage over time: one value per interval, oldest first; absent where nothing was measured. */
         UsageHistory: {
-            /** @description Cores, on average. */
+            /** @description The average CPU usage in each interval, in cores. */
             cpu: (number | null)[];
             /**
              * Format: int64
@@ -6525,7 +6833,7 @@ export interface components {
             /** @description Allocations, highest CPU usage first. */
             allocations: components["schemas"]["AllocationUse"][];
             at?: components["schemas"]["Time"] | null;
-            /** @description Why data of a past usage is missing. */
+            /** @description The reasons why data of a past usage is missing. */
             gaps?: string[];
             /**
              * Format: int64
@@ -6539,7 +6847,7 @@ export interface components {
         Used: {
             /**
              * Format: double
-             * @description Cores.
+             * @description CPU, in cores.
              */
             cpu: number;
             /**
@@ -6550,31 +6858,31 @@ export interface components {
         };
         /** @description A variable in a list, without its value. */
         VariableRow: {
-            /** @description The job, if it is the variable of one. */
+            /** @description The job, if the variable belongs to one. */
             job?: string | null;
-            /** @description Whether its value is JSON. */
+            /** @description Whether the variable's value is JSON. */
             json?: boolean;
-            /** @description Whether lower layers can't change it. */
+            /** @description Whether lower layers can't change the variable. */
             locked?: boolean;
-            /** @description When it was last written. */
+            /** @description The time when the variable was last written. */
             modified_at: components["schemas"]["Time"];
             /**
              * Format: int64
-             * @description The index of its last write, for `?if_index=`.
+             * @description The index of the variable's last write, for `?if_index=`.
              */
             modified_index: number;
-            /** @description Its path in it. */
+            /** @description The variable's path within its project or job. */
             path: string;
             /** @description The owning project; empty for the cluster. */
             project: string;
             /**
              * Format: int64
-             * @description The number of its revision.
+             * @description The number of the variable's revision.
              */
             revision?: number;
             /**
              * Format: int64
-             * @description The size of its value in bytes.
+             * @description The size of the variable's value in bytes.
              */
             size: number;
         };
@@ -6585,51 +6893,56 @@ export interface components {
              * @description The index of this write, for the next `?if_index=`.
              */
             index: number;
-            /** @description Set if a source owns the variable, and will undo the write. */
+            /** @description A warning if a source owns the variable, and will undo the write. */
             warning?: string | null;
         };
         /** @description The deployment of a version. */
         VersionDeployment: {
-            /** @description For example `d17`. */
+            /** @description The deployment's ID, for example `d17`. */
             id: string;
             /** @description The reason for the status; may be empty. */
             reason: string;
-            /** @description `running`, `paused`, `successful`, `failed` or `superseded`. */
-            status: string;
+            /** @description The deployment's status. */
+            status: components["schemas"]["DeploymentState"];
         };
         /**
-         * @description Which view.
+         * @description The name of a live view.
          * @enum {string}
          */
         ViewName: "overview" | "jobs" | "job" | "nodes" | "node" | "map" | "imports" | "runs" | "run" | "projects" | "project";
+        /**
+         * @description The state of a copy of a volume.
+         * @enum {string}
+         */
+        VolumeCopyState: "new" | "present" | "unreachable" | "missing" | "replaced" | "node_removed" | "incomplete" | "outdated" | "discarded";
         /** @description A move that is in progress, or has ended. */
         VolumeMoveRow: {
             /**
              * Format: int64
-             * @description The limit, in bytes a second.
+             * @description The bandwidth limit, in bytes a second.
              */
             bandwidth?: number | null;
-            /** @description Whether it can be cancelled. */
+            /** @description Whether the move can be cancelled. */
             cancellable: boolean;
             /**
              * Format: int64
-             * @description Those that this pass has compared.
+             * @description Bytes of the volumes that the current pass has compared.
              */
             compared: number;
-            /** @description Whether it has ended, and no longer waits for its jobs to be ready. */
+            /** @description Whether the move has ended, and no longer waits for its jobs to be ready. */
             ended: boolean;
-            /** @description Why it has failed or was interrupted, or which job did not become ready. */
+            /** @description The reason why the move has failed or was interrupted, or which job did not become ready. */
             error?: string | null;
             /** @description The old node. */
             from: string;
             /**
              * Format: int64
-             * @description Its ID.
+             * @description The move's ID.
              */
             id: number;
-            /** @description The jobs that move with them. */
+            /** @description The jobs that move with the volumes. */
             jobs: string[];
-            /** @description Its progress, or what it waits for, in words. */
+            /** @description The move's progress, or what it waits for, in words. */
             message: string;
             /**
              * Format: int32
@@ -6638,10 +6951,10 @@ export interface components {
             pass: number;
             /**
              * Format: int64
-             * @description Milliseconds from the last stop of its jobs until they were ready again.
+             * @description Milliseconds from the last stop of the move's jobs until they were ready again.
              */
             pause_ms?: number | null;
-            /** @description Its project. */
+            /** @description The move's project. */
             project: string;
             /**
              * Format: int64
@@ -6653,18 +6966,23 @@ export interface components {
              * @description Bytes of the volumes; 0 before the first pass.
              */
             size: number;
-            /** @description When it began. */
+            /** @description The time when the move began. */
             started_at: components["schemas"]["Time"];
             /**
-             * @description `copying`, `stopping`, `verifying`; after the switch `starting`, `done`; without one `failed`,
-             *     `cancelled`.
+             * @description The move's state. `starting` and `done` come after the switch; a move that is `failed` or
+             *     `cancelled` has not switched.
              */
-            status: string;
+            status: components["schemas"]["VolumeMoveState"];
             /** @description The new node. */
             to: string;
             /** @description The named volumes; the first one was requested. */
             volumes: string[];
         };
+        /**
+         * @description The state of a move of volumes.
+         * @enum {string}
+         */
+        VolumeMoveState: "copying" | "stopping" | "verifying" | "starting" | "done" | "failed" | "cancelled";
         /** @description The volumes of some nodes. */
         VolumePage: {
             /** @description The volumes. A page without any need not be the last. */
@@ -6680,69 +6998,69 @@ export interface components {
             name: string;
             /** @description The nodes whose copies were given up. */
             nodes: string[];
-            /** @description Set if its jobs may get another copy, and not an empty one. */
+            /** @description A warning if the volume's jobs may get another copy, and not an empty one. */
             warning?: string | null;
         };
         /** @description The outcome of a restore. */
         VolumeRestored: {
             /** @description The volume's name in the engine. */
             name: string;
-            /** @description Its node. */
+            /** @description The volume's node. */
             node: string;
-            /** @description Its project. */
+            /** @description The volume's project. */
             project: string;
             /** @description Whether the node had the volume before. */
             replaced: boolean;
-            /** @description Set if jobs will continue to use the volume of this name on another node. */
+            /** @description A warning if jobs will continue to use the volume of this name on another node. */
             warning?: string | null;
         };
         /** @description A volume on one node. */
         VolumeRow: {
-            /** @description Whether a container mounts it, or a job that is not stopped needs it now. */
+            /** @description Whether a container mounts the volume, or a job that is not stopped needs it now. */
             in_use: boolean;
-            /** @description Its name in the engine. */
+            /** @description The volume's name in the engine. */
             name: string;
-            /** @description Its node. */
+            /** @description The volume's node. */
             node: string;
-            /** @description It is a directory of the agent, for processes. */
+            /** @description Whether the volume is a directory of the agent, for processes. */
             process?: boolean;
-            /** @description Its project. */
+            /** @description The volume's project. */
             project: string;
             record?: components["schemas"]["CopyRecord"] | null;
             /**
              * Format: int32
-             * @description Of an anonymous volume: the number of its replica.
+             * @description The number of the replica of an anonymous volume.
              */
             replica?: number | null;
             /**
              * Format: int64
-             * @description Bytes of its files; null if they were not measured.
+             * @description The size of the volume's files in bytes; null if they were not measured.
              */
             size?: number | null;
-            /** @description Of an anonymous volume: its path in the container. */
+            /** @description The path of an anonymous volume in the container. */
             target?: string | null;
-            /** @description The jobs that have it on this node, also stopped ones. */
+            /** @description The jobs that have the volume on this node, also stopped ones. */
             used_by: string[];
-            /** @description Whether a scheduled job or workflow that is not stopped mounts it in its runs. */
+            /** @description Whether a scheduled job or workflow that is not stopped mounts the volume in its runs. */
             used_by_runs?: boolean;
         };
         /** @description A job with replicas that are not placed. */
         WaitingJob: {
-            /** @description Its name in the project. */
+            /** @description The job's name in the project. */
             job: string;
             /**
              * Format: int32
-             * @description Its priority.
+             * @description The job's priority.
              */
             priority: number;
-            /** @description Why they wait. */
+            /** @description The reason why the replicas wait. */
             reason: string;
             /**
              * Format: int32
-             * @description The number of those replicas; of a workflow, its steps that wait for a node.
+             * @description The number of unplaced replicas; of a workflow, its steps that wait for a node.
              */
             replicas: number;
-            /** @description When its version was submitted. */
+            /** @description The time when the job's version was submitted. */
             since: components["schemas"]["Time"];
         };
         /** @description The caller's identity and permissions. */
@@ -6754,21 +7072,21 @@ export interface components {
             expires_at?: components["schemas"]["Time"] | null;
             /** @description The user's groups, as subjects. */
             groups?: string[];
-            /** @description The projects of which it is a member, with its role there. */
+            /** @description The projects of which the caller is a member, with its role there. */
             member_of?: {
                 [key: string]: string;
             };
             /** @description The name of the token, `everybody` without one, or a subject such as `user:sso/ann`. */
             name: string;
-            /** @description Everything that it allows, for example `read:job`. */
+            /** @description All permissions of the caller, for example `read:job`. */
             permissions: string[];
-            /** @description Everything that it allows in each of those. */
+            /** @description All permissions of the caller in each project of `member_of`. */
             permissions_in?: {
                 [key: string]: string[];
             };
-            /** @description The only project where it is valid. */
+            /** @description The only project where the caller's token is valid. */
             project?: string | null;
-            /** @description Its role. */
+            /** @description The caller's role. */
             role?: string | null;
             /** @description Whether the cluster checks tokens: not with `--insecure` and in `orch dev`. */
             secure: boolean;
@@ -6784,13 +7102,13 @@ export interface components {
         };
         /** @description A change of a znode. */
         ZkChange: {
-            /** @description `created`, `deleted` or `data`. */
+            /** @description The kind of the change: `created`, `deleted` or `data`. */
             change: string;
-            /** @description Its path. */
+            /** @description The znode's path. */
             path: string;
             /**
              * Format: int64
-             * @description Its position in the change log, for `?since=`.
+             * @description The position of the change in the change log, for `?since=`.
              */
             position: number;
             /** @description The zxid of the change. */
@@ -6798,40 +7116,40 @@ export interface components {
         };
         /** @description A child in a list. */
         ZkChild: {
-            /** @description Its name. */
+            /** @description The child's name. */
             name: string;
-            /** @description Its path. */
+            /** @description The child's path. */
             path: string;
-            /** @description Its stat. */
+            /** @description The child's stat. */
             stat: components["schemas"]["ZkStat"];
         };
         /** @description The status of the sessions that came with a cutover or an import. */
         ZkClients: {
             /**
              * Format: int64
-             * @description How many were ended before they reconnected, by an operator or a restore.
+             * @description The number of sessions that were ended before they reconnected, by an operator or a restore.
              */
             ended: number;
             /**
              * Format: int64
-             * @description How many have expired without reconnecting.
+             * @description The number of sessions that have expired without reconnecting.
              */
             expired: number;
-            /** @description The first ten that wait, and the first ten that have expired. */
+            /** @description The first ten sessions that wait, and the first ten that have expired. */
             missing: components["schemas"]["ZkSession"][];
             /**
              * Format: int64
-             * @description How many have reconnected to orch.
+             * @description The number of sessions that have reconnected to orch.
              */
             reconnected: number;
             /**
              * Format: int64
-             * @description Their number.
+             * @description The number of sessions.
              */
             sessions: number;
             /**
              * Format: int64
-             * @description How many can still reconnect.
+             * @description The number of sessions that can still reconnect.
              */
             waiting: number;
         };
@@ -6845,14 +7163,14 @@ export interface components {
             largest_path: string;
             /**
              * Format: int64
-             * @description Bytes of a request that writes its data again.
+             * @description Bytes of a request that writes the data of the largest znode again.
              */
             largest_request: number;
             /** @description Whether `/zookeeper/config` has addresses for clients. */
             lists_client_addresses: boolean;
             /**
              * Format: int32
-             * @description Their longest timeout.
+             * @description The longest timeout of the sessions.
              */
             longest_timeout_ms?: number | null;
             /**
@@ -6869,7 +7187,7 @@ export interface components {
             sessions: number;
             /**
              * Format: int32
-             * @description Their shortest timeout.
+             * @description The shortest timeout of the sessions.
              */
             shortest_timeout_ms?: number | null;
             /**
@@ -6887,7 +7205,7 @@ export interface components {
             attempt: number;
             /**
              * Format: int64
-             * @description The size of its paths and data in bytes.
+             * @description The size of the copy's paths and data in bytes.
              */
             bytes: number;
             clients?: components["schemas"]["ZkClients"] | null;
@@ -6923,7 +7241,7 @@ export interface components {
             heard_at: components["schemas"]["Time"];
             /**
              * Format: int64
-             * @description Milliseconds since then, by the servers' clock; only of live migrations.
+             * @description Milliseconds since `heard_at`, by the servers' clock; only of live migrations.
              */
             heard_ms_ago?: number | null;
             /** @description Whether the ZooKeeper endpoint stays closed to clients although the import has ended. */
@@ -6938,7 +7256,7 @@ export interface components {
              * @description Number of transactions that the copy lags behind the source; null if unknown.
              */
             lag_transactions?: number | null;
-            /** @description Whether it is a live migration, which follows the source until the cutover. */
+            /** @description Whether the import is a live migration, which follows the source until the cutover. */
             live: boolean;
             /** @description The servers of the source ensemble, from its `/zookeeper/config`. */
             members: components["schemas"]["ZkMember"][];
@@ -6948,7 +7266,7 @@ export interface components {
              * @description Number of transactions with a digest mismatch.
              */
             mismatches: number;
-            /** @description Its name. */
+            /** @description The import's name. */
             name: string;
             /**
              * Format: int64
@@ -6965,11 +7283,8 @@ export interface components {
              * @description Number of ephemeral znodes without a session: they stay until they are deleted.
              */
             orphans?: number;
-            /**
-             * @description `copying`, `catching_up`, `following`, `cut_over`, `stopped`, `finished`, `rolled_back` or
-             *     `aborted`.
-             */
-            phase: string;
+            /** @description The phase of the import. */
+            phase: components["schemas"]["MigrationPhase"];
             /** @description Client ports of the source ensemble that were seen open. */
             ports_seen: components["schemas"]["ZkPortSeen"][];
             /**
@@ -6977,7 +7292,7 @@ export interface components {
              * @description Number of transactions verified by equal digests.
              */
             proven: number;
-            /** @description Why it was stopped or aborted. */
+            /** @description The reason why the import was stopped or aborted. */
             reason: string;
             /** @description A stable code for `reason`, if it has one. */
             reason_code?: string | null;
@@ -6995,7 +7310,7 @@ export interface components {
             source: string;
             /** @description The newest known zxid of the source. */
             source_zxid: string;
-            /** @description When it started. */
+            /** @description The time when the import started. */
             started_at: components["schemas"]["Time"];
             /**
              * Format: int64
@@ -7015,47 +7330,47 @@ export interface components {
         };
         /** @description A server of the source ensemble. */
         ZkMember: {
-            /** @description `host:port` of its client port, if it is configured. */
+            /** @description The address of the server's client port, as `host:port`, if it is configured. */
             client?: string | null;
             /**
              * Format: int64
-             * @description Its server ID.
+             * @description The server's ID.
              */
             id: number;
-            /** @description `host:port` of its quorum port. */
+            /** @description The address of the server's quorum port, as `host:port`. */
             quorum: string;
         };
         /** @description The znodes that a merge brought. */
         ZkMerged: {
             /**
              * Format: int64
-             * @description The size of their paths and data in bytes.
+             * @description The size of the merged znodes' paths and data in bytes.
              */
             bytes: number;
             /**
              * Format: int64
-             * @description Their number.
+             * @description The number of merged znodes.
              */
             nodes: number;
         };
         /** @description A znode. */
         ZkNode: {
-            /** @description Its ACL. */
+            /** @description The znode's ACL. */
             acl: components["schemas"]["ZkAcl"][];
-            /** @description Its data in Base64; null if it has none, which differs from empty data. */
+            /** @description The znode's data in Base64; null if it has none, which differs from empty data. */
             data?: string | null;
-            /** @description Its path. */
+            /** @description The znode's path. */
             path: string;
-            /** @description Its stat. */
+            /** @description The znode's stat. */
             stat: components["schemas"]["ZkStat"];
         };
         /** @description A client port of the source ensemble that was seen open. */
         ZkPortSeen: {
-            /** @description `host:port`. */
+            /** @description The port's address, as `host:port`. */
             address: string;
-            /** @description When it was last seen open. */
+            /** @description The time when the port was last seen open. */
             at: components["schemas"]["Time"];
-            /** @description The machine that saw it open. */
+            /** @description The machine that saw the port open. */
             from: string;
         };
         /** @description The result of deleting znodes. */
@@ -7068,11 +7383,11 @@ export interface components {
         };
         /** @description A server with its ZooKeeper endpoint. */
         ZkServer: {
-            /** @description Whether it has an endpoint, with or without TLS. */
+            /** @description Whether the server has an endpoint, with or without TLS. */
             has_endpoint: boolean;
-            /** @description Its name. */
+            /** @description The server's name. */
             name: string;
-            /** @description Whether it responded. */
+            /** @description Whether the server responded. */
             reachable: boolean;
             settings?: components["schemas"]["ZkSettings"] | null;
         };
@@ -7083,28 +7398,28 @@ export interface components {
              * @description The cluster's log format.
              */
             format: number;
-            /** @description By name. */
+            /** @description The servers, ordered by name. */
             servers: components["schemas"]["ZkServer"][];
         };
         /** @description A session of a ZooKeeper client. */
         ZkSession: {
             /**
-             * @description The first ten of their paths, shortened. Of a revoked session, the znodes below which it blocks
-             *     new ephemeral ones.
+             * @description The first ten paths of the session's ephemeral znodes, shortened. Of a revoked session, the
+             *     znodes below which it blocks new ephemeral ones.
              */
             ephemeral_paths: string[];
             /**
              * Format: int64
-             * @description The number of its ephemeral znodes.
+             * @description The number of the session's ephemeral znodes.
              */
             ephemerals: number;
-            /** @description Its ID, for example `0x1f`. */
+            /** @description The session's ID, for example `0x1f`. */
             id: string;
             /**
-             * @description `active`; `waiting`: imported, and its client has not reconnected yet; `revoked`: ended by a
-             *     restore, which its client may not know yet; `expired`; `ended`.
+             * @description The session's state; `waiting`: imported, and its client has not reconnected yet; `revoked`:
+             *     ended by a restore, which its client may not know yet.
              */
-            state: string;
+            state: components["schemas"]["ZkSessionState"];
             /**
              * Format: int64
              * @description The minimum time left for a waiting session to reconnect; a new leader restarts it.
@@ -7112,14 +7427,19 @@ export interface components {
             time_left_ms?: number | null;
             /**
              * Format: int32
-             * @description Its timeout in milliseconds.
+             * @description The session's timeout in milliseconds.
              */
             timeout_ms: number;
         };
+        /**
+         * @description The state of a ZooKeeper session.
+         * @enum {string}
+         */
+        ZkSessionState: "active" | "waiting" | "revoked" | "expired" | "ended";
         /** @description The settings of an endpoint, without secrets; each is the flag `--zk-…` of that name. */
         ZkSettings: {
             /**
-             * @description The hash of passwords in ACLs.
+             * @description The hash algorithm of passwords in ACLs.
              * @default SHA1
              */
             digest_algorithm: string;
@@ -7134,7 +7454,7 @@ export interface components {
              */
             extended_types: boolean;
             /**
-             * @description The four-letter words that it answers, or `*`.
+             * @description The four-letter words that the endpoint answers, or `*`.
              * @default [
              *       "srvr"
              *     ]
@@ -7142,13 +7462,13 @@ export interface components {
             four_letter_words: string[];
             /**
              * Format: int64
-             * @description Connections from one address; 0: unlimited.
+             * @description The maximum number of connections from one address; 0: unlimited.
              * @default 60
              */
             max_connections: number;
             /**
              * Format: int64
-             * @description Bytes of one request.
+             * @description The maximum size of one request, in bytes.
              * @default 1048575
              */
             max_request: number;
@@ -7165,7 +7485,7 @@ export interface components {
              */
             min_session_timeout_ms: number;
             /**
-             * @description Whether it has a port without TLS.
+             * @description Whether the endpoint has a port without TLS.
              * @default true
              */
             plain: boolean;
@@ -7180,12 +7500,12 @@ export interface components {
              */
             reconfig: boolean;
             /**
-             * @description Clients need one of these schemes; empty: none.
+             * @description The authentication schemes of which clients need one; empty: none.
              * @default []
              */
             require_auth: string[];
             /**
-             * @description Those of them that no ACL restricts.
+             * @description The SASL users that no ACL restricts.
              * @default []
              */
             sasl_super: string[];
@@ -7205,12 +7525,12 @@ export interface components {
              */
             super_digest: boolean;
             /**
-             * @description Whether it has a port with TLS.
+             * @description Whether the endpoint has a port with TLS.
              * @default false
              */
             tls: boolean;
             /**
-             * @description Whether clients need a certificate there.
+             * @description Whether clients need a certificate on the port with TLS.
              * @default false
              */
             tls_client_ca: boolean;
@@ -7218,11 +7538,11 @@ export interface components {
         /** @description The settings and contents of a migration's source ensemble. */
         ZkSource: {
             contents?: components["schemas"]["ZkContents"] | null;
-            /** @description The settings that its servers showed at the start. */
+            /** @description The settings that the ensemble's servers showed at the start. */
             observed: {
                 [key: string]: string;
             };
-            /** @description The settings that were recorded from its `zoo.cfg`. */
+            /** @description The settings that were recorded from the ensemble's `zoo.cfg`. */
             settings: {
                 [key: string]: string;
             };
@@ -7231,54 +7551,54 @@ export interface components {
         ZkStat: {
             /**
              * Format: int32
-             * @description The number of changes of its ACL.
+             * @description The number of changes of the znode's ACL.
              */
             aversion: number;
             /**
              * Format: int64
-             * @description The size of its data in bytes.
+             * @description The size of the znode's data in bytes.
              */
             bytes: number;
             /**
              * Format: int32
-             * @description The number of its children.
+             * @description The number of the znode's children.
              */
             children: number;
-            /** @description When it was created. */
+            /** @description The time when the znode was created. */
             created_at: components["schemas"]["Time"];
             /**
              * Format: int32
-             * @description The number of changes of its children.
+             * @description The number of changes of the znode's children.
              */
             cversion: number;
-            /** @description The zxid of its creation. */
+            /** @description The zxid of the znode's creation. */
             czxid: string;
-            /** @description `persistent`, `ephemeral`, `container` or `ttl`. */
-            kind: string;
-            /** @description When its data last changed. */
+            /** @description The kind of the znode. */
+            kind: components["schemas"]["ZnodeKind"];
+            /** @description The time when the znode's data last changed. */
             modified_at: components["schemas"]["Time"];
-            /** @description The zxid of the last change of its data. */
+            /** @description The zxid of the last change of the znode's data. */
             mzxid: string;
             /** @description The zxid of the last creation or deletion of a child. */
             pzxid: string;
-            /** @description The session that owns it, if it is ephemeral. */
+            /** @description The session that owns the znode, if it is ephemeral. */
             session?: string | null;
             /**
              * Format: int64
-             * @description Its TTL in milliseconds.
+             * @description The znode's TTL in milliseconds.
              */
             ttl_ms?: number | null;
             /**
              * Format: int32
-             * @description The version of its data, for `?version=`.
+             * @description The version of the znode's data, for `?version=`.
              */
             version: number;
         };
         /** @description A step of an import. */
         ZkStep: {
-            /** @description Discard what was copied so far. */
+            /** @description Whether to discard what was copied so far. */
             again?: boolean;
-            /** @description Follow the source until the cutover. */
+            /** @description Whether to follow the source until the cutover. */
             live?: boolean;
             /** @description The source of the import. */
             source: string;
@@ -7287,7 +7607,7 @@ export interface components {
         } | {
             /**
              * Format: int64
-             * @description Only if the import has this `generation`.
+             * @description The `generation` that the import must have.
              */
             generation: number;
             /** @enum {string} */
@@ -7295,11 +7615,11 @@ export interface components {
             /** @description The reason; may be empty. */
             why?: string;
         } | {
-            /** @description Whether it may contain some newer transactions. */
+            /** @description Whether the copy may contain some transactions that are newer than `zxid`. */
             fuzzy: boolean;
             /**
              * Format: int64
-             * @description Only if the import has this `generation`.
+             * @description The `generation` that the import must have.
              */
             generation: number;
             /** @enum {string} */
@@ -7309,7 +7629,7 @@ export interface components {
         } | {
             /**
              * Format: int64
-             * @description Only if the import has this `generation`.
+             * @description The `generation` that the import must have.
              */
             generation: number;
             /** @enum {string} */
@@ -7318,11 +7638,12 @@ export interface components {
             /** @enum {string} */
             step: "compare";
         } | {
-            /** @description Only if this is the newest zxid of the copy, for example `0x1f`. */
+            /** @description The zxid that must be the newest of the copy, for example `0x1f`. */
             at: string;
             /**
              * Format: int64
-             * @description Only if no cutover was cancelled since the import had this `attempt`.
+             * @description The import's `attempt`; the step applies only if no cutover was cancelled since it had
+             *     this value.
              */
             attempt?: number | null;
             /**
@@ -7336,16 +7657,19 @@ export interface components {
             /** @enum {string} */
             step: "call_off";
         } | {
-            /** @description The machine that saw them open. */
+            /** @description The machine that saw the ports open. */
             from: string;
-            /** @description `host:port` of each. */
+            /** @description The address of each port, as `host:port`. */
             ports: string[];
             /** @enum {string} */
             step: "ports_open";
         } | {
-            /** @description Whether they were read from its servers; otherwise they are from its `zoo.cfg`. */
+            /**
+             * @description Whether the settings were read from the source's servers; otherwise they are from its
+             *     `zoo.cfg`.
+             */
             observed?: boolean;
-            /** @description Values by key. */
+            /** @description The values of the settings, by key. */
             settings: {
                 [key: string]: string;
             };
@@ -7357,11 +7681,11 @@ export interface components {
              *     ACL, unless the whole tree is merged.
              */
             at: string;
-            /** @description What to do with existing znodes: `refuse`, `keep`, `overwrite` or `replace`. */
+            /** @description The action for existing znodes: `refuse`, `keep`, `overwrite` or `replace`. */
             existing: string;
             /**
              * Format: int64
-             * @description Only if the import has this `generation`.
+             * @description The `generation` that the import must have.
              */
             generation?: number | null;
             /** @description The topmost znode to merge. */
@@ -7377,12 +7701,12 @@ export interface components {
         } | {
             /**
              * Format: int64
-             * @description Only if the import has this `generation`.
+             * @description The `generation` that the import must have.
              */
             generation?: number | null;
             /**
-             * @description Open the ZooKeeper endpoint to clients, with the tree that orch has; also possible after
-             *     the import was aborted.
+             * @description Whether to open the ZooKeeper endpoint to clients, with the tree that orch has; also
+             *     possible after the import was aborted.
              */
             open?: boolean;
             /** @description The reason. */
@@ -7431,7 +7755,7 @@ export interface components {
             sessions: number;
             /**
              * Format: int64
-             * @description How many of them were imported, and wait for their clients to reconnect.
+             * @description The number of imported sessions that wait for their clients to reconnect.
              */
             waiting_sessions?: number;
             /** @description The newest zxid. */
@@ -7448,57 +7772,62 @@ export interface components {
         ZkTreeRow: {
             /**
              * Format: int64
-             * @description The size of its data in bytes.
+             * @description The size of the znode's data in bytes.
              */
             bytes: number;
             /**
              * Format: int64
-             * @description The size of the data in its subtree in bytes, including its own.
+             * @description The size of the data in the subtree in bytes, including that of this znode.
              */
             bytes_below: number;
             /**
              * Format: int32
-             * @description The number of its children.
+             * @description The number of the znode's children.
              */
             children: number;
             /**
              * Format: int32
-             * @description Its level below the topmost znode.
+             * @description The znode's level below the topmost znode.
              */
             depth: number;
-            /** @description `persistent`, `ephemeral`, `container` or `ttl`. */
-            kind: string;
+            /** @description The kind of the znode. */
+            kind: components["schemas"]["ZnodeKind"];
             /**
              * Format: int64
-             * @description The number of znodes in its subtree, including itself.
+             * @description The number of znodes in the subtree, including this one.
              */
             nodes: number;
-            /** @description Its path. */
+            /** @description The znode's path. */
             path: string;
         };
         /** @description A warning about ZooKeeper's clients that needs an operator. */
         ZkWarning: {
             /** @description The remedy. */
             next_step: components["schemas"]["NextStep"];
-            /** @description What is wrong. */
+            /** @description The problem in words. */
             sentence: string;
-            /** @description `migration NAME` or `revoked sessions`. */
+            /** @description The subject of the warning: `migration NAME` or `revoked sessions`. */
             subject: string;
         };
         /** @description The result of writing a znode. */
         ZkWritten: {
-            /** @description Whether it was created. */
+            /** @description Whether the znode was created. */
             created: boolean;
-            /** @description Its path. */
+            /** @description The znode's path. */
             path: string;
             /**
              * Format: int32
-             * @description Its new version.
+             * @description The znode's new version.
              */
             version: number;
             /** @description The zxid of the change. */
             zxid: string;
         };
+        /**
+         * @description The kind of a znode, which decides when it is deleted.
+         * @enum {string}
+         */
+        ZnodeKind: "persistent" | "ephemeral" | "container" | "ttl";
     };
     responses: never;
     parameters: never;
