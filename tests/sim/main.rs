@@ -98,16 +98,16 @@ struct Options {
     /// Only this seed, twice; fails unless both runs deliver the same bytes at the same times
     #[arg(long)]
     seed: Option<u64>,
-    /// With --seed: not once more
+    /// With --seed: run it only once
     #[arg(long)]
     once: bool,
     /// Print every line of the trace as it comes
     #[arg(long)]
     aloud: bool,
-    /// The trace has all that Raft says, too
+    /// Add the log of Raft to the trace
     #[arg(long)]
     with_raft: bool,
-    /// How many seeds run at a time
+    /// How many seeds run at a time [default: one for each core]
     #[arg(long)]
     threads: Option<usize>,
 }
