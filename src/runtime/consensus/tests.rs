@@ -21,11 +21,11 @@ use crate::observe::metrics::Metrics;
 use crate::state::format::FORMAT;
 use crate::state::{Command, Stamp, State, snapshot};
 
-/// The pinned bytes of a format; `ORCH_UPDATE_GOLDEN` writes them anew.
+/// The pinned bytes of a format; `ORCH_UPDATE_GOLDEN` writes only a file that is missing.
 pub(super) fn golden(name: &str, bytes: &[u8]) {
     let path =
         std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../tests/golden").join(name);
-    if std::env::var_os("ORCH_UPDATE_GOLDEN").is_some() {
+    if std::env::var_os("ORCH_UPDATE_GOLDEN").is_some() && !path.exists() {
         std::fs::write(&path, bytes).unwrap();
     }
     let pinned = std::fs::read(&path).unwrap_or_default();

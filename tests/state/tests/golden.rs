@@ -11,8 +11,8 @@ use crate::model::job::{
 use crate::model::resources::ResourceRequest;
 use crate::state::znodes::ZkImportStep;
 
-/// The bytes of released formats: a change here breaks every cluster that is upgraded. Write them
-/// anew with `ORCH_UPDATE_GOLDEN=1` only for a format that was never released.
+/// The bytes of released formats: a change here breaks every cluster that is upgraded. A file
+/// that is missing is written with `ORCH_UPDATE_GOLDEN=1`; one that exists is never replaced.
 #[test]
 fn the_bytes_of_log_and_snapshot_are_pinned() {
     let mut state = State::default();
@@ -440,7 +440,7 @@ pub(super) fn read_golden(name: &str) -> Vec<u8> {
 
 pub(crate) fn golden(name: &str, bytes: &[u8]) {
     let path = golden_path(name);
-    if std::env::var_os("ORCH_UPDATE_GOLDEN").is_some() {
+    if std::env::var_os("ORCH_UPDATE_GOLDEN").is_some() && !path.exists() {
         std::fs::create_dir_all(path.parent().unwrap()).unwrap();
         std::fs::write(&path, bytes).unwrap();
     }
