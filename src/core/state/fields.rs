@@ -34,6 +34,8 @@ macro_rules! define_state {
             /// 0 if none was written yet, which means the first format.
             pub(crate) format: u32,
             pub(crate) last: Stamp,
+            /// Servers compare it to find different histories; apply never reads it.
+            pub(crate) log_digest: u64,
             pub(crate) time_set: TimeSet,
             pub(crate) next_alloc: u64,
             pub(crate) next_event: u64,

@@ -102,6 +102,7 @@ enum RowRef<'s> {
     Purge(&'s JobId, AllocId),
     /// A row whose alert has the labels and annotations of the last one of its ID, which are left out.
     SameAlert(&'s TableRow),
+    LogDigest(u64),
     #[serde(untagged)]
     Table(&'s TableRow),
 }
@@ -149,6 +150,7 @@ enum Row {
     TimeSet(TimeSet),
     Purge(JobId, AllocId),
     SameAlert(TableRow),
+    LogDigest(u64),
 }
 
 /// Data of earlier rows that later rows leave out, from format 3 on.
@@ -186,23 +188,23 @@ pub fn write(state: &State, out: &mut impl Write) -> Result<(), SnapshotError> {
     write_rows(state, true, out)
 }
 
-/// Writes the state for a backup: without the chunks of a snapshot that is being restored, and
-/// without parts of requests.
+/// Writes the state for a backup: without the chunks of a snapshot that is being restored, parts
+/// of requests, and the digest of the log.
 ///
 /// # Errors
 /// If `out` fails.
 pub fn write_for_backup(state: &State, out: &mut impl Write) -> Result<(), SnapshotError> {
     let staging = StagedSnapshot::default();
     let parts = OrdMap::new();
-    write(&State { staging, parts, ..state.clone() }, out)
+    write(&State { staging, parts, log_digest: 0, ..state.clone() }, out)
 }
 
-/// Writes everything that a checksum covers.
+/// Writes everything that a checksum covers: the contents, whichever log has led to them.
 ///
 /// # Errors
 /// If `out` fails.
 pub(super) fn write_for_checksum(state: &State, out: &mut impl Write) -> Result<(), SnapshotError> {
-    write_rows(state, false, out)
+    write_rows(&State { log_digest: 0, ..state.clone() }, false, out)
 }
 
 fn write_rows(state: &State, with_nodes: bool, out: &mut impl Write) -> Result<(), SnapshotError> {
@@ -297,6 +299,9 @@ fn write_rows(state: &State, with_nodes: bool, out: &mut impl Write) -> Result<(
     }
     for (job, alloc) in &state.purges {
         put(RowRef::Purge(job, *alloc))?;
+    }
+    if state.log_digest != 0 {
+        put(RowRef::LogDigest(state.log_digest))?;
     }
     znodes::write_all(state, with_nodes, |row| put(RowRef::Zk(row)))?;
     let before_end = rows;
@@ -423,6 +428,7 @@ fn put_row(state: &mut State, row: Row, shared: &mut SharedRowData) -> Result<()
             let spec = spec.ok_or(SnapshotError::Damaged("an attempt has no specification"))?;
             state.load_alloc(Allocation { own_spec: Some(spec), ..alloc });
         }
+        Row::LogDigest(digest) => state.log_digest = digest,
         Row::TimeSet(set) => state.time_set = set,
         Row::Purge(job, alloc) => drop(state.purges.insert(job, alloc)),
         Row::Remainder(remainder) => state.backlog.push_back(remainder),

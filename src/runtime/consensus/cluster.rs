@@ -31,7 +31,10 @@ impl Core {
         match call {
             PeerCall::Status => Ok(PeerReply::Status(Box::new(self.status()))),
             PeerCall::Propose(requests) => self.propose_forwarded(&requests).await,
-            PeerCall::ReadIndex => self.read_index().await.map(PeerReply::ReadIndex),
+            PeerCall::ReadIndex => {
+                let index = self.read_index().await?;
+                Ok(PeerReply::ReadIndex(index, self.history.mark_at(index)))
+            }
             call if self.is_leader() => match call {
                 PeerCall::Join(join) => self.admit(join).await,
                 PeerCall::Remove { name } => self.remove(&name).await,

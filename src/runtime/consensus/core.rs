@@ -19,6 +19,7 @@ use super::declared::Declaration;
 use super::discovery::Discovery;
 use super::followers::FollowerTracker;
 use super::handle::{Leadership, ReadError, View};
+use super::history::{LogHistory, OtherHistory};
 use super::large::OwnReplies;
 use super::log_disk::ServerIdentity;
 use super::peers::{CallError, PeerCall, PeerReply, Peers, ZkEndpoint};
@@ -51,6 +52,9 @@ pub(super) struct Core {
     pub(super) config: Config,
     pub(super) raft: Raft<TypeConfig, StateMachine>,
     pub(super) log: RaftLog,
+    pub(super) history: LogHistory,
+    /// The last leader that was refused for its history.
+    pub(super) other_history: watch::Sender<Option<OtherHistory>>,
     pub(super) snapshots: SnapshotStore,
     pub(super) views: watch::Receiver<View>,
     pub(super) event_views: watch::Receiver<View>,

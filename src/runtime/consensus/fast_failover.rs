@@ -13,6 +13,7 @@ use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest};
 use tokio::time::Instant;
 
 use super::core::Core;
+use super::history::HistoryMark;
 use super::peers::{CallError, PeerCall, PeerReply};
 use super::types::TypeConfig;
 use crate::model::server::Server;
@@ -93,31 +94,13 @@ impl LeaderConnection {
         ));
     }
 
-    /// Stops the server, and returns false, if the leader has other entries in place of those that
-    /// it has applied. Raft takes committed entries for equal, and would keep both states.
-    pub(super) fn check_applied(&self, rpc: &AppendEntriesRequest<TypeConfig>) -> bool {
-        let (term, applied) = self.0.raft_metrics(|own| (own.current_term, own.last_applied));
-        if rpc.vote.leader_id.term < term {
-            // An earlier leader may have entries that were never committed, and Raft refuses them.
-            return true;
-        }
-        // Without an applied entry, there is no state that could differ.
-        let Some(applied) = applied else { return true };
-        let sent = rpc.prev_log_id.into_iter().chain(rpc.entries.iter().map(|entry| entry.log_id));
-        let mut known = sent.take_while(|id| id.index <= applied.index);
-        // Terms never fall along a log, so an entry of a later term at or before the applied one is
-        // not this server's. Without such an entry, the request shows no difference.
-        let Some(other) = known.find(|id| id.leader_id.term > applied.leader_id.term) else {
-            return true;
-        };
-        self.0.fail(format!(
-            "the leader lacks acknowledged writes that this server has, at entry {} or before: another \
-             server's data directory was restored from an older copy, or its disk has lost writes. \
-             Keep this data directory, which has those writes, and replace this server: see \
-             \"Replace a server\" in orch help backup",
-            other.index
-        ));
-        false
+    /// Whether the leader's history is this server's, as far as an append shows.
+    pub(super) fn accepts(
+        &self,
+        rpc: &AppendEntriesRequest<TypeConfig>,
+        before: Option<HistoryMark>,
+    ) -> bool {
+        self.0.accepts_history(&rpc.vote, self.0.history.find_difference_in(rpc, before))
     }
 }
 

@@ -154,7 +154,9 @@ impl GrpcPeers {
 fn read_answer(answer: To) -> Result<PeerReply, CallError> {
     let reply = match answer {
         To::Propose(reply) => reply,
-        To::ReadIndex(reply) => return Ok(PeerReply::ReadIndex(reply.index)),
+        To::ReadIndex(reply) => {
+            return Ok(PeerReply::ReadIndex(reply.index, reply.history.map(Into::into)));
+        }
     };
     let replies: Result<Vec<_>, _> =
         reply.replies.iter().map(|reply| codec::from_bytes(reply)).collect();

@@ -27,6 +27,7 @@ mod followers;
 mod formats;
 mod grpc_peers;
 mod handle;
+mod history;
 mod in_term;
 mod background;
 mod large;

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 
 use super::controller::ControllerError;
+pub use super::history::HistoryMark;
 use crate::model::server::Server;
 pub use crate::model::server::ZkEndpoint;
 use crate::state::{Rejected, Reply};
@@ -58,8 +59,8 @@ pub enum PeerReply {
         /// The state machine's replies, in order.
         replies: Vec<Result<Reply, Rejected>>,
     },
-    /// To [`PeerCall::ReadIndex`].
-    ReadIndex(u64),
+    /// To [`PeerCall::ReadIndex`]: the index, and the leader's history there if it has sent that.
+    ReadIndex(u64, Option<HistoryMark>),
     /// To [`PeerCall::Status`].
     Status(Box<PeerStatus>),
     /// To [`PeerCall::Join`].

@@ -12,6 +12,7 @@ use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use parking_lot::RwLock;
 use tokio::sync::{mpsc, oneshot};
 
+use super::history::entry_digest;
 use super::log_disk::{Completion, LoadedLog, LogDisk, LogJob, LogOp, ServerIdentity};
 use super::types::{Entry, LogId, TypeConfig, Vote, entry_bytes};
 use crate::limits::{LOG_JOBS_MAX, LOG_READ_BYTES_MAX};
@@ -31,6 +32,9 @@ struct LogTail {
     committed_saved: Option<LogId>,
     last_purged: Option<LogId>,
     entries: VecDeque<Entry>,
+    /// For each entry, `purged_sum` plus the digests up to it. Only differences have a meaning.
+    sums: VecDeque<u64>,
+    purged_sum: u64,
     bytes: u64,
 }
 
@@ -43,6 +47,22 @@ impl LogTail {
 
     fn last(&self) -> Option<LogId> {
         self.entries.back().map(|entry| entry.log_id).or(self.last_purged)
+    }
+
+    fn push(&mut self, entry: Entry, digest: u64) {
+        let before = self.sums.back().unwrap_or(&self.purged_sum);
+        self.sums.push_back(before.wrapping_add(digest));
+        self.bytes += entry_bytes(&entry) as u64;
+        self.entries.push_back(entry);
+    }
+
+    /// The ID and the sum of the entry at `index`, which may be the last purged one.
+    fn sum_at(&self, index: u64) -> Option<(LogId, u64)> {
+        if let Some(purged) = self.last_purged.filter(|purged| purged.index == index) {
+            return Some((purged, self.purged_sum));
+        }
+        let place = usize::try_from(index.checked_sub(self.first())?).ok()?;
+        Some((self.entries.get(place)?.log_id, *self.sums.get(place)?))
     }
 
     /// The positions in `entries` of the indexes from `start` up to `end`.
@@ -70,15 +90,17 @@ impl RaftLog {
     pub fn new(disk: Box<dyn LogDisk>, loaded: LoadedLog) -> Self {
         let (jobs, queue) = mpsc::channel(LOG_JOBS_MAX);
         disk.serve(queue);
-        let bytes = loaded.entries.iter().map(|entry| entry_bytes(entry) as u64).sum();
-        let tail = LogTail {
+        let mut tail = LogTail {
             vote: loaded.vote,
             committed: loaded.committed,
             committed_saved: loaded.committed,
             last_purged: loaded.last_purged,
-            entries: loaded.entries.into(),
-            bytes,
+            ..LogTail::default()
         };
+        for entry in loaded.entries {
+            let digest = entry_digest(&entry);
+            tail.push(entry, digest);
+        }
         Self { tail: Arc::new(RwLock::new(tail)), jobs }
     }
 
@@ -120,6 +142,20 @@ impl RaftLog {
     /// The last entry, purged or not.
     pub fn last(&self) -> Option<LogId> {
         self.read(LogTail::last)
+    }
+
+    /// The term of the saved vote; 0: none.
+    pub(super) fn term(&self) -> u64 {
+        self.read(|tail| tail.vote.map_or(0, |vote| vote.leader_id.term))
+    }
+
+    /// The ID of the entry at `to`, and what has to be added to the digest of the log at `from` to
+    /// get that at `to`, if the log has both.
+    pub(super) fn digest_difference(&self, from: u64, to: u64) -> Option<(LogId, Option<u64>)> {
+        self.read(|tail| {
+            let (id, sum) = tail.sum_at(to)?;
+            Some((id, tail.sum_at(from).map(|(_, base)| sum.wrapping_sub(base))))
+        })
     }
 
     /// The end of the log, if it is before `index`, an entry that it had in `term`. Within one
@@ -281,6 +317,7 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
         I::IntoIter: OptionalSend,
     {
         let entries: Vec<Entry> = entries.into_iter().collect();
+        let digests: Vec<u64> = entries.iter().map(entry_digest).collect();
         self.change(|tail| {
             let mut last = tail.last().map(|last| last.index);
             for entry in &entries {
@@ -293,9 +330,8 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
                 }
                 last = Some(index);
             }
-            for entry in &entries {
-                tail.bytes += entry_bytes(entry) as u64;
-                tail.entries.push_back(entry.clone());
+            for (entry, digest) in entries.iter().zip(digests) {
+                tail.push(entry.clone(), digest);
             }
             Ok(())
         })?;
@@ -311,6 +347,7 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
             let gone: u64 = tail.entries.range(keep..).map(|entry| entry_bytes(entry) as u64).sum();
             tail.bytes -= gone;
             tail.entries.truncate(keep);
+            tail.sums.truncate(keep);
         });
         self.execute(LogOp::TruncateFrom(from)).await
     }
@@ -323,6 +360,7 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
             let end = tail.positions(tail.first(), log_id.index + 1).end;
             let gone: u64 = tail.entries.drain(..end).map(|entry| entry_bytes(&entry) as u64).sum();
             tail.bytes -= gone;
+            tail.purged_sum = tail.sums.drain(..end).next_back().unwrap_or(tail.purged_sum);
             tail.last_purged = Some(log_id);
         });
         self.queue(LogOp::Purge(log_id), Completion::Ignored).await

@@ -1,4 +1,7 @@
 //! Linearizable reads (ReadIndex): all that arrive while a round is in flight share the next one.
+//!
+//! A follower compares its history with the leader's in each round, so that it never answers from
+//! another state.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,11 +43,12 @@ async fn read(core: &Core) -> Result<View, ReadError> {
     let deadline = Instant::now() + core.tuning().propose_deadline;
     let mut why = "none is elected".to_owned();
     loop {
+        let applied_before = core.views.borrow().applied_index;
         let index = if core.is_leader() {
-            core.read_index().await
+            core.read_index().await.map(|index| (index, None))
         } else if let Some(leader) = core.other_leader() {
             match core.call_while_leader(&leader, PeerCall::ReadIndex, ROUND_TIMEOUT).await {
-                Ok(PeerReply::ReadIndex(index)) => Ok(index),
+                Ok(PeerReply::ReadIndex(index, mark)) => Ok((index, mark)),
                 Ok(_) => Err(CallError::NotDone("unexpected answer from the leader".to_owned())),
                 Err(error) => Err(error),
             }
@@ -52,13 +56,17 @@ async fn read(core: &Core) -> Result<View, ReadError> {
             Err(CallError::NotDone(why.clone()))
         };
         match index {
-            Ok(index) => {
+            Ok((index, mark)) => {
                 let applied = tokio::time::timeout_at(deadline, core.wait_applied(index)).await;
-                return applied.unwrap_or_else(|_| {
+                let view = applied.unwrap_or_else(|_| {
                     let message =
                         format!("this server lags behind: it has not applied entry {index} yet");
                     Err(ReadError::NoLeader(message))
-                });
+                })?;
+                if mark.is_some_and(|mark| !core.check_read(applied_before, mark)) {
+                    return Err(ReadError::Stopping(core.stop_reason().unwrap_or_default()));
+                }
+                return Ok(view);
             }
             Err(CallError::Retired(message)) => return Err(ReadError::Stopping(message)),
             // A read changes nothing, so that a retry is always safe.

@@ -16,6 +16,7 @@ use tonic::{Code, Request, Response, Status, Streaming};
 use super::channels::{CLUSTER, FORWARDED, NOT_DONE, RETIRED, TO, number};
 use super::core::Core;
 use super::fast_failover::LeaderConnection;
+use super::history::HistoryMark;
 use super::peers::{CallError, JoinCall, PeerCall, PeerReply};
 use super::snapshot_store::SnapshotData;
 use super::types::{SnapshotMeta, TypeConfig, Vote};
@@ -91,7 +92,8 @@ impl RaftService {
     ) -> Result<Response<RaftBytes>, Status> {
         let answer = pack(&answer.map_err(|error| Status::unavailable(error.to_string()))?)?;
         let state_time_ms = self.0.time.leader_time().map_or(0, |time| time.0);
-        Ok(Response::new(RaftBytes { state_time_ms, ..answer }))
+        let history = self.0.history.applied_mark().map(Into::into);
+        Ok(Response::new(RaftBytes { state_time_ms, history, ..answer }))
     }
 }
 
@@ -120,12 +122,15 @@ impl Raft for RaftService {
         let messages = (request.into_inner(), line);
         let input = futures::stream::unfold(messages, |(mut messages, line)| async {
             let bytes = messages.message().await.ok()??;
-            line.record_contact();
             // A message that can't be decoded also ends the stream.
             let rpc: AppendEntriesRequest<TypeConfig> = unpack(&bytes).ok()?;
+            if !line.accepts(&rpc, bytes.history.map(Into::into)) {
+                return None;
+            }
+            line.record_contact();
             line.set_cluster_time(rpc.vote.leader_id.term, bytes.state_time_ms);
             line.check_acknowledged(rpc.vote.leader_id.term, bytes.acknowledged);
-            line.check_applied(&rpc).then_some((rpc, (messages, line)))
+            Some((rpc, (messages, line)))
         });
         let input = Box::pin(input);
         let answers = self.0.raft.stream_append(input).map(|answer| match answer {
@@ -144,6 +149,10 @@ impl Raft for RaftService {
         let head = pieces.message().await?.ok_or_else(|| incomplete("no header"))?.head;
         let (vote, meta): (Vote, SnapshotMeta) =
             codec::from_bytes(&head).map_err(|error| incomplete(&error.to_string()))?;
+        let last = meta.last_log_id.map(|id| HistoryMark { id, digest: None });
+        if !self.0.accepts_history(&vote, self.0.history.find_difference(&vote, last.into_iter())) {
+            return Err(Status::failed_precondition("this server has another history"));
+        }
         let snapshot = self.receive(&meta, pieces).await?;
         let answer = self.0.raft.install_full_snapshot(vote, Snapshot { meta, snapshot }).await;
         Ok(Response::new(pack(&answer.map_err(fatal)?)?))
@@ -248,7 +257,9 @@ impl RaftService {
 
     async fn read_index_reply(&self) -> Result<ReadIndexReply, Status> {
         match self.0.handle_call(PeerCall::ReadIndex, true).await.map_err(status_of)? {
-            PeerReply::ReadIndex(index) => Ok(ReadIndexReply { index }),
+            PeerReply::ReadIndex(index, mark) => {
+                Ok(ReadIndexReply { index, history: mark.map(Into::into) })
+            }
             _ => Err(unexpected_reply()),
         }
     }

@@ -25,6 +25,7 @@ use super::discovery::{self, Discovery};
 use super::followers::FollowerTracker;
 use super::grpc_peers::GrpcPeers;
 use super::handle::{Consensus, Leadership, View};
+use super::history::{self, LogHistory};
 use super::large::OwnReplies;
 use super::log_disk::{LoadedLog, LogDisk, ServerIdentity};
 use super::log_store::{LogOpenError, LogStore};
@@ -127,13 +128,6 @@ impl Consensus {
             let offload = env.offload;
             let time = Arc::new(StateTime::new(env.clock.clone()));
             let followers = Arc::new(FollowerTracker::default());
-            let network = RaftTransport {
-                channels,
-                cluster_id: cluster_id.clone(),
-                offload,
-                time: time.clone(),
-                followers: followers.clone(),
-            };
             let raft_config = Arc::new(config.tuning.raft(&config.name)?);
             let failed = |error: &dyn std::fmt::Display| OpenError::State(error.to_string());
             let directory = storage.directory;
@@ -162,6 +156,15 @@ impl Consensus {
                 own_replies: own_replies.clone(),
                 metrics: metrics.clone(),
             });
+            let history = LogHistory::new(log.clone(), views.clone());
+            let network = RaftTransport {
+                channels,
+                cluster_id: cluster_id.clone(),
+                offload,
+                time: time.clone(),
+                followers: followers.clone(),
+                history: history.clone(),
+            };
             let id = storage.identity.server_id;
             let raft = async {
                 let raft = Raft::new(id, raft_config, network, log.clone(), state_machine).await?;
@@ -186,6 +189,8 @@ impl Consensus {
                 config,
                 raft,
                 log,
+                history,
+                other_history: watch::Sender::new(None),
                 snapshots,
                 views,
                 event_views,
@@ -219,6 +224,7 @@ impl Consensus {
             core.tasks.spawn(proposer::run(core.clone(), proposed));
             core.tasks.spawn(reader::run(core.clone(), reading));
             core.tasks.spawn(fast_failover::run(core.clone()));
+            core.tasks.spawn(history::run(core.clone()));
             core.tasks.spawn(background::compact(core.clone()));
             core.tasks.spawn(background::checksum(
                 core.clone(),

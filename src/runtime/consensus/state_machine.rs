@@ -13,6 +13,7 @@ use tokio::sync::{mpsc, watch};
 
 use super::apply_observer::ApplyObserver;
 use super::handle::View;
+use super::history::entry_digest;
 use super::large::OwnReplies;
 use super::snapshot_store::{SnapshotData, SnapshotStore};
 use super::types::{
@@ -229,6 +230,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             bytes += entry_bytes(&entry);
             unseen += entry_bytes(&entry);
             let index = entry.log_id.index;
+            // Read before the entry is applied, since a restore replaces the state.
+            let digest = self.state.log_digest().unwrap_or(0).wrapping_add(entry_digest(&entry));
             let replies = match entry.payload {
                 Payload::Blank => {
                     self.state.skip_entry(index);
@@ -241,6 +244,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                     Replies::default()
                 }
             };
+            self.state.set_log_digest(digest);
             self.last_applied = Some(entry.log_id);
             self.observer.notify(index, &self.state);
             let stretch = 1 + self.state.alloc_count() / ALLOCS_PER_CHECKPOINT_INTERVAL;

@@ -124,7 +124,9 @@ mod tests {
         async fn ask(&self, request: Request<Streaming<Question>>) -> Outcome<Self::AskStream> {
             let index = self.0.fetch_add(1, Ordering::Relaxed);
             let answers = request.into_inner().take(2).map(move |_| {
-                Ok(Answer { to: Some(answer::To::ReadIndex(ReadIndexReply { index })) })
+                Ok(Answer {
+                    to: Some(answer::To::ReadIndex(ReadIndexReply { index, history: None })),
+                })
             });
             Ok(Response::new(Box::pin(answers)))
         }

@@ -25,6 +25,7 @@ use tonic::{Code, Status, Streaming};
 
 use super::channels::{ChannelKind, Channels, addressed};
 use super::followers::FollowerTracker;
+use super::history::LogHistory;
 use super::peers::CallError;
 use super::snapshot_store::{SnapshotBody, SnapshotData};
 use super::state_machine::SmSnapshot;
@@ -58,6 +59,7 @@ pub(super) struct RaftTransport {
     /// Sent with every append, so that the next leader continues with it.
     pub(super) time: Arc<StateTime>,
     pub(super) followers: Arc<FollowerTracker>,
+    pub(super) history: LogHistory,
 }
 
 /// A connection to one server, for one purpose.
@@ -138,8 +140,8 @@ impl From<CallError> for RpcError {
 }
 
 impl RaftTransport {
-    /// Encodes a leader's message to `target`, with the cluster time and the last entry that the
-    /// server has acknowledged.
+    /// Encodes a leader's message to `target`, with the cluster time, the last entry that the
+    /// server has acknowledged, and the digest of the log before the message's entries.
     fn encode_append(
         &self,
         target: u64,
@@ -147,7 +149,9 @@ impl RaftTransport {
     ) -> Result<RaftBytes, RpcError> {
         let state_time_ms = self.time.now().0;
         let acknowledged = self.followers.acknowledged(target, rpc.vote.leader_id.term);
-        encode(rpc).map(|message| RaftBytes { state_time_ms, acknowledged, ..message })
+        let before = rpc.prev_log_id.and_then(|id| self.history.mark_at(id.index));
+        let history = before.map(Into::into);
+        encode(rpc).map(|message| RaftBytes { state_time_ms, acknowledged, history, ..message })
     }
 }
 
@@ -183,7 +187,13 @@ impl PeerConnection {
         if answer.state_time_ms > 0 {
             self.transport.time.set_from_vote(Timestamp(answer.state_time_ms));
         }
-        decode(&answer)
+        let response: VoteResponse<TypeConfig> = decode(&answer)?;
+        if response.vote_granted
+            && answer.history.is_some_and(|applied| self.transport.history.lacks(applied.into()))
+        {
+            return Err(unreachable("the voter has applied entries that this server lacks"));
+        }
+        Ok(response)
     }
 
     async fn open_append_stream(

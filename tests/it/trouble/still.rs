@@ -69,32 +69,55 @@ fn a_server_put_back_from_an_older_copy_stops_and_says_why() {
     write(&cluster, "after");
 }
 
-#[test]
-fn a_server_with_writes_that_the_majority_has_forgotten_stops_and_says_why() {
+/// Makes a majority forget `k=first` after so many elections, write `k=second` so many times, and
+/// meet the server that remembers.
+fn forget_a_write(elections: usize, writes: usize) {
     let mut cluster = Cluster::start(3);
-    let leader = cluster.leader();
+    let witness = cluster.leader();
     let mut others = cluster.servers();
-    others.retain(|server| *server != leader);
+    others.retain(|server| *server != witness);
     let data = cluster.member(&others[0]).data_dir.clone();
     let copy = cluster.path().join("copy");
-    cluster.stop(&others[0]);
+    let succeed = |cluster: &Cluster, server: &str, words: &[&str]| {
+        wait_until("a command to succeed", LONG, || {
+            let done = cluster.orch_at(server, words);
+            if done.code == 0 { Ok(done.stdout) } else { Err(done.to_string()) }
+        })
+    };
+    others.iter().for_each(|server| cluster.stop(server));
     let copied = std::process::Command::new("cp").arg("-a").args([&data, &copy]).status().unwrap();
     assert!(copied.success());
     cluster.start_member(&others[0]);
-    cluster.stop(&others[1]);
-    for value in ["1", "2", "3"] {
-        wait_until("a write", LONG, || {
-            let done = cluster.orch_at(&leader, &["var", "put", "forgotten", value]);
-            if done.code == 0 { Ok(()) } else { Err(done.to_string()) }
-        });
+    for to in [&others[0], &witness].into_iter().cycle().take(elections) {
+        succeed(&cluster, &witness, &["server", "transfer", to]);
     }
-    [&others[0], &leader].into_iter().for_each(|server| cluster.kill(server));
+    succeed(&cluster, &witness, &["var", "put", "k", "first"]);
+    succeed(&cluster, &witness, &["var", "get", "k"]);
+    // Only a clean stop saves for certain that the write is committed.
+    cluster.kill(&others[0]);
+    cluster.stop(&witness);
     std::fs::remove_dir_all(&data).unwrap();
     std::fs::rename(&copy, &data).unwrap();
     others.iter().for_each(|server| cluster.spawn(server));
     others.iter().for_each(|server| cluster.wait_ready(server));
-    cluster.spawn(&leader);
-    let status = cluster.process(&leader).wait(LONG);
-    let log = cluster.log(&leader);
+    for _ in 0..writes {
+        succeed(&cluster, &others[0], &["var", "put", "k", "second"]);
+    }
+    cluster.spawn(&witness);
+    let status = cluster.process(&witness).wait(LONG);
+    let log = cluster.log(&witness);
     assert!(!status.success() && log.contains("the leader lacks acknowledged writes"), "{log}");
+    for server in &others {
+        assert_eq!(succeed(&cluster, server, &["var", "get", "k"]).trim(), "second");
+    }
+}
+
+#[test]
+fn a_server_with_writes_that_the_majority_has_forgotten_stops_and_says_why() {
+    forget_a_write(0, 1);
+}
+
+#[test]
+fn it_also_stops_if_the_majority_has_written_more_in_a_lower_term() {
+    forget_a_write(6, 20);
 }

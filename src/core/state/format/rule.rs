@@ -320,5 +320,7 @@ rules! {
     5 => {
         /// The state stores what each agent and proxy says that it can do.
         Capabilities,
+        /// The state stores a digest of the log entries that have led to it.
+        LogDigest,
     }
 }
