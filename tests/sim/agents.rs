@@ -145,8 +145,8 @@ async fn join(
 }
 
 impl Fleet {
-    /// Starts all agents and the user.
-    pub fn start(cluster: &mut Cluster) -> Self {
+    /// Starts all agents, without a user.
+    pub fn start_agents(cluster: &mut Cluster) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let pipeline = Pipeline::default();
         let node = |number: u64| SimNode {
@@ -175,7 +175,13 @@ impl Fleet {
         for number in 0..fleet.nodes.len() {
             fleet.start_agent(cluster, number);
         }
-        let api = cluster.client(user);
+        fleet
+    }
+
+    /// Starts all agents and the user.
+    pub fn start(cluster: &mut Cluster) -> Self {
+        let fleet = Self::start_agents(cluster);
+        let api = cluster.client(fleet.user);
         let tenants = tenants(api.clone(), cluster.servers.len(), fleet.user_state.clone());
         let releases = releases(api.clone(), cluster.servers.len(), fleet.user_state.clone());
         let apps = marathon::client(api.clone(), cluster.servers.len(), fleet.user_state.clone());

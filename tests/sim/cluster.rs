@@ -104,6 +104,10 @@ pub struct Cluster {
     pub expect: Option<usize>,
     /// Whether any server has lost its disk.
     pub has_lost_disk: bool,
+    /// The timeouts of servers that are started from now on.
+    pub server_config: server::Config,
+    /// They make a snapshot after so many entries.
+    pub snapshot_entries: u64,
     /// Where servers keep their certificates, keyrings and the files of steps.
     dir: tempfile::TempDir,
 }
@@ -138,7 +142,7 @@ pub fn server_addr(number: usize, port: u16) -> SocketAddr {
     SocketAddr::from((server_ip(number), port))
 }
 
-fn part(number: usize, data_dir: PathBuf, join: Vec<String>) -> ServerPart {
+fn part(number: usize, data_dir: PathBuf, join: Vec<String>, server: server::Config) -> ServerPart {
     let api_addr = server_addr(number, API);
     let rpc_addr = server_addr(number, RPC);
     ServerPart {
@@ -174,12 +178,7 @@ fn part(number: usize, data_dir: PathBuf, join: Vec<String>) -> ServerPart {
             join,
             expect: None,
         },
-        server: server::Config {
-            node_timeout: Millis(NODE_TIMEOUT.as_millis() as u64),
-            heartbeat: Millis(1000),
-            full_pass: Millis::from_secs(5),
-            ..server::Config::default()
-        },
+        server,
         zookeeper: Some(zookeeper::config::Config {
             max_connections_per_address: 0,
             // What is over is removed every half minute.
@@ -190,11 +189,10 @@ fn part(number: usize, data_dir: PathBuf, join: Vec<String>) -> ServerPart {
     }
 }
 
-fn tuning(format: u32) -> Tuning {
+fn tuning(format: u32, snapshot_entries: u64) -> Tuning {
     Tuning {
-        // Small, so that snapshots and their transfer belong to every run.
-        snapshot_entries: 400,
-        keep_entries: 100,
+        snapshot_entries,
+        keep_entries: snapshot_entries / 4,
         keep_bytes: 256 << 10,
         checkpoint_every: 256,
         format,
@@ -256,6 +254,14 @@ impl Cluster {
             declared: (setup == Setup::Declared).then(|| super::declared::security(dir.path())),
             expect: None,
             has_lost_disk: false,
+            server_config: server::Config {
+                node_timeout: Millis(NODE_TIMEOUT.as_millis() as u64),
+                heartbeat: Millis(1000),
+                full_pass: Millis::from_secs(5),
+                ..server::Config::default()
+            },
+            // Small, so that snapshots and their transfer belong to every run.
+            snapshot_entries: 400,
             dir,
         }
     }
@@ -307,10 +313,10 @@ impl Cluster {
         let joins = number > 0 || self.start_counts.of(number) > 0;
         self.start_counts.0[number].fetch_add(1, Ordering::Relaxed);
         let join = others.filter(|_| joins).map(|other| server_addr(other, RPC).to_string());
-        let tuning = tuning(self.format);
+        let tuning = tuning(self.format, self.snapshot_entries);
         let dir = self.data_dir(number);
         std::fs::create_dir_all(&dir).unwrap();
-        let mut part = part(number, dir.clone(), join.collect());
+        let mut part = part(number, dir.clone(), join.collect(), self.server_config);
         part.consensus.name = self.servers[number].name.parse().unwrap();
         if let Some(secrets) = &self.declared {
             let servers: Vec<String> = match self.expect {
@@ -430,7 +436,7 @@ impl Cluster {
             if let Some(why) = ended {
                 self.trace.log(format_args!("s{} stopped itself: {why}", number + 1));
                 let had_bit_flip = self.servers[number].disk.had_bit_flip();
-                self.invariants().stopped_itself(&why, had_bit_flip);
+                self.invariants().stopped_itself(number, &why, had_bit_flip);
                 self.crash(number, false);
                 if why.to_lowercase().contains("remove the server from the cluster") {
                     self.damaged = Some(number);
@@ -457,8 +463,16 @@ impl Cluster {
         }
     }
 
+    /// Runs for so long.
+    pub fn pass(&mut self, time: Duration) {
+        let end = self.kernel.now + time;
+        while self.kernel.now < end {
+            self.tick();
+        }
+    }
+
     /// Runs until a condition holds.
-    pub fn until(&mut self, what: &str, limit: Duration, holds: impl Fn(&mut Self) -> bool) {
+    pub fn until(&mut self, what: &str, limit: Duration, mut holds: impl FnMut(&mut Self) -> bool) {
         let deadline = self.kernel.now + limit;
         while !holds(self) {
             assert!(self.kernel.now < deadline, "in vain waited {limit:?} for {what}");
@@ -524,7 +538,12 @@ impl Cluster {
 
     /// What a variable is on the first server.
     pub fn variable(&self, path: &str) -> Option<(u64, Vec<u8>)> {
-        let view = self.consensus(0)?.views().borrow().clone();
+        self.variable_on(0, path)
+    }
+
+    /// What a variable is on a server.
+    pub fn variable_on(&self, number: usize, path: &str) -> Option<(u64, Vec<u8>)> {
+        let view = self.consensus(number)?.views().borrow().clone();
         let project = "default".parse().unwrap();
         let path = path.to_owned().try_into().unwrap();
         let found = view.state.variable(&project, &path)?;

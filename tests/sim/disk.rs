@@ -1,5 +1,5 @@
 //! Simulated disks: they keep synced data and a random part of the rest, have latency, and can fill
-//! up.
+//! up or hang.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -23,6 +23,9 @@ use super::random::{FaultRandom, below};
 /// The directory of a node that stands for a tmpfs: a power failure empties it.
 pub const MEMORY_DIR: &str = "run";
 
+/// Interval at which a write checks whether its disk still hangs.
+const HANG_POLL_INTERVAL: Duration = Duration::from_millis(50);
+
 /// A server's disk, which outlives its process; clones share it.
 #[derive(Clone, Default)]
 pub struct Disk(Arc<Mutex<DiskState>>);
@@ -43,6 +46,8 @@ struct DiskState {
     had_bit_flip: bool,
     /// Nothing more fits.
     full: bool,
+    /// No write completes.
+    hangs: bool,
     /// The next writes take so long.
     stall: Option<Duration>,
 }
@@ -168,9 +173,16 @@ impl Disk {
         self.lock().full = true;
     }
 
-    /// Frees space again.
+    /// From here on no write completes.
+    pub fn hang(&self) {
+        self.lock().hangs = true;
+    }
+
+    /// Frees space again, and completes the writes that hang.
     pub fn clear(&self) {
-        self.lock().full = false;
+        let mut disk = self.lock();
+        disk.full = false;
+        disk.hangs = false;
     }
 
     /// The next write takes so long.
@@ -180,6 +192,18 @@ impl Disk {
 }
 
 impl DiskState {
+    /// Checks that a file can be written. A write that hangs fails here, since it would block the
+    /// thread of all hosts.
+    fn check_writable(&self) -> io::Result<()> {
+        if self.full {
+            return Err(ErrorKind::StorageFull.into());
+        }
+        if self.hangs {
+            return Err(ErrorKind::TimedOut.into());
+        }
+        Ok(())
+    }
+
     fn apply(&mut self, op: LogOp) {
         match op {
             LogOp::Append { entries, committed } => {
@@ -255,6 +279,9 @@ impl LogDisk for MountedDisk {
                     continue;
                 }
                 sleep(takes).await;
+                while self.0.lock().hangs {
+                    sleep(HANG_POLL_INTERVAL).await;
+                }
                 {
                     let mut disk = self.0.lock();
                     let ops = std::mem::take(&mut disk.writing);
@@ -273,9 +300,7 @@ fn missing() -> io::Error {
 impl Directory for MountedDisk {
     fn create(&self, name: &str) -> io::Result<Box<dyn DurableWrite>> {
         let mut disk = self.0.lock();
-        if disk.full {
-            return Err(ErrorKind::StorageFull.into());
-        }
+        disk.check_writable()?;
         disk.files.insert(name.to_owned(), SimFile::default());
         Ok(Box::new(FileWriter { disk: self.0.clone(), name: name.to_owned() }))
     }
@@ -313,9 +338,7 @@ struct FileWriter {
 impl Write for FileWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let mut disk = self.disk.lock();
-        if disk.full {
-            return Err(ErrorKind::StorageFull.into());
-        }
+        disk.check_writable()?;
         let file = disk.files.get_mut(&self.name).ok_or_else(missing)?;
         file.bytes.extend_from_slice(bytes);
         Ok(bytes.len())

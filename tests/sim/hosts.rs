@@ -80,8 +80,7 @@ impl Scenario {
 
     /// Lets `min..max` milliseconds pass.
     fn pass(&mut self, min: u64, max: u64) {
-        let end = self.cluster.kernel.now + self.random.between(min, max);
-        self.cluster.until("time to pass", RECOVERY_TIMEOUT, |cluster| cluster.kernel.now >= end);
+        self.cluster.pass(self.random.between(min, max));
     }
 
     /// Hosts with empty disks and new names.

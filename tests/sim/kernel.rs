@@ -216,6 +216,11 @@ impl Kernel {
         with_context(|scene| scene.host.clear());
     }
 
+    /// Ends the processes of all hosts.
+    pub fn end_all(&mut self) {
+        (0..self.hosts.len()).for_each(|host| self.end(HostId(host), false));
+    }
+
     /// Pauses or resumes a host. On resuming, its clock catches up at once.
     pub fn pause(&mut self, id: HostId, is_paused: bool) {
         let host = &mut self.hosts[id.0];

@@ -1,7 +1,7 @@
 //! The whole cluster in one thread, from one seed: real servers with simulated clocks, disks and
 //! network. First a storm of faults, in which every invariant is checked at every step; then a calm
 //! phase, in which the cluster must elect a leader, serve, and still have all that it ever
-//! acknowledged.
+//! acknowledged. Short scenarios on clusters of their own follow.
 //!
 //! `scripts/simulate` builds and runs it.
 #![allow(clippy::unwrap_used, reason = "a simulation that cannot go on must fail where it stands")]
@@ -41,6 +41,7 @@ mod releases;
 mod restores;
 mod convergence;
 mod run;
+mod scenarios;
 mod sessions;
 mod source;
 mod tenants;
@@ -59,11 +60,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
-use clap::Parser;
+use clap::{Parser, ValueEnum as _};
 
 use self::invariants::formats;
 use self::process::{Launcher, SeedResult};
 use self::run::{RunOptions, SeedFailure, SeedOutcome};
+use self::scenarios::ShortScenario;
 
 /// As in the program itself.
 #[global_allocator]
@@ -81,7 +83,7 @@ const FIXED_STORM: &str = "40";
 #[derive(Debug, Parser)]
 struct Options {
     /// The seeds of scripts/test; fails unless each kind of fault and workload occurs in them
-    #[arg(long, conflicts_with_all = ["seeds", "from", "minutes", "storm", "seed"])]
+    #[arg(long, conflicts_with_all = ["seeds", "from", "minutes", "storm", "seed", "scenario"])]
     fixed: bool,
     /// How many seeds to run
     #[arg(long, default_value_t = 50)]
@@ -101,6 +103,9 @@ struct Options {
     /// With --seed: run it only once
     #[arg(long)]
     once: bool,
+    /// Run only this scenario of each seed, without the storm
+    #[arg(long)]
+    scenario: Option<ShortScenario>,
     /// Print every line of the trace as it comes
     #[arg(long)]
     aloud: bool,
@@ -151,7 +156,7 @@ fn exit_if_stuck() {
 /// Runs a seed. If it is to be repeated, a second run must be the same.
 fn run_seed(seed: u64, repeat: bool, options: &Options, launcher: &Launcher) -> SeedResult {
     let quiet = RunOptions::new(seed, Duration::from_secs(options.storm));
-    let quiet = RunOptions { with_raft: options.with_raft, ..quiet };
+    let quiet = RunOptions { with_raft: options.with_raft, scenario: options.scenario, ..quiet };
     let outcome = launcher.run(&RunOptions { live_trace: options.aloud, ..quiet })?;
     if repeat {
         outcome.require_equal(&launcher.run(&quiet)?, seed)?;
@@ -166,7 +171,7 @@ fn run_one(seed: u64, options: &Options, launcher: &Launcher) -> ExitCode {
             ExitCode::SUCCESS
         }
         Err(failure) => {
-            report(&failure, options.storm);
+            report(&failure, options);
             ExitCode::FAILURE
         }
     }
@@ -209,7 +214,7 @@ fn run_many(options: &Options, launcher: &Launcher) -> ExitCode {
             match result {
                 Ok(outcome) => total.add(seed, &outcome),
                 Err(failure) => {
-                    report(&failure, options.storm);
+                    report(&failure, options);
                     failures.push(failure.seed);
                     // The others would most likely fail in the same way.
                     if failures.len() == 3 {
@@ -228,7 +233,8 @@ fn run_many(options: &Options, launcher: &Launcher) -> ExitCode {
         failures.len()
     ));
     // A simulation in which nothing happens proves nothing.
-    let missing = if options.fixed || done >= 50 { total.missing(done >= 200) } else { Vec::new() };
+    let must_have_all = options.fixed || (done >= 50 && options.scenario.is_none());
+    let missing = if must_have_all { total.missing(done >= 200) } else { Vec::new() };
     if !missing.is_empty() {
         print_line(&format!("too little happened; no seed has: {}", missing.join(", ")));
         if options.fixed {
@@ -261,6 +267,7 @@ impl TotalCounts {
             .chain(administrator::EXPECTED)
             .chain(declared::EXPECTED)
             .chain(pipeline::EXPECTED)
+            .chain(scenarios::expected())
             .chain(upgrade::EXPECTED)
             .chain(volumes::EXPECTED)
             .chain([automation::EXPECTED])
@@ -283,8 +290,12 @@ impl std::fmt::Display for TotalCounts {
 }
 
 /// Reports a failure with the command that reproduces it: a storm of another length is another run.
-fn report(failure: &SeedFailure, storm: u64) {
+fn report(failure: &SeedFailure, options: &Options) {
     let SeedFailure { seed, why, trace } = failure;
+    let part = match options.scenario.and_then(|scenario| scenario.to_possible_value()) {
+        Some(scenario) => format!("--scenario {}", scenario.get_name()),
+        None => format!("--storm {}", options.storm),
+    };
     let path = std::env::temp_dir().join(format!("orch-sim-{}-{seed}.txt", std::process::id()));
     let kept = std::fs::write(&path, trace);
     let last: Vec<&str> = trace.lines().rev().take(40).collect();
@@ -292,7 +303,7 @@ fn report(failure: &SeedFailure, storm: u64) {
     let place = kept.map_or_else(|error| error.to_string(), |()| path.display().to_string());
     print_line(&format!(
         "seed {seed} failed: {why}\n{last}\n  the whole trace: {place}\n  again: scripts/simulate \
-         --seed {seed} --storm {storm}\n"
+         --seed {seed} {part}\n"
     ));
 }
 

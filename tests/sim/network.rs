@@ -48,6 +48,14 @@ impl Default for LinkProfile {
     }
 }
 
+/// What a firewall in front of a port drops. The host's own connections are not affected.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Firewall {
+    /// Established connections are silent too.
+    DropsAll,
+    DropsNew,
+}
+
 /// All connections; clones share them.
 #[derive(Clone, Default)]
 pub struct SimNetwork(Arc<Mutex<NetworkState>>);
@@ -58,6 +66,7 @@ struct NetworkState {
     next: u64,
     /// Links that are cut.
     cuts: BTreeSet<(IpAddr, IpAddr)>,
+    firewalls: BTreeMap<SocketAddr, Firewall>,
     /// Links that differ from the default.
     overrides: BTreeMap<(IpAddr, IpAddr), LinkProfile>,
     /// The profile of all other links.
@@ -85,6 +94,8 @@ struct AcceptQueue {
 struct Pipe {
     from: IpAddr,
     to: IpAddr,
+    /// The address that accepted the connection.
+    listener: SocketAddr,
     /// The other direction.
     pair: u64,
     /// Data in flight, with its arrival time; none: end of stream.
@@ -162,10 +173,12 @@ impl NetworkState {
         let there = self.next + 1;
         let back = self.next + 2;
         self.next += 2;
+        let listener = to;
         for (id, pair, from, to) in [(there, back, from, to), (back, there, to, from)] {
             let pipe = Pipe {
                 from: from.ip(),
                 to: to.ip(),
+                listener,
                 pair,
                 sent: VecDeque::new(),
                 last: self.now,
@@ -208,7 +221,9 @@ impl NetworkState {
             }
             let from = pipe.from;
             let to = pipe.to;
-            let held = self.cuts.contains(&(from, to)) || self.powered_off.contains(&to);
+            let held = self.cuts.contains(&(from, to))
+                || self.powered_off.contains(&to)
+                || self.firewalls.get(&pipe.listener) == Some(&Firewall::DropsAll);
             let Some(pipe) = self.pipes.get_mut(&id) else { continue };
             if held {
                 // It is sent again and again.
@@ -248,7 +263,8 @@ impl NetworkState {
             let from = attempt.from;
             let to = attempt.to.ip();
             let silent = self.cuts.contains(&(from, to)) || self.cuts.contains(&(to, from));
-            if silent || self.powered_off.contains(&to) {
+            if silent || self.powered_off.contains(&to) || self.firewalls.contains_key(&attempt.to)
+            {
                 attempt.at = now + CONNECT_RETRY_DELAY;
                 self.attempts.push(attempt);
                 continue;
@@ -307,6 +323,11 @@ impl SimNetwork {
         self.lock().cuts.remove(&(from, to));
     }
 
+    /// Puts a firewall in front of a port.
+    pub fn set_firewall(&self, addr: SocketAddr, firewall: Firewall) {
+        self.lock().firewalls.insert(addr, firewall);
+    }
+
     /// Sets the profile of the link between two hosts; none: the default.
     pub fn set_link(&self, a: IpAddr, b: IpAddr, way: Option<LinkProfile>) {
         let mut state = self.lock();
@@ -323,10 +344,11 @@ impl SimNetwork {
         change(&mut self.lock().default_link);
     }
 
-    /// Restores all links.
+    /// Restores all links, and removes all firewalls.
     pub fn restore_all(&self) {
         let mut state = self.lock();
         state.cuts.clear();
+        state.firewalls.clear();
         state.overrides.clear();
         state.default_link = LinkProfile::default();
     }
@@ -343,12 +365,20 @@ impl SimNetwork {
 
     /// Resets all connections between two hosts, like a router that drops its connection table.
     pub fn reset_connections(&self, a: IpAddr, b: IpAddr) {
+        self.reset_if(|pipe| (pipe.from, pipe.to) == (a, b));
+    }
+
+    /// Resets all connections that a port has accepted.
+    pub fn reset_connections_to(&self, addr: SocketAddr) {
+        self.reset_if(|pipe| pipe.listener == addr);
+    }
+
+    fn reset_if(&self, is_hit: impl Fn(&Pipe) -> bool) {
         let mut wake = Vec::new();
         {
             let mut state = self.lock();
-            let between = |pipe: &Pipe| (pipe.from, pipe.to) == (a, b);
             let ids: Vec<u64> =
-                state.pipes.iter().filter(|(_, pipe)| between(pipe)).map(|(id, _)| *id).collect();
+                state.pipes.iter().filter(|(_, pipe)| is_hit(pipe)).map(|(id, _)| *id).collect();
             ids.into_iter().for_each(|id| state.reset(id, &mut wake));
         }
         wake.into_iter().for_each(Waker::wake);

@@ -26,6 +26,7 @@ use super::probes::{self, Probe};
 use super::random::{has_workload, set_seed};
 use super::registers::{self, History};
 use super::restores;
+use super::scenarios::ShortScenario;
 use super::sessions::{self, Ledger};
 use super::source;
 use super::subscribers::{self, ReceivedEvents};
@@ -116,11 +117,13 @@ pub struct RunOptions {
     pub with_raft: bool,
     /// The seed only checks the simulation itself.
     pub probe: Option<Probe>,
+    /// The seed runs only this scenario.
+    pub scenario: Option<ShortScenario>,
 }
 
 impl RunOptions {
     pub fn new(seed: u64, storm: Duration) -> Self {
-        Self { seed, storm, live_trace: false, with_raft: false, probe: None }
+        Self { seed, storm, live_trace: false, with_raft: false, probe: None, scenario: None }
     }
 }
 
@@ -199,9 +202,13 @@ pub fn seed(plan: &RunOptions) -> Result<SeedOutcome, SeedFailure> {
         _ => Setup::Insecure,
     };
     let ran = catch_unwind(AssertUnwindSafe(|| {
-        tracing::subscriber::with_default(subscriber, || match plan.probe {
-            Some(probe) => probes::run(probe, plan.storm, &trace),
-            None => storm_and_calm(setup, plan, &trace),
+        tracing::subscriber::with_default(subscriber, || match (plan.probe, plan.scenario) {
+            (Some(probe), _) => probes::run(probe, plan.storm, &trace),
+            (None, Some(scenario)) => {
+                let counts = scenario.run(seed, &trace).collect();
+                SeedOutcome { counts, state: (0, 0), deliveries: deliveries::take() }
+            }
+            (None, None) => storm_and_calm(setup, plan, &trace),
         })
     }));
     ran.map_err(|panic| {
@@ -360,9 +367,14 @@ fn storm_and_calm(setup: Setup, plan: &RunOptions, trace: &Trace) -> SeedOutcome
     counts.insert("terms with a leader", cluster.invariants().terms() as u64);
     counts.insert("entries", cluster.invariants().entries);
     counts.insert("servers that stopped themselves", cluster.invariants().stopped.len() as u64);
-    let counts = counts.into_iter().map(|(what, count)| (what.to_owned(), count)).collect();
+    let mut counts: BTreeMap<String, u64> =
+        counts.into_iter().map(|(what, count)| (what.to_owned(), count)).collect();
     if setup == Setup::Declared {
         declared::lose_majority(&mut cluster);
+    }
+    cluster.kernel.end_all();
+    for scenario in ShortScenario::ALL {
+        counts.extend(scenario.run(plan.seed, trace));
     }
     SeedOutcome { counts, state, deliveries: deliveries::take() }
 }

@@ -8,6 +8,7 @@ mod capacity;
 mod zk_import;
 mod duplicate_tasks;
 pub mod formats;
+mod histories;
 mod images;
 mod jobs;
 mod leaders;
@@ -22,9 +23,11 @@ mod traffic;
 mod znodes;
 
 use orch::model::name::AllocId;
+use orch::model::time::Timestamp;
 use orch::state::State;
 
 use self::agreement::Agreement;
+use self::histories::Histories;
 use self::jobs::JobHistory;
 use self::leaders::Leaders;
 use self::one_cluster::OneCluster;
@@ -44,6 +47,8 @@ pub struct Invariants {
     pub alerts: FiredAlerts,
     /// A restore reverts jobs, which their invariants forbid.
     has_restores: bool,
+    /// Takes the place of the invariants that need one log, if a disk is rolled back.
+    histories: Option<Histories>,
     /// Entries that were checked.
     pub entries: u64,
     /// Reasons for which servers stopped themselves.
@@ -59,6 +64,10 @@ impl Invariants {
     /// A server has applied an entry.
     pub fn applied(&mut self, server: usize, index: u64, state: &State) {
         self.one_cluster.applied(server, state.cluster_id());
+        if let Some(histories) = &mut self.histories {
+            histories.applied(server, index, state);
+            return;
+        }
         if self.agreement.applied(server, index, state) {
             self.entries += 1;
             znodes::check(index, state);
@@ -73,6 +82,11 @@ impl Invariants {
     /// From now on, snapshots are restored.
     pub fn expect_restores(&mut self) {
         self.has_restores = true;
+    }
+
+    /// A majority will forget the entries after that time, and only `outvoted` will keep them.
+    pub fn expect_rollback(&mut self, parted_at: Timestamp, outvoted: usize) {
+        self.histories = Some(Histories::new(parted_at, outvoted));
     }
 
     /// A copy of that ensemble may be made.
@@ -94,7 +108,9 @@ impl Invariants {
 
     /// Records that a server regards `leader` as the leader of a term.
     pub fn leads(&mut self, term: u64, leader: u64) {
-        self.leaders.leads(term, leader);
+        if self.histories.is_none() {
+            self.leaders.leads(term, leader);
+        }
     }
 
     /// Terms that had a leader.
@@ -103,7 +119,7 @@ impl Invariants {
     }
 
     /// A server has stopped by itself.
-    pub fn stopped_itself(&mut self, why: &str, had_bit_flip: bool) {
+    pub fn stopped_itself(&mut self, server: usize, why: &str, had_bit_flip: bool) {
         let allowed = [
             "StorageFull",
             "no storage space",
@@ -116,8 +132,10 @@ impl Invariants {
             "the join token was ended",
         ];
         let is_damage = had_bit_flip && (why.contains("damaged") || why.contains("checksum"));
-        let expected = is_damage || allowed.iter().any(|word| why.contains(word));
-        assert!(expected, "a server stopped itself without a fault of its disk: {why}");
+        let is_outvoted = self.histories.as_ref().is_some_and(|both| both.outvoted == server)
+            && why.contains("the leader lacks acknowledged writes");
+        let expected = is_damage || is_outvoted || allowed.iter().any(|word| why.contains(word));
+        assert!(expected, "s{} stopped itself without a fault of its disk: {why}", server + 1);
         self.stopped.push(why.to_owned());
     }
 }
