@@ -59,6 +59,19 @@ struct HistoryEnd {
     leader: usize,
 }
 
+impl HistoryEnd {
+    /// That of the newest leader among these servers, once it has applied all earlier terms.
+    fn find(cluster: &Cluster, servers: &[usize]) -> Option<Self> {
+        let ends = servers.iter().filter_map(|&leader| {
+            let consensus = cluster.consensus(leader)?;
+            let leadership = consensus.leadership().borrow().clone();
+            let index = consensus.views().borrow().applied_index;
+            leadership.ready.then_some(Self { term: leadership.term, index, leader })
+        });
+        ends.max_by_key(|end| end.term)
+    }
+}
+
 pub fn run(seed: u64, trace: &Trace) -> Vec<&'static str> {
     trace.log("-- a cluster for a rollback");
     let mut random = FaultRandom::new("rollback");
@@ -82,7 +95,7 @@ pub fn run(seed: u64, trace: &Trace) -> Vec<&'static str> {
 
     this.write(away, FILLER, "common");
     this.cluster.settle(RECOVERY_TIMEOUT);
-    let common = this.history_end([0, 1, 2]);
+    let common = this.history_end(&[away, rolled_back, unaware]);
     let parted_at = this.cluster.consensus(common.leader).unwrap().log_time();
     this.cluster.invariants().expect_rollback(parted_at, away);
     let copy = this.cluster.servers[rolled_back].disk.copy();
@@ -91,7 +104,7 @@ pub fn run(seed: u64, trace: &Trace) -> Vec<&'static str> {
     this.raise_term(majority, common.term + 4 + random.below(3));
     this.write(away, HISTORY, FIRST);
     this.fill(away, random.below(8) + if is_shorter { 16 } else { 0 });
-    let first = this.history_end(majority);
+    let first = this.history_end(&majority);
     this.cluster.pass(random.between(0, 400));
 
     trace.log(format_args!("-- s{} is away, and s{} is rolled back", away + 1, rolled_back + 1));
@@ -110,9 +123,9 @@ pub fn run(seed: u64, trace: &Trace) -> Vec<&'static str> {
     let terms = [common.term + 1 + random.below(3), first.term, first.term + 1 + random.below(2)];
     this.raise_term(majority, terms[(seed % 3) as usize]);
     this.write(unaware, HISTORY, SECOND);
-    let missing = first.index.saturating_sub(this.history_end(majority).index);
+    let missing = first.index.saturating_sub(this.history_end(&majority).index);
     this.fill(unaware, random.below(8) + if is_shorter { 0 } else { missing + 1 });
-    let second = this.history_end(majority);
+    let second = this.history_end(&majority);
 
     trace.log(format_args!("-- s{} returns with {first:?} to {second:?}", away + 1));
     this.start_clients();
@@ -164,24 +177,17 @@ impl RollbackScenario {
     }
 
     /// Waits until one of these servers leads, and returns what it has applied.
-    fn history_end<const N: usize>(&mut self, servers: [usize; N]) -> HistoryEnd {
-        let find = |cluster: &Cluster| {
-            let ends = servers.into_iter().filter_map(|leader| {
-                let consensus = cluster.consensus(leader)?;
-                let leadership = consensus.leadership().borrow().clone();
-                let index = consensus.views().borrow().applied_index;
-                leadership.ready.then_some(HistoryEnd { term: leadership.term, index, leader })
-            });
-            ends.max_by_key(|end| end.term)
-        };
-        self.cluster.until("a leader", RECOVERY_TIMEOUT, |cluster| find(cluster).is_some());
-        find(&self.cluster).unwrap()
+    fn history_end(&mut self, servers: &[usize]) -> HistoryEnd {
+        self.cluster.until("a leader", RECOVERY_TIMEOUT, |cluster| {
+            HistoryEnd::find(cluster, servers).is_some()
+        });
+        HistoryEnd::find(&self.cluster, servers).unwrap()
     }
 
     /// Hands the leadership back and forth until it has at least this term.
     fn raise_term(&mut self, majority: Majority, term: u64) {
         loop {
-            let end = self.history_end(majority);
+            let end = self.history_end(&majority);
             if end.term >= term {
                 return;
             }
@@ -194,7 +200,7 @@ impl RollbackScenario {
                 }
             });
             self.cluster.until("a handover", RECOVERY_TIMEOUT, |cluster| {
-                cluster.leaders().into_keys().any(|now| now > end.term)
+                HistoryEnd::find(cluster, &majority).is_some_and(|now| now.term > end.term)
             });
         }
     }
