@@ -114,7 +114,7 @@ pub fn run(seed: u64, trace: &Trace) -> Vec<&'static str> {
     trace.log("-- a cluster for a lasting fault");
     let mut random = FaultRandom::new("lasting fault");
     let fault = LastingFault::ALL[(seed % 3) as usize];
-    let count = if random.below(4) == 0 { 5 } else { 3 };
+    let count = if random.below(8) == 0 { 5 } else { 3 };
     let setup = if random.below(3) == 0 { Setup::Tokens } else { Setup::Insecure };
     let hits_leader = random.below(4) > 0;
     let mut cluster = Cluster::new(count, setup, trace.clone());
