@@ -1,9 +1,11 @@
 //! Replies to commands. Those to requests with an `Idempotency-Key` are stored, so that a retry changes
-//! nothing. From format 4, a key belongs to its caller.
+//! nothing. From format 4, a key belongs to its caller. From format 5, another caller can't repeat
+//! a successful request with the same key either. It is refused, so that it never sees a reply that
+//! was not made for it.
 
 use std::sync::Arc;
 
-use imbl::OrdMap;
+use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
 use super::eviction::EvictionIndex;
@@ -84,6 +86,9 @@ pub(super) struct StoredReply {
     /// The fingerprint of the request: another request with the same key is refused.
     #[serde(rename = "command_hash")]
     pub(super) fingerprint: u64,
+    /// See [`Request::callerless_fingerprint`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    callerless_fingerprint: Option<u64>,
     pub(super) reply: Result<Reply, Rejected>,
     pub(super) at: Timestamp,
     /// None: it was stored before format 4.
@@ -94,7 +99,7 @@ pub(super) struct StoredReply {
 /// The sender of a request with an idempotency key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyOwner {
-    /// The same key of another caller is another key.
+    /// The same key of another caller is another key, unless the request is the same too.
     pub caller: String,
     /// The project for which the reply counts; none: it counts for the caller.
     pub project: Option<ProjectName>,
@@ -107,6 +112,11 @@ impl StoredReply {
 
     fn project(&self) -> Option<&ProjectName> {
         self.owner.as_ref()?.project.as_ref()
+    }
+
+    /// The fingerprint that the same request has from any caller.
+    fn common_fingerprint(&self) -> u64 {
+        self.callerless_fingerprint.unwrap_or(self.fingerprint)
     }
 
     /// Its project, or else its caller.
@@ -125,6 +135,8 @@ pub(crate) struct ReplyTable {
     all: OrdMap<u64, Arc<(String, StoredReply)>>,
     /// By caller and key.
     positions: OrdMap<(Option<String>, String), u64>,
+    /// The key, common fingerprint and position of each request that has succeeded.
+    succeeded: OrdSet<(String, u64, u64)>,
     owners: EvictionIndex<(Option<ProjectName>, Option<String>), u64>,
 }
 
@@ -138,6 +150,13 @@ impl ReplyTable {
         Some(&self.all.get(self.positions.get(&(caller, key.to_owned()))?)?.1)
     }
 
+    /// The newest success of a request with this key, of any caller.
+    fn last_success(&self, key: &str, fingerprint: u64) -> Option<&StoredReply> {
+        let found = self.succeeded.get_prev(&(key.to_owned(), fingerprint, u64::MAX));
+        let (.., position) = found.filter(|one| one.0 == key && one.1 == fingerprint)?;
+        Some(&self.all.get(position)?.1)
+    }
+
     pub(super) fn put(&mut self, key: String, reply: StoredReply) {
         let id = (reply.caller(), key.clone());
         if let Some(&known) = self.positions.get(&id) {
@@ -145,6 +164,9 @@ impl ReplyTable {
         }
         let position = self.all.get_max().map_or(0, |(last, _)| last + 1);
         self.positions.insert(id, position);
+        if reply.reply.is_ok() {
+            self.succeeded.insert((key.clone(), reply.common_fingerprint(), position));
+        }
         self.owners.insert(reply.counts_for(), position);
         self.all.insert(position, Arc::new((key, reply)));
         if self.all.len() > IDEMPOTENCY_KEPT
@@ -157,6 +179,7 @@ impl ReplyTable {
     fn remove(&mut self, position: u64) {
         if let Some((key, reply)) = self.all.remove(&position).as_deref() {
             self.positions.remove(&(reply.caller(), key.clone()));
+            self.succeeded.remove(&(key.clone(), reply.common_fingerprint(), position));
             self.owners.remove(reply.counts_for(), &position);
         }
     }
@@ -173,12 +196,37 @@ impl State {
 
     pub(super) fn stored_reply(&self, request: &Request) -> Option<Result<Reply, Rejected>> {
         let key = request.idempotency_key.as_ref()?;
+        self.own_reply(request, key).or_else(|| self.refuse_repetition(request, key).map(Err))
+    }
+
+    /// Whether a reply was stored for a deleted project of the same name.
+    fn is_of_earlier_project(&self, reply: &StoredReply) -> bool {
+        let end = reply.project().and_then(|project| self.earlier_project_end(project));
+        end.is_some_and(|end| reply.at < end.at)
+    }
+
+    /// The refusal of a request that another caller has made with the same key.
+    fn refuse_repetition(&self, request: &Request, key: &str) -> Option<Rejected> {
+        if !self.has(Rule::KeysAcrossCallers) {
+            return None;
+        }
+        let fingerprint = request.callerless_fingerprint.unwrap_or(request.fingerprint);
+        if self.is_of_earlier_project(self.replies.last_success(key, fingerprint)?) {
+            return None;
+        }
+        let message = format!(
+            "the Idempotency-Key {key:?} was used by another caller for the same request, which has \
+             succeeded; to apply it again, use a new key"
+        );
+        Some(Rejected::new(RejectedCode::KeyReused, message))
+    }
+
+    fn own_reply(&self, request: &Request, key: &str) -> Option<Result<Reply, Rejected>> {
         let is_same = |known: &&StoredReply| known.fingerprint == request.fingerprint;
         let own = self.replies.get(self.key_owner(request).map(|owner| owner.caller.clone()), key);
         // The first attempt may have been made before format 4.
         let known = own.or_else(|| self.replies.get(None, key).filter(is_same))?;
-        let earlier = known.project().and_then(|project| self.earlier_project_end(project));
-        if earlier.is_some_and(|end| known.at < end.at) {
+        if self.is_of_earlier_project(known) {
             return None;
         }
         if is_same(&known) {
@@ -201,7 +249,15 @@ impl State {
         }
         let reply = reply.clone().map_err(Rejected::into_stored);
         let owner = self.key_owner(request);
-        let stored = StoredReply { fingerprint: request.fingerprint, reply, at: stamp.at, owner };
+        let callerless_fingerprint =
+            if self.has(Rule::KeysAcrossCallers) { request.callerless_fingerprint } else { None };
+        let stored = StoredReply {
+            fingerprint: request.fingerprint,
+            callerless_fingerprint,
+            reply,
+            at: stamp.at,
+            owner,
+        };
         self.replies.put(key.clone(), stored);
     }
 

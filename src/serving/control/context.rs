@@ -18,7 +18,7 @@ use crate::control::admission::AdmittedJob;
 use crate::control::agents::Agents;
 use crate::control::caller::https_required;
 use crate::control::gauges::GaugeSources;
-use crate::control::idempotency::key_owner;
+use crate::control::idempotency::{callerless_fingerprint, key_owner};
 use crate::control::rate_limit::RatePermit;
 use crate::control::trace::CommitSpan;
 use crate::control::work_queues::WorkQueues;
@@ -212,6 +212,7 @@ impl Context {
         let request = match idempotency_key {
             Some(key) => Request {
                 key_owner: Some(key_owner(caller, &command).into()),
+                callerless_fingerprint: callerless_fingerprint(&command),
                 ..Request::idempotent(key, command)
                     .map_err(|error| ProposeError::TooLarge(error.to_string()))?
             },

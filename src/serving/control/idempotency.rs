@@ -1,12 +1,18 @@
-//! The owner of an `Idempotency-Key`: its caller, and the project for which its reply counts.
+//! The owner of an `Idempotency-Key`: its caller, and the project for which its reply counts. Also
+//! the fingerprint by which the same request of another caller is recognized.
+
+use std::sync::Arc;
 
 use crate::control::Caller;
 use crate::model::access::ANONYMOUS_TOKEN;
 use crate::model::name::ProjectName;
 use crate::state::alerts::AlertChange;
+use crate::state::budgets::BudgetChange;
 use crate::state::notifications::NotificationChange;
+use crate::state::runs::RunChange;
+use crate::state::sources::SourceAction;
 use crate::state::topics::TopicChange;
-use crate::state::{Command, KeyOwner};
+use crate::state::{Command, KeyOwner, Request};
 
 pub(crate) fn key_owner(caller: &Caller, command: &Command) -> KeyOwner {
     let named = project_of(command);
@@ -21,6 +27,49 @@ pub(crate) fn key_owner(caller: &Caller, command: &Command) -> KeyOwner {
     let own = token.project.as_ref().or_else(|| caller.projects().pop_first());
     let project = if is_in_project { named.or(own).cloned() } else { named.cloned() };
     KeyOwner { caller: caller.name().to_owned(), project }
+}
+
+/// The fingerprint of a command without the name of its caller; none if it has no such name.
+///
+/// Creating or replacing a source, role or project is left out: a repetition starts nothing twice.
+pub(crate) fn callerless_fingerprint(command: &Command) -> Option<u64> {
+    let may_name_caller = matches!(
+        command,
+        Command::ChangeRuns(_)
+            | Command::ChangeSource(_)
+            | Command::ChangeBudgets(_)
+            | Command::ChangeNotifications(_)
+    );
+    let mut command = may_name_caller.then(|| command.clone())?;
+    caller_name(&mut command)?.clear();
+    Request::idempotent(String::new(), command).ok().map(|request| request.fingerprint)
+}
+
+fn caller_name(command: &mut Command) -> Option<&mut String> {
+    match command {
+        Command::ChangeRuns(change) => match &mut **change {
+            RunChange::Start { by, .. }
+            | RunChange::Answer { by, .. }
+            | RunChange::Control { by, .. }
+            | RunChange::Retry { by, .. }
+            | RunChange::Backfill { by, .. } => Some(by),
+            _ => None,
+        },
+        Command::ChangeSource(change) => match &mut change.action {
+            SourceAction::Suspend { by, .. } | SourceAction::Rollback { by, .. } => Some(by),
+            SourceAction::Request(request) => Some(&mut request.by),
+            _ => None,
+        },
+        Command::ChangeBudgets(change) => match &mut **change {
+            BudgetChange::Raise { by, .. } => Some(by),
+            _ => None,
+        },
+        Command::ChangeNotifications(change) => match &mut **change {
+            NotificationChange::PutSilence(silence, _) => Some(&mut Arc::make_mut(silence).by),
+            _ => None,
+        },
+        _ => None,
+    }
 }
 
 /// The project in which a command starts or changes something, if it names one.
