@@ -1,5 +1,7 @@
 //! `/v1/snapshot`: saves and restores the whole state.
 
+mod older_callers;
+
 use std::io;
 
 use axum::body::{Body, to_bytes};
@@ -23,6 +25,7 @@ use crate::consensus::View;
 use crate::control::{Caller, Context, Problem, blocking, only_project};
 use crate::fault::{self, Point};
 use crate::http::extract::{NoIdempotencyKey, Params, media_type, unsupported_media_type};
+use crate::http::older_program::OlderProgram;
 use crate::http::reply::{INDEX_HEADER, ProblemResponse};
 use crate::http::routes::{Route, route};
 use crate::jute::txn::epoch_start;
@@ -49,8 +52,10 @@ pub(super) async fn save_snapshot(
     State(context): State<Context>,
     Extension(caller): Extension<Caller>,
     Params(query): Params<SaveSnapshot>,
+    headers: HeaderMap,
 ) -> Result<Response, ProblemResponse> {
     let view = context.view(query.consistency).await?;
+    older_callers::check_save(OlderProgram::of(&headers), &view.state)?;
     let project = only_project(query.project.as_deref())?;
     let is_backup = project.is_none() && view.state.has(Rule::SnapshotRecords);
     let state = match project {
@@ -107,6 +112,7 @@ pub(super) async fn restore_snapshot(
     let mut upload = SnapshotUpload {
         context,
         caller,
+        program: OlderProgram::of(&headers),
         buffer: Vec::new(),
         sent: 0,
         sum: Xxh3::new(),
@@ -210,6 +216,7 @@ async fn add_keys(context: &Context, headers: &HeaderMap) -> Result<(), Problem>
 struct SnapshotUpload {
     context: Context,
     caller: Caller,
+    program: Option<OlderProgram>,
     /// Received and not yet proposed; the last bytes may be the trailer.
     buffer: Vec<u8>,
     sent: u64,
@@ -318,6 +325,20 @@ impl SnapshotUpload {
             );
             return Err(Problem::new(StatusCode::CONFLICT, "conflict", detail));
         }
+        let keeps_topics = before.has(Rule::RestoresKeepTopics) && !options.replace_topics;
+        let warnings = if keeps_topics && !before.topics().is_empty() {
+            let program = self.program;
+            let now = before.clone();
+            let options = options.clone();
+            let check = move || match now.staged() {
+                Some(saved) => older_callers::check_kept_topics(program, &now, &saved, &options),
+                // The command below refuses a snapshot that can't be read, and says why.
+                None => Ok(Vec::new()),
+            };
+            blocking(&self.context, check).await??
+        } else {
+            Vec::new()
+        };
         let keep_zk = options.keep_zk;
         let command = match options.project {
             _ if options.replace_topics && before.has(Rule::RestoresKeepTopics) => {
@@ -351,6 +372,7 @@ impl SnapshotUpload {
             zk_sessions_ended: replaced.as_ref().map(|_| sessions),
             zk_sessions_kept: (is_unchanged && sessions > 0).then_some(sessions),
             zk_sessions_revoked: replaced.as_ref().map(revoked),
+            warnings,
         })
     }
 }

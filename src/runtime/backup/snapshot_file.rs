@@ -35,6 +35,12 @@ pub enum SnapshotFileError {
         /// Checksum stored in the file.
         expected: u64,
     },
+    /// The file is whole, but this release can't read its format.
+    #[error(
+        "the snapshot is whole, but its format is newer than this program; inspect it with orch of \
+         the release that the servers run"
+    )]
+    Newer,
     /// The state is too large to be restored.
     #[error(
         "the snapshot has {bytes} bytes, but at most {max} can be restored; it is no usable backup"
@@ -164,12 +170,20 @@ fn verify(mut input: impl Read + Seek) -> Result<VerifiedSnapshot, SnapshotFileE
     Ok(VerifiedSnapshot::Newer { bytes, checksum: format!("{found:016x}") })
 }
 
+/// Like [`inspect`], but distinguishes a whole snapshot in a newer format from a damaged one.
+fn summarize(input: impl Read + Seek) -> Result<SnapshotSummary, SnapshotFileError> {
+    match verify(input)? {
+        VerifiedSnapshot::Known(summary) => Ok(*summary),
+        VerifiedSnapshot::Newer { .. } => Err(SnapshotFileError::Newer),
+    }
+}
+
 /// [`inspect`] for the command line.
 ///
 /// # Errors
 /// The message of a [`SnapshotFileError`].
 pub fn inspect_file(file: File) -> Result<SnapshotSummary, String> {
-    inspect(BufReader::new(file)).map_err(|error| error.to_string())
+    summarize(BufReader::new(file)).map_err(|error| error.to_string())
 }
 
 /// Like [`inspect_file`], but also accepts a snapshot in a newer format.
@@ -257,7 +271,9 @@ mod tests {
         state.apply(stamp, &Command::RaiseFormat { format }.into()).reply.unwrap();
         let mut file = Vec::new();
         write(&state, &mut file).unwrap();
-        assert!(inspect(file.as_slice()).is_err());
+        assert!(matches!(summarize(io::Cursor::new(&file)), Err(SnapshotFileError::Newer)));
+        let cut = summarize(io::Cursor::new(&file[..file.len() - 1]));
+        assert!(matches!(cut, Err(SnapshotFileError::NoTrailer)));
         let verified = verify(io::Cursor::new(&file)).unwrap();
         assert!(
             matches!(verified, VerifiedSnapshot::Newer { bytes, .. } if bytes == file.len() as u64)

@@ -5,6 +5,7 @@
 mod fixtures;
 mod kept;
 mod make;
+mod older_callers;
 mod program;
 mod rows;
 mod rolling;

@@ -127,7 +127,13 @@ pub(crate) async fn run(args: SnapshotArgs, context: &Context, backends: &Backen
             let verified = save(&file, project, context, backends).await?;
             let (size, checksum) = match &verified {
                 VerifiedSnapshot::Known(summary) => (summary.bytes, &summary.checksum),
-                VerifiedSnapshot::Newer { bytes, checksum } => (*bytes, checksum),
+                VerifiedSnapshot::Newer { bytes, checksum } => {
+                    warn(
+                        "the snapshot's format is newer than this program, which has verified only \
+                         its checksum and can't inspect it; install the servers' release on this host",
+                    );
+                    (*bytes, checksum)
+                }
             };
             context.output.value(&verified, || {
                 format!("saved {} ({}, checksum {checksum})", file.display(), bytes(size))

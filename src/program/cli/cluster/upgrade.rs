@@ -81,8 +81,9 @@ pub(crate) async fn run(args: UpgradeArgs, context: &Context) -> Outcome {
     }
     if all.iter().any(is_old) {
         note(
-            "warning: orch snapshot save of release 0.2.0 or older fails once all servers are \
-             upgraded; if a backup timer runs one, stop now and upgrade that machine first",
+            "warning: once all servers are upgraded, an older orch can't inspect their snapshots, \
+             and orch snapshot save of release 0.2.0 or older fails; if a backup timer runs one, \
+             stop now and upgrade that machine first",
         );
     }
     if all.len() < 3 && all.iter().any(is_old) {
