@@ -1,10 +1,13 @@
 //! Which commit runs: reverts, rollbacks and soaking; results; the cost of polls and syncs.
 
-use serde_json::Value;
+use std::io::{BufRead, BufReader};
+use std::process::Stdio;
+
+use serde_json::{Value, json};
 
 use super::fixture::{Fixture, contains};
 use crate::notifications::{Webhook, wait_for_text};
-use crate::support::{Cluster, LoopbackAddress, SHORT, orch, wait_until};
+use crate::support::{Cluster, LoopbackAddress, SHORT, command, orch, wait_until};
 
 #[test]
 fn a_reverted_commit_is_reported_and_neither_retried_nor_promoted() {
@@ -118,6 +121,8 @@ fn a_second_push_waits_for_a_migration_and_its_failure_is_that_of_the_sync() {
     let first = commit(1, 0);
     shop.put("shop", "");
     shop.wait("shop", "deploying", &first);
+    shop.orch("source sync shop --until-applied").ok().says(&["has not completed yet"]);
+    a_waiting_sync_names_the_flag(&shop);
     shop.cluster.wait_healthy("shop/migrate", 1);
     commit(2, 3);
     shop.poll("shop");
@@ -128,8 +133,27 @@ fn a_second_push_waits_for_a_migration_and_its_failure_is_that_of_the_sync() {
     shop.orch("source sync shop").code(1).says(&["job migrate has failed", "orch restart migrate"]);
     assert_eq!(log(), "begin 1\nend 1\nbegin 2\nend 2\n");
     assert_eq!(shop.push("failed")["in_sync"], false);
+    let problems = |program: &str| {
+        let headers = [("user-agent", program)];
+        let reply = shop.http.send("GET", "/v1/sources/shop?project=shop", &headers, Vec::new());
+        reply.unwrap().ok().value()["problems"].take()
+    };
+    contains(&problems("orch/0.3.0"), "is applied, but job migrate has failed");
+    assert_eq!(problems("orch/0.4.0"), json!([]));
     commit(3, 0);
     shop.orch("source sync shop").ok().says(&["synced"]);
+}
+
+fn a_waiting_sync_names_the_flag(shop: &Fixture) {
+    let address = format!("http://{}", shop.cluster.api_address("s1"));
+    let arguments = ["source", "sync", "shop", "-p", "shop", "--timeout", "1m"];
+    let mut sync = command(&[("ORCH_ADDR", &address)], &arguments);
+    let mut child = sync.stderr(Stdio::piped()).spawn().unwrap();
+    let mut lines = BufReader::new(child.stderr.take().unwrap()).lines();
+    let is_named = lines.any(|line| line.unwrap().contains("add --until-applied"));
+    child.kill().unwrap();
+    child.wait().unwrap();
+    assert!(is_named);
 }
 
 #[test]

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use reqwest::Method;
+use tokio::time::Instant;
 
 use super::request;
 use super::show::{commit_line, refusal, summary};
@@ -16,11 +17,17 @@ use crate::output::format::printable;
 use crate::output::{note, warn};
 use crate::view::source::{SourceRow, SourceRowState, SourceStatus, SyncRow, SyncRowState};
 
+/// After this time, progress is also shown beside output for programs.
+const SILENT_WAIT: Duration = Duration::from_secs(5);
+
 #[derive(Debug, Args)]
 pub(super) struct SyncWaitFlags {
     /// Don't wait until the commit is applied, and its batch jobs and runs have ended
     #[arg(long, short)]
     detach: bool,
+    /// Wait only until the commit is applied, not for its batch jobs and runs
+    #[arg(long, conflicts_with = "detach")]
+    until_applied: bool,
     /// Stop waiting after this time, for example 5m; the sync continues
     #[arg(long, value_name = "DURATION", conflicts_with = "detach")]
     timeout: Option<Millis>,
@@ -36,20 +43,23 @@ pub(super) enum SyncWait {
 }
 
 impl SyncWait {
-    fn has_ended(self, row: &SourceRow) -> bool {
+    /// Whether the commit is neither applied nor refused yet.
+    fn is_syncing(self, row: &SourceRow) -> bool {
         match self {
-            Self::Settings { .. } => match row.state {
-                SourceRowState::Pending | SourceRowState::Syncing => false,
-                SourceRowState::Deploying => !row.working,
-                _ => true,
-            },
-            Self::Request => {
-                !row.requested
-                    && (!row.working
-                        || row.declined.is_some()
-                        || row.state == SourceRowState::Failed)
+            Self::Settings { .. } => {
+                matches!(row.state, SourceRowState::Pending | SourceRowState::Syncing)
             }
+            Self::Request => row.requested,
         }
+    }
+
+    /// Whether the result still depends on batch jobs or runs of the applied commit.
+    fn has_work(self, row: &SourceRow) -> bool {
+        row.working
+            && match self {
+                Self::Settings { .. } => row.state == SourceRowState::Deploying,
+                Self::Request => row.declined.is_none() && row.state != SourceRowState::Failed,
+            }
     }
 
     /// The sync that the command has caused.
@@ -110,16 +120,34 @@ impl SyncWait {
         }
     }
 
-    async fn poll(self, id: &SourceId, context: &Context) -> Result<SourceStatus, Failure> {
+    async fn poll(
+        self,
+        id: &SourceId,
+        until_applied: bool,
+        context: &Context,
+    ) -> Result<SourceStatus, Failure> {
         let mut backoff = Backoff::new(Duration::from_millis(50), Duration::from_millis(500));
         let mut shown = String::new();
+        let mut has_named_flag = false;
+        let began = Instant::now();
         loop {
             backoff.wait().await;
             let status: SourceStatus = context.client.json(request(Method::GET, id, None)).await?;
-            if self.has_ended(&status.row) {
+            let is_applied = !self.is_syncing(&status.row);
+            if is_applied && (until_applied || !self.has_work(&status.row)) {
                 return Ok(status);
             }
-            if context.output.is_text() && shown != status.row.message {
+            if !context.output.is_text() && began.elapsed() < SILENT_WAIT {
+                continue;
+            }
+            if is_applied && !has_named_flag {
+                note(
+                    "note: waiting for the commit's batch jobs and runs to end; to return before \
+                     that, add --until-applied",
+                );
+                has_named_flag = true;
+            }
+            if shown != status.row.message {
                 note(&summary(&status.row));
                 shown = status.row.message;
             }
@@ -141,7 +169,7 @@ impl SyncWaitFlags {
         }
         let limit = self.timeout.map_or(Duration::MAX, |limit| limit.as_duration());
         let status = tokio::select! {
-            status = wait.poll(id, context) => status?,
+            status = wait.poll(id, self.until_applied, context) => status?,
             () = tokio::time::sleep(limit) => {
                 let why = format!("timed out waiting for source {id}; the sync continues");
                 return Err(Failure::failed(why).hint(id.command("status")));
