@@ -44,6 +44,7 @@ use crate::model::trace::SpanContext;
 use crate::net::OsNet;
 use crate::view::Page;
 use crate::view::problem::ProblemDetails;
+use crate::view::query::ConsistencyChoice;
 
 /// How long a server may take to accept a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -214,6 +215,7 @@ pub(super) struct ApiClient {
     reached: Arc<AtomicBool>,
     /// Don't print that a response is slow.
     quiet: bool,
+    consistency: ConsistencyChoice,
     clock: SharedClock,
 }
 
@@ -242,8 +244,14 @@ impl ApiClient {
             current: Arc::default(),
             reached: Arc::default(),
             quiet: false,
+            consistency: ConsistencyChoice::Linearizable,
             clock,
         })
+    }
+
+    /// The same client for a command whose reads have this consistency.
+    pub(super) fn with_consistency(self, consistency: ConsistencyChoice) -> Self {
+        Self { consistency, ..self }
     }
 
     /// The same client for callers that show progress themselves.
@@ -341,9 +349,13 @@ impl ApiClient {
         // The limit covers all attempts, including the time servers take to answer.
         let until = Instant::now() + RETRY_TIMEOUT;
         let why = Mutex::new(String::new());
+        // A command with `--stale` does not wait for a leader, also not for the optional parts of its
+        // output, whose permissions can't be checked without one.
+        let is_stale =
+            call.method == Method::GET && matches!(self.consistency, ConsistencyChoice::Stale);
         let again = |failure: &Failure| {
             why.lock().clone_from(&failure.message);
-            failure.retryable && Instant::now() < until
+            failure.retryable && !(is_stale && failure.has_no_leader) && Instant::now() < until
         };
         let mut answer = std::pin::pin!(async {
             loop {
@@ -620,6 +632,7 @@ pub(super) fn parse_error(
     let sent = problem.reason_code.as_deref();
     failure.reason_code = sent.or_else(|| legacy::rejection_code(&problem.detail)).map(Box::from);
     if problem.code == "no_leader" {
+        failure.has_no_leader = true;
         failure.hint = "orch server ls; a majority of the servers must be running".to_owned();
     }
     if let Some(hint) = server.hint(&problem.code) {

@@ -43,7 +43,7 @@ impl Context {
             ConsistencyChoice::Linearizable
         };
         Ok(Self {
-            client: ApiClient::new(login, clock.clone())?,
+            client: ApiClient::new(login, clock.clone())?.with_consistency(consistency),
             output: Output::new(globals.output, SystemClock.now()),
             consistency,
             clock,

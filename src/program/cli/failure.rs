@@ -33,6 +33,8 @@ pub(super) struct Failure {
     pub(super) reason_code: Option<Box<str>>,
     /// Whether a retry may succeed.
     pub(super) retryable: bool,
+    /// Whether a server has answered `no_leader`.
+    pub(super) has_no_leader: bool,
 }
 
 impl Failure {
@@ -44,6 +46,7 @@ impl Failure {
             hint: String::new(),
             reason_code: None,
             retryable: false,
+            has_no_leader: false,
         }
     }
 

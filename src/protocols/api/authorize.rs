@@ -2,7 +2,7 @@
 //! its project.
 //!
 //! The project is only looked up for callers with roles in projects, and the name only for rules
-//! with a pattern.
+//! with a pattern. Only the newest state refuses a caller, here and in the handlers.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,10 +15,13 @@ use axum::response::{IntoResponse, Response};
 
 use crate::control::caller::https_required;
 use crate::control::project_scope::project_missing;
+use crate::control::refusal::{is_denial, newest_caller};
 use crate::control::{Caller, Context, Problem, ProjectScope, only_project};
+use crate::http::credentials::set_caller;
 use crate::http::extract::pairs_of;
 use crate::http::listener::ApiConnectionInfo;
 use crate::http::origin::Origins;
+use crate::http::refusals;
 use crate::http::reply::ProblemResponse;
 use crate::http::routes::Requirements;
 use crate::http::routes::{ProjectSource, Requirement};
@@ -40,12 +43,18 @@ pub(crate) async fn check(
     mut request: Request,
     next: Next,
 ) -> Response {
-    match admit(&guard, &mut request).await {
+    let route = request.extensions().get::<MatchedPath>().map(MatchedPath::as_str);
+    let needs = guard.requirements.of(request.method(), route);
+    match admit_confirmed(&guard, &mut request, needs).await {
         Ok(()) => {
             if let Some(caller) = request.extensions().get::<Caller>() {
                 caller.audit.mark_allowed();
             }
-            next.run(request).await
+            if matches!(needs, Requirement::Nothing | Requirement::Tls) {
+                // Logins and webhooks check secrets of their own, in the newest state.
+                return next.run(request).await;
+            }
+            refusals::run(&guard.context, error_response, request, next).await
         }
         Err(problem) => {
             if let Some(caller) = request.extensions().get::<Caller>() {
@@ -54,19 +63,45 @@ pub(crate) async fn check(
                 let why = &problem.detail;
                 tracing::debug!(%from, who, "refused a request: {why}");
             }
-            ProblemResponse(problem).into_response()
+            error_response(problem)
         }
     }
 }
 
-async fn admit(guard: &Guard, request: &mut Request) -> Result<(), Problem> {
-    let Guard { context, origins, requirements } = guard;
-    let route = request.extensions().get::<MatchedPath>().map(MatchedPath::as_str);
-    let needs = requirements.of(request.method(), route);
-    let is_route = route.is_some();
-    let tls = request.extensions().get::<ApiConnectionInfo>().is_some_and(|arrival| arrival.tls);
+fn error_response(problem: Problem) -> Response {
+    ProblemResponse(problem).into_response()
+}
+
+/// Like [`admit`], but a refused caller is checked again as the newest state has it.
+async fn admit_confirmed(
+    guard: &Guard,
+    request: &mut Request,
+    needs: Requirement,
+) -> Result<(), Problem> {
+    let uri = request.uri().clone();
+    let admitted = admit(guard, request, needs).await;
+    if !admitted.as_ref().is_err_and(|problem| is_denial(problem.code)) {
+        return admitted;
+    }
+    let caller = caller_of(request)?;
+    let Some(newer) = newest_caller(&guard.context, &caller).await? else { return admitted };
+    // The first check may have limited a list to the earlier projects.
+    *request.uri_mut() = uri;
+    request.extensions_mut().remove::<ProjectScope>();
+    set_caller(request, newer);
+    admit(guard, request, needs).await
+}
+
+fn caller_of(request: &Request) -> Result<Caller, Problem> {
     let caller = request.extensions().get::<Caller>().cloned();
-    let caller = caller.ok_or_else(|| Problem::internal("a request without a caller (bug)"))?;
+    caller.ok_or_else(|| Problem::internal("a request without a caller (bug)"))
+}
+
+async fn admit(guard: &Guard, request: &mut Request, needs: Requirement) -> Result<(), Problem> {
+    let Guard { context, origins, .. } = guard;
+    let is_route = request.extensions().get::<MatchedPath>().is_some();
+    let tls = request.extensions().get::<ApiConnectionInfo>().is_some_and(|arrival| arrival.tls);
+    let caller = caller_of(request)?;
 
     if let Some(problem) = caller.limited.as_ref()
         && needs != Requirement::Nothing

@@ -9,13 +9,12 @@ use axum::routing::{any, get};
 use axum::{Extension, Router};
 use futures::future::BoxFuture;
 use percent_encoding::percent_decode_str;
-use serde_json::json;
 
 use super::catalog::ChronosCall;
 use super::{changes, reads};
 use crate::control::caller::unauthenticated;
 use crate::control::{Caller, Context, Problem};
-use crate::http::compat::{CompatLayers, PortRequirements, error_with_body};
+use crate::http::compat::{CompatLayers, PortRequirements, json_error};
 use crate::http::extract::pairs_of;
 use crate::http::listener::{IdlePolicy, listen};
 use crate::model::chronos::ChronosConfig;
@@ -53,11 +52,11 @@ async fn handle(
     request: Request,
 ) -> Response {
     if let Err(problem) = shared.check(&caller, &request) {
-        return error_response(problem);
+        return json_error(problem);
     }
     caller.audit.mark_allowed();
     let call = ChronosCall { context: shared.context.clone(), caller };
-    dispatch(&call, request).await.unwrap_or_else(error_response)
+    dispatch(&call, request).await.unwrap_or_else(json_error)
 }
 
 async fn dispatch(call: &ChronosCall, request: Request) -> Result<Response, Problem> {
@@ -100,10 +99,4 @@ impl ChronosListener {
             other => other.map(drop),
         }
     }
-}
-
-/// An error as JSON with a `message`.
-fn error_response(problem: Problem) -> Response {
-    let body = json!({ "message": problem.detail }).to_string();
-    error_with_body(problem, "application/json", body)
 }

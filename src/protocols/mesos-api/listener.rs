@@ -100,6 +100,7 @@ pub fn start(
             anonymous: shared.config.anonymous,
             recording,
             known_caller: Some(known_caller),
+            error_format: error_response,
         };
         let router =
             layers.wrap(routes, &context, |routes| routes.layer(from_fn_with_state(shared, admit)));

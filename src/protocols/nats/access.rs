@@ -43,28 +43,78 @@ pub(crate) fn may_receive(state: &State, project: &ProjectName, qualified: &str)
     is_granted(state, project, qualified, TopicRight::Subscribe)
 }
 
-fn check(client: &Client, written: &str, right: TopicRight) -> Result<(), String> {
+/// What a client lacks for a subject.
+enum MissingRight {
+    /// The permission for this topic, or else for all names.
+    Permission(Option<TopicId>),
+    Grant,
+}
+
+fn permission_for(right: TopicRight) -> Permission {
+    match right {
+        TopicRight::Publish => PUBLISH,
+        TopicRight::Subscribe => SUBSCRIBE,
+    }
+}
+
+/// Decides by this server's state, and audits nothing.
+fn missing_right(client: &Client, written: &str, right: TopicRight) -> Option<MissingRight> {
     let Client { login, project, endpoint, .. } = client;
-    let (permission, can) = match right {
-        TopicRight::Publish => (PUBLISH, "publish"),
-        TopicRight::Subscribe => (SUBSCRIBE, "subscribe"),
-    };
-    if !written.starts_with('@') && login.may(permission, project, None) {
-        return Ok(());
+    let permission = permission_for(right);
+    if !written.starts_with('@') && login.may_since_login(permission, project) {
+        return None;
     }
     let state = endpoint.state();
     let qualified = subject::qualify(project.as_str(), written);
     let (owner, rest) = subject::split(&qualified);
-    if owner == project.as_str() {
-        // A leading wildcard would also match the inboxes of others.
-        let has_prefix = !subject::literal_prefix(rest).is_empty();
-        let topic = if has_prefix { topic_of(&state, &qualified) } else { None };
-        return login.needs(permission, project, topic.as_ref().map(|id| &*id.name));
+    let is_own = owner == project.as_str();
+    // A leading wildcard would also match the inboxes of others.
+    let has_prefix = !subject::literal_prefix(rest).is_empty();
+    let topic = if is_own && has_prefix { topic_of(&state, &qualified) } else { None };
+    if !login.may(permission, project, topic.as_ref().map(|id| &*id.name)) {
+        Some(MissingRight::Permission(topic))
+    } else if is_own || is_granted(&state, project, &qualified, right) {
+        None
+    } else {
+        Some(MissingRight::Grant)
     }
-    login.needs(permission, project, None)?;
-    if is_granted(&state, project, &qualified, right) {
-        return Ok(());
+}
+
+/// Whether this server's state, which may lag, lacks a role or a grant for a publication.
+pub(crate) fn would_deny_publish(client: &Client, written: &str) -> bool {
+    missing_right(client, written, TopicRight::Publish).is_some()
+}
+
+/// The same for a subscription.
+pub(crate) fn would_deny_subscribe(client: &Client, written: &str) -> bool {
+    !is_inbox(written)
+        && !is_system(written)
+        && missing_right(client, written, TopicRight::Subscribe).is_some()
+}
+
+/// Every client needs an inbox. Its second token is random, and no wildcard here.
+fn is_inbox(written: &str) -> bool {
+    subject::literal_prefix(written).starts_with(INBOX)
+}
+
+fn is_system(written: &str) -> bool {
+    written.starts_with("$SYS.") || written.starts_with("$JS.")
+}
+
+fn check(client: &Client, written: &str, right: TopicRight) -> Result<(), String> {
+    let Client { login, project, .. } = client;
+    let Some(missing) = missing_right(client, written, right) else { return Ok(()) };
+    if let MissingRight::Permission(topic) = missing {
+        login.needs(permission_for(right), project, topic.as_ref().map(|id| &*id.name))?;
+        // The role has arrived just now, which says nothing about a grant.
+        return check(client, written, right);
     }
+    let qualified = subject::qualify(project.as_str(), written);
+    let (owner, _) = subject::split(&qualified);
+    let can = match right {
+        TopicRight::Publish => "publish",
+        TopicRight::Subscribe => "subscribe",
+    };
     let why = format!(
         "project {project} has no grant for a topic with this subject; its owner can run: orch \
          topic grant {owner}/TOPIC --to {project} --can {can}"
@@ -90,11 +140,10 @@ pub(crate) fn check_subscribe(
     written: &str,
     queue: Option<&str>,
 ) -> Result<(), NatsOperationError> {
-    // Every client needs an inbox. Its second token is random, and no wildcard here.
-    if subject::literal_prefix(written).starts_with(INBOX) {
+    if is_inbox(written) {
         return Ok(());
     }
-    if written.starts_with("$SYS.") || written.starts_with("$JS.") {
+    if is_system(written) {
         return Err(NatsOperationError::SystemSubject {
             subject: written.to_owned(),
             queue: queue.map(str::to_owned),

@@ -101,7 +101,8 @@ pub(crate) async fn serve(
 }
 
 impl ClientSession {
-    /// Handles operations until the client closes the connection, or violates the protocol.
+    /// Handles operations until the client closes the connection or violates the protocol, or until
+    /// a refusal can't be confirmed.
     async fn read(
         &self,
         mut reader: ReadHalf<Connection>,
@@ -126,9 +127,18 @@ impl ClientSession {
                 Operation::Connect(_) => return Err("CONNECT repeated; open another connection"),
                 Operation::Publish(message) => {
                     let result = self.publish(message, &mut jetstream, &mut congested_bytes).await;
+                    if matches!(result, Err(NatsOperationError::NoLeader)) {
+                        return Ok(());
+                    }
                     self.answer(result);
                 }
                 Operation::Subscribe { subject, queue, sid } => {
+                    if subject::is_pattern(&subject)
+                        && access::would_deny_subscribe(&self.client, &subject)
+                        && self.catch_up().await.is_err()
+                    {
+                        return Ok(());
+                    }
                     self.answer(self.subscribe(sid, &subject, queue.as_deref()));
                 }
                 Operation::Unsubscribe { sid, max } => {
@@ -147,6 +157,13 @@ impl ClientSession {
                 sleep(STALL_DELAY).await;
             }
         }
+    }
+
+    /// Waits for the newest state, since only that one refuses an operation.
+    async fn catch_up(&self) -> Result<(), NatsOperationError> {
+        // Boxed, since each open connection would otherwise have its size.
+        let newest = Box::pin(self.client.context.catch_up()).await;
+        newest.map(drop).map_err(|_| NatsOperationError::NoLeader)
     }
 
     fn answer(&self, result: Result<(), NatsOperationError>) {
@@ -189,9 +206,14 @@ impl ClientSession {
             access::check_reply(&message.subject, reply)?;
         }
         let is_reply = client.output.may_reply(&message.subject);
+        let may_be_denied =
+            !is_api && !is_reply && access::would_deny_publish(client, &message.subject);
+        if may_be_denied {
+            self.catch_up().await?;
+        }
         let mut has_receiver = !is_reply && jetstream.publish(&message).await;
         if !is_api {
-            if !is_reply {
+            if may_be_denied {
                 access::check_publish(client, &message.subject)?;
             }
             let routed = NatsMessage {

@@ -21,6 +21,10 @@ pub(crate) enum NatsConnectError {
     /// Has the text with which `control` refused the login.
     #[error("Authorization Violation: {0}")]
     Login(String),
+    /// The login could not be checked. Clients give up after an `Authorization Violation`, but try
+    /// another server after this.
+    #[error("Server Unavailable: {0}")]
+    Unavailable(String),
     #[error("Maximum Account Active Connections Exceeded")]
     TooManyConnections,
 }
@@ -29,6 +33,10 @@ pub(crate) enum NatsConnectError {
 /// the refusal in the audit log.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum NatsOperationError {
+    /// The refusal could not be confirmed. It is never sent: the connection is closed instead, so
+    /// that the client tries another server.
+    #[error("No Leader")]
+    NoLeader,
     #[error("Invalid Subject")]
     InvalidSubject,
     #[error("Invalid Publish Subject")]

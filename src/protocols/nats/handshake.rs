@@ -118,7 +118,13 @@ async fn log_in(
     let secret = take(&mut options.pass).or(token);
     let (login, project) = Login::open(&context, (from, is_tls), secret, project, PERMISSIONS)
         .await
-        .map_err(NatsConnectError::Login)?;
+        .map_err(|problem| {
+            if problem.status.is_server_error() {
+                NatsConnectError::Unavailable(problem.detail)
+            } else {
+                NatsConnectError::Login(problem.detail)
+            }
+        })?;
     let output = endpoint.router().connect(&project, options.headers);
     let output = output.ok_or(NatsConnectError::TooManyConnections)?;
     Ok(Client { context, project, login, endpoint: endpoint.clone(), output })

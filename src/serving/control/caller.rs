@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use http::StatusCode;
 
+use crate::auth::client_certs::Chain;
 use crate::control::Problem;
 use crate::control::audit::AuditRecord;
 use crate::control::trace::RequestTrace;
@@ -30,6 +31,7 @@ pub struct Caller {
     /// The other end of the connection.
     pub from: SocketAddr,
     pub identity: CallerIdentity,
+    pub(crate) source: IdentitySource,
     /// The projects of which its token is a member.
     pub roles: Option<Memberships>,
     /// The roles that are bound to it.
@@ -59,6 +61,17 @@ pub enum CallerIdentity {
     Unknown(AuthFailure),
 }
 
+/// How to identify a caller again in a newer state.
+#[derive(Debug, Clone)]
+pub(crate) enum IdentitySource {
+    /// No state changes it: it follows from the server's settings, or its refusal is decided.
+    Fixed,
+    /// The secret of a valid token.
+    Secret,
+    /// A client certificate, or nothing, which the token `everybody` may allow.
+    Certificate(Option<Chain>),
+}
+
 /// Why a caller is not authenticated.
 #[derive(Debug, Clone)]
 pub enum AuthFailure {
@@ -66,7 +79,7 @@ pub enum AuthFailure {
     NoToken,
     WrongToken,
     Expired(Arc<ApiToken>),
-    /// Its JWT, client certificate or job token was refused.
+    /// Its JWT, client certificate or job token was refused, or its credential could not be checked.
     Refused(Problem),
 }
 
@@ -78,6 +91,7 @@ impl Caller {
             if token.holder.is_none() {
                 caller.roles = state.projects().memberships(&token.name).cloned();
             }
+            caller.source = IdentitySource::Secret;
             caller.granted = state.roles().of(token);
             caller.has_finer_permissions = state.has(Rule::FinerPermissions);
         }
@@ -110,6 +124,7 @@ impl Caller {
         Self {
             from,
             identity,
+            source: IdentitySource::Fixed,
             roles: None,
             granted: Vec::new(),
             limited: None,
@@ -144,6 +159,11 @@ impl Caller {
             CallerIdentity::Token(token) | CallerIdentity::Anonymous(token) => Ok(Some(token)),
             CallerIdentity::Unknown(unknown) => Err(unknown.problem()),
         }
+    }
+
+    /// Whether a newer state may give it other permissions.
+    pub fn depends_on_state(&self) -> bool {
+        !matches!(self.source, IdentitySource::Fixed)
     }
 
     /// Whether it has sent no token although one is required.

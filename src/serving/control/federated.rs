@@ -44,6 +44,9 @@ pub fn job(context: &Context, state: &State, text: &[u8]) -> Result<Arc<ApiToken
     let now = context.consensus.state_time();
     let keys = state.secrets().token_keys(now);
     let pass = context.vault.keyring().verify_job_token(state.cluster_id(), text, keys);
+    if pass.is_none() {
+        context.check_keyring(state)?;
+    }
     let again = "read $ORCH_TOKEN_FILE again for each request";
     let pass = pass.ok_or_else(|| unauthenticated(format!("token of a job not valid; {again}")))?;
     let left = pass.expires_at.since(context.consensus.log_time());

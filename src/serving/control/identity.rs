@@ -4,21 +4,19 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::time::Instant;
 use zeroize::Zeroizing;
 
 use crate::auth::client_certs::Chain;
 use crate::auth::jwt::Jwt;
 use crate::auth::sealed::JOB_TOKEN_PREFIX;
 use crate::auth::secret::digest;
-use crate::consensus::Consistency;
-use crate::control::caller::{AuthFailure, CallerIdentity};
+use crate::control::caller::{AuthFailure, CallerIdentity, IdentitySource};
 use crate::control::{Caller, Context, Problem, federated};
 use crate::model::access::{ANONYMOUS_TOKEN, ApiToken, Role};
 use crate::state::State as ClusterState;
 
-/// Timeout for looking up an unknown token in the newest state.
-const TOKEN_LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
-/// Delay of the response to a failed login beyond the limit.
+/// Delay of the response to a failed login beyond the limit, and to one that could not be checked.
 const FAILED_LOGIN_DELAY: Duration = Duration::from_secs(1);
 
 /// The credential that a request presents.
@@ -72,16 +70,18 @@ pub async fn caller(
     }
     let now = context.clock.uptime();
     let mut limited = context.rates.check_address(from.ip(), now).err();
-    let identity = match (credential, stored) {
+    let identity = match (&credential, stored) {
         (_, Some(token)) => check_expiry(context, token),
-        (PresentedCredential::Known(identity), _) => identity,
+        (PresentedCredential::Known(identity), _) => identity.clone(),
         _ if limited.is_some() => CallerIdentity::Unknown(AuthFailure::NoToken),
-        (PresentedCredential::Certificate(chain), _) => {
-            by_certificate(context, &state, chain.as_ref())
-        }
-        (PresentedCredential::Secret(secret), _) => by_secret(context, &mut state, &secret).await,
+        _ => by_credential(context, &mut state, &credential).await,
     };
     let mut caller = Caller::new(from, identity, &state);
+    if let PresentedCredential::Certificate(chain) = credential
+        && !is_rejected(&caller.identity)
+    {
+        caller.source = IdentitySource::Certificate(chain);
+    }
     caller.is_counted =
         matches!(caller.identity, CallerIdentity::Token(_)) && caller.name() != ANONYMOUS_TOKEN;
     let has_failed = match &caller.identity {
@@ -107,7 +107,7 @@ pub async fn throttle_failed_login(context: &Context, from: SocketAddr) -> Resul
     counted
 }
 
-fn by_certificate(
+pub(crate) fn by_certificate(
     context: &Context,
     state: &ClusterState,
     chain: Option<&Chain>,
@@ -125,26 +125,50 @@ fn by_certificate(
     }
 }
 
-/// The holder of a secret that matches no token in `state`. The state may be stale: another server
-/// may just have created the token or its issuer. `state` is then replaced by the newest one.
-async fn by_secret(
-    context: &Context,
-    state: &mut Arc<ClusterState>,
-    secret: &[u8],
-) -> CallerIdentity {
-    let identity = in_state(context, state, secret).await;
-    if matches!(identity, CallerIdentity::Token(_)) || secret.is_empty() {
-        return identity;
-    }
-    let newest = context.consensus.read(Consistency::Linearizable);
-    let Ok(Ok(view)) = tokio::time::timeout(TOKEN_LOOKUP_TIMEOUT, newest).await else {
-        return identity;
-    };
-    *state = view.state;
-    in_state(context, state, secret).await
+/// Whether a credential was presented, and not accepted.
+fn is_rejected(identity: &CallerIdentity) -> bool {
+    matches!(identity, CallerIdentity::Unknown(AuthFailure::WrongToken | AuthFailure::Refused(_)))
 }
 
-async fn in_state(context: &Context, state: &ClusterState, secret: &[u8]) -> CallerIdentity {
+/// The holder of a credential that matches no token in `state`. Another server may just have created
+/// the token or its issuer, so only the newest state rejects it; that one then replaces `state`.
+async fn by_credential(
+    context: &Context,
+    state: &mut Arc<ClusterState>,
+    credential: &PresentedCredential,
+) -> CallerIdentity {
+    let identity = in_state(context, state, credential).await;
+    let is_empty = matches!(credential, PresentedCredential::Secret(secret) if secret.is_empty());
+    if is_empty || !is_rejected(&identity) {
+        return identity;
+    }
+    let began = Instant::now();
+    match context.catch_up().await {
+        Ok(newest) => {
+            *state = newest;
+            in_state(context, state, credential).await
+        }
+        Err(problem) => {
+            // It counts as no failed login, but must not make guessing faster.
+            tokio::time::sleep_until(began + FAILED_LOGIN_DELAY).await;
+            CallerIdentity::Unknown(AuthFailure::Refused(problem))
+        }
+    }
+}
+
+async fn in_state(
+    context: &Context,
+    state: &ClusterState,
+    credential: &PresentedCredential,
+) -> CallerIdentity {
+    match credential {
+        PresentedCredential::Known(identity) => identity.clone(),
+        PresentedCredential::Secret(secret) => by_secret(context, state, secret).await,
+        PresentedCredential::Certificate(chain) => by_certificate(context, state, chain.as_ref()),
+    }
+}
+
+async fn by_secret(context: &Context, state: &ClusterState, secret: &[u8]) -> CallerIdentity {
     let federated_token = if secret.starts_with(JOB_TOKEN_PREFIX.as_bytes()) {
         federated::job(context, state, secret)
     } else if let Some(jwt) = std::str::from_utf8(secret).ok().and_then(Jwt::parse) {

@@ -34,6 +34,7 @@ mod login;
 mod problem;
 pub mod project_scope;
 pub mod rate_limit;
+pub mod refusal;
 pub mod revocation;
 pub mod trace;
 pub mod work_queues;

@@ -12,6 +12,7 @@ use crate::consensus::CommittedReply;
 use crate::control::audit::details;
 use crate::control::caller::unauthenticated;
 use crate::control::identity::identify_secret;
+use crate::control::refusal::{changed_caller, is_denial, newest_caller};
 use crate::control::revocation::TrackedConnection;
 use crate::control::{Caller, Context, Problem, ProjectScope};
 use crate::limits::NATS_AUDITED_REFUSALS_MAX;
@@ -22,7 +23,8 @@ use crate::model::time::{Millis, Timestamp};
 use crate::state::{Command, State};
 use crate::view::audit::AuditRow;
 
-/// The caller of a connection, with the roles that it had when it connected.
+/// The caller of a connection, with the roles that it had when it connected. Later roles are looked
+/// up only where those are not enough.
 #[derive(Debug)]
 pub struct Login {
     context: Context,
@@ -44,24 +46,24 @@ impl Login {
     /// Authenticates a caller that needs one of `any_of` in `project`, or else in its own project.
     ///
     /// # Errors
-    /// The refusal, which is also in the audit log.
+    /// The refusal, or why the caller could not be checked; both are in the audit log.
     pub async fn open(
         context: &Context,
         (from, is_tls): (SocketAddr, bool),
         secret: Option<String>,
         project: Option<ProjectName>,
         any_of: &[Permission],
-    ) -> Result<(Self, ProjectName), String> {
+    ) -> Result<(Self, ProjectName), Problem> {
         let time_set_back = context.consensus.views().borrow().state.time_set().back;
         let caller = identify_secret(context, from, is_tls, secret).await;
-        let login = Self {
+        let mut login = Self {
             context: context.clone(),
             caller,
             tracked: TrackedConnection::default(),
             time_set_back,
             refusals: AtomicUsize::new(0),
         };
-        let admitted = match login.admit(project, any_of) {
+        let admitted = match login.admit_confirmed(project, any_of).await {
             Ok(project) => find_project(context, &project).await.map(|()| project),
             refused => refused,
         };
@@ -72,7 +74,24 @@ impl Login {
             }
             log.record(row).await;
         }
-        Ok((login, admitted.map_err(|problem| problem.detail)?))
+        Ok((login, admitted?))
+    }
+
+    /// Like [`Self::admit`], but only the newest state refuses.
+    async fn admit_confirmed(
+        &mut self,
+        project: Option<ProjectName>,
+        any_of: &[Permission],
+    ) -> Result<ProjectName, Problem> {
+        let admitted = self.admit(project.clone(), any_of);
+        if admitted.as_ref().is_err_and(|problem| is_denial(problem.code))
+            && let Some(newer) = newest_caller(&self.context, &self.caller).await?
+        {
+            self.caller = newer;
+            self.tracked = TrackedConnection::default();
+            return self.admit(project, any_of);
+        }
+        admitted
     }
 
     fn admit(
@@ -87,22 +106,32 @@ impl Login {
         if caller.is_anonymous() {
             return Err(unauthenticated("API token missing; pass it as token or as password"));
         }
-        if let Some(mut token) = caller.token()?.cloned() {
+        if let Some(token) = caller.token()? {
             project = project.or_else(|| token.project.clone());
             if let Some(TokenHolder::Job(job, _)) = &token.holder {
                 project = project.or_else(|| Some(job.project.clone()));
-                // The protocol can't present a renewed token, and reconnecting loses messages. The
-                // connection ends with the replica instead.
-                token = Arc::new(ApiToken { expires_at: None, ..ApiToken::clone(&token) });
             }
-            self.tracked.record_token(&token, caller);
         }
+        self.track(caller);
         let own = |one: &Permission| caller.default_project(&caller.own_projects(*one)).cloned();
         let project = project.or_else(|| any_of.iter().find_map(own)).unwrap_or_default();
         if !any_of.iter().any(|one| caller.may_some(*one, Some(&project))) {
             any_of.iter().try_for_each(|one| caller.needs(*one, Some(&project)))?;
         }
         Ok(project)
+    }
+
+    /// Makes the connection end with the token of `caller`, or with one of its roles.
+    fn track(&self, caller: &Caller) {
+        let Ok(Some(token)) = caller.token() else { return };
+        if matches!(token.holder, Some(TokenHolder::Job(..))) {
+            // The protocol can't present a renewed token, and reconnecting loses messages. The
+            // connection ends with the replica instead.
+            let lasting = Arc::new(ApiToken { expires_at: None, ..ApiToken::clone(token) });
+            self.tracked.record_token(&lasting, caller);
+        } else {
+            self.tracked.record_token(token, caller);
+        }
     }
 
     /// The caller's name in the audit log.
@@ -121,7 +150,21 @@ impl Login {
 
     /// Whether the caller has a permission for one name, or else for all.
     pub fn may(&self, permission: Permission, project: &ProjectName, name: Option<&str>) -> bool {
-        self.caller.may_on(permission, Some(project), name)
+        if self.caller.may_on(permission, Some(project), name) {
+            return true;
+        }
+        match changed_caller(&self.context, &self.caller) {
+            Some(newer) if newer.may_on(permission, Some(project), name) => {
+                self.track(&newer);
+                true
+            }
+            _ => false,
+        }
+    }
+
+    /// Whether the caller had a permission for all names when it connected. Reads no state.
+    pub fn may_since_login(&self, permission: Permission, project: &ProjectName) -> bool {
+        self.caller.may(permission, Some(project))
     }
 
     /// Like [`Self::may`], and audits a refusal.
@@ -134,6 +177,9 @@ impl Login {
         project: &ProjectName,
         name: Option<&str>,
     ) -> Result<(), String> {
+        if self.may(permission, project, name) {
+            return Ok(());
+        }
         let checked = self.caller.needs_on(permission, Some(project), name);
         checked.map_err(|problem| self.refuse(&permission.to_string(), problem.detail))
     }
@@ -201,7 +247,8 @@ async fn find_project(context: &Context, project: &ProjectName) -> Result<(), Pr
     if check_project(&context.topics.state(), project).is_ok() {
         return Ok(());
     }
-    check_project(&context.newest().await?.state, project)
+    let state = context.catch_up().await?;
+    check_project(&state, project)
 }
 
 fn with_outcome(row: AuditRow, problem: Option<&Problem>) -> AuditRow {

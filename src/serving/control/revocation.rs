@@ -55,6 +55,14 @@ fn is_federated(token: &ApiToken) -> bool {
     token.holder.is_some() && token.digest == Digest::default()
 }
 
+/// Whether a token is unchanged in a state, or still trusted if it is federated.
+pub(crate) fn is_current(state: &State, token: &Arc<ApiToken>) -> bool {
+    match &token.holder {
+        Some(holder) if is_federated(token) => is_still_trusted(state, holder, token),
+        _ => state.access().token(&token.name).is_some_and(|now| now == token),
+    }
+}
+
 impl ConnectionRegistry {
     /// Registers a connection, until it is dropped.
     pub fn register(&self) -> Arc<TrackedConnection> {
@@ -130,13 +138,9 @@ impl TrackedConnection {
         used_tokens.iter().all(|UsedToken { token, roles, granted }| {
             let has = state.projects().memberships(&token.name);
             let is_kept = |(project, role)| has.and_then(|has| has.get(project)) == Some(role);
-            let exists = match &token.holder {
-                Some(holder) if is_federated(token) => is_still_trusted(state, holder, token),
-                _ => state.access().token(&token.name).is_some_and(|now| now == token),
-            };
             let bound = if granted.is_empty() { Vec::new() } else { state.roles().of(token) };
             !token.has_expired(now)
-                && exists
+                && is_current(state, token)
                 && roles.iter().flatten().all(is_kept)
                 && granted.iter().all(|had| bound.contains(had))
         })

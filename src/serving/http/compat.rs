@@ -9,6 +9,7 @@ use axum::http::HeaderValue;
 use axum::http::header::{CONTENT_TYPE, WWW_AUTHENTICATE};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
+use serde_json::json;
 use tower_http::catch_panic::CatchPanicLayer;
 
 use crate::control::caller::https_required;
@@ -16,6 +17,7 @@ use crate::control::{Caller, Context, Problem};
 use crate::http::audit::{self, Recording, RecordingRule};
 use crate::http::listener::ApiConnectionInfo;
 use crate::http::origin::Origins;
+use crate::http::refusals::{self, ErrorFormat};
 use crate::http::reply::ProblemResponse;
 use crate::http::{credentials, request_metrics, traces};
 use crate::model::access::Role;
@@ -29,31 +31,47 @@ pub struct CompatLayers {
     pub anonymous: Option<Role>,
     pub recording: RecordingRule,
     pub known_caller: Option<CallerRule>,
+    pub error_format: ErrorFormat,
 }
 
 impl CompatLayers {
-    /// Layers that identify each caller by its header, and audit everything but reads.
+    /// Layers that identify each caller by its header, audit everything but reads, and write errors
+    /// as JSON.
     pub fn new(anonymous: Option<Role>) -> Self {
-        Self { anonymous, recording: Arc::new(Recording::writes), known_caller: None }
+        Self {
+            anonymous,
+            recording: Arc::new(Recording::writes),
+            known_caller: None,
+            error_format: json_error,
+        }
     }
 
     /// Adds the layers. A request is traced, measured, identified and audited, in this order, and
     /// then passes the protocol's own layers, which `add_own` adds. These see a handler's panic as
-    /// a response.
+    /// a response. A refusal is confirmed before it is audited.
     pub fn wrap(
         self,
         routes: Router,
         context: &Context,
         add_own: impl FnOnce(Router) -> Router,
     ) -> Router {
-        let Self { anonymous, recording, known_caller } = self;
+        let Self { anonymous, recording, known_caller, error_format } = self;
         let routes = routes.layer(CatchPanicLayer::custom(request_metrics::after_panic));
         let router = add_own(routes)
+            .layer(from_fn_with_state((context.clone(), error_format), confirm_refusal))
             .layer(from_fn_with_state((context.clone(), recording), audit::record))
             .layer(from_fn_with_state((context.clone(), anonymous, known_caller), identify))
             .layer(from_fn_with_state(context.clone(), request_metrics::measure));
         traces::with_spans(router, context)
     }
+}
+
+async fn confirm_refusal(
+    State((context, format)): State<(Context, ErrorFormat)>,
+    request: Request,
+    next: Next,
+) -> Response {
+    refusals::run(&context, format, request, next).await
 }
 
 async fn identify(
@@ -94,6 +112,12 @@ impl PortRequirements {
 /// Whether a request arrived on an encrypted connection.
 pub fn is_tls(request: &Request) -> bool {
     request.extensions().get::<ApiConnectionInfo>().is_some_and(|info| info.tls)
+}
+
+/// An error as JSON with a `message`, like those of Marathon and Chronos.
+pub fn json_error(problem: Problem) -> Response {
+    let body = json!({ "message": problem.detail }).to_string();
+    error_with_body(problem, "application/json", body)
 }
 
 /// An error with a protocol's own body. It asks for basic authentication, since some clients send

@@ -1,11 +1,11 @@
 //! Reads the credential of a request, and adds its [`Caller`].
 
 use crate::auth::session::{HEADER, SessionCredentials};
-use crate::control::Context;
 use crate::control::caller::{AuthFailure, CallerIdentity, UNSPECIFIED_ADDR};
 use crate::control::identity::{PresentedCredential, caller, everybody_as};
 use crate::control::revocation::TrackedConnection;
 use crate::control::trace::RequestTrace;
+use crate::control::{Caller, Context};
 use crate::http::extract::body_within;
 use crate::http::listener::ApiConnectionInfo;
 use crate::http::reply::ProblemResponse;
@@ -106,13 +106,18 @@ async fn with_caller(
         .map_or(UNSPECIFIED_ADDR, |arrival| arrival.from);
     let mut caller = caller(context, from, credential).await;
     caller.trace = request.extensions().get::<RequestTrace>().cloned();
+    set_caller(&mut request, caller);
+    next.run(request).await
+}
+
+/// Adds the caller to a request, whose connection then ends with that token or one of its roles.
+pub fn set_caller(request: &mut Request, caller: Caller) {
     if let (CallerIdentity::Token(token), Some(line)) =
         (&caller.identity, request.extensions().get::<Arc<TrackedConnection>>())
     {
         line.record_token(token, &caller);
     }
     request.extensions_mut().insert(caller);
-    next.run(request).await
 }
 
 /// The secret of a browser's token.

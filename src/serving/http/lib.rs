@@ -19,6 +19,7 @@ pub mod credentials;
 pub mod extract;
 pub mod listener;
 pub mod origin;
+pub mod refusals;
 pub mod reply;
 pub mod request_metrics;
 pub mod routes;

@@ -9,6 +9,7 @@ mod clocks;
 mod commands;
 mod isolation;
 mod exports;
+mod lagging;
 mod limits;
 mod members;
 mod nats;

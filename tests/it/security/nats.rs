@@ -9,9 +9,9 @@ use serde_json::{Value, json};
 
 use crate::support::{Cluster, SHORT, tls_config, wait_until};
 
-const PORT: u16 = 4222;
+pub(super) const PORT: u16 = 4222;
 
-struct Client(BufReader<StreamOwned<ClientConnection, TcpStream>>);
+pub(super) struct Client(BufReader<StreamOwned<ClientConnection, TcpStream>>);
 
 /// A socket whose INFO has been read.
 fn socket(cluster: &Cluster, server: &str) -> TcpStream {
@@ -24,7 +24,7 @@ fn socket(cluster: &Cluster, server: &str) -> TcpStream {
 }
 
 impl Client {
-    fn with(cluster: &Cluster, server: &str, options: &Value) -> Self {
+    pub(super) fn with(cluster: &Cluster, server: &str, options: &Value) -> Self {
         let authorities = std::fs::read_to_string(cluster.login(server).unwrap().0).unwrap();
         let name = cluster.member(server).address.ip().into();
         let tls = ClientConnection::new(Arc::new(tls_config(&authorities, 0)), name).unwrap();
@@ -33,14 +33,14 @@ impl Client {
         client
     }
 
-    fn new(cluster: &Cluster, server: &str, token: &str) -> Self {
+    pub(super) fn new(cluster: &Cluster, server: &str, token: &str) -> Self {
         let options = json!({ "auth_token": token, "headers": true, "no_responders": true });
         let mut client = Self::with(cluster, server, &options);
         assert_eq!(client.flush(), "");
         client
     }
 
-    fn send(&mut self, text: &str) -> &mut Self {
+    pub(super) fn send(&mut self, text: &str) -> &mut Self {
         self.0.get_mut().write_all(format!("{text}\r\n").as_bytes()).unwrap();
         self.0.get_mut().flush().unwrap();
         self
@@ -48,13 +48,21 @@ impl Client {
 
     /// All lines up to the one that contains `end`.
     #[track_caller]
-    fn until(&mut self, end: &str) -> String {
+    pub(super) fn until(&mut self, end: &str) -> String {
         let mut text = String::new();
         while !text.contains(end) {
             let read = self.0.read_line(&mut text);
             assert!(matches!(read, Ok(1..)), "{read:?} instead of {end:?} after {text:?}");
         }
         text
+    }
+
+    /// All that arrives until the server closes the connection.
+    pub(super) fn rest(&mut self) -> String {
+        let mut bytes = Vec::new();
+        // A connection that ends without TLS' own notice is an error to the reader.
+        let _ = self.0.read_to_end(&mut bytes);
+        String::from_utf8_lossy(&bytes).into_owned()
     }
 
     /// What the server has queued so far.
@@ -118,6 +126,11 @@ fn refusals(cluster: &Cluster, billing: &str) {
     let mut viewer = Client::new(cluster, "s1", &token(cluster, "viewer", "shop", "viewer"));
     viewer.send("SUB _INBOX.> 1").until("lacks subscribe:topic");
     viewer.send("PUB a 0\r\n").until("lacks publish:topic");
+    // A new role counts at once, and its loss ends the connection.
+    cluster.orch_at("s2", &["role", "bind", "developer", "token:viewer", "-p", "shop"]).ok();
+    assert_eq!(viewer.send("PUB a 0\r\n").flush(), "");
+    cluster.orch(&["role", "unbind", "developer", "token:viewer", "-p", "shop"]).ok();
+    viewer.until("User Authentication Expired");
     cluster.orch_at("s1", &["audit"]).ok().says(&["NATS CONNECT"]);
 }
 

@@ -1,4 +1,4 @@
-import { Refused, type Schemas, get, keepHalf, message, send } from './api';
+import { Refused, type Schemas, get, half, keepHalf, message, send } from './api';
 import { forget } from './live.svelte';
 import { finish } from './login';
 import { place } from './place.svelte';
@@ -58,7 +58,9 @@ class Session {
       this.closed = false;
       this.problem = undefined;
     } catch (error) {
-      if (error instanceof Refused && error.status === 401) {
+      // Without a leader, a server can't confirm that a token is needed, but accepts a known one.
+      const mayNeedToken = error instanceof Refused && error.code === 'no_leader' && !half();
+      if (mayNeedToken || (error instanceof Refused && error.status === 401)) {
         this.who = undefined;
         this.closed = true;
         this.problem = undefined;

@@ -55,6 +55,20 @@ fn client(addresses: &str) -> ApiClient {
 }
 
 #[tokio::test]
+async fn a_server_that_cannot_check_a_request_is_passed_over() {
+    let no_leader = |_| problem(StatusCode::SERVICE_UNAVAILABLE, "no_leader", &json!({}));
+    let (lagging, seen) = server(no_leader).await;
+    let (healthy, _) = server(|_| axum::Json(json!({})).into_response()).await;
+    let write = ApiCall::new(Method::POST, ["servers", "transfer"]).without_key();
+    client(&format!("{lagging},{healthy}")).send(write).await.unwrap();
+
+    // A stale read asks each server once.
+    let stale = client(&lagging).with_consistency(ConsistencyChoice::Stale);
+    assert_eq!(stale.send(ApiCall::get(["pools"])).await.unwrap_err().exit, Exit::FAILED);
+    assert_eq!(seen.lock().len(), 2);
+}
+
+#[tokio::test]
 async fn a_write_is_repeated_under_one_key_until_there_is_a_leader() {
     let (address, seen) = server(|n| match n {
         1 | 2 => problem(StatusCode::SERVICE_UNAVAILABLE, "no_leader", &json!({})),

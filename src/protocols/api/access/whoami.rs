@@ -2,11 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use axum::extract::State;
 use axum::{Extension, Json};
 
 use crate::api::view::access::{CanQuery, CanReply, Whoami};
 use crate::control::caller::describe_token;
-use crate::control::{Caller, Problem, project};
+use crate::control::refusal::newest_caller;
+use crate::control::{Caller, Context, Problem, project};
 use crate::http::extract::{NoParams, Params};
 use crate::http::reply::ProblemResponse;
 use crate::http::routes::{Route, route};
@@ -72,7 +74,8 @@ pub(crate) async fn whoami(
     responses((status = 200, body = CanReply)),
 )]
 pub(crate) async fn can(
-    Extension(caller): Extension<Caller>,
+    State(context): State<Context>,
+    Extension(mut caller): Extension<Caller>,
     Params(query): Params<CanQuery>,
 ) -> Result<Json<CanReply>, ProblemResponse> {
     let permission: Permission = format!("{}:{}", query.verb, query.kind)
@@ -80,6 +83,11 @@ pub(crate) async fn can(
         .map_err(|error| Problem::invalid(format!("?verb=&kind=: {error}")))?;
     let project = project(query.project.as_deref())?;
     let project = if permission.is_in_project() { Some(&project) } else { None };
+    if !caller.may_on(permission, project, query.name.as_deref())
+        && let Some(newer) = newest_caller(&context, &caller).await?
+    {
+        caller = newer;
+    }
     let checked = caller.needs_on(permission, project, query.name.as_deref());
     let allowed = checked.is_ok();
     let reason = match (checked, caller.token()?) {

@@ -215,12 +215,12 @@ pub(super) fn contents(
         ViewKind::Jobs => json(jobs(state, now, key, sources)),
         ViewKind::Job(id) => match one_job(view, now, id, sources) {
             Some(view) => json(view),
-            None => missing("job", id),
+            None => missing(context, "job", id),
         },
         ViewKind::Nodes => json(nodes(state, now, sources)),
         ViewKind::Node(name) => match one_node(state, now, name, sources) {
             Some(view) => json(view),
-            None => missing("node", name),
+            None => missing(context, "node", name),
         },
         ViewKind::Map => json(map(state, now, key, sources, MAP_REPLICAS_MAX)),
         ViewKind::Projects => json(projects(state, key, sources)),
@@ -229,12 +229,12 @@ pub(super) fn contents(
                 let used = by_project(state, sources).remove(name.as_str()).unwrap_or_default();
                 json(ProjectView { status, used })
             }
-            None => missing("project", name),
+            None => missing(context, "project", name),
         },
         ViewKind::Runs => json(runs(state, now, key)),
         ViewKind::Run(id) => match one_run(state, now, id) {
             Some(view) => json(view),
-            None => missing("run", id),
+            None => missing(context, "run", id),
         },
         ViewKind::Imports => {
             let imports = state.zk_imports().map(|(name, import)| {
@@ -246,8 +246,15 @@ pub(super) fn contents(
     }
 }
 
-fn missing(kind: &str, name: &dyn std::fmt::Display) -> Value {
-    let problem = Problem::not_found(kind, name);
+/// A view shows this server's own state, which gets a new object only while a leader is reachable.
+fn missing(context: &Context, kind: &str, name: &dyn std::fmt::Display) -> Value {
+    let problem = if context.consensus.is_leader_reachable() {
+        Problem::not_found(kind, name)
+    } else {
+        let detail =
+            format!("no leader: this server can't check whether {kind} {name} exists; ask another");
+        Problem::unavailable("no_leader", detail)
+    };
     json!({ "problem": { "code": problem.code, "detail": problem.detail } })
 }
 

@@ -124,6 +124,7 @@ pub(crate) async fn call_hook(
     let hook = view.state.runs().workflow_state(&id).and_then(|of_job| of_job.hook.clone());
     // One answer for both cases, so that it does not reveal which workflows exist.
     if !hook.is_some_and(|hook| is_authenticated(&context, &hook, &headers, &body)) {
+        context.check_keyring(&view.state)?;
         let detail = "unknown workflow or secret; orch runs hook JOB makes a new one";
         return Err(Problem::new(StatusCode::UNAUTHORIZED, "unauthenticated", detail).into());
     }

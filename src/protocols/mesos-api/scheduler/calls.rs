@@ -21,7 +21,7 @@ use super::subscriptions::{HEARTBEAT_INTERVAL, Subscription};
 use super::updates::final_uuid;
 use crate::control::admission::AdmittedJob;
 use crate::control::revocation::TrackedConnection;
-use crate::control::{Caller, Problem};
+use crate::control::{Caller, Problem, refusal};
 use crate::discovery::no_leader;
 use crate::http::extract::{body_within, media_type};
 use crate::http::listener::ConnectionOwner;
@@ -122,7 +122,12 @@ impl Scheduler {
                 .framework_id
                 .as_ref()
                 .and_then(|id| self.state().frameworks().find(id).cloned());
-            let project = authorize(&caller, &info, known.as_deref())?;
+            let project = authorize(&caller, &info, known.as_deref());
+            if let Err(problem) = &project {
+                // The listener's layers don't know a caller whose secret is in the body.
+                refusal::confirm(&self.context, &caller, problem.code).await?;
+            }
+            let project = project?;
             let change = FrameworkChange::Subscribe { id: call.framework_id, project, info };
             let caller = as_subscriber(&caller, &caller);
             return self.subscribe(listener, (&caller, connection), change, roles, accepted).await;

@@ -18,6 +18,15 @@ pub(super) fn authorize(client: &Client, verb: Verb, topic: &TopicId) -> ApiResu
     checked.map_err(|refusal| ApiError::other(403, refusal))
 }
 
+/// Whether this server's state, which may lag, lacks the role for a pull of `STREAM.NAME`.
+pub(super) fn would_deny_pull(client: &Client, consumer: &str) -> bool {
+    let stream = consumer.split_once('.').map_or(consumer, |(stream, _)| stream);
+    let permission = Permission::new(Verb::Subscribe, Kind::Topic);
+    wire::topic_id(&client.project, stream).is_ok_and(|topic| {
+        !client.login.may(permission, &client.project, rule_name(client, &topic))
+    })
+}
+
 /// The IDs of a consumer, if the token may subscribe.
 pub(super) fn consumer_ids(
     client: &Client,

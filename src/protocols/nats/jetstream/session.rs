@@ -11,7 +11,7 @@ use futures::future::BoxFuture;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{Instant, timeout};
 
-use super::access::{authorize, consumer_ids};
+use super::access::{authorize, consumer_ids, would_deny_pull};
 use super::error::ApiResult;
 use super::pull::Pulls;
 use super::push::{FLOW_CONTROL_PREFIX, Pushes};
@@ -83,7 +83,9 @@ impl JetStream {
             .await;
         } else if let Some(rest) = message.subject.strip_prefix("$JS.API.CONSUMER.MSG.NEXT.") {
             let Some(inbox) = inbox else { return true };
-            if let Err(error) = self.pulls.start(&client, rest, &inbox, &message.body) {
+            if would_deny_pull(&client, rest) && client.context.catch_up().await.is_err() {
+                client.send_status(&inbox, "503");
+            } else if let Err(error) = self.pulls.start(&client, rest, &inbox, &message.body) {
                 let text = error.description.replace(['\r', '\n'], " ");
                 client.send_status(&inbox, &format!("400 {text}"));
             }
