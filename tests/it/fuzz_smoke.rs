@@ -471,6 +471,15 @@ fn log_entries() {
 }
 
 #[test]
+fn journals() {
+    let first = include_bytes!("../golden/log-journal-v1.bin").to_vec();
+    // It has the next number, and so a wrong checksum.
+    let mut second = first.clone();
+    second[15] += 1;
+    feed(&[[first.as_slice(), &second].concat(), first], readers::journal::feed);
+}
+
+#[test]
 fn snapshots() {
     let mut state = State::default();
     let mut inputs = Vec::new();

@@ -12,6 +12,11 @@ use std::path::{Path, PathBuf};
 use crate::env::disk::sync_directory;
 use crate::fault::{self, Point};
 
+/// The directory of the log, in a data directory.
+pub const LOG_DIR: &str = "raft";
+/// The directory of the snapshots, in a data directory.
+pub const SNAPSHOT_DIR: &str = "snapshots";
+
 /// A directory for files that are written once.
 pub trait Directory: Send + Sync + Debug + 'static {
     /// Creates a file, replacing an existing one.

@@ -15,6 +15,7 @@ mod frame;
 mod journal;
 mod large;
 mod open;
+mod salvage;
 mod spacers;
 mod writer;
 
@@ -30,6 +31,7 @@ use tokio::sync::mpsc;
 
 use self::frame::{FrameWriter, read_frame};
 pub use self::open::OpenedLog;
+pub(crate) use self::salvage::SalvagedLog;
 use self::writer::LogStoreWriter;
 use super::log_disk::{LogDisk, LogJob};
 use crate::env::disk::is_full;
@@ -112,6 +114,11 @@ impl LogDisk for LogStore {
             tracing::error!(%error, "can't start the thread that writes the log");
         }
     }
+}
+
+/// The number of records, damaged or not, in a file of the journal: the fuzzer's entry point.
+pub fn count_journal_records(bytes: &[u8]) -> usize {
+    journal::records(bytes).len()
 }
 
 /// A second file descriptor of sled's file.

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use parking_lot::Mutex;
 
 use super::directory::{Directory, DurableWrite};
-use super::types::SnapshotMeta;
+use super::types::{LogId, SnapshotMeta};
 use crate::fault::{self, Point};
 use crate::limits::SNAPSHOT_BLOCK_BYTES;
 use crate::state::snapshot::SnapshotError;
@@ -205,8 +205,7 @@ impl SnapshotData {
         let directory = &*self.store.0.directory;
         let mut file = directory.open(&self.name)?;
         read_head(&mut file).map_err(|error| damaged(directory, &self.name, &error))?;
-        let described = directory.describe(&self.name);
-        Ok(SnapshotBody { file, block: Vec::new(), at: 0, length: 0, ended: false, described })
+        Ok(SnapshotBody::new(file, directory.describe(&self.name)))
     }
 
     /// Reads the state of the snapshot, if this server supports its format. Blocks.
@@ -214,21 +213,31 @@ impl SnapshotData {
     /// # Errors
     /// If the file is missing, damaged or in a newer format.
     pub fn state(&self, known: u32) -> io::Result<State> {
-        let mut body = self.body()?;
         let directory = &*self.store.0.directory;
-        let read = snapshot::read_up_to(&mut body, known);
-        let state = read.map_err(|error| match error {
+        self.body()?.into_state(known).map_err(|error| match error {
             SnapshotError::Format { .. } | SnapshotError::Version(_) => {
                 newer(directory, &self.name, &error)
             }
             error => damaged(directory, &self.name, &error),
-        })?;
-        match body.read(&mut [0]) {
-            Ok(0) => Ok(state),
-            Ok(_) => Err(damaged(directory, &self.name, &"trailing bytes after its end")),
-            Err(error) => Err(damaged(directory, &self.name, &error)),
-        }
+        })
     }
+}
+
+/// The last entry of the snapshot with this file name; none for other files.
+pub(super) fn id_in_name(name: &str) -> Option<LogId> {
+    let (term, index) = name.strip_suffix(SUFFIX)?.split_once('-')?;
+    Some(LogId::new_term_index(term.parse().ok()?, index.parse().ok()?))
+}
+
+/// Reads a snapshot without opening its store, which would remove other files.
+pub(super) fn read_file(
+    directory: &dyn Directory,
+    name: &str,
+    known: u32,
+) -> Result<(SnapshotMeta, State), SnapshotError> {
+    let mut file = directory.open(name)?;
+    let meta = read_head(&mut file)?;
+    Ok((meta, SnapshotBody::new(file, directory.describe(name)).into_state(known)?))
 }
 
 fn damaged(directory: &dyn Directory, name: &str, error: &dyn std::fmt::Display) -> io::Error {
@@ -351,6 +360,19 @@ pub struct SnapshotBody {
 }
 
 impl SnapshotBody {
+    /// The body in `file`, whose head has been read.
+    fn new(file: Box<dyn Read + Send>, described: String) -> Self {
+        Self { file, block: Vec::new(), at: 0, length: 0, ended: false, described }
+    }
+
+    fn into_state(mut self, known: u32) -> Result<State, SnapshotError> {
+        let state = snapshot::read_up_to(&mut self, known)?;
+        match self.read(&mut [0])? {
+            0 => Ok(state),
+            _ => Err(invalid("trailing bytes after its end").into()),
+        }
+    }
+
     fn next_block(&mut self) -> io::Result<()> {
         let length = read_u32(&mut *self.file)? as usize;
         if length == 0 {

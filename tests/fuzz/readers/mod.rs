@@ -13,6 +13,7 @@ pub mod fetched;
 pub mod git;
 pub mod identity;
 pub mod job_file;
+pub mod journal;
 pub mod log_entry;
 pub mod marathon;
 pub mod measurements;
@@ -49,6 +50,7 @@ pub const ALL: &[(&str, Reader)] = &[
     ("git", git::feed),
     ("identity", identity::feed),
     ("job_file", job_file::feed),
+    ("journal", journal::feed),
     ("log_entry", log_entry::feed),
     ("marathon", marathon::feed),
     ("measurements", measurements::feed),

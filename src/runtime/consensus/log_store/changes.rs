@@ -4,6 +4,8 @@
 //! In bytes: `(tree u8 | kind u8 | length of the key u16 | length of the value u32 | key |
 //! value)*`, numbers big-endian.
 
+use std::collections::BTreeMap;
+
 use sled::IVec;
 
 use crate::fault::{self, Point};
@@ -98,6 +100,21 @@ impl Changes {
             let is_it = change.tree == META && change.key == name;
             !(is_it && change.value.as_deref().is_some_and(&is_old))
         });
+    }
+
+    /// Applies the changes to copies of the trees.
+    pub(super) fn apply_in_memory(
+        self,
+        log: &mut BTreeMap<IVec, IVec>,
+        meta: &mut BTreeMap<IVec, IVec>,
+    ) {
+        for RecordChange { tree, key, value } in self.0 {
+            let tree = if tree == LOG { &mut *log } else { &mut *meta };
+            match value {
+                Some(value) => tree.insert(key, value),
+                None => tree.remove(&key),
+            };
+        }
     }
 
     /// Applies the changes one by one: either the journal has them all, or a crash may lose some.

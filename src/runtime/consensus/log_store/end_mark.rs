@@ -54,6 +54,18 @@ impl EndMark {
     }
 }
 
+/// The number in the mark of `dir`, without creating it; none if it is missing or damaged.
+///
+/// # Errors
+/// Of the file system.
+pub(super) fn read(dir: &Path) -> io::Result<Option<u64>> {
+    match std::fs::read(dir.join(FILE)) {
+        Ok(bytes) => Ok(bytes.first_chunk().and_then(parse)),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
 fn parse(bytes: &[u8; BYTES]) -> Option<u64> {
     let (number, crc) = bytes.split_first_chunk::<8>()?;
     (crc32fast::hash(number).to_be_bytes() == crc).then(|| u64::from_be_bytes(*number))

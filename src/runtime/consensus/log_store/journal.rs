@@ -11,6 +11,7 @@
 //! has the number of the last sync before a checkpoint; the records after it are consecutive, in
 //! one file and then in the other. Older records in the files never have the next number.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
@@ -154,6 +155,45 @@ impl JournalFile {
 /// The size at which the journal switches to the other file.
 fn bytes_max() -> u64 {
     fault::number("JOURNAL_BYTES", LOG_JOURNAL_BYTES)
+}
+
+/// The records of both files in `dir` by their numbers, without changing or creating a file. A
+/// damaged record has no changes.
+///
+/// # Errors
+/// Of the file system.
+pub(super) fn read_all(dir: &Path) -> io::Result<BTreeMap<u64, Option<Changes>>> {
+    let mut all = BTreeMap::new();
+    for name in FILES {
+        let bytes = match std::fs::read(dir.join(name)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+            bytes => bytes?,
+        };
+        for (number, changes) in records(&bytes) {
+            // The number of a torn record is used again after the next start.
+            if changes.is_some() || !all.contains_key(&number) {
+                all.insert(number, changes);
+            }
+        }
+    }
+    Ok(all)
+}
+
+/// The consecutive records at the start of a file. A damaged one is skipped by its length, and never
+/// by searching for the next: values of clients could contain bytes that look like a record.
+pub(super) fn records(mut bytes: &[u8]) -> Vec<(u64, Option<Changes>)> {
+    let mut found: Vec<(u64, Option<Changes>)> = Vec::new();
+    while let Some((head, rest)) = bytes.split_first_chunk::<HEAD_BYTES>() {
+        let [_, _, _, _, l0, l1, l2, l3, number @ ..] = *head;
+        let number = u64::from_be_bytes(number);
+        if number == 0 || found.last().is_some_and(|(last, _)| *last != number - 1) {
+            break;
+        }
+        found.push((number, read(bytes, number).map(|(changes, _)| changes)));
+        let length = u32::from_be_bytes([l0, l1, l2, l3]) as usize;
+        bytes = rest.get(length..).unwrap_or_default();
+    }
+    found
 }
 
 /// Decodes the record with that number at the start of `bytes`; also returns the rest.

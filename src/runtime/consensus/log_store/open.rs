@@ -441,7 +441,7 @@ fn load_records(
 }
 
 /// Whether the error means that the file is damaged; otherwise a retry may help.
-fn is_damage(error: &io::Error) -> bool {
+pub(super) fn is_damage(error: &io::Error) -> bool {
     use io::ErrorKind::{InvalidData, NotFound, UnexpectedEof};
     matches!(error.kind(), InvalidData | NotFound | UnexpectedEof)
 }
