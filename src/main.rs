@@ -48,6 +48,7 @@ fn main() -> ExitCode {
         bench: orch::bench::run,
         inspect_snapshot: orch::backup::inspect_file,
         verify_snapshot: orch::backup::verify_file,
+        salvage_snapshot: orch::node::salvage_snapshot,
         trees: &orch::zkserver::import::LocalTrees,
     };
     orch::cli::main(&words, &backends)

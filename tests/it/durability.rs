@@ -1,10 +1,11 @@
 //! Nothing acknowledged is lost: under `kill -9` of leaders, a full disk, a damaged log.
 
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::support::writer::{AcknowledgedWrite, Writers, format_percentiles, gaps, stored};
 use crate::support::{
@@ -166,6 +167,65 @@ fn a_damaged_log_is_a_clear_message_and_no_silent_loss() {
     let end: String = log.lines().rev().take(10).collect::<Vec<_>>().join("\n");
     let names_it = ["corrupt", "damaged", "checksum"].iter().any(|word| end.contains(word));
     assert!(names_it && !end.contains("panicked"), "{end}");
+}
+
+#[test]
+fn a_damaged_directory_is_saved_up_to_its_last_good_entry() {
+    const LAST: &str = "the-value-of-the-last-write";
+    let mut cluster = Cluster::start(1);
+    for (name, value) in [("first", "kept"), ("last", LAST)] {
+        let path = format!("/v1/variables/{name}");
+        cluster.http("s1").send("PUT", &path, &[], value.as_bytes().to_vec()).unwrap().ok();
+    }
+    let data_dir = cluster.member("s1").data_dir.clone();
+    let settings = cluster.path().join("server.toml").display().to_string();
+    std::fs::write(&settings, format!("[server]\ndata_dir = {data_dir:?}\n")).unwrap();
+    let saved = cluster.path().join("saved");
+    std::fs::create_dir(&saved).unwrap();
+    let file = saved.join("last.snap").display().to_string();
+    let recover = || orch(&["server", "recover", "--config", &settings, "--save", &file]);
+    recover().code(1).says(&["in use", "stop the server"]);
+    assert_eq!(std::fs::read_dir(&saved).unwrap().count(), 0);
+
+    cluster.kill("s1");
+    assert!(damage(&data_dir.join("raft"), LAST.as_bytes()) > 0);
+    let next = format!("orch snapshot restore {file}");
+    recover().ok().says(&["is damaged", "last entry", "from index", "keyring", &next]);
+    assert_eq!(std::fs::read_dir(&saved).unwrap().count(), 1);
+    assert_eq!(std::fs::metadata(&file).unwrap().permissions().mode() & 0o777, 0o600);
+    recover().code(4).says(&["exists already"]);
+
+    cluster.wipe("s1");
+    cluster.start_member("s1");
+    cluster.orch(&["snapshot", "restore", &file, "--yes"]).ok();
+    assert_eq!(cluster.http("s1").get("/v1/variables/first").ok().text(), "kept");
+    assert_eq!(cluster.http("s1").get("/v1/variables/last").status, 404);
+}
+
+#[test]
+fn the_data_directory_of_every_release_is_saved_whole() {
+    let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures");
+    for release in std::fs::read_dir(fixtures).unwrap() {
+        let release = release.unwrap().path();
+        if !release.file_name().unwrap().to_string_lossy().starts_with("release-") {
+            continue;
+        }
+        let directory = tempfile::tempdir().unwrap();
+        let data = directory.path().join("data").display().to_string();
+        let file = directory.path().join("last.snap").display().to_string();
+        let packed = std::fs::File::open(release.join("data.tar.gz")).unwrap();
+        tar::Archive::new(flate2::read::GzDecoder::new(packed)).unpack(&data).unwrap();
+        let recover = ["server", "recover", "--data-dir", &data, "--save", &file, "-o", "json"];
+        let saved = orch(&recover).ok().json();
+        assert_eq!(saved["missing"], json!({ "kind": "nothing" }), "{release:?}: {saved}");
+        assert_eq!(saved["damage"], json!([]), "{release:?}");
+        let manifest = std::fs::read(release.join("manifest.json")).unwrap();
+        let manifest: Value = serde_json::from_slice(&manifest).unwrap();
+        assert!(saved["snapshot"]["index"].as_u64() >= manifest["index"].as_u64(), "{release:?}");
+        for field in ["cluster_id", "jobs", "nodes", "variables"] {
+            assert_eq!(saved["snapshot"][field], manifest["backup"][field], "{release:?}: {field}");
+        }
+    }
 }
 
 /// Changes one byte in each place that holds `mark`.

@@ -55,6 +55,7 @@ pub mod policy;
 pub mod pool;
 pub mod preview;
 pub mod run;
+pub mod salvage;
 pub mod secret;
 pub mod server;
 pub mod snapshot;

@@ -2,8 +2,11 @@
 //! line compiles at the same time as the state and the servers, and not again when they change.
 
 use std::fs::File;
+use std::io;
+use std::path::Path;
 
 use crate::config::{BenchArgs, BenchContext, BenchFailure, BenchOutput, ProcessRunner};
+use crate::view::salvage::SalvagedSnapshot;
 use crate::view::snapshot::{SnapshotSummary, VerifiedSnapshot};
 use orch_migrate::zookeeper::tree_builder::TreeBuilder;
 
@@ -17,6 +20,8 @@ pub struct Backends {
     pub inspect_snapshot: fn(File) -> Result<SnapshotSummary, String>,
     /// The same, but checks only the checksum of a snapshot in a newer format.
     pub verify_snapshot: fn(File) -> Result<VerifiedSnapshot, String>,
+    /// Reads a stopped server's data directory, with temporary files below the second path.
+    pub salvage_snapshot: fn(&Path, &Path) -> io::Result<SalvagedSnapshot>,
     /// Builds trees of znodes from ZooKeeper's data.
     pub trees: &'static dyn TreeBuilder,
 }

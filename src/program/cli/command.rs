@@ -304,6 +304,10 @@ fn dispatch(cli: Cli, backends: &Backends) -> Outcome {
         Command::Backup(args) if args.is_offline() => {
             in_runtime(backup::run(args, &Context::offline(&globals)?))
         }
+        Command::Server(args) if args.is_offline() => {
+            let context = Context::offline(&globals)?;
+            in_runtime(Box::pin(run_client_command(Command::Server(args), context, backends)))
+        }
         Command::Login(args) => in_runtime(login::login(args, &globals)),
         Command::Logout => in_runtime(login::logout(&globals)),
         other => {
@@ -367,7 +371,7 @@ async fn run_client_command(command: Command, context: Context, backends: &Backe
         Command::Pool(args) => pool::run(args, &context).await,
         Command::Rebalance(args) => rebalance::run(args, &context).await,
         Command::Server(args) => match args.verb {
-            Some(verb) => server::run(verb, &context).await,
+            Some(verb) => server::run(verb, &context, backends).await,
             None => Err(Failure::usage("this command asks no server")),
         },
         Command::Proxy(args) => match args.verb {
@@ -536,6 +540,7 @@ mod tests {
             "orch server upgrade --from orch.tar.gz --timeout 5m",
             "orch setup agent --join s1:7401 --token x --class web",
             "orch server transfer --to s2",
+            "orch server recover --data-dir /srv/orch --save last.snap -o json",
             "orch events -f --since 10 --job web",
             "orch audit --who ci --what web --since 10m --limit 50 -o json",
             "orch audit verify",

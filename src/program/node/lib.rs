@@ -35,6 +35,7 @@ mod parts;
 mod process;
 mod proxy;
 mod running_server;
+mod salvage;
 mod security;
 mod simulate;
 
@@ -42,3 +43,4 @@ pub use self::error::NodeError;
 pub use self::parts::Parts;
 pub use self::process::join_agent;
 pub use self::running_server::{ADDED_ROUTES, Server, ServerListeners};
+pub use self::salvage::salvage_snapshot;

@@ -12,6 +12,7 @@ pub(crate) mod node;
 pub(crate) mod pool;
 pub(crate) mod proxy;
 pub(crate) mod rebalance;
+pub(crate) mod recover;
 pub(crate) mod server;
 pub(crate) mod settings;
 pub(crate) mod setup;
