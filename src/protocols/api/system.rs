@@ -156,7 +156,7 @@ pub(super) async fn read_health() -> &'static str {
     "ok\n"
 }
 
-/// Readiness: the server has a leader and has caught up with it.
+/// Readiness: the server has a leader, has caught up with it, and has no fault.
 #[utoipa::path(
     get, path = "/readyz", tag = "system",
     responses((status = 200, body = String), (status = 503, body = ProblemDetails, content_type = "application/problem+json")),
@@ -164,6 +164,9 @@ pub(super) async fn read_health() -> &'static str {
 pub(super) async fn read_readiness(
     State(context): State<Context>,
 ) -> Result<&'static str, ProblemResponse> {
+    if let Some(fault) = context.consensus.check_health() {
+        return Err(Problem::unavailable("no_leader", fault.of(&context.consensus.me())).into());
+    }
     // A linearizable read succeeds only if the server has caught up with its leader.
     let read = context.newest();
     match tokio::time::timeout(READY_TIMEOUT, read).await {

@@ -72,8 +72,10 @@ impl Ticker {
 pub(super) async fn follow_raft(core: Arc<Core>, leadership: watch::Sender<Leadership>) {
     let mut metrics = core.raft.metrics();
     let mut servers = core.raft.server_metrics();
+    let mut health = core.health.subscribe();
     let mut is_over = false;
     loop {
+        let is_detached = health.borrow_and_update().is_detached;
         let (now, failed, is_settled) = {
             let metrics = metrics.borrow_watched();
             let servers = servers.borrow_watched();
@@ -93,7 +95,12 @@ pub(super) async fn follow_raft(core: Arc<Core>, leadership: watch::Sender<Leade
             let gauge = |number: u64| i64::try_from(number).unwrap_or(i64::MAX);
             core.metrics.raft_term.set(gauge(metrics.current_term));
             let failed = metrics.running_state.as_ref().err().map(ToString::to_string);
-            let now = Leadership { term: metrics.current_term, leader, ready };
+            let term = metrics.current_term;
+            let now = if is_detached {
+                Leadership { term, leader: None, ready: false }
+            } else {
+                Leadership { term, leader, ready }
+            };
             (now, failed, are_same && ready == leads)
         };
         leadership.send_if_modified(|known| {
@@ -126,10 +133,11 @@ pub(super) async fn follow_raft(core: Arc<Core>, leadership: watch::Sender<Leade
             return;
         }
         // The indexes change with every request, and are not needed here.
-        is_over = if is_settled {
-            servers.changed().await.is_err()
-        } else {
-            metrics.changed().await.is_err()
+        is_over = tokio::select! {
+            biased;
+            changed = servers.changed(), if is_settled => changed.is_err(),
+            changed = metrics.changed(), if !is_settled => changed.is_err(),
+            _ = health.changed() => false,
         };
     }
 }

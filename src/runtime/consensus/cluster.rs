@@ -1,6 +1,5 @@
 //! Answers calls from other servers, whichever transport they come over.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,6 +9,7 @@ use tokio::time::Instant;
 
 use super::core::Core;
 use super::formats;
+use super::membership::is_majority;
 use super::peers::{CallError, PeerCall, PeerReply, PeerStatus};
 use crate::limits::{BATCH_REQUESTS_MAX, REQUEST_BYTES_MAX};
 use crate::state::codec::{self, BatchWriter};
@@ -28,8 +28,21 @@ impl Core {
         if let PeerCall::Join(join) = &call {
             self.record_announcement(&join.server);
         }
+        let is_status =
+            matches!(call, PeerCall::Status | PeerCall::CallBack { .. } | PeerCall::CheckDisk);
+        if !is_status && let Some(why) = self.detached_reason() {
+            return Err(CallError::NotDone(why));
+        }
         match call {
             PeerCall::Status => Ok(PeerReply::Status(Box::new(self.status()))),
+            PeerCall::CallBack { id, fault } => {
+                let call_back = self.call_back(id, fault).await;
+                Ok(PeerReply::Status(Box::new(PeerStatus { call_back, ..self.status() })))
+            }
+            PeerCall::CheckDisk => {
+                let has_written = Some(self.check_disk().await);
+                Ok(PeerReply::Status(Box::new(PeerStatus { has_written, ..self.status() })))
+            }
             PeerCall::Propose(requests) => self.propose_forwarded(&requests).await,
             PeerCall::ReadIndex => {
                 let index = self.read_index().await?;
@@ -39,9 +52,11 @@ impl Core {
                 PeerCall::Join(join) => self.admit(join).await,
                 PeerCall::Remove { name } => self.remove(&name).await,
                 PeerCall::Transfer { to } => self.transfer(&to).await,
-                PeerCall::Status | PeerCall::Propose(_) | PeerCall::ReadIndex => {
-                    Err(CallError::NotDone("unexpected request".to_owned()))
-                }
+                PeerCall::Status
+                | PeerCall::CallBack { .. }
+                | PeerCall::CheckDisk
+                | PeerCall::Propose(_)
+                | PeerCall::ReadIndex => Err(CallError::NotDone("unexpected request".to_owned())),
             },
             call => match self.other_leader() {
                 Some(leader) if !forwarded => {
@@ -77,6 +92,9 @@ impl Core {
             expect: self.expect(),
             process_id: self.discovery.process_id,
             foreign_addresses: self.discovery.foreign_addresses(),
+            fault: self.health().fault,
+            call_back: None,
+            has_written: None,
         }
     }
 
@@ -84,6 +102,9 @@ impl Core {
         if requests.is_empty() || requests.len() > BATCH_REQUESTS_MAX {
             let message = format!("invalid batch of {} requests", requests.len());
             return Err(CallError::Refused(message));
+        }
+        if let Some(why) = self.write_refusal() {
+            return Err(CallError::NotDone(why));
         }
         let mut writer = BatchWriter::new(self.log_time());
         for request in requests {
@@ -107,19 +128,27 @@ impl Core {
         Ok(PeerReply::Proposed { index, replies })
     }
 
-    /// The role of a member for `orch server ls`, given the servers in `reached` that have
-    /// answered. During a membership change, only servers that are voters before and after it count
-    /// as voters, since a new one can't replace another yet.
-    pub(super) fn role(&self, id: u64, reached: &BTreeSet<u64>) -> &'static str {
+    /// The ID of the leader for `orch server ls`, given the servers that have answered.
+    pub(super) fn listed_leader(&self, statuses: &[&PeerStatus]) -> Option<u64> {
+        let named = |status: &PeerStatus| status.leader.as_ref().map(|leader| leader.id);
+        if self.health().is_detached {
+            // This server learns of no election, so it takes the word of a leader.
+            let leaders = statuses.iter().filter(|status| named(status) == Some(status.server.id));
+            return leaders.max_by_key(|status| status.term).map(|status| status.server.id);
+        }
+        let leader = self.leadership.borrow().leader.as_ref()?.id;
+        let reached = statuses.iter().map(|status| status.server.id).collect();
+        // A server without a majority does not lead, even if it still believes so.
+        let has_majority = is_majority(self.membership().membership().get_joint_config(), &reached);
+        (self.is_leader_reachable() && (leader != self.me.id || has_majority)).then_some(leader)
+    }
+
+    /// The role of a member for `orch server ls`. During a membership change, only servers that are
+    /// voters before and after it count as voters, since a new one can't replace another yet.
+    pub(super) fn role(&self, id: u64, leader: Option<u64>) -> &'static str {
         let membership = self.membership();
         let voters = membership.membership().get_joint_config();
-        let leader = self.leadership.borrow().leader.as_ref().map(|leader| leader.id);
-        // A server without a majority does not lead, even if it still believes so.
-        let leads = |leader: &u64| {
-            let majority = |set: &BTreeSet<u64>| set.intersection(reached).count() * 2 > set.len();
-            self.is_leader_reachable() && (*leader != self.me.id || voters.iter().all(majority))
-        };
-        if leader.filter(leads) == Some(id) {
+        if leader == Some(id) {
             "leader"
         } else if voters.iter().all(|set| set.contains(&id)) {
             "follower"

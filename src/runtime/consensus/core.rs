@@ -1,7 +1,7 @@
 //! The state that all tasks of this module share: Raft itself, and its queues and watches.
 
 use std::collections::VecDeque;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -19,12 +19,14 @@ use super::declared::Declaration;
 use super::discovery::Discovery;
 use super::followers::FollowerTracker;
 use super::handle::{Leadership, ReadError, View};
+use super::health::MemberHealth;
 use super::history::{LogHistory, OtherHistory};
 use super::large::OwnReplies;
 use super::log_disk::ServerIdentity;
 use super::peers::{CallError, PeerCall, PeerReply, Peers, ZkEndpoint};
 use super::proposer::PendingProposal;
 use super::raft_log::RaftLog;
+use super::reachability::CallResults;
 use super::snapshot_store::SnapshotStore;
 use super::state_machine::StateMachine;
 use super::state_time::StateTime;
@@ -71,7 +73,15 @@ pub(super) struct Core {
     pub(super) own_replies: OwnReplies,
     pub(super) readers: mpsc::Sender<PendingRead>,
     pub(super) fatal: watch::Sender<Option<String>>,
+    pub(super) health: watch::Sender<MemberHealth>,
+    /// Whether readiness was checked since the last probe of the disk.
+    pub(super) is_health_requested: AtomicBool,
+    /// Notified to probe the disk.
+    pub(super) disk_probe: Notify,
+    pub(super) calls: CallResults,
     pub(super) identity: Mutex<ServerIdentity>,
+    /// Held while the identity is saved, so that a probe of the disk can't undo a change.
+    pub(super) identity_write: tokio::sync::Mutex<()>,
     /// Same as in `identity`, for the transport.
     pub(super) cluster_id: Arc<AtomicU64>,
     /// Shared with the transport.
@@ -215,6 +225,7 @@ impl Core {
         if changed == self.identity() {
             return;
         }
+        let _permit = self.identity_write.lock().await;
         if let Err(error) = self.log.save_identity(changed).await {
             self.fail(format!("can't save this server's identity: {error}"));
         }
@@ -233,7 +244,8 @@ impl Core {
 
     /// Whether the leader that Raft names is reachable.
     pub(super) fn is_leader_reachable(&self) -> bool {
-        self.is_leader() || self.last_leader_contact().elapsed() < LEADER_CONTACT_TIMEOUT
+        !self.health().is_detached
+            && (self.is_leader() || self.last_leader_contact().elapsed() < LEADER_CONTACT_TIMEOUT)
     }
 
     /// Records a message from a leader.

@@ -141,14 +141,15 @@ impl Core {
         let mut successors: Vec<_> =
             membership.voter_ids().filter(|voter| *voter != leader.id).collect();
         successors.sort_unstable();
-        let place = successors.iter().position(|voter| *voter == self.me.id);
+        let is_eligible = !self.health().is_ineligible;
+        let place = successors.iter().position(|voter| is_eligible && *voter == self.me.id);
         if should_log {
             tracing::info!(
                 leader = %leader.name,
                 "the leader's process has exited; starting an election"
             );
         }
-        // A server that is no voter has no turn, and starts no election.
+        // A server that is no voter, or ineligible, has no turn, and starts no election.
         let mut turn = place.map(|place| STAGGER_DELAY * u32::try_from(place).unwrap_or(ROUNDS));
         for _ in 0..ROUNDS {
             if self.stopping.is_cancelled() {

@@ -10,7 +10,10 @@ use tonic::{Code, Request, Status};
 
 use super::channels::{Channels, FORWARDED, NOT_DONE, RETIRED, addressed, never_sent};
 use super::controller::ControllerError;
-use super::peers::{CallError, JoinCall, PeerCall, PeerReply, PeerStatus, Peers, ZkEndpoint};
+use super::peers::{
+    CallBackResult, CallError, JoinCall, MemberFault, PeerCall, PeerReply, PeerStatus, Peers,
+    ZkEndpoint,
+};
 use super::stream_pool::StreamPool;
 use crate::model::name::NameError;
 use crate::model::server::Server;
@@ -19,8 +22,8 @@ use crate::rpc::v1::answer::To;
 use crate::rpc::v1::cluster_client::ClusterClient;
 use crate::rpc::v1::question::Of;
 use crate::rpc::v1::{
-    JoinRequest, ProposeRequest, Question, ReadIndexRequest, RemoveServerRequest, StatusReply,
-    StatusRequest, TransferLeadershipRequest,
+    self, JoinRequest, ProposeRequest, Question, ReadIndexRequest, RemoveServerRequest,
+    StatusReply, StatusRequest, TransferLeadershipRequest,
 };
 use crate::state::codec;
 
@@ -124,8 +127,8 @@ impl GrpcPeers {
                 let of = Of::ReadIndex(ReadIndexRequest {});
                 read_answer(self.call_on_stream(client, addr, options, of).await?)?
             }
-            PeerCall::Status => {
-                let request = self.request(options, StatusRequest {});
+            PeerCall::Status | PeerCall::CallBack { .. } | PeerCall::CheckDisk => {
+                let request = self.request(options, status_request(&call));
                 let reply = client.status(request).await.map_err(failed)?.into_inner();
                 let status = PeerStatus::try_from(reply)
                     .map_err(|error| CallError::Unknown(error.to_string()))?;
@@ -148,6 +151,43 @@ impl GrpcPeers {
                 PeerReply::Transferred { leader: reply.into_inner().leader }
             }
         })
+    }
+}
+
+fn status_request(call: &PeerCall) -> StatusRequest {
+    match *call {
+        PeerCall::CallBack { id, fault } => {
+            StatusRequest { call_back: id, fault: encode_fault(fault), check_disk: false }
+        }
+        PeerCall::CheckDisk => StatusRequest { check_disk: true, ..StatusRequest::default() },
+        _ => StatusRequest::default(),
+    }
+}
+
+/// The call that a request for the status stands for.
+pub(super) fn status_call(request: &StatusRequest) -> PeerCall {
+    if request.call_back != 0 {
+        PeerCall::CallBack { id: request.call_back, fault: decode_fault(request.fault()) }
+    } else if request.check_disk {
+        PeerCall::CheckDisk
+    } else {
+        PeerCall::Status
+    }
+}
+
+fn encode_fault(fault: Option<MemberFault>) -> i32 {
+    i32::from(match fault {
+        None => v1::FaultKind::Absent,
+        Some(MemberFault::DiskStalled) => v1::FaultKind::DiskStalled,
+        Some(MemberFault::Unreachable) => v1::FaultKind::Unreachable,
+    })
+}
+
+fn decode_fault(fault: v1::FaultKind) -> Option<MemberFault> {
+    match fault {
+        v1::FaultKind::Absent => None,
+        v1::FaultKind::DiskStalled => Some(MemberFault::DiskStalled),
+        v1::FaultKind::Unreachable => Some(MemberFault::Unreachable),
     }
 }
 
@@ -206,11 +246,21 @@ impl From<PeerStatus> for StatusReply {
             expect: status.expect,
             process_id: status.process_id,
             foreign_addresses: status.foreign_addresses,
+            fault: encode_fault(status.fault),
+            call_back: i32::from(match status.call_back {
+                None => v1::CallBackKind::Absent,
+                Some(CallBackResult::Answered) => v1::CallBackKind::Answered,
+                Some(CallBackResult::Partial) => v1::CallBackKind::Partial,
+                Some(CallBackResult::Failed) => v1::CallBackKind::Failed,
+            }),
+            has_written: status.has_written,
             controller_errors: status
                 .controller_errors
                 .into_iter()
-                .map(|ControllerError { controller, at, message }| {
-                    crate::rpc::v1::ControllerError { controller, at_ms: at.0, message }
+                .map(|ControllerError { controller, at, message }| v1::ControllerError {
+                    controller,
+                    at_ms: at.0,
+                    message,
                 })
                 .collect(),
         }
@@ -221,6 +271,13 @@ impl TryFrom<StatusReply> for PeerStatus {
     type Error = NameError;
 
     fn try_from(reply: StatusReply) -> Result<Self, NameError> {
+        let fault = decode_fault(reply.fault());
+        let call_back = match reply.call_back() {
+            v1::CallBackKind::Absent => None,
+            v1::CallBackKind::Answered => Some(CallBackResult::Answered),
+            v1::CallBackKind::Partial => Some(CallBackResult::Partial),
+            v1::CallBackKind::Failed => Some(CallBackResult::Failed),
+        };
         let server = reply.server.map(Server::try_from).ok_or(NameError::Empty)??;
         Ok(Self {
             server,
@@ -237,6 +294,9 @@ impl TryFrom<StatusReply> for PeerStatus {
             expect: reply.expect,
             process_id: reply.process_id,
             foreign_addresses: reply.foreign_addresses,
+            fault,
+            call_back,
+            has_written: reply.has_written,
             controller_errors: reply
                 .controller_errors
                 .into_iter()

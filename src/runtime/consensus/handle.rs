@@ -8,6 +8,7 @@
 //! that awaits it, at that package's level of optimization, and once more in each further one.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -19,8 +20,9 @@ use tokio_util::sync::CancellationToken;
 use super::controller::{ControllerError, Supervisor};
 use super::core::Core;
 use super::formats;
-use super::peers::{CallError, PeerCall, PeerReply, ZkEndpoint};
+use super::peers::{CallError, MemberFault, PeerCall, PeerReply, ZkEndpoint};
 use super::proposer::PendingProposal;
+use super::reachability::MajorityCalls;
 use crate::env::Env;
 use crate::env::opaque::Opaque;
 use crate::limits::REQUEST_BYTES_MAX;
@@ -95,7 +97,7 @@ pub enum ReadError {
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Leadership {
     pub term: u64,
-    /// The leader; none if none is known.
+    /// The leader; none if none is known, or a fault keeps this server from following it.
     pub leader: Option<Server>,
     /// This server is the leader and has applied all entries of earlier terms, so that it can start
     /// planning.
@@ -126,6 +128,8 @@ pub struct MemberStatus {
     pub clock_ahead: Option<i64>,
     /// The addresses of its `--join` that belong to another cluster.
     pub foreign_addresses: Vec<String>,
+    /// Its fault, from its response or from its own recent call.
+    pub fault: Option<MemberFault>,
 }
 
 /// The handle to consensus for other modules. Clones share it.
@@ -378,10 +382,15 @@ impl Consensus {
                 (server, status)
             });
             let answers = futures::future::join_all(asked).await;
-            let reached = answers.iter().filter(|(_, status)| status.is_some());
-            let reached = reached.map(|(server, _)| server.id).collect();
+            let reached: Vec<_> =
+                answers.iter().filter_map(|(_, status)| status.as_ref()).collect();
+            let leader = self.core.listed_leader(&reached);
             let statuses = answers.into_iter().map(|(server, status)| MemberStatus {
-                role: self.core.role(server.id, &reached),
+                role: self.core.role(server.id, leader),
+                fault: match &status {
+                    Some(status) => status.fault,
+                    None => self.core.calls.reported_fault(server.id),
+                },
                 server,
                 last_log_index: status.as_ref().map(|status| status.last_log_index),
                 applied_index: status.as_ref().map(|status| status.applied_index),
@@ -410,6 +419,29 @@ impl Consensus {
     /// Whether the leader that Raft names is reachable; Raft keeps naming one that is not.
     pub fn is_leader_reachable(&self) -> bool {
         self.core.is_leader_reachable()
+    }
+
+    /// The fault of this server; none if it has found none.
+    pub fn fault(&self) -> Option<MemberFault> {
+        self.core.health().fault
+    }
+
+    /// Like [`Consensus::fault`], for a readiness check: an idle disk is then probed sooner.
+    pub fn check_health(&self) -> Option<MemberFault> {
+        self.core.is_health_requested.store(true, Ordering::Relaxed);
+        self.fault()
+    }
+
+    /// On the leader: when a majority of the servers has called it. At other times, agents may have
+    /// been unable to call it too.
+    pub fn majority_calls(&self) -> MajorityCalls {
+        self.core.calls.majority()
+    }
+
+    /// Whether this server has recently become unable to connect to the leader, whose own calls
+    /// still arrive. Such a leader is likely to transfer leadership soon.
+    pub fn expects_handover(&self) -> bool {
+        self.core.other_leader().is_some_and(|leader| self.core.calls.may_hand_over(leader.id))
     }
 
     /// Whether this server is alone and has not raised the format yet, as while it creates a cluster.
@@ -453,7 +485,9 @@ impl Consensus {
             let answer = loop {
                 match self.core.handle_call(call.clone(), false).await {
                     // A new leader that is not ready, or a transfer in progress.
-                    Err(CallError::NotDone(_)) if Instant::now() < deadline => {
+                    Err(CallError::NotDone(_))
+                        if Instant::now() < deadline && !self.core.health().is_detached =>
+                    {
                         self.core.wait_leader_change(RETRY_DELAY).await;
                     }
                     answer => break answer,

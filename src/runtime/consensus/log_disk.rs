@@ -3,7 +3,10 @@
 //! A disk serves a queue of jobs: it executes them in order, many at a time, and answers each once
 //! it would survive a power failure.
 
+use std::sync::Arc;
+
 use openraft::storage::IOFlushed;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, oneshot};
 
@@ -68,6 +71,32 @@ pub enum Completion {
     Flushed(IOFlushed<TypeConfig>),
     /// A waiting task.
     Signal(oneshot::Sender<std::io::Result<()>>),
+    /// One of the others, for a change that shows whether the disk makes progress.
+    Counted(Box<Completion>, PendingWrite),
+}
+
+/// The changes that have to be durable before they are answered.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct WriteCounts {
+    pub(super) pending: u64,
+    pub(super) completed: u64,
+}
+
+/// Counts a change as pending until it is dropped.
+#[derive(Debug)]
+pub struct PendingWrite(Arc<Mutex<WriteCounts>>);
+
+impl PendingWrite {
+    pub(super) fn new(counts: &Arc<Mutex<WriteCounts>>) -> Self {
+        counts.lock().pending += 1;
+        Self(counts.clone())
+    }
+}
+
+impl Drop for PendingWrite {
+    fn drop(&mut self) {
+        self.0.lock().pending -= 1;
+    }
 }
 
 impl Completion {
@@ -79,6 +108,10 @@ impl Completion {
             Self::Signal(sender) => {
                 // The receiver may be gone.
                 let _ = sender.send(result);
+            }
+            Self::Counted(receiver, write) => {
+                write.0.lock().completed += u64::from(result.is_ok());
+                receiver.complete(result);
             }
         }
     }

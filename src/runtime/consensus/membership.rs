@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use super::core::Core;
 use super::discovery::copy_error;
-use super::peers::{CallError, JoinCall, PeerCall, PeerReply};
+use super::peers::{CallError, JoinCall, MemberFault, PeerCall, PeerReply, PeerStatus};
 use super::types::{LogId, Member, StoredMembership, TypeConfig, Vote};
 use crate::limits::SERVERS_MAX;
 use crate::model::server::Server;
@@ -56,6 +56,23 @@ fn by_name(membership: &StoredMembership, name: &str) -> Option<(u64, Member)> {
 
 pub(super) fn is_voter(membership: &StoredMembership, id: u64) -> bool {
     membership.voter_ids().any(|voter| voter == id)
+}
+
+/// Whether `ids` are a majority of the voters; during a membership change, of the old and the new.
+pub(super) fn is_majority(voter_sets: &[BTreeSet<u64>], ids: &BTreeSet<u64>) -> bool {
+    !voter_sets.is_empty()
+        && voter_sets.iter().all(|set| set.intersection(ids).count() * 2 > set.len())
+}
+
+/// Waits for an answer of Raft's core, which gives none while it waits for a stalled disk. It then
+/// sends no heartbeats either, so that the other servers elect a leader by themselves.
+async fn call_raft<T, E: std::fmt::Display>(
+    call: impl Future<Output = Result<T, E>>,
+) -> Result<T, CallError> {
+    match tokio::time::timeout(TRANSFER_TIMEOUT, call).await {
+        Ok(answer) => answer.map_err(|error| CallError::NotDone(error.to_string())),
+        Err(_) => Err(CallError::NotDone("timed out waiting for this server's disk".to_owned())),
+    }
 }
 
 /// Whether a change is in its first step: until the second, everything needs a majority of the old
@@ -208,7 +225,7 @@ impl Core {
             return Ok(());
         };
         if self.view().state.retired_server(id).is_none() {
-            if !self.reachable(&membership, &BTreeSet::from([id])).await.is_empty() {
+            if !self.statuses(&membership, &BTreeSet::from([id])).await.is_empty() {
                 return Err(CallError::NotDone(format!(
                     "server {name} still answers at {}; stop it, or choose another --name",
                     old.rpc_addr
@@ -344,7 +361,7 @@ impl Core {
         Ok(PeerReply::Removed)
     }
 
-    /// Whether a majority of the other voters is running.
+    /// Whether a majority of the other voters is running, with disks that are not stalled.
     async fn check_majority_without(
         &self,
         membership: &StoredMembership,
@@ -355,7 +372,8 @@ impl Core {
         if staying.is_empty() {
             return Err(MajorityError::OnlyVoter { name: name.to_owned() });
         }
-        let up = self.reachable(membership, &staying).await;
+        let mut up = self.statuses(membership, &staying).await;
+        up.retain(|status| status.fault != Some(MemberFault::DiskStalled));
         if up.len() * 2 <= staying.len() {
             return Err(MajorityError::TooFewUp {
                 name: name.to_owned(),
@@ -401,14 +419,22 @@ impl Core {
         }
     }
 
-    /// Those of `ids` that respond, and this server.
-    async fn reachable(&self, membership: &StoredMembership, ids: &BTreeSet<u64>) -> Vec<Server> {
+    /// The status of each of `ids` that responds, or is this server.
+    async fn statuses(
+        &self,
+        membership: &StoredMembership,
+        ids: &BTreeSet<u64>,
+    ) -> Vec<PeerStatus> {
         let servers = membership.nodes().filter(|(id, _)| ids.contains(id));
         let servers = servers.filter_map(|(id, member)| member.server(*id).ok());
         let asked = servers.map(|server| async move {
-            let up = server.id == self.me.id
-                || self.call_peer(&server, PeerCall::Status, true, STATUS_TIMEOUT).await.is_ok();
-            up.then_some(server)
+            if server.id == self.me.id {
+                return Some(self.status());
+            }
+            match self.call_peer(&server, PeerCall::Status, true, STATUS_TIMEOUT).await {
+                Ok(PeerReply::Status(status)) => Some(*status),
+                _ => None,
+            }
         });
         futures::future::join_all(asked).await.into_iter().flatten().collect()
     }
@@ -438,35 +464,23 @@ impl Core {
     }
 
     async fn run_transfer(&self, to: &str) -> Result<PeerReply, CallError> {
-        let membership = self.membership();
-        let voters: BTreeSet<u64> = membership.voter_ids().collect();
-        let target = if to.is_empty() {
-            let others = voters.iter().copied().filter(|id| *id != self.me.id).collect();
-            let up = self.reachable(&membership, &others).await;
-            let furthest = self.raft_metrics(|metrics| {
-                let matched = metrics.replication.clone().unwrap_or_default();
-                up.into_iter().max_by_key(|server| matched.get(&server.id).copied().flatten())
-            });
-            furthest
-                .ok_or_else(|| CallError::Refused("no other voter is up to take over".to_owned()))?
+        let wanted = if to.is_empty() {
+            None
         } else {
-            let named = by_name(&membership, to).filter(|(id, _)| voters.contains(id));
-            let target = named.and_then(|(id, member)| member.server(id).ok());
-            let target =
-                target.ok_or_else(|| CallError::Refused(format!("{to} is not a voting server")))?;
-            if target.id == self.me.id {
+            let membership = self.membership();
+            let named = by_name(&membership, to).filter(|(id, _)| is_voter(&membership, *id));
+            let (id, _) =
+                named.ok_or_else(|| CallError::Refused(format!("{to} is not a voting server")))?;
+            if id == self.me.id {
                 return Ok(PeerReply::Transferred { leader: to.to_owned() });
             }
-            if self.reachable(&membership, &BTreeSet::from([target.id])).await.is_empty() {
-                let message = format!("server {to} does not answer and can't take over");
-                return Err(CallError::Refused(message));
-            }
-            target
+            Some(id)
         };
-        let stopped =
-            |error: openraft::errors::Fatal<TypeConfig>| CallError::NotDone(error.to_string());
+        let target = self.choose_successor(wanted).await;
+        let target = target.map_err(|error| CallError::Refused(error.to_string()))?;
+        tracing::info!(to = %target.name, "transferring leadership");
         let own_vote = self.raft_metrics(|metrics| metrics.vote);
-        self.raft.trigger().transfer_leader(target.id).await.map_err(stopped)?;
+        call_raft(self.raft.trigger().transfer_leader(target.id)).await?;
         let mut leadership = self.leadership.clone();
         let taken = leadership
             .wait_for(|now| now.leader.as_ref().is_some_and(|leader| leader.id != self.me.id));
@@ -484,8 +498,7 @@ impl Core {
                     let vote = Vote::new(own_vote.leader_id.term + 1, target.id);
                     let mut request = VoteRequest::new(vote, self.log.last());
                     request.leadership_transfer = true;
-                    let gave_way = self.raft.vote(request).await;
-                    gave_way.map_err(|error| CallError::NotDone(error.to_string()))?;
+                    call_raft(self.raft.vote(request)).await?;
                 }
                 let name = &target.name;
                 Err(CallError::NotDone(format!("server {name} did not take over in time")))

@@ -22,6 +22,10 @@ pub enum PeerCall {
     ReadIndex,
     /// To any server: return your status.
     Status,
+    /// To any server: call the member `id`, which has this fault, and then return your status.
+    CallBack { id: u64, fault: Option<MemberFault> },
+    /// To any server: complete a write, and then return your status.
+    CheckDisk,
     /// Join the cluster, or update a member's addresses.
     Join(JoinCall),
     /// Remove a member.
@@ -61,7 +65,7 @@ pub enum PeerReply {
     },
     /// To [`PeerCall::ReadIndex`]: the index, and the leader's history there if it has sent that.
     ReadIndex(u64, Option<HistoryMark>),
-    /// To [`PeerCall::Status`].
+    /// To [`PeerCall::Status`], [`PeerCall::CallBack`] and [`PeerCall::CheckDisk`].
     Status(Box<PeerStatus>),
     /// To [`PeerCall::Join`].
     Joined {
@@ -110,6 +114,46 @@ pub struct PeerStatus {
     pub process_id: u64,
     /// The addresses of its `--join` that belong to another cluster.
     pub foreign_addresses: Vec<String>,
+    pub fault: Option<MemberFault>,
+    /// The result of [`PeerCall::CallBack`]; none from an older release.
+    pub call_back: Option<CallBackResult>,
+    /// The result of [`PeerCall::CheckDisk`]; none from an older release.
+    pub has_written: Option<bool>,
+}
+
+/// Why a running server can't do its work.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum MemberFault {
+    #[error("its disk completes no write")]
+    DiskStalled,
+    #[error("other servers can't call it, though its own connections work")]
+    Unreachable,
+}
+
+impl MemberFault {
+    /// The sentence for a server with this fault.
+    pub fn of(self, server: &Server) -> String {
+        format!("server {} is failing: {self}", server.name)
+    }
+
+    /// What its operator should do.
+    pub fn remedy(self) -> &'static str {
+        match self {
+            Self::DiskStalled => "check the disk and the file system of its data directory",
+            Self::Unreachable => "check its firewall and its --advertise-rpc",
+        }
+    }
+}
+
+/// How a new connection to a member and a call of it have ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum CallBackResult {
+    /// Both have succeeded.
+    Answered,
+    /// One has failed, as it may with a busy member.
+    Partial,
+    /// Both have failed.
+    Failed,
 }
 
 /// Why a call failed.

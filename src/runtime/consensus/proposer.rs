@@ -146,6 +146,9 @@ async fn propose(core: &Core, batch: &[PendingProposal], entry: Bytes) -> Outcom
     let deadline = Instant::now() + core.tuning().propose_deadline;
     let mut why = "none is elected".to_owned();
     loop {
+        if let Some(why) = core.write_refusal() {
+            return Err(ProposeError::NoLeader(why));
+        }
         let attempt = if core.is_leader() {
             core.write(entry.clone(), deadline).await
         } else if let Some(leader) = core.other_leader() {
@@ -176,7 +179,7 @@ impl Core {
         &self,
         request: &Bytes,
     ) -> Option<Result<CommittedReply, ProposeError>> {
-        if self.stopping.is_cancelled() {
+        if self.stopping.is_cancelled() || self.write_refusal().is_some() {
             return None;
         }
         let leader = if self.is_leader() { None } else { Some(self.other_leader()?) };
@@ -233,7 +236,12 @@ impl Core {
             None => write.await,
         };
         sent.map_err(|fatal: Fatal<_>| CallError::NotDone(fatal.to_string()))?;
-        let answer = match tokio::time::timeout_at(deadline, answer).await {
+        let answer = tokio::select! {
+            biased;
+            answer = tokio::time::timeout_at(deadline, answer) => answer,
+            why = self.wait_detached() => return Err(CallError::Unknown(why)),
+        };
+        let answer = match answer {
             Ok(Ok(answer)) => answer,
             Ok(Err(_)) => {
                 return Err(CallError::Unknown(

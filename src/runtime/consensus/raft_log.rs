@@ -9,11 +9,13 @@ use std::sync::Arc;
 
 use openraft::base::OptionalSend;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use tokio::sync::{mpsc, oneshot};
 
 use super::history::entry_digest;
-use super::log_disk::{Completion, LoadedLog, LogDisk, LogJob, LogOp, ServerIdentity};
+use super::log_disk::{
+    Completion, LoadedLog, LogDisk, LogJob, LogOp, PendingWrite, ServerIdentity, WriteCounts,
+};
 use super::types::{Entry, LogId, TypeConfig, Vote, entry_bytes};
 use crate::limits::{LOG_JOBS_MAX, LOG_READ_BYTES_MAX};
 
@@ -22,6 +24,7 @@ use crate::limits::{LOG_JOBS_MAX, LOG_READ_BYTES_MAX};
 pub struct RaftLog {
     tail: Arc<RwLock<LogTail>>,
     jobs: mpsc::Sender<LogJob>,
+    writes: Arc<Mutex<WriteCounts>>,
 }
 
 #[derive(Debug, Default)]
@@ -101,7 +104,7 @@ impl RaftLog {
             let digest = entry_digest(&entry);
             tail.push(entry, digest);
         }
-        Self { tail: Arc::new(RwLock::new(tail)), jobs }
+        Self { tail: Arc::new(RwLock::new(tail)), jobs, writes: Arc::default() }
     }
 
     fn read<T>(&self, inspect: impl FnOnce(&LogTail) -> T) -> T {
@@ -113,7 +116,16 @@ impl RaftLog {
     }
 
     async fn queue(&self, op: LogOp, done: Completion) -> io::Result<()> {
+        let done = match done {
+            // Such a change causes no sync.
+            Completion::Ignored => Completion::Ignored,
+            awaited => Completion::Counted(Box::new(awaited), PendingWrite::new(&self.writes)),
+        };
         self.jobs.send(LogJob { op, done }).await.map_err(|_| closed())
+    }
+
+    pub(super) fn write_counts(&self) -> WriteCounts {
+        *self.writes.lock()
     }
 
     /// Takes the last committed entry, if it was not sent to the disk yet: a hint that is written
@@ -374,7 +386,7 @@ mod tests {
     #[tokio::test]
     async fn an_append_carries_a_commit_that_was_only_sent_as_a_hint() {
         let (jobs, mut disk) = mpsc::channel(2);
-        let mut log = RaftLog { tail: Arc::default(), jobs };
+        let mut log = RaftLog { tail: Arc::default(), jobs, writes: Arc::default() };
         let id = Some(LogId::new_term_index(1, 0));
         log.save_committed(id).await.unwrap();
         log.write_committed_hint();

@@ -32,7 +32,11 @@ pub(super) async fn run(core: Arc<Core>, mut queue: mpsc::Receiver<PendingRead>)
         while let Ok(reader) = queue.try_recv() {
             readers.push(reader);
         }
-        let answer = read(&core).await;
+        let answer = tokio::select! {
+            biased;
+            why = core.wait_detached() => Err(ReadError::NoLeader(why)),
+            answer = read(&core) => answer,
+        };
         for reader in readers {
             let _ = reader.send(answer.clone());
         }

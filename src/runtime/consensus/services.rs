@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use futures::{Stream, StreamExt};
 use openraft::errors::Fatal;
-use openraft::raft::{AppendEntriesRequest, VoteResponse};
+use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest, VoteResponse};
 use openraft::storage::Snapshot;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -16,6 +16,7 @@ use tonic::{Code, Request, Response, Status, Streaming};
 use super::channels::{CLUSTER, FORWARDED, NOT_DONE, RETIRED, TO, number};
 use super::core::Core;
 use super::fast_failover::LeaderConnection;
+use super::grpc_peers::status_call;
 use super::history::HistoryMark;
 use super::peers::{CallError, JoinCall, PeerCall, PeerReply};
 use super::snapshot_store::SnapshotData;
@@ -163,7 +164,14 @@ impl Raft for RaftService {
         request: Request<RaftBytes>,
     ) -> Result<Response<RaftBytes>, Status> {
         self.check(&request)?;
-        let answer = self.0.raft.handle_transfer_leader(unpack(request.get_ref())?).await;
+        let transfer: TransferLeaderRequest<TypeConfig> = unpack(request.get_ref())?;
+        // A leader of an older release does not ask for faults.
+        if *transfer.to_node_id() == self.0.me.id
+            && let Some(why) = self.0.detached_reason()
+        {
+            return Err(Status::unavailable(why));
+        }
+        let answer = self.0.raft.handle_transfer_leader(transfer).await;
         Ok(Response::new(pack(&answer.map_err(fatal)?)?))
     }
 }
@@ -347,7 +355,7 @@ impl Cluster for RaftService {
         request: Request<StatusRequest>,
     ) -> Result<Response<StatusReply>, Status> {
         self.check(&request)?;
-        match self.dispatch(&request, PeerCall::Status).await? {
+        match self.dispatch(&request, status_call(request.get_ref())).await? {
             PeerReply::Status(status) => Ok(Response::new((*status).into())),
             _ => Err(unexpected_reply()),
         }

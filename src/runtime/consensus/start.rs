@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::path::Path;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -25,18 +25,20 @@ use super::discovery::{self, Discovery};
 use super::followers::FollowerTracker;
 use super::grpc_peers::GrpcPeers;
 use super::handle::{Consensus, Leadership, View};
+use super::health::{self, MemberHealth};
 use super::history::{self, LogHistory};
 use super::large::OwnReplies;
 use super::log_disk::{LoadedLog, LogDisk, ServerIdentity};
 use super::log_store::{LogOpenError, LogStore};
-use super::peers::{CallError, JoinCall, PeerCall, PeerReply};
+use super::peers::{CallError, JoinCall, MemberFault, PeerCall, PeerReply};
 use super::raft_log::RaftLog;
+use super::reachability::{self, CallResults};
 use super::snapshot_store::SnapshotStore;
 use super::state_machine::{StateMachine, StateMachineDeps};
 use super::state_time::StateTime;
 use super::transport::RaftTransport;
 use super::types::Member;
-use super::{background, fast_failover, formats, large, proposer, reader, services};
+use super::{background, disk_watch, fast_failover, formats, large, proposer, reader, services};
 use crate::env::Env;
 use crate::env::retry::Backoff;
 use crate::limits::{PROPOSALS_BYTES_MAX, PROPOSALS_MAX, READS_MAX};
@@ -204,7 +206,12 @@ impl Consensus {
                 own_replies,
                 readers,
                 fatal: watch::Sender::new(None),
+                health: watch::Sender::new(MemberHealth::default()),
+                is_health_requested: AtomicBool::new(false),
+                disk_probe: Notify::new(),
+                calls: CallResults::new(),
                 identity: Mutex::new(storage.identity),
+                identity_write: tokio::sync::Mutex::new(()),
                 cluster_id,
                 followers,
                 last_leader_contact: Mutex::new(Instant::now()),
@@ -225,6 +232,10 @@ impl Consensus {
             core.tasks.spawn(reader::run(core.clone(), reading));
             core.tasks.spawn(fast_failover::run(core.clone()));
             core.tasks.spawn(history::run(core.clone()));
+            core.tasks.spawn(health::run(core.clone()));
+            core.tasks.spawn(health::hand_over(core.clone()));
+            core.tasks.spawn(disk_watch::run(core.clone()));
+            core.tasks.spawn(reachability::run(core.clone()));
             core.tasks.spawn(background::compact(core.clone()));
             core.tasks.spawn(background::checksum(
                 core.clone(),
@@ -285,6 +296,11 @@ impl Consensus {
             let core = self.core();
             core.stopping.cancel();
             core.tasks.close();
+            if core.health().fault == Some(MemberFault::DiskStalled) {
+                // Raft's core and the log would wait for the disk, possibly for good.
+                tracing::warn!("the log was not closed: {}", MemberFault::DiskStalled);
+                return;
+            }
             if let Err(error) = core.raft.shutdown().await {
                 tracing::warn!(%error, "Raft did not stop cleanly");
             }

@@ -110,7 +110,14 @@ impl AgentService {
         let mut leadership = self.inner.leadership.clone();
         let _ = timeout(LEADER_READY_TIMEOUT, leadership.wait_for(settled)).await;
         let leadership = leadership.borrow().clone();
-        if leadership.ready { Ok(leadership) } else { Err(redirect(&leadership, me)) }
+        if leadership.ready {
+            Ok(leadership)
+        } else if self.inner.consensus.expects_handover() {
+            // The agent would wait for its own timeout there, and be late for the next leader.
+            Err(Status::unavailable("this server can't connect to the leader; try again"))
+        } else {
+            Err(redirect(&leadership, me))
+        }
     }
 
     /// Registers the node as described by its agent, and waits until this server has applied it.

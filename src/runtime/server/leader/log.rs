@@ -54,6 +54,9 @@ impl Controller for LeaderLog {
                     if last_logged.replace((leader.id, term)) != Some((leader.id, term)) || back {
                         tracing::info!(term, "the leader is {}", leader.name);
                     }
+                } else if consensus.fault().is_some() {
+                    // The fault is in the log already, and the others may well have a leader.
+                    led = Instant::now();
                 } else if led.elapsed() >= WARNING_DELAY
                     && warned.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL)
                 {
