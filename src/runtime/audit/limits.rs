@@ -8,6 +8,8 @@ pub const AUDIT_FILE_BYTES: u64 = 16 << 20;
 pub const AUDIT_FILES_MAX: u64 = 64;
 /// Rows of the audit log that wait to be written. Internal.
 pub const AUDIT_QUEUE_MAX: usize = 4096;
+/// How long a request waits for its row of the audit log, in milliseconds.
+pub const AUDIT_WAIT_MS: u64 = 2000;
 /// Characters of each text in a row of the audit log.
 pub const AUDIT_TEXT_CHARS_MAX: usize = 500;
 /// Bytes of the details in a row of the audit log; the row counts further ones as `omitted`.

@@ -5,15 +5,17 @@
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
 
 use tokio::sync::{mpsc, oneshot};
+use tokio::time::{Instant, timeout_at};
 
 use super::sanitize::sanitize;
 use super::search::search;
 use super::writer::AuditWriter;
 use crate::clock::SharedClock;
-use crate::limits::AUDIT_QUEUE_MAX;
+use crate::limits::{AUDIT_QUEUE_MAX, AUDIT_WAIT_MS};
 use crate::observe::metrics::Metrics;
 use crate::view::audit::{AuditRow, AuditRowKind, ReadAudit};
 
@@ -32,6 +34,8 @@ struct Inner {
     queue: mpsc::Sender<WriterCommand>,
     /// The number of rows dropped because the queue was full.
     dropped: Arc<AtomicU64>,
+    /// Whether a row is overdue. Until it is written, no request waits for its own.
+    is_stalled: AtomicBool,
 }
 
 /// A command for the writer thread.
@@ -71,7 +75,8 @@ impl AuditLog {
         std::thread::Builder::new()
             .name("audit".to_owned())
             .spawn(move || runtime.block_on(writer.run(orders)))?;
-        Ok(Self(Arc::new(Inner { dir, server, clock, queue, dropped })))
+        let is_stalled = AtomicBool::new(false);
+        Ok(Self(Arc::new(Inner { dir, server, clock, queue, dropped, is_stalled })))
     }
 
     /// An empty row for a request of the REST API.
@@ -84,11 +89,30 @@ impl AuditLog {
         self.0.row(AuditRowKind::Call)
     }
 
-    /// Writes a row. Returns when it is in the file, or counted as lost.
+    /// Writes a row. Returns when it is in the file, or counted as lost. A disk that hangs delays
+    /// requests no more than one that fails: the row then stays in the queue.
     pub async fn record(&self, row: AuditRow) {
-        let (done, written) = oneshot::channel();
-        if self.0.queue.send(WriterCommand::Write(entry(row), Some(done))).await.is_ok() {
-            let _ = written.await;
+        if self.0.is_stalled.load(Ordering::Relaxed) {
+            return self.enqueue(row);
+        }
+        let deadline = Instant::now() + Duration::from_millis(AUDIT_WAIT_MS);
+        let Ok(Ok(permit)) = timeout_at(deadline, self.0.queue.reserve()).await else {
+            return self.enqueue(row);
+        };
+        let (done, mut written) = oneshot::channel();
+        permit.send(WriterCommand::Write(entry(row), Some(done)));
+        if timeout_at(deadline, &mut written).await.is_err()
+            && !self.0.is_stalled.swap(true, Ordering::Relaxed)
+        {
+            tracing::error!(
+                "the audit log in {} completes no write; requests no longer wait for their rows",
+                self.0.dir.display()
+            );
+            let log = self.0.clone();
+            tokio::spawn(async move {
+                let _ = written.await;
+                log.is_stalled.store(false, Ordering::Relaxed);
+            });
         }
     }
 
@@ -140,4 +164,35 @@ fn entry(mut row: AuditRow) -> QueuedRow {
 pub(crate) fn json(row: &AuditRow) -> Vec<u8> {
     // Fails only for maps with keys that are no text.
     serde_json::to_vec(row).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::clock::SystemClock;
+
+    #[tokio::test(start_paused = true)]
+    async fn only_the_first_request_waits_for_a_writer_that_hangs() {
+        let (queue, mut orders) = mpsc::channel(2);
+        let log = AuditLog(Arc::new(Inner {
+            dir: PathBuf::new(),
+            server: "s1".to_owned(),
+            clock: SystemClock::shared(),
+            queue,
+            dropped: Arc::default(),
+            is_stalled: AtomicBool::new(false),
+        }));
+        log.record(log.request()).await;
+        let stalled_at = Instant::now();
+        log.record(log.request()).await;
+        log.record(log.request()).await;
+        assert_eq!(Instant::now(), stalled_at);
+        assert_eq!(orders.len(), 2);
+        assert_eq!(log.0.dropped.load(Ordering::Relaxed), 1);
+
+        drop(orders.recv().await);
+        while log.0.is_stalled.load(Ordering::Relaxed) {
+            tokio::task::yield_now().await;
+        }
+    }
 }
