@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::next_step::NextStep;
+use super::open_enum::open_enum;
 use super::time::Time;
 
 /// The header in which `PUT /v1/snapshot` takes the keyring's file of another cluster, in base64.
@@ -46,6 +47,20 @@ pub struct ServerRow {
     /// Absent if the server is unreachable, or of an older release.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clock_ahead_ms: Option<i64>,
+    /// Why the server is failing although it runs; absent if no fault is known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fault: Option<ServerFault>,
+    /// The server's `fault` in words.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fault_message: Option<String>,
+}
+
+open_enum! {
+    /// The fault of a running server: its disk completes no write, or other servers can't call it.
+    ServerFault {
+        DiskStalled = "disk_stalled",
+        Unreachable = "unreachable",
+    }
 }
 
 /// The last error of a controller: background work of a server, such as the renewal of certificates.

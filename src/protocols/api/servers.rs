@@ -7,9 +7,9 @@ use serde_json::json;
 
 use super::view::Page;
 use super::view::server::{
-    ChecksumReply, ControllerErrorRow, ServerRow, TransferReply, TransferRequest,
+    ChecksumReply, ControllerErrorRow, ServerFault, ServerRow, TransferReply, TransferRequest,
 };
-use crate::consensus::{Consistency, MemberStatus};
+use crate::consensus::{Consistency, MemberFault, MemberStatus};
 use crate::control::{Caller, Context, Problem, blocking};
 use crate::http::extract::{JsonBody, NoIdempotencyKey, NoParams, Params, PathParam};
 use crate::http::reply::ProblemResponse;
@@ -55,6 +55,11 @@ pub(super) async fn rows(context: &Context) -> Vec<ServerRow> {
         zk_addr: status.zk.plain,
         zk_tls_addr: status.zk.tls,
         clock_ahead_ms: status.clock_ahead,
+        fault: status.fault.map(|fault| match fault {
+            MemberFault::DiskStalled => ServerFault::DiskStalled,
+            MemberFault::Unreachable => ServerFault::Unreachable,
+        }),
+        fault_message: status.fault.map(|fault| fault.to_string()),
     };
     context.consensus.servers().await.into_iter().map(row).collect()
 }

@@ -22,7 +22,9 @@ export function covers(alert: Alert, { kind, project, name, urgency }: Attention
   const { labels } = alert;
   if (alert.file || urgency !== 'failing') return false;
   if (kind === 'node') return alert.name === 'NodeLost' && labels.instance === name;
-  if (kind === 'server') return alert.name === 'ServerDown' && labels.server === name;
+  if (kind === 'server') {
+    return ['ServerDown', 'ServerFailing'].includes(alert.name) && labels.server === name;
+  }
   return (
     kind === 'job' &&
     JOB_FAILURES.includes(alert.name) &&

@@ -27,7 +27,7 @@
       ? `${voters.filter((row) => row.reachable).length} of ${count(voters.length, 'voter')} reachable; a majority is ${Math.floor(voters.length / 2) + 1}.`
       : "Servers keep the cluster's state.",
   );
-  const word = (row: Row) => (row.reachable ? row.role : 'unreachable');
+  const word = (row: Row) => (row.fault ? 'failing' : row.reachable ? row.role : 'unreachable');
 
   const transfer = (to: string): Action => ({
     title: `Transfer leadership to ${to}`,
@@ -90,7 +90,10 @@
       >
         {#snippet cells(row: Row)}
           <td>{row.name}</td>
-          <td><State word={word(row)} /></td>
+          <td>
+            <State word={word(row)} />
+            {#if row.fault_message}<span class="quiet">{row.fault_message}</span>{/if}
+          </td>
           <td class="wide">{row.api_addr}</td>
           <td class="wide">{row.version ?? '–'}</td>
           <td class="number wide">{row.applied_index?.toLocaleString('en') ?? '–'}</td>

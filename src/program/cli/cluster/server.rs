@@ -78,8 +78,12 @@ pub(crate) async fn run(verb: ServerVerb, context: &Context) -> Outcome {
                 "FORMAT",
                 "ID",
             ];
-            let headers = if output.is_wide() { &all[..] } else { all.split_at(7).0 };
-            output.rows(&rows, headers, "no servers", |row| {
+            let mut headers = if output.is_wide() { all.to_vec() } else { all[..7].to_vec() };
+            let has_faults = rows.iter().any(|row| row.fault.is_some());
+            if has_faults {
+                headers.push("FAULT");
+            }
+            output.rows(&rows, &headers, "no servers", |row| {
                 let index = |index: Option<u64>| {
                     or_dash(index.map(|index| index.to_string()).unwrap_or_default())
                 };
@@ -97,6 +101,9 @@ pub(crate) async fn run(verb: ServerVerb, context: &Context) -> Outcome {
                     let format = row.format.map(|format| format.to_string());
                     cells.push(or_dash(format.unwrap_or_default()).into());
                     cells.push(row.id.clone().into());
+                }
+                if has_faults {
+                    cells.push(or_dash(row.fault_message.clone().unwrap_or_default()).into());
                 }
                 cells
             })?;

@@ -46,8 +46,12 @@ pub(super) fn overview(
     } else {
         Default::default()
     };
-    for server in sources.servers.iter().filter(|server| !server.reachable) {
-        let sentence = format!("server {} does not respond", server.name);
+    for server in &sources.servers {
+        let sentence = match &server.fault_message {
+            Some(fault) => format!("server {} is failing: {fault}", server.name),
+            None if server.reachable => continue,
+            None => format!("server {} does not respond", server.name),
+        };
         let why = "list the servers; the cluster needs a majority of them";
         note(
             &mut attention,

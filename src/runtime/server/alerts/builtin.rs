@@ -49,6 +49,7 @@ enum RuleSource {
 #[derive(Debug, Clone, Copy)]
 enum RemoteCheck {
     Servers,
+    ServerFaults,
     OtherClusters,
     Disks,
     Certificates,
@@ -80,6 +81,12 @@ pub const RULES: &[BuiltinRule] = {
     &[
         page("NodeLost", 0, State(cluster::lost_nodes), "a node is lost"),
         page("ServerDown", 20, Remote(RemoteCheck::Servers), "a server does not answer the leader"),
+        page(
+            "ServerFailing",
+            5,
+            Remote(RemoteCheck::ServerFaults),
+            "a server runs, but its disk completes no write, or the others can't call it",
+        ),
         page(
             "OtherClusterFound",
             0,

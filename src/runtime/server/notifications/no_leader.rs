@@ -11,8 +11,8 @@ use tokio::sync::watch;
 use tokio::time::MissedTickBehavior;
 
 use super::delivery::NotificationCalls;
-use crate::consensus::Leadership;
 use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope};
+use crate::consensus::{Leadership, MemberFault};
 use crate::model::alert::{Alert, AlertId, LabelSet};
 use crate::model::notification::ReceiverId;
 use crate::model::server::Server;
@@ -76,15 +76,18 @@ impl Controller for NoLeaderAlarm {
                     }
                     continue;
                 }
-                let has_leader =
-                    self.leadership.borrow().leader.is_some() && consensus.is_leader_reachable();
+                let fault = consensus.fault();
+                // A leader with a stalled disk and no successor can't store any other alert.
+                let has_leader = self.leadership.borrow().leader.is_some()
+                    && consensus.is_leader_reachable()
+                    && fault != Some(MemberFault::DiskStalled);
                 checks_left =
                     if has_leader { FAILED_CHECKS } else { checks_left.saturating_sub(1) };
                 if checks_left > 0 && queues.is_empty() {
                     continue;
                 }
                 let state = views.borrow().state.clone();
-                let alert = no_leader(&consensus.me(), now);
+                let alert = no_leader(&consensus.me(), fault, now);
                 let is_silenced = state.suppression(&alert, consensus.state_time()).is_some();
                 update_receivers(&mut queues, &state, &alert);
                 for LocalQueue { queue, is_sending } in &mut queues {
@@ -133,11 +136,18 @@ fn update_receivers(queues: &mut Vec<LocalQueue>, state: &State, alert: &Alert) 
     }
 }
 
-fn no_leader(me: &Server, now: Timestamp) -> Arc<Alert> {
+fn no_leader(me: &Server, fault: Option<MemberFault>, now: Timestamp) -> Arc<Alert> {
     let set = |pairs: [(&str, &str); 3]| {
         LabelSet::from(pairs.map(|(name, value)| (name.to_owned(), value.to_owned())))
     };
-    let summary = format!("server {} can't reach a leader", me.name);
+    let summary = match fault {
+        Some(fault) => fault.of(me),
+        None => format!("server {} can't reach a leader", me.name),
+    };
+    let action = match fault {
+        Some(fault) => fault.remedy(),
+        None => "start a majority of the servers, and check the network between them",
+    };
     Arc::new(Alert {
         id: AlertId { project: None, fingerprint: me.id },
         labels: set([
@@ -147,7 +157,7 @@ fn no_leader(me: &Server, now: Timestamp) -> Arc<Alert> {
         ]),
         annotations: set([
             ("summary", summary.as_str()),
-            ("action", "start a majority of the servers, and check the network between them"),
+            ("action", action),
             ("command", "orch server ls"),
         ]),
         firing_since: Some(now),

@@ -66,6 +66,24 @@ pub(super) fn server_down(name: &ServerName) -> Condition {
     )
 }
 
+pub(super) fn failing_servers(input: &RuleInput, servers: &[MemberStatus]) -> Vec<Condition> {
+    let mut found = Vec::new();
+    for MemberStatus { server, fault, reachable, .. } in servers {
+        let name = server.name.as_str();
+        if let Some(fault) = fault {
+            found.push(Condition::of(SERVER, name).describe(
+                &fault.of(server),
+                &format!("Before another server fails, {}", fault.remedy()),
+                "orch server ls",
+            ));
+        } else if !reachable {
+            // A missing answer does not show that the fault is over.
+            found.extend(input.firing.iter().find(|one| one.label(SERVER) == name).cloned());
+        }
+    }
+    found
+}
+
 pub(super) fn other_clusters(input: &RuleInput, servers: &[MemberStatus]) -> Vec<Condition> {
     let addresses: BTreeSet<_> = servers.iter().flat_map(|one| &one.foreign_addresses).collect();
     if addresses.is_empty() && servers.iter().any(|one| !one.reachable) {

@@ -161,7 +161,7 @@ fn is_small(state: &State) -> bool {
 
 fn interval(check: RemoteCheck, state: &State) -> Duration {
     let (seconds, subjects) = match check {
-        RemoteCheck::Servers => (0, 0),
+        RemoteCheck::Servers | RemoteCheck::ServerFaults => (0, 0),
         RemoteCheck::OtherClusters => (10, 0),
         RemoteCheck::Disks => (60, state.nodes().count()),
         RemoteCheck::Certificates => (30, state.nodes().count()),
@@ -182,8 +182,11 @@ impl RemoteSources {
         let queries = match check {
             RemoteCheck::Servers => {
                 let servers = self.consensus.servers().await;
-                let down = servers.iter().filter(|one| !one.reachable);
+                let down = servers.iter().filter(|one| !one.reachable && one.fault.is_none());
                 return Ok(down.map(|one| cluster::server_down(&one.server.name)).collect());
+            }
+            RemoteCheck::ServerFaults => {
+                return Ok(cluster::failing_servers(&input, &self.consensus.servers().await));
             }
             RemoteCheck::OtherClusters => {
                 return Ok(cluster::other_clusters(&input, &self.consensus.servers().await));
@@ -227,7 +230,9 @@ impl RemoteSources {
         let is_complete = reader.gaps.is_empty() && self.elected_at.elapsed() > WARM_UP;
         let answers = QueryAnswers { results, at, is_complete };
         found.extend(match check {
-            RemoteCheck::Servers | RemoteCheck::OtherClusters => Vec::new(),
+            RemoteCheck::Servers | RemoteCheck::ServerFaults | RemoteCheck::OtherClusters => {
+                Vec::new()
+            }
             RemoteCheck::Disks => measured::disks(&input, &answers),
             RemoteCheck::Certificates => measured::certificates(&input, &answers),
             RemoteCheck::Proxies => measured::proxy_errors(&input, &answers),

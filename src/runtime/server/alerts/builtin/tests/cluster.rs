@@ -1,11 +1,13 @@
 //! The rules on the cluster.
 
-use super::super::cluster::expiring_hosts;
+use super::super::cluster::{expiring_hosts, failing_servers};
 use super::*;
+use crate::consensus::{MemberFault, MemberStatus};
 use crate::model::backup::{BackupId, BackupReport, BackupSpec};
 use crate::model::certificate::{Certificate, CertificateOrigin, IssuanceFailure, RawBytes};
 use crate::model::project::SettingsPatch;
 use crate::model::quota::Measure;
+use crate::model::server::Server;
 use crate::model::source::SourceId;
 use crate::state::backups::BackupAction;
 use crate::state::certificates::CertificateChange;
@@ -33,6 +35,40 @@ fn a_node_is_lost_unless_it_left_or_was_drained() {
     assert!(s.fires("NodeLost").annotations["summary"].contains("probation"));
     s.wait(DAY);
     s.all_quiet();
+}
+
+#[test]
+fn a_server_is_failing_until_it_answers_without_a_fault() {
+    let mut s = Scenario::new(&[]);
+    for (reachable, fault, cause) in [
+        (false, None, None),
+        (true, Some(MemberFault::DiskStalled), Some("disk")),
+        (false, None, Some("disk")),
+        (false, Some(MemberFault::Unreachable), Some("can't call it")),
+        (true, None, None),
+    ] {
+        let name = "s2".parse().unwrap();
+        let servers = [MemberStatus {
+            server: Server { id: 2, name, rpc_addr: String::new(), api_addr: String::new() },
+            controller_errors: Vec::new(),
+            role: "follower",
+            last_log_index: None,
+            applied_index: None,
+            reachable,
+            version: None,
+            format: None,
+            zk: Default::default(),
+            clock_ahead: None,
+            foreign_addresses: Vec::new(),
+            fault,
+        }];
+        let found = s.evaluate("ServerFailing", |input| failing_servers(input, &servers));
+        assert_eq!(found.len(), usize::from(cause.is_some()), "{found:?}");
+        if let Some(cause) = cause {
+            let summary = &found[0].annotations["summary"];
+            assert!(summary.contains("s2") && summary.contains(cause), "{summary}");
+        }
+    }
 }
 
 #[test]
