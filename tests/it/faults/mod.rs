@@ -6,7 +6,7 @@
 //! promised; a `nemesis` brings the faults. `each_kind` has a test for each kind of fault; `clock`
 //! is about time-outs; `lies` proves that a lost write would be found; `soak` is all of it for
 //! hours, with `curves` of what processes use. `fault_points` has servers die at each place in the
-//! life of their files.
+//! life of their files. `partial` has servers that run, and can't be called or can't write.
 //!
 //! Everything random comes from a seed, which is printed. For longer runs, or another seed:
 //!
@@ -24,6 +24,7 @@ mod linearizability;
 mod models;
 mod nemesis;
 mod order;
+mod partial;
 pub mod preload;
 mod servers;
 mod soak;

@@ -14,6 +14,7 @@
  * Words on the pipe FAULTS_CONTROL, a line each:
  *   lose SEED     cuts the power; the process is killed with it
  *   delay MICROS  so long every sync takes from now on
+ *   hang 1        writes below FAULTS_ROOT and all syncs wait, as on a frozen file system; 0 ends it
  *   clock SECONDS so far ahead of the machine's the time of day is from now on
  * FAULTS_DELAY and FAULTS_CLOCK say the same from the start. With FAULTS_LIES the disk says that it
  * has synced and has not. Only programs named FAULTS_PROGRAM are touched.
@@ -75,7 +76,7 @@ static size_t naming_count, naming_room, kept_count;
 static char root[PATH_MAX / 2];
 static size_t root_length;
 static int active, lies;
-static volatile long delay_micros, clock_seconds;
+static volatile long delay_micros, clock_seconds, hangs;
 static uint64_t seed;
 
 static uint64_t draw(uint64_t below) {
@@ -353,6 +354,7 @@ static void *listen_to(void *path) {
     long value;
     if (sscanf(line, "lose %llu", &number) == 1) lose_power(number);
     else if (sscanf(line, "delay %ld", &value) == 1) delay_micros = value;
+    else if (sscanf(line, "hang %ld", &value) == 1) hangs = value;
     else if (sscanf(line, "clock %ld", &value) == 1) clock_seconds = value;
     else dprintf(2, "preload: not understood: %s", line);
   }
@@ -377,10 +379,25 @@ __attribute__((constructor)) static void begin(void) {
 
 /* --- the calls --- */
 
+static void wait_while_hung(void) {
+  struct timespec pause = {0, 10000000};
+  while (hangs) nanosleep(&pause, NULL);
+}
+
+static int is_on_disk(int fd) {
+  struct stat stat;
+  if (!active) return 0;
+  pthread_mutex_lock(&lock);
+  struct file *file = file_of(fd, &stat);
+  pthread_mutex_unlock(&lock);
+  return file != NULL;
+}
+
 /* A write of all of `parts` at `at`, or where the descriptor stands. */
 static ssize_t write_to(int fd, const struct iovec *parts, int count, off_t at) {
   struct stat stat;
   struct file *file = NULL;
+  if (hangs && is_on_disk(fd)) wait_while_hung();
   if (active) {
     pthread_mutex_lock(&lock);
     file = file_of(fd, &stat);
@@ -482,13 +499,9 @@ int ftruncate(int fd, off_t size) { return ftruncate64(fd, size); }
 
 /* What would go past the memory of changes is refused: callers fall back to plain writes. */
 static int refuse(int fd) {
-  struct stat stat;
-  if (!active) return 0;
-  pthread_mutex_lock(&lock);
-  struct file *file = file_of(fd, &stat);
-  pthread_mutex_unlock(&lock);
-  if (file) errno = EOPNOTSUPP;
-  return file != NULL;
+  if (!is_on_disk(fd)) return 0;
+  errno = EOPNOTSUPP;
+  return 1;
 }
 
 int fallocate64(int fd, int mode, off64_t at, off64_t length) {
@@ -506,6 +519,7 @@ ssize_t copy_file_range(int from, off64_t *from_at, int to, off64_t *to_at, size
 }
 
 static void wait_for_disk(void) {
+  wait_while_hung();
   long micros = delay_micros;
   if (micros > 0) {
     struct timespec time = {micros / 1000000, micros % 1000000 * 1000};

@@ -346,6 +346,13 @@ impl Servers {
         self.members[to].namespace.call("iptables", &rule);
     }
 
+    /// Nothing comes to a server's gRPC port any more; its own connections work.
+    pub fn block_calls(&self, to: usize) {
+        let port = RPC_PORT.to_string();
+        let rule = ["-w", "-A", "INPUT", "-p", "tcp", "--dport", &port, "-j", "DROP"];
+        self.members[to].namespace.call("iptables", &rule);
+    }
+
     /// What clients send no longer comes to a server.
     pub fn cut_clients(&self, to: usize) {
         let rule = ["-w", "-A", "INPUT", "-s", HUB, "-j", "DROP"];
