@@ -152,7 +152,7 @@ mod tests {
     async fn a_connection_that_timed_out_has_sent_nothing() {
         let channels = Channels::new(Arc::new(Silent));
         let mut cluster = channels.cluster("s2:7401").unwrap();
-        let status = cluster.status(StatusRequest {}).await.unwrap_err();
+        let status = cluster.status(StatusRequest::default()).await.unwrap_err();
         assert!(never_sent(&status), "{status:?}");
         assert!(!never_sent(&Status::deadline_exceeded("no answer")));
     }

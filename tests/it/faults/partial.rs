@@ -8,7 +8,7 @@ use super::preload::{Preload, set_fault};
 use super::servers::{Servers, Setup};
 use crate::support::{Cluster, LONG, SHORT, wait_until};
 
-/// Whether the rows of `orch server ls` show this fault of `failing`, and another server as the leader.
+/// Whether the rows of servers show this fault of `failing`, and another server as the leader.
 fn check_replaced(rows: &[Value], failing: &str, fault: &str) -> Result<(), String> {
     let is_shown = rows.iter().any(|row| row["name"] == failing && row["fault"] == fault);
     let is_led = rows.iter().any(|row| row["name"] != failing && row["role"] == "leader");
