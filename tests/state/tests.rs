@@ -31,6 +31,7 @@ mod previews;
 mod shares;
 mod sources;
 mod time;
+mod time_gaps;
 mod topics;
 mod totals;
 mod volumes;
@@ -478,6 +479,7 @@ fn arb_command() -> impl Strategy<Value = Command> {
             };
             Command::SubmitJob { spec: spec(&name, kind, "serve"), if_version: None }
         }),
+        Just(Command::MarkTime { confirms: None }),
         (job(), any::<bool>()).prop_map(|(name, purge)| Command::StopJob { job: id(&name), purge }),
         (job(), 0..4_u32)
             .prop_map(|(name, replicas)| Command::ScaleJob { job: id(&name), replicas }),

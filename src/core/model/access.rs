@@ -470,6 +470,18 @@ pub struct Admission {
     /// The lowest admission number that is accepted; certificates of earlier admissions are
     /// refused.
     pub valid_from: u64,
+    /// The last certificate of an agent or proxy, from format 5 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub certificate: Option<IssuedCertificate>,
+}
+
+/// A certificate that a member was given.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct IssuedCertificate {
+    /// The digest of its public key.
+    pub key: Digest,
+    /// Its expiry, by the clock of the server that has signed it.
+    pub expires_at: Timestamp,
 }
 
 /// The ID of a key of the keyring; it prefixes all data sealed with that key.

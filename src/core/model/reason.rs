@@ -118,6 +118,8 @@ reasons! {
     "agent_stopped" => AgentStopped,
     /// The node's certificate was revoked.
     "certificate_revoked" => CertificateRevoked,
+    /// The node's certificate has expired.
+    "certificate_expired" => CertificateExpired { at: Timestamp },
     /// The node was lost too often, and gets no new work for a while.
     "probation" => Probation { until: Timestamp },
     /// The node was lost too often, `losses` times, and gets no new work for a while.

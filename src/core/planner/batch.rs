@@ -81,7 +81,7 @@ pub(super) fn plan<'s>(pass: &mut Pass<'s>, id: &'s JobId, job: &'s Job) {
 fn stop_overdue(pass: &mut Pass<'_>, timeout: Millis, allocs: &[&Allocation]) {
     for alloc in allocs {
         let Some(began) = alloc.began_at else { continue };
-        let due = began + timeout;
+        let due = pass.postponed(began) + timeout;
         if due <= pass.inputs.now {
             pass.stop(alloc.id, StopReason::TimedOut);
         } else {

@@ -17,13 +17,12 @@ use crate::model::time::{Millis, Timestamp};
 use crate::state::{Command, Job};
 
 pub(super) fn plan(pass: &mut Pass<'_>, id: &JobId, job: &Job) {
-    let now = pass.inputs.now;
     if job.spec().kind == JobKind::Workflow {
         // The end of a run removes what is too old.
         if job.purged && pass.state.live_of(id).next().is_none() {
             let allocs = Vec::new();
             let jobs = vec![id.clone()];
-            let replies_before = now - Millis(IDEMPOTENCY_KEPT_MS);
+            let replies_before = oldest_kept_reply(pass);
             pass.plan.commands.push(Command::CollectGarbage { allocs, jobs, replies_before });
         }
         return;
@@ -44,7 +43,7 @@ pub(super) fn plan(pass: &mut Pass<'_>, id: &JobId, job: &Job) {
     for alloc in pass.state.leaving_of(id).filter(|alloc| alloc.ended()) {
         changed_at = changed_at.max(alloc.changed_at);
         let unwanted = !job.active() || (has_places && alloc.index >= job.replicas());
-        if unwanted && is_expired(alloc.changed_at, ENDED_ALLOCATION_KEPT_MS, now) {
+        if unwanted && is_expired(pass, alloc.changed_at, ENDED_ALLOCATION_KEPT_MS) {
             allocs.push(alloc.id);
         } else if job.active()
             && job.runs_current(alloc.version)
@@ -74,7 +73,7 @@ pub(super) fn plan(pass: &mut Pass<'_>, id: &JobId, job: &Job) {
         pass.state.needed_by(id).next().is_some()
             || pass.state.jobs().any(|(other, job)| other.project == id.project && starts(job))
     };
-    let may_go = is_batch && !job.active() && is_expired(changed_at, GONE_KEPT_MS, now);
+    let may_go = is_batch && !job.active() && is_expired(pass, changed_at, GONE_KEPT_MS);
     // A completed project is there to be read.
     let is_kept = || {
         let project = pass.state.projects().get(&id.project);
@@ -85,7 +84,7 @@ pub(super) fn plan(pass: &mut Pass<'_>, id: &JobId, job: &Job) {
     if allocs.is_empty() && jobs.is_empty() {
         return;
     }
-    let replies_before = now - Millis(IDEMPOTENCY_KEPT_MS);
+    let replies_before = oldest_kept_reply(pass);
     while allocs.len() > STOPS_PER_COMMAND_MAX {
         let allocs = allocs.split_off(allocs.len() - STOPS_PER_COMMAND_MAX);
         pass.plan.commands.push(Command::CollectGarbage {
@@ -110,7 +109,7 @@ fn expire_tasks(pass: &mut Pass<'_>, id: &JobId) {
     let mut closed: Vec<_> = closed.map(|alloc| (alloc.changed_at, alloc.id)).collect();
     closed.sort_unstable();
     closed.truncate(surplus);
-    let replies_before = pass.inputs.now - Millis(IDEMPOTENCY_KEPT_MS);
+    let replies_before = oldest_kept_reply(pass);
     for chunk in closed.chunks(STOPS_PER_COMMAND_MAX) {
         let allocs = chunk.iter().map(|(_, id)| *id).collect();
         let jobs = Vec::new();
@@ -118,20 +117,24 @@ fn expire_tasks(pass: &mut Pass<'_>, id: &JobId) {
     }
 }
 
-fn is_expired(since: Timestamp, kept_ms: u64, now: Timestamp) -> bool {
-    since + Millis(kept_ms) <= now
+fn is_expired(pass: &Pass<'_>, since: Timestamp, kept_ms: u64) -> bool {
+    pass.postponed(since) + Millis(kept_ms) <= pass.inputs.now
+}
+
+/// The time before which replies to idempotency keys expire.
+fn oldest_kept_reply(pass: &Pass<'_>) -> Timestamp {
+    pass.state.confirmed_time(pass.inputs.now) - Millis(IDEMPOTENCY_KEPT_MS)
 }
 
 /// Expires objects that belong to no job; part of a full pass.
 pub(super) fn plan_global(pass: &mut Pass<'_>) {
-    let now = pass.inputs.now;
-    let replies_before = now - Millis(IDEMPOTENCY_KEPT_MS);
+    let replies_before = oldest_kept_reply(pass);
     if pass.state.has_replies_before(replies_before) {
         let allocs = Vec::new();
         let jobs = Vec::new();
         pass.plan.commands.push(Command::CollectGarbage { allocs, jobs, replies_before });
     }
-    if pass.state.last_chunk_at().is_some_and(|at| is_expired(at, RESTORE_TIMEOUT_MS, now)) {
+    if pass.state.last_chunk_at().is_some_and(|at| is_expired(pass, at, RESTORE_TIMEOUT_MS)) {
         // A first chunk discards the others.
         pass.plan.commands.push(Command::RestoreChunk { offset: 0, bytes: Vec::new() });
     }
@@ -146,7 +149,7 @@ fn expire_nodes(pass: &mut Pass<'_>) {
         let is_kept_back = !node.eligible && node.drain.is_none();
         node.state != NodeState::Ready
             && !is_kept_back
-            && is_expired(node.state_since, GONE_KEPT_MS, pass.inputs.now)
+            && is_expired(pass, node.state_since, GONE_KEPT_MS)
             && state.allocs_on(&node.name).all(|alloc| alloc.ended())
     };
     let mut gone: BTreeSet<&NodeName> =

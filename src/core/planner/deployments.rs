@@ -95,19 +95,20 @@ pub(super) fn update_status(pass: &mut Pass<'_>, id: &JobId, job: &Job) -> bool 
             if state.live_of(id).any(|one| job.runs_current(one.version) && pass.is_suspect(one)) {
                 return false;
             }
-            if since + after <= pass.inputs.now {
+            let due = pass.postponed(since) + after;
+            if due <= pass.inputs.now {
                 let deployment = deployment.id;
                 pass.plan.commands.push(Command::PromoteDeployment { deployment });
                 return true;
             }
-            pass.plan.schedule_replan(since + after);
+            pass.plan.schedule_replan(due);
         }
         return false;
     }
     let why = match failed_replica(pass, id, job, deployment) {
         Some(why) => why,
         None if all_ready && !waiting => return false,
-        None => match deadline(pass.state, job, deployment).0 {
+        None => match deadline(pass.state, job, deployment).0.map(|at| pass.postponed(at)) {
             Some(until) if until <= pass.inputs.now => no_progress(pass, job, deployment),
             Some(until) => {
                 pass.plan.schedule_replan(until);

@@ -16,7 +16,7 @@ pub(super) fn plan(pass: &mut Pass<'_>) {
         if left.is_empty() {
             continue;
         }
-        let due = drain.deadline.map(|deadline| drain.since + deadline);
+        let due = drain.deadline.map(|deadline| pass.postponed(drain.since) + deadline);
         let overdue = due.is_some_and(|due| due <= pass.inputs.now);
         if !overdue && let Some(due) = due {
             pass.plan.schedule_replan(due);

@@ -14,7 +14,7 @@ pub(super) fn expire_disconnected(pass: &mut Pass<'_>) {
         for alloc in pass.state.allocs_on(&node.name).filter(|alloc| !alloc.ended()) {
             let Some(since) = alloc.disconnected_at else { continue };
             let Some(wait) = pass.state.replace_after(alloc) else { continue };
-            let until = since + wait;
+            let until = pass.postponed(since) + wait;
             if until <= pass.inputs.now {
                 allocs.push(alloc.id);
             } else {

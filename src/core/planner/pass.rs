@@ -69,6 +69,11 @@ impl<'s> Pass<'s> {
         is_suspect
     }
 
+    /// A deadline or its start, later by the gaps in cluster time that don't count yet.
+    pub(super) fn postponed(&self, at: Timestamp) -> Timestamp {
+        self.state.postponed(at, self.inputs.now)
+    }
+
     pub(super) fn stop(&mut self, alloc: AllocId, reason: StopReason) {
         self.stops.push((alloc, reason));
     }

@@ -36,7 +36,7 @@ pub(super) fn plan_timers(pass: &mut Pass<'_>) {
         Some(at) => pass.plan.schedule_replan(at),
         None => {}
     }
-    match pass.state.runs().next_timer() {
+    match pass.state.runs().next_timer_after(&pass.state.held_gaps(now)) {
         Some(at) if at <= now => {
             let due = RunChange::Timers { up_to: now };
             pass.plan.commands.push(Command::ChangeRuns(Box::new(due)));

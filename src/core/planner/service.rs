@@ -490,9 +490,8 @@ impl<'s> ServicePass<'_, 's> {
 
     fn is_drain_overdue(&mut self, alloc: &Allocation) -> bool {
         let drain = self.pass.state.node(&alloc.node).and_then(|node| node.drain.as_ref());
-        let Some(due) = drain.and_then(|drain| Some(drain.since + drain.deadline?)) else {
-            return false;
-        };
+        let due = drain.and_then(|drain| Some(self.pass.postponed(drain.since) + drain.deadline?));
+        let Some(due) = due else { return false };
         let overdue = due <= self.pass.inputs.now;
         if !overdue {
             self.pass.plan.schedule_replan(due);

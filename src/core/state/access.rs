@@ -2,6 +2,7 @@
 //! certificates of members.
 
 pub mod declared;
+pub mod readmission;
 
 use std::sync::Arc;
 
@@ -12,13 +13,14 @@ use super::event::{AccessEvent, Event};
 use super::format::Rule;
 use super::projects::format_list;
 use super::table::{Change, Table};
-use super::time::{change_each, shift_all};
-use super::{ApplyContext, Rejected, RejectedCode, Reply, State, cost};
+use super::time::{TimeShift, change_each, shift_all};
+use super::{ApplyContext, HeldGaps, Rejected, RejectedCode, Reply, State, cost};
 use crate::limits::{
     API_TOKENS_MAX, AUTHORITIES_MAX, JOIN_TOKEN_KEPT_MS, JOIN_TOKENS_MAX, USER_LOGINS_MAX,
 };
 use crate::model::access::{
-    ANONYMOUS_TOKEN, Admission, ApiToken, Authority, Digest, JoinToken, KeyId, MemberId, MemberRole,
+    ANONYMOUS_TOKEN, Admission, ApiToken, Authority, Digest, IssuedCertificate, JoinToken, KeyId,
+    MemberId, MemberRole,
 };
 use crate::model::issuer::{TokenHolder, User};
 use crate::model::name::{NodeName, ProjectName, TokenName};
@@ -98,6 +100,15 @@ pub enum AccessChange {
         /// The digest of its secret.
         digest: Digest,
     },
+    /// Records the certificate that an agent or proxy is about to get.
+    RecordCertificate {
+        /// The member.
+        member: MemberId,
+        /// The number of its admission.
+        issue: u64,
+        /// The certificate's key and expiry.
+        certificate: IssuedCertificate,
+    },
 }
 
 impl Change for AccessChange {
@@ -106,6 +117,9 @@ impl Change for AccessChange {
     }
 
     fn format(&self) -> u32 {
+        if matches!(self, Self::RecordCertificate { .. }) {
+            return Rule::LastCertificates.format();
+        }
         if matches!(self, Self::AdmitBySecret { .. } | Self::DeclareToken { .. }) {
             return Rule::DeclaredAccess.format();
         }
@@ -249,14 +263,15 @@ impl AccessTable {
     }
 
     /// Before a new login: ends those that have expired, and the oldest of its user.
-    fn evict_logins(&mut self, new: &ApiToken, now: Timestamp) {
+    fn evict_logins(&mut self, new: &ApiToken, now: Timestamp, held: &HeldGaps) {
         let subject = |token: &ApiToken| token.holder.as_ref().map(TokenHolder::subject);
         let user = subject(new);
         let mut own: Vec<_> = self.tokens().filter(|one| subject(one) == user).cloned().collect();
         own.sort_by_key(|token| std::cmp::Reverse(token.created_at));
         let surplus = own.get(USER_LOGINS_MAX - 1..).unwrap_or_default();
         self.end_logins(|_, token| {
-            token.has_expired(now) || surplus.iter().any(|old| old.name == token.name)
+            token.has_expired(now - held.delay(token.created_at))
+                || surplus.iter().any(|old| old.name == token.name)
         });
     }
 
@@ -316,7 +331,7 @@ impl Table for AccessTable {
     }
 
     /// Shifts the expiry of tokens, and of the trust in former authorities.
-    fn shift_times(&mut self, by: i64) {
+    fn shift_times(&mut self, by: &TimeShift) {
         for authority in self.authorities.iter_mut() {
             shift_all(&mut Arc::make_mut(authority).trusted_until, by);
         }
@@ -324,13 +339,15 @@ impl Table for AccessTable {
             shift_all([&mut entry.since], by);
         }
         change_each(&mut self.join_tokens, |token| {
-            shift_all([&mut token.created_at, &mut token.expires_at], by);
+            token.expires_at = token.expires_at.shifted(by.of(token.created_at));
+            token.created_at = by.apply(token.created_at);
         });
         // The others stay equal, so that their open connections continue.
         change_each(&mut self.tokens, |token| {
             if token.expires_at.is_some() {
                 let token = Arc::make_mut(token);
-                shift_all(token.expires_at.iter_mut().chain([&mut token.created_at]), by);
+                token.expires_at = token.expires_at.map(|at| at.shifted(by.of(token.created_at)));
+                token.created_at = by.apply(token.created_at);
             }
         });
     }
@@ -403,10 +420,15 @@ impl ApplyContext<'_> {
                 self.rotate_authority(authority, *after, *until)
             }
             AccessChange::CreateJoinToken { token, rotate } => {
+                let held = self.state.held_gaps(now);
                 let tokens = &mut self.state.access.join_tokens;
                 // Ended ones are kept for a while, to say why they are refused.
-                let keep = |end: Timestamp| now.0 < end.0.saturating_add(JOIN_TOKEN_KEPT_MS);
-                let old = tokens.values().filter(|token| !keep(token.expires_at));
+                let keep = |token: &JoinToken| {
+                    now < token.expires_at
+                        + held.delay(token.created_at)
+                        + Millis(JOIN_TOKEN_KEPT_MS)
+                };
+                let old = tokens.values().filter(|token| !keep(token));
                 let old: Vec<_> = old.map(|token| token.digest).collect();
                 if tokens.len() - old.len() >= JOIN_TOKENS_MAX {
                     let message = format!("there are {JOIN_TOKENS_MAX} join tokens, the limit");
@@ -431,6 +453,9 @@ impl ApplyContext<'_> {
             AccessChange::Admit { token, member, key } => self.admit(token, member, *key),
             AccessChange::AdmitBySecret { member, key } => self.admit_by_secret(member, *key),
             AccessChange::DeclareToken { digest } => self.declare_token(*digest),
+            AccessChange::RecordCertificate { member, issue, certificate } => {
+                self.record_certificate(member, *issue, *certificate)
+            }
             AccessChange::AdmitOwn { member, issue } => {
                 if !self.state.access.has_admitted(member) {
                     let known = self.state.access.members.get(member).cloned().unwrap_or_default();
@@ -446,7 +471,7 @@ impl ApplyContext<'_> {
                 if let Some(user) = token.holder.as_ref().and_then(TokenHolder::user) {
                     let issuer = self.state.roles.issuer(&user.issuer);
                     issuer.ok_or_else(|| Rejected::not_found("issuer", &user.issuer))?;
-                    access.evict_logins(token, now);
+                    access.evict_logins(token, now, &self.state.held_gaps(now));
                 }
                 let known = access.tokens.get(&token.name);
                 let name = &token.name;
@@ -575,7 +600,7 @@ impl ApplyContext<'_> {
         token.uses_left = token.uses_left.map(|uses| uses - 1);
         self.state.access.join_tokens.insert(*digest, token);
         let issue = self.stamp.index.max(known.issue + 1).max(known.valid_from);
-        let admission = Admission { key, issue, valid_from: issue };
+        let admission = Admission { key, issue, valid_from: issue, certificate: None };
         self.state.access.members.insert(member.clone(), admission);
         self.emit_access(AccessEvent::MemberAdmitted, member.to_string());
         Ok(Reply::Admitted { issue })

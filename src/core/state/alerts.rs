@@ -20,6 +20,7 @@ use crate::model::alert::{
 use crate::model::name::ProjectName;
 use crate::model::project::ProjectState;
 use crate::model::work;
+use crate::time::TimeShift;
 
 /// The labels that events show: their readers may lack the permission for metrics.
 const EVENT_LABELS: [&str; 3] = ["instance", JOB_LABEL, SEVERITY];
@@ -236,12 +237,12 @@ impl Table for AlertTable {
         }
     }
 
-    fn shift_times(&mut self, by: i64) {
+    fn shift_times(&mut self, by: &TimeShift) {
         for known in self.active.clone().values() {
             self.put_row(AlertTableRow::Active(Arc::new(Alert {
-                active_since: known.active_since.shifted(by),
-                firing_since: known.firing_since.map(|at| at.shifted(by)),
-                kept_since: known.kept_since.map(|at| at.shifted(by)),
+                active_since: by.apply(known.active_since),
+                firing_since: known.firing_since.map(|at| by.apply(at)),
+                kept_since: known.kept_since.map(|at| by.apply(at)),
                 ..Alert::clone(known)
             })));
         }

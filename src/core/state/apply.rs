@@ -83,6 +83,7 @@ impl State {
     /// time never goes back.
     pub fn apply(&mut self, stamp: Stamp, request: &Request) -> ApplyOutcome {
         let stamp = Stamp { index: stamp.index, at: stamp.at.max(self.last.at) };
+        self.record_gap(stamp.at);
         self.last = stamp;
         if let Command::WholeRequest { id, parts } = request.command {
             return match self.assemble_request(id, parts) {
@@ -402,6 +403,7 @@ impl ApplyContext<'_> {
             Command::ReserveLayer { id, layer } => self.reserve_layer(*id, layer),
             Command::ReleaseLayer { id } => self.release_layer(*id),
             Command::SetTime { from, to } => self.set_time(*from, *to),
+            Command::MarkTime { confirms } => Ok(self.mark_time(*confirms)),
             Command::RecordBackup => Ok(self.record_backup()),
             Command::RetireServer { id, name } => {
                 self.state.retired_servers.insert(*id, name.clone());

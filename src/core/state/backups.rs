@@ -8,6 +8,7 @@ pub use self::selection::{BackupSource, consistency_groups};
 use super::table::Table;
 use super::{ApplyContext, Reply, State};
 use crate::model::time::Timestamp;
+use crate::time::TimeShift;
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct BackupTable {
@@ -25,8 +26,8 @@ impl Table for BackupTable {
         self.saved_at = Some(row);
     }
 
-    fn shift_times(&mut self, by: i64) {
-        self.saved_at = self.saved_at.map(|at| at.shifted(by));
+    fn shift_times(&mut self, by: &TimeShift) {
+        self.saved_at = self.saved_at.map(|at| by.apply(at));
     }
 
     fn merge_current(&mut self, now: &State, _from_other_cluster: bool) {

@@ -19,6 +19,7 @@ use crate::model::certificate::{
 use crate::model::expose::HostPattern;
 use crate::model::time::Timestamp;
 use crate::model::work;
+use crate::time::TimeShift;
 
 /// The work of visiting or removing one row.
 const ROW_WORK: u64 = 300;
@@ -288,8 +289,8 @@ impl Table for CertificateTable {
     }
 
     /// Shifts the retry times after failures. Certificates are dated by their authorities.
-    fn shift_times(&mut self, by: i64) {
-        super::time::change_each(&mut self.failures, |one| one.again_at = one.again_at.shifted(by));
+    fn shift_times(&mut self, by: &TimeShift) {
+        super::time::change_each(&mut self.failures, |one| one.again_at = by.apply(one.again_at));
     }
 
     fn needed_keys(&self) -> Vec<KeyId> {

@@ -415,6 +415,11 @@ pub enum Command {
         version: String,
         capabilities: Capabilities,
     },
+    /// Records that the cluster runs, so that a long time without an entry is a gap.
+    MarkTime {
+        /// The end of the last gap, if the clocks have confirmed it.
+        confirms: Option<Timestamp>,
+    },
 }
 
 /// A `match` on a command, with one expression for all commands whose contents implement `Change`,
@@ -507,6 +512,7 @@ impl Command {
             Self::RecordBackup => "record_backup",
             Self::SetNodeFault { .. } => "set_node_fault",
             Self::SetNodeCapabilities { .. } => "set_node_capabilities",
+            Self::MarkTime { .. } => "mark_time",
         })
     }
 

@@ -96,6 +96,7 @@ impl Command {
         match_command!(self, |change| change.format(), {
             Self::RegisterNode { spec } if spec.capabilities.is_some() => Rule::Capabilities.format(),
             Self::SetNodeCapabilities { .. } => Rule::Capabilities.format(),
+            Self::MarkTime { .. } => Rule::TimeGaps.format(),
             Self::ChangeProject { change: ProjectChange::Name { name, .. }, .. }
                 if name.kind == NameKind::Job =>
             {

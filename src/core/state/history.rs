@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::eviction::EvictionIndex;
 use super::format::Rule;
 use super::table::Table;
-use super::time::{change_each, shift_all};
+use super::time::{TimeShift, change_each, shift_all};
 use super::{Event, EventRecord, ProjectEvent, State, cost};
 use crate::limits::{DELETED_PROJECTS_KEPT, EVENTS_KEPT, OLDER_EVENTS_KEPT};
 use crate::model::name::{AllocId, ProjectName};
@@ -104,7 +104,7 @@ impl Table for HistoryTable {
         }
     }
 
-    fn shift_times(&mut self, by: i64) {
+    fn shift_times(&mut self, by: &TimeShift) {
         change_each(&mut self.deleted, |one| {
             shift_all(one.earlier.iter_mut().chain([&mut one.end]).map(|end| &mut end.at), by);
         });

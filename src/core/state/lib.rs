@@ -66,6 +66,7 @@ mod table;
 #[doc(hidden)]
 pub mod testing;
 mod time;
+mod time_gaps;
 mod together;
 pub mod topics;
 pub mod totals;
@@ -89,6 +90,7 @@ pub use self::rejected::{Rejected, RejectedCode};
 pub use self::replies::{KeyOwner, Reply};
 pub use self::restore::RestoreOptions;
 pub use self::time::TimeSet;
+pub use self::time_gaps::HeldGaps;
 
 /// Passes the list of all [tables](table::Table) to a macro, in the order of a snapshot: the field
 /// of [`State`], its type, and the name of its rows in a snapshot. New ones are added at the end.
@@ -117,6 +119,7 @@ macro_rules! with_tables {
             proxies: crate::proxies::ProxyTable => Proxy,
             history: crate::history::HistoryTable => History,
             backup_plans: crate::backups::BackupPlanTable => BackupPlan,
+            time_gaps: crate::time_gaps::TimeGapTable => TimeGap,
         }
     };
 }

@@ -18,6 +18,7 @@ use crate::model::name::{PolicyName, ProjectName};
 use crate::model::policy::{CheckSize, Policy, PolicyCheck, PolicyId, ScanVerdict, images};
 use crate::model::time::Millis;
 use crate::model::work::{self, WorkMeter};
+use crate::time::TimeShift;
 
 /// Maximum number of refusals in one message.
 const REFUSALS_PER_MESSAGE: usize = 10;
@@ -159,8 +160,8 @@ impl Table for PolicyTable {
     }
 
     /// Shifts the expiry of verdicts.
-    fn shift_times(&mut self, by: i64) {
-        super::time::change_each(&mut self.verdicts, |one| one.at = one.at.shifted(by));
+    fn shift_times(&mut self, by: &TimeShift) {
+        super::time::change_each(&mut self.verdicts, |one| one.at = by.apply(one.at));
     }
 
     fn remove_project(&mut self, project: &ProjectName) {

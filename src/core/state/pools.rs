@@ -17,6 +17,7 @@ use crate::model::name::{JobId, NodeName, PoolName};
 use crate::model::node::NodeState;
 use crate::model::pool::{Pool, PoolEvent, PoolProvider, PoolSpec, PoolStatus};
 use crate::model::work;
+use crate::time::TimeShift;
 
 /// A change of a pool.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -136,13 +137,13 @@ impl Table for PoolTable {
         self.0.insert(row.spec.name.clone(), row);
     }
 
-    fn shift_times(&mut self, by: i64) {
+    fn shift_times(&mut self, by: &TimeShift) {
         self.change_each(|pool| {
             let status = &mut pool.status;
             let requests = status.booting.values_mut().chain(status.stopping.values_mut());
             let times = requests.filter_map(|request| request.accepted_at.as_mut());
             for at in times.chain(status.unneeded.values_mut()).chain(&mut status.demand_since) {
-                *at = at.shifted(by);
+                *at = by.apply(*at);
             }
         });
     }

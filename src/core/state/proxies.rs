@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::format::Rule;
 use super::table::{Change, Table};
-use super::time::change_each;
+use super::time::{TimeShift, change_each};
 use super::{ApplyContext, Command, Rejected, Reply, State, cost};
 use crate::model::capability::Capabilities;
 use crate::model::job::JobSpec;
@@ -111,9 +111,9 @@ impl Table for ProxyTable {
         self.0.insert(row.name.clone(), row);
     }
 
-    fn shift_times(&mut self, by: i64) {
+    fn shift_times(&mut self, by: &TimeShift) {
         change_each(&mut self.0, |proxy| {
-            Arc::make_mut(proxy).state_since = proxy.state_since.shifted(by);
+            Arc::make_mut(proxy).state_since = by.apply(proxy.state_since);
         });
     }
 

@@ -13,6 +13,7 @@ use xxhash_rust::xxh3::Xxh3;
 use super::backlog::FollowUp;
 use super::format::Rule;
 use super::table::Table;
+use super::time::TimeShift;
 use super::{ApplyContext, Event, Rejected, RejectedCode, Reply, State, snapshot};
 use crate::limits::{RESTORE_BYTES_MAX, RESTORE_CHUNK_BYTES};
 use crate::model::access::KeyId;
@@ -170,7 +171,7 @@ impl ApplyContext<'_> {
     ) -> Result<Reply, Rejected> {
         // It was saved while cluster time was ahead, and its deadlines would not pass until then.
         if self.state.has(Rule::SettableTime) && restored.last.at > self.stamp.at {
-            restored.shift_times(self.stamp.at.ahead_of(restored.last.at));
+            restored.shift_times(&TimeShift::uniform(self.stamp.at.ahead_of(restored.last.at)));
         }
         if let Some(project) = options.project.as_ref().or(restored.only_project()) {
             return self

@@ -22,6 +22,7 @@ use crate::model::reason::Reason;
 use crate::model::secret::{SecretId, SecretName, SecretVersion};
 use crate::model::time::{Millis, Timestamp};
 use crate::model::work;
+use crate::time::TimeShift;
 
 /// A change of secrets, or of their keys.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -225,8 +226,8 @@ impl Table for SecretTable {
     }
 
     /// Shifts the expiry of the older keys' tokens.
-    fn shift_times(&mut self, by: i64) {
-        self.since = self.since.shifted(by);
+    fn shift_times(&mut self, by: &TimeShift) {
+        self.since = by.apply(self.since);
     }
 
     fn remove_project(&mut self, project: &ProjectName) {

@@ -10,6 +10,7 @@ use super::{ApplyContext, Rejected, Reply, State};
 use crate::limits::REQUEST_BYTES_MAX;
 use crate::model::access::KeyId;
 use crate::model::name::ProjectName;
+use crate::time::TimeShift;
 
 /// A part of the state that can be written and read on its own. By default it has no times, nothing
 /// sealed and nothing of a project, and a restore replaces it.
@@ -30,8 +31,8 @@ pub(crate) trait Table {
     where
         Self: Sized;
 
-    /// Shifts the times from which something is measured by milliseconds; see `time`.
-    fn shift_times(&mut self, _by: i64) {}
+    /// Shifts the times from which something is measured; see `time`.
+    fn shift_times(&mut self, _by: &TimeShift) {}
 
     /// The keys of the keyring that a restore of this table needs.
     fn needed_keys(&self) -> Vec<KeyId> {

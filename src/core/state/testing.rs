@@ -45,7 +45,7 @@ pub fn reason_of(event: &mut Event) -> Option<&Reason> {
 }
 
 pub fn shift_times(state: &mut State, by: i64) {
-    state.shift_times(by);
+    state.shift_times(&crate::time::TimeShift::uniform(by));
 }
 
 pub fn ensure_project(state: &mut State, name: &ProjectName, at: Timestamp) {

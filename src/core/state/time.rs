@@ -2,11 +2,12 @@
 //!
 //! Every time from which something is measured shifts with it, so that a deadline that was a minute
 //! away still is, and an expired one stays expired. Times that only record something stay as they
-//! were written: those of events, ledgers, variables, secrets, and Marathon's versions.
+//! were written: those of events, ledgers, variables, secrets, and Marathon's versions. The times
+//! before a [gap](super::time_gaps) that a wrong clock has caused were right, and stay too.
 //!
-//! Only `orch server set-time` sets cluster time back. Entries and appends carry log time, which
-//! never goes back; apply subtracts what was set back. Certificates are dated and checked by the
-//! clock instead.
+//! `orch server set-time` sets cluster time back, and so does the leader while a gap is held. Entries
+//! and appends carry log time, which never goes back; apply subtracts what was set back.
+//! Certificates are dated and checked by the clock instead.
 
 use std::sync::Arc;
 
@@ -33,6 +34,40 @@ pub struct TimeSet {
     pub back: Millis,
 }
 
+/// By how many milliseconds each time of the state moves.
+#[derive(Debug)]
+pub(crate) struct TimeShift {
+    total: i64,
+    /// The times before each of these are exempt from so much of a step back.
+    exemptions: Vec<(Timestamp, Millis)>,
+}
+
+impl TimeShift {
+    /// Moves all times alike.
+    pub(crate) fn uniform(total: i64) -> Self {
+        Self { total, exemptions: Vec::new() }
+    }
+
+    pub(crate) fn exempt_before(&mut self, end: Timestamp, part: Millis) {
+        self.exemptions.push((end, part));
+    }
+
+    /// The shift of the present.
+    pub(crate) fn total(&self) -> i64 {
+        self.total
+    }
+
+    /// The shift of a time.
+    pub(crate) fn of(&self, at: Timestamp) -> i64 {
+        let exemptions = self.exemptions.iter().filter(|(end, _)| at < *end);
+        exemptions.fold(self.total, |by, (_, part)| by.saturating_add_unsigned(part.0))
+    }
+
+    pub(crate) fn apply(&self, at: Timestamp) -> Timestamp {
+        at.shifted(self.of(at))
+    }
+}
+
 /// Changes every row of a table.
 pub(crate) fn change_each<K: Ord + Clone, V: Clone>(
     table: &mut OrdMap<K, V>,
@@ -43,12 +78,12 @@ pub(crate) fn change_each<K: Ord + Clone, V: Clone>(
     }
 }
 
-/// Shifts times by `by` milliseconds.
-pub(crate) fn shift_all<'t>(times: impl IntoIterator<Item = &'t mut Timestamp>, by: i64) {
-    times.into_iter().for_each(|at| *at = at.shifted(by));
+/// Shifts several times.
+pub(crate) fn shift_all<'t>(times: impl IntoIterator<Item = &'t mut Timestamp>, by: &TimeShift) {
+    times.into_iter().for_each(|at| *at = by.apply(*at));
 }
 
-fn shift_job(job: &mut Job, by: i64) {
+fn shift_job(job: &mut Job, by: &TimeShift) {
     shift_all([&mut job.created_at, &mut job.changed_at], by);
     shift_all(job.delay_reset_at.iter_mut().chain(&mut job.labelled_at), by);
     shift_all(job.versions.iter_mut().map(|version| &mut version.at), by);
@@ -59,7 +94,7 @@ fn shift_job(job: &mut Job, by: i64) {
     shift_all(incidents.map(|incident| &mut incident.reported_at), by);
 }
 
-fn shift_node(node: &mut Node, by: i64) {
+fn shift_node(node: &mut Node, by: &TimeShift) {
     shift_all([&mut node.registered_at, &mut node.state_since], by);
     shift_all(node.probation_until.iter_mut().chain(&mut node.runtimes_since), by);
     shift_all(&mut node.losses, by);
@@ -67,7 +102,7 @@ fn shift_node(node: &mut Node, by: i64) {
 }
 
 /// The times of its tasks are those of the agent's clock.
-fn shift_alloc(alloc: &mut Allocation, by: i64) {
+fn shift_alloc(alloc: &mut Allocation, by: &TimeShift) {
     shift_all([&mut alloc.created_at, &mut alloc.changed_at], by);
     shift_all([&mut alloc.health_since, &mut alloc.ready_since], by);
     shift_all(alloc.failing_since.iter_mut().chain(&mut alloc.disconnected_at), by);
@@ -76,7 +111,7 @@ fn shift_alloc(alloc: &mut Allocation, by: i64) {
     shift_all(alloc.notes.iter_mut().map(|note| &mut note.at), by);
 }
 
-fn shift_deployment(deployment: &mut Deployment, by: i64) {
+fn shift_deployment(deployment: &mut Deployment, by: &TimeShift) {
     let Deployment { started_at, changed_at, progress_at, promoted_at, .. } = deployment;
     shift_all([started_at, changed_at, progress_at].into_iter().chain(promoted_at), by);
     shift_all(deployment.steps.iter_mut().filter_map(|steps| steps.since.as_mut()), by);
@@ -93,8 +128,8 @@ impl State {
         self.last.at + self.time_set.back
     }
 
-    /// Shifts cluster time, and all that is measured against it, by `by` milliseconds.
-    pub(crate) fn shift_times(&mut self, by: i64) {
+    /// Shifts cluster time, and all that is measured against it.
+    pub(crate) fn shift_times(&mut self, by: &TimeShift) {
         shift_all([&mut self.last.at, &mut self.staging.at], by);
         change_each(&mut self.jobs, |job| shift_job(Arc::make_mut(job), by));
         change_each(&mut self.nodes, |node| shift_node(Arc::make_mut(node), by));
@@ -111,8 +146,8 @@ impl State {
             shift_all(status.unverified_at.iter_mut().chain(&mut status.cut_over_at), by);
         });
         for project in self.projects.clone().all() {
-            let state_since = project.state_since.shifted(by);
-            let created_at = project.created_at.shifted(by);
+            let state_since = by.apply(project.state_since);
+            let created_at = by.apply(project.created_at);
             self.put_project(Project { state_since, created_at, ..(**project).clone() });
         }
         self.zk.shift_times(by);
@@ -135,7 +170,8 @@ impl ApplyContext<'_> {
         // Log time follows a step forward, as it follows every state that is ahead of it.
         let back = Millis(self.state.time_set.back.0.saturating_add(from.since(to).0));
         self.state.time_set = TimeSet { index: self.stamp.index, back };
-        self.state.shift_times(by);
+        let shift = self.state.time_gaps.shift(from, to);
+        self.state.shift_times(&shift);
         self.stamp = self.state.last;
         self.emit(Event::TimeSet { by });
         Ok(Reply::Done)

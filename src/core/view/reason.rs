@@ -62,6 +62,9 @@ impl Render for Reason {
             Self::ExitsOmitted { task, count } => {
                 of_task(task, &format!("{count} more since the last report, without details"))
             }
+            Self::CertificateExpired { at } => {
+                format!("its certificate expired at {}", at.to_rfc3339())
+            }
             Self::RunTimedOut => "stopped by the timeout of the run".into(),
             Self::BudgetWarning { budget, percent, limit } => {
                 format!("{budget} has reached {percent}% of its budget of {}", Amount(*limit))

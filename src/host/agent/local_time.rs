@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::clock::SharedClock;
+use crate::limits::{EXPIRY_HOLD_MS, TIME_GAP_MS};
 use crate::model::time::{Millis, Timestamp};
 
 /// A larger difference means that the clock was set: drift between two checks is never this large.
@@ -39,6 +40,31 @@ impl LocalTime {
     }
 }
 
+/// The time of day for removals by age. A host may boot with a wrong clock, so it only counts after it
+/// has run for a while without a long jump forward.
+#[derive(Debug)]
+pub(super) struct SteadyTime {
+    time: LocalTime,
+    /// The uptime at the start, or at the last such jump.
+    since: Duration,
+}
+
+impl SteadyTime {
+    pub(super) fn new(clock: SharedClock) -> Self {
+        let time = LocalTime::new(clock);
+        Self { since: time.uptime, time }
+    }
+
+    /// The time of day; none while it does not count.
+    pub(super) fn read(&mut self) -> Option<Timestamp> {
+        if self.time.detect_jump().is_some_and(|by| by > TIME_GAP_MS.cast_signed()) {
+            self.since = self.time.uptime;
+        }
+        let steady = self.time.uptime.saturating_sub(self.since);
+        (steady >= Duration::from_millis(EXPIRY_HOLD_MS)).then_some(self.time.now)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
@@ -62,6 +88,22 @@ mod tests {
 
         fn random(&self) -> u64 {
             1
+        }
+    }
+
+    #[test]
+    fn a_clock_counts_for_removals_a_while_after_the_start_or_a_jump() {
+        let hands = Arc::new(Hands::default());
+        let mut time = SteadyTime::new(hands.clone());
+        for (passes, jumps, counts) in [
+            (1000, 0, false),
+            (EXPIRY_HOLD_MS, 0, true),
+            (1000, 2 * TIME_GAP_MS, false),
+            (EXPIRY_HOLD_MS, 0, true),
+        ] {
+            hands.0.fetch_add(passes + jumps, Ordering::Relaxed);
+            hands.1.fetch_add(passes, Ordering::Relaxed);
+            assert_eq!(time.read(), counts.then(|| hands.now()));
         }
     }
 

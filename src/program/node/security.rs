@@ -14,8 +14,9 @@ use crate::auth::gate::{GateRules, RefusedCall};
 use crate::auth::identity::MemberIdentity;
 use crate::auth::keys::KeyStore;
 use crate::auth::members::{MemberConnections, MemberNet};
+use crate::auth::renewal::CertificateRenewal;
 use crate::auth::signer::Signer;
-use crate::auth::{agent, secret_join, web};
+use crate::auth::{agent, web};
 use crate::config::ServerPart;
 use crate::consensus::Consensus;
 use crate::control;
@@ -128,17 +129,8 @@ pub(super) async fn join(
     let dir = dir.to_owned();
     let clock = env.clock.clone();
     let credentials = agent::join_as(member, joins, &dir, &env.net, &clock).await?;
-    let members = MemberNet::shared(env.net.clone(), credentials.clone(), false);
-    let rejoining = secret_join::rejoin_loop(
-        credentials.clone(),
-        joins.clone(),
-        dir.clone(),
-        env.net.clone(),
-        clock.clone(),
-    );
-    let renewing = agent::renewal_loop(credentials, dir, members.clone(), servers, clock);
-    let renewing = AbortOnDropHandle::new(tokio::spawn(async move {
-        tokio::join!(biased; renewing, rejoining);
-    }));
+    let members = MemberNet::while_valid(env.net.clone(), credentials.clone());
+    let renewal = CertificateRenewal::new(credentials, joins.clone(), dir, env.net.clone(), clock);
+    let renewing = AbortOnDropHandle::new(tokio::spawn(renewal.run(servers)));
     Ok((Env { members, ..env }, renewing))
 }

@@ -84,6 +84,11 @@ pub(super) fn warnings(
             Some(warning("clocks", sentence, why, "orch server ls"))
         }
     };
+    let jump = state.held_gaps(context.consensus.state_time()).warning().map(|sentence| {
+        let why = "if the servers were not down that long, correct their clocks before then, and \
+                   check again";
+        warning("time jump", sentence, why, "orch server ls")
+    });
     let signer = if context.security.is_some() { state.access().signer() } else { None };
     let authority = signer.and_then(|one| authority_warning(&one.certificate, context.clock.now()));
     let why = "if the clocks are right, replace it, and give clients the new ca.pem";
@@ -99,7 +104,7 @@ pub(super) fn warnings(
     let roles = outdated_roles(state).map(|sentence| {
         warning("roles", sentence, "add the permissions that they should have", "orch help upgrade")
     });
-    clocks.into_iter().chain(authority).chain(expect).chain(roles).collect()
+    clocks.into_iter().chain(jump).chain(authority).chain(expect).chain(roles).collect()
 }
 
 /// The roles that are meant to grant built-in ones, and have none of the permissions of format 3.
@@ -124,8 +129,8 @@ fn outdated_roles(state: &ClusterState) -> Option<String> {
     })
 }
 
-/// Cluster time, with warnings if the clock of a server differs from it, or the certificate authority
-/// is not valid by the clock.
+/// Cluster time, with warnings if it has jumped, the clock of a server differs from it, or the
+/// certificate authority is not valid by the clock.
 #[utoipa::path(
     get, path = "/v1/time", tag = "servers",
     responses((status = 200, body = TimeStatus)),

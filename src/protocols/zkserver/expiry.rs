@@ -24,7 +24,7 @@ use crate::rpc::v1::zoo_keeper_client::ZooKeeperClient;
 use crate::rpc::v1::zoo_keeper_server::{ZooKeeper, ZooKeeperServer};
 use crate::rpc::v1::{TouchSessionsReply, TouchSessionsRequest};
 use crate::state::znodes::{ZkBatch, ZkCaller, ZkRequest, ZnodeTree};
-use crate::state::{Command, Request as StateRequest};
+use crate::state::{Command, HeldGaps, Request as StateRequest};
 
 /// Interval of checks for empty containers and expired TTLs, unless it is set. With short ticks it
 /// is [`REAP_TICKS`].
@@ -300,7 +300,8 @@ impl SessionExpiry {
         // again here.
         let moved = state.zk_imports().filter_map(|(_, import)| import.status.cut_over_at).max();
         let since = moved.unwrap_or_default();
-        for path in tree.expirable().filter(|path| is_expired(tree, path, since, now)) {
+        let held = state.held_gaps(now);
+        for path in tree.expirable().filter(|path| is_expired(tree, path, since, now, &held)) {
             more = requests.len() == ZK_REAPED_PER_COMMAND_MAX || bytes >= ZK_BATCH_BYTES;
             if more {
                 break;
@@ -333,14 +334,21 @@ async fn next_remote_report(remote_heartbeats: &mut mpsc::Receiver<Vec<i64>>) ->
     }
 }
 
-fn is_expired(tree: &ZnodeTree, path: &str, since: Timestamp, now: Timestamp) -> bool {
+fn is_expired(
+    tree: &ZnodeTree,
+    path: &str,
+    since: Timestamp,
+    now: Timestamp,
+    held: &HeldGaps,
+) -> bool {
     tree.get(path).is_some_and(|node| {
         node.children() == 0
             && match node.owner() {
                 EphemeralOwner::Container => node.persisted().cversion > 0,
                 EphemeralOwner::Ttl(ttl) => {
                     let begins = node.persisted().mtime.max(since.0 as i64);
-                    begins.saturating_add(ttl) <= now.0 as i64
+                    let begins = held.postpone(Timestamp(begins.unsigned_abs()));
+                    begins.0.cast_signed().saturating_add(ttl) <= now.0 as i64
                 }
                 EphemeralOwner::Persistent | EphemeralOwner::Session(_) => false,
             }

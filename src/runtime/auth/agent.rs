@@ -1,7 +1,7 @@
-//! The membership of agents and proxies: joins with a token, stores the certificate, and renews it
-//! periodically.
+//! The membership of agents and proxies: joins with a token, and stores the certificate, which
+//! `renewal` then keeps valid.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use super::authority::MemberKey;
@@ -23,7 +23,8 @@ pub fn renewal_interval() -> Duration {
 }
 
 /// The credentials in the data directory of an agent or proxy; in a new directory, those obtained
-/// with its join token, or else with the shared secret.
+/// with its join token, or else with the shared secret. Expired ones are returned too, so that tasks
+/// start while no server answers.
 ///
 /// # Errors
 /// See [`JoinError`].
@@ -46,17 +47,16 @@ pub async fn join_as(
         return known.ok_or_else(|| JoinError::NoToken(servers(), member.role));
     };
     let used = Some(digest(token.secret.as_bytes()));
-    let valid =
-        known.filter(|known| clock.now() < known.validity().1 && known.identity().member == member);
+    let own = known.filter(|known| known.identity().member == member);
     // Another token than the one that it has used may be there because the certificate was revoked.
-    if let Some(known) = &valid
-        && joined_with(dir) == used
+    if let Some(known) = &own
+        && (known.has_expired() || joined_with(dir) == used)
     {
         return Ok(known.clone());
     }
     let key = MemberKey::generate()?;
     let joining = join::admit(net, &config.servers, token, &member, &key, clock);
-    match (join::with_rejoin_timeout(valid.is_some(), joining).await, valid) {
+    match (join::with_rejoin_timeout(own.is_some(), joining).await, own) {
         (Ok(chain), _) => {
             write_member(dir, &chain, &key, used)?;
             Ok(Credentials::from_chain(chain, &key, clock.clone())?)
@@ -66,39 +66,5 @@ pub async fn join_as(
             Ok(known)
         }
         (Err(error), None) => Err(error),
-    }
-}
-
-/// Renews the certificate periodically, until cancelled.
-pub async fn renewal_loop(
-    credentials: Credentials,
-    dir: PathBuf,
-    members: SharedNet,
-    servers: impl Fn() -> Vec<String> + Send,
-    clock: SharedClock,
-) {
-    let mut failed = false;
-    loop {
-        let every = renewal_interval();
-        // Not all agents at once.
-        let part = clock.random() % 1000;
-        tokio::time::sleep(every / 2 + every.mul_f64(part as f64 / 2000.0)).await;
-        let renewed = async {
-            let key = MemberKey::generate().map_err(|error| error.to_string())?;
-            let chain = join::renew(&members, &servers(), &key).await?;
-            let new = Credentials::from_chain(chain.clone(), &key, clock.clone())
-                .map_err(|error| error.to_string())?;
-            credentials.replace(&new);
-            let token = joined_with(&dir);
-            write_member(&dir, &chain, &key, token).map_err(|error| error.to_string())
-        };
-        match renewed.await {
-            Ok(()) => failed = false,
-            Err(why) if !failed => {
-                tracing::warn!(why, "this node's certificate could not be renewed; retrying");
-                failed = true;
-            }
-            Err(_) => {}
-        }
     }
 }

@@ -211,12 +211,25 @@ impl CertificateAuthority {
         names: &[String],
         now: Timestamp,
     ) -> Result<CertificateDer<'static>, AuthorityError> {
+        self.sign_backdated(public_key, identity, names, now, now)
+    }
+
+    /// Like [`Self::sign`], for a certificate that is also valid back to `since`.
+    pub(super) fn sign_backdated(
+        &self,
+        public_key: &[u8],
+        identity: &MemberIdentity,
+        names: &[String],
+        since: Timestamp,
+        now: Timestamp,
+    ) -> Result<CertificateDer<'static>, AuthorityError> {
         let public_key = SubjectPublicKeyInfo::from_der(public_key)?;
         let role = identity.member.role;
         let mut all = vec![MemberIdentity::role_name(role).to_owned()];
         all.extend(names.iter().filter(|name| !name.is_empty()).cloned());
         all.dedup();
         let mut params = self.params(all, &identity.member.name, now)?;
+        params.not_before = date(since.min(now).0.saturating_sub(BACKDATE_MS)).into();
         params.subject_alt_names.push(SanType::URI(identity.uri().try_into()?));
         params.extended_key_usages.push(ExtendedKeyUsagePurpose::ClientAuth);
         if role == MemberRole::Agent {
@@ -304,6 +317,11 @@ impl MemberKey {
     /// The public part, as `SubjectPublicKeyInfo`.
     pub fn public(&self) -> Vec<u8> {
         self.0.subject_public_key_info()
+    }
+
+    /// Its PKCS #8 encoding.
+    pub(super) fn to_der(&self) -> Vec<u8> {
+        self.0.serialize_der()
     }
 
     /// The private key for TLS.

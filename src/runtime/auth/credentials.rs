@@ -18,7 +18,8 @@ use rustls::{
 };
 
 use super::authority::{MemberKey, chain};
-use super::identity::{MemberIdentity, format_time, is_root, validity};
+use super::identity::{MemberIdentity, format_time, is_root, public_key, validity};
+use super::secret::digest;
 use crate::clock::SharedClock;
 use crate::model::access;
 use crate::model::time::Timestamp;
@@ -44,8 +45,12 @@ pub(super) struct TlsClock(pub(super) SharedClock);
 
 impl TlsClock {
     pub(super) fn now(&self) -> UnixTime {
-        UnixTime::since_unix_epoch(std::time::Duration::from_millis(self.0.now().0))
+        unix_time(self.0.now())
     }
+}
+
+fn unix_time(at: Timestamp) -> UnixTime {
+    UnixTime::since_unix_epoch(std::time::Duration::from_millis(at.0))
 }
 
 impl TimeProvider for TlsClock {
@@ -85,8 +90,56 @@ pub enum PresentedCertificate {
     Nothing,
     /// A valid certificate of this cluster.
     Member(MemberIdentity),
+    /// A certificate of this cluster that has expired, with which its member can only ask for a new
+    /// one.
+    Expired(Arc<ExpiredCertificate>),
     /// A refused certificate, with the reason.
     Refused(String),
+}
+
+/// An expired certificate, whose key the peer has proved in its handshake.
+#[derive(Debug, PartialEq, Eq)]
+pub struct ExpiredCertificate {
+    pub identity: MemberIdentity,
+    /// The digest of its public key.
+    pub key: access::Digest,
+    pub expired_at: Timestamp,
+    certificate: CertificateDer<'static>,
+    valid_from: Timestamp,
+}
+
+impl ExpiredCertificate {
+    /// Whether this very authority has signed it, and has not expired itself at `now`.
+    pub fn has_valid_signer(&self, authority: &access::Authority, now: Timestamp) -> bool {
+        let root = CertificateDer::from(authority.certificate.clone());
+        let is_valid = validity(&root).is_some_and(|(_, ends)| now < ends);
+        let at = unix_time(self.expired_at);
+        is_valid
+            && client_verifier(&[root]).is_ok_and(|verifier| {
+                verifier.verify_client_cert(&self.certificate, &[], at).is_ok()
+            })
+    }
+
+    /// The sentence that refuses it for a reason.
+    pub fn refusal(&self, reason: &str) -> String {
+        refusal_by_date(&self.identity, self.valid_from, self.expired_at, reason)
+    }
+}
+
+fn refusal_by_date(
+    identity: &MemberIdentity,
+    from: Timestamp,
+    to: Timestamp,
+    reason: &str,
+) -> String {
+    let member = &identity.member;
+    format!(
+        "the certificate of {member} is valid from {} to {}, and {reason}; set the clocks, or join \
+         again with a new token: orch token join --role {}",
+        format_time(from),
+        format_time(to),
+        member.role,
+    )
 }
 
 impl Credentials {
@@ -139,6 +192,11 @@ impl Credentials {
         (live.not_before, live.not_after)
     }
 
+    /// Whether its certificate has expired by this host's clock.
+    pub(super) fn has_expired(&self) -> bool {
+        self.clock.now() >= self.live().not_after
+    }
+
     /// The certificates of the trusted authorities.
     pub fn trusted(&self) -> Vec<CertificateDer<'static>> {
         self.live().trusted.clone()
@@ -167,11 +225,11 @@ impl Credentials {
             );
         };
         let member = &identity.member;
-        match self.live().client_verifier.verify_client_cert(
-            own,
-            between,
-            TlsClock(self.clock.clone()).now(),
-        ) {
+        let live = self.live();
+        let verify =
+            |at: Timestamp| live.client_verifier.verify_client_cert(own, between, unix_time(at));
+        let now = self.clock.now();
+        match verify(now) {
             Ok(_) => PresentedCertificate::Member(identity),
             Err(rustls::Error::InvalidCertificate(
                 CertificateError::ExpiredContext { .. }
@@ -180,15 +238,20 @@ impl Credentials {
                 | CertificateError::NotValidYet,
             )) => {
                 let (from, to) = validity(own).unwrap_or_default();
-                PresentedCertificate::Refused(format!(
-                    "the certificate of {member} is valid from {} to {}, and this server's clock \
-                     says {}; set the clocks, or join again with a new token: orch token join \
-                     --role {}",
-                    format_time(from),
-                    format_time(to),
-                    format_time(self.clock.now()),
-                    member.role,
-                ))
+                if to < now
+                    && verify(to).is_ok()
+                    && let Some(key) = public_key(own)
+                {
+                    return PresentedCertificate::Expired(Arc::new(ExpiredCertificate {
+                        identity,
+                        key: digest(&key),
+                        expired_at: to,
+                        certificate: own.clone().into_owned(),
+                        valid_from: from,
+                    }));
+                }
+                let reason = format!("this server's clock says {}", format_time(now));
+                PresentedCertificate::Refused(refusal_by_date(&identity, from, to, &reason))
             }
             Err(_) => PresentedCertificate::Refused(format!(
                 "the certificate of {member} was signed by another cluster, or by an authority \
@@ -205,6 +268,14 @@ pub(super) fn verifier(
 ) -> Result<Arc<dyn ServerCertVerifier>, CredentialsError> {
     let verifier = WebPkiServerVerifier::builder_with_provider(store(trusted)?, provider());
     Ok(verifier.build().map_err(unusable)?)
+}
+
+/// A verifier that accepts members of a cluster with one of these authorities.
+fn client_verifier(
+    trusted: &[CertificateDer<'static>],
+) -> Result<Arc<dyn ClientCertVerifier>, CredentialsError> {
+    let verifier = WebPkiClientVerifier::builder_with_provider(store(trusted)?, provider());
+    verifier.allow_unauthenticated().build().map_err(unusable)
 }
 
 fn store(trusted: &[CertificateDer<'static>]) -> Result<Arc<RootCertStore>, CredentialsError> {
@@ -241,10 +312,7 @@ fn live(
         )));
     client.resumption = Resumption::disabled();
 
-    let judge = WebPkiClientVerifier::builder_with_provider(store(&trusted)?, provider.clone())
-        .allow_unauthenticated()
-        .build()
-        .map_err(unusable)?;
+    let judge = client_verifier(&trusted)?;
     let mut server = ServerConfig::builder_with_details(provider, time)
         .with_protocol_versions(&versions)
         .map_err(unusable)?
@@ -309,5 +377,41 @@ impl ClientCertVerifier for DeferredVerifier {
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         self.0.supported_verify_schemes()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::authority::CertificateAuthority;
+    use crate::clock::SystemClock;
+    use crate::keyring::Keyring;
+    use crate::limits::{AUTHORITY_MS, CERTIFICATE_MS};
+    use crate::model::access::MemberRole;
+    use crate::model::time::Millis;
+
+    #[test]
+    fn an_expired_certificate_counts_only_with_its_own_valid_authority() {
+        let clock = SystemClock::shared();
+        let now = clock.now();
+        let then = now - Millis(2 * CERTIFICATE_MS);
+        let keyring = Keyring::create().unwrap();
+        let [own, other] = [then, then].map(|at| CertificateAuthority::generate(at).unwrap());
+        let key = MemberKey::generate().unwrap();
+        let identity = MemberIdentity::new(MemberRole::Agent, "n1", 1);
+        let sign =
+            |by: &CertificateAuthority| by.sign(&key.public(), &identity, &[], then).unwrap();
+        let trusted = [own.sealed(&keyring).unwrap()];
+        let server = Credentials::new(sign(&own), &key, &trusted, clock).unwrap();
+
+        let foreign = server.verify_peer(Some(&[sign(&other)]));
+        assert!(matches!(foreign, PresentedCertificate::Refused(_)), "{foreign:?}");
+        let PresentedCertificate::Expired(expired) = server.verify_peer(Some(&[sign(&own)])) else {
+            panic!("it is not known as expired");
+        };
+        assert_eq!(expired.key, digest(&key.public()));
+        assert!(expired.has_valid_signer(&trusted[0], now));
+        assert!(!expired.has_valid_signer(&trusted[0], now + Millis(AUTHORITY_MS)));
+        assert!(!expired.has_valid_signer(&other.sealed(&keyring).unwrap(), now));
     }
 }

@@ -30,6 +30,9 @@ enum AllowedCallers {
     Measuring,
 }
 
+/// The only method for a member whose certificate has expired. Its service decides about that.
+const RENEW: &str = "/orch.v1.Admission/Renew";
+
 /// Every method of `proto/orch.proto`.
 const METHODS: &[(&str, AllowedCallers)] = &[
     ("/orch.v1.Raft/Vote", AllowedCallers::Only(MemberRole::Server)),
@@ -49,7 +52,7 @@ const METHODS: &[(&str, AllowedCallers)] = &[
     ("/orch.v1.Admission/Admit", AllowedCallers::Anybody),
     ("/orch.v1.Admission/Authorities", AllowedCallers::Anybody),
     ("/orch.v1.Admission/AdmitBySecret", AllowedCallers::Anybody),
-    ("/orch.v1.Admission/Renew", AllowedCallers::Members),
+    (RENEW, AllowedCallers::Members),
     ("/orch.v1.Admission/Keys", AllowedCallers::Only(MemberRole::Server)),
     ("/orch.v1.Endpoints/Follow", AllowedCallers::Members),
     ("/orch.v1.Networks/Follow", AllowedCallers::Only(MemberRole::Agent)),
@@ -122,6 +125,10 @@ impl GateRules {
         let identity = match (who, shown) {
             (Some(AllowedCallers::Anybody), _) => return Ok(()),
             (_, PresentedCertificate::Member(identity)) => identity,
+            (_, PresentedCertificate::Expired(expired)) if method == RENEW => &expired.identity,
+            (_, PresentedCertificate::Expired(expired)) => {
+                return denied(&expired.refusal("has expired by this server's clock"));
+            }
             (_, PresentedCertificate::Refused(why)) => return denied(why),
             (_, PresentedCertificate::Nothing) => {
                 return denied("no certificate; a join token buys one: orch token join");

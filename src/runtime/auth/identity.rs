@@ -87,6 +87,12 @@ pub fn expiries(certificates: &[CertificateDer<'_>]) -> Vec<(String, Timestamp)>
     certificates.iter().filter_map(one).collect()
 }
 
+/// The public key of a certificate, as `SubjectPublicKeyInfo`.
+pub(super) fn public_key(certificate: &CertificateDer<'_>) -> Option<Vec<u8>> {
+    let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
+    Some(certificate.public_key().raw.to_vec())
+}
+
 /// From when to when a certificate is valid; none if it can't be read.
 pub fn validity(certificate: &CertificateDer<'_>) -> Option<(Timestamp, Timestamp)> {
     let (_, certificate) = X509Certificate::from_der(certificate).ok()?;

@@ -189,6 +189,21 @@ pub async fn admit(
     key: &MemberKey,
     clock: &SharedClock,
 ) -> Result<Vec<CertificateDer<'static>>, JoinError> {
+    try_servers(servers, member, async |server| {
+        admit_at(net, server, token, member, key, clock).await
+    })
+    .await
+}
+
+/// One attempt of [`admit`].
+pub(super) async fn admit_at(
+    net: &SharedNet,
+    server: &str,
+    token: &JoinSecret,
+    member: &MemberId,
+    key: &MemberKey,
+    clock: &SharedClock,
+) -> Result<Vec<CertificateDer<'static>>, JoinAttemptError> {
     let net: SharedNet = Arc::new(TokenNet {
         net: net.clone(),
         authority: Some(token.authority),
@@ -200,22 +215,21 @@ pub async fn admit(
         name: member.name.clone(),
         public_key: key.public().into(),
     };
-    let admitted = try_servers(servers, member, async |server| {
-        Ok(client(&net, server).await?.admit(request.clone()).await?.into_inner())
-    });
-    Ok(certificates(admitted.await?.chain))
+    let reply = client(&net, server).await?.admit(request).await?;
+    Ok(certificates(reply.into_inner().chain))
 }
 
 /// Gets a new certificate from the first server that answers, over connections of a member.
 ///
 /// # Errors
-/// Why the last server did not.
+/// The refusal of a server, or else why the last one did not answer.
 pub async fn renew(
     members: &SharedNet,
     servers: &[String],
     key: &MemberKey,
 ) -> Result<Vec<CertificateDer<'static>>, String> {
     let mut why = "no server is known".to_owned();
+    let mut refusal = None;
     for server in servers {
         let renewed = async {
             let request = RenewRequest { public_key: key.public().into() };
@@ -223,12 +237,11 @@ pub async fn renew(
         };
         match renewed.await {
             Ok(reply) => return Ok(certificates(reply.chain)),
-            Err(JoinAttemptError::Transient(error) | JoinAttemptError::Permanent(error)) => {
-                why = format!("{server}: {error}")
-            }
+            Err(JoinAttemptError::Transient(error)) => why = format!("{server}: {error}"),
+            Err(JoinAttemptError::Permanent(error)) => refusal = Some(format!("{server}: {error}")),
         }
     }
-    Err(why)
+    Err(refusal.unwrap_or(why))
 }
 
 /// Gets the keyring and the authorities, over connections of a server.

@@ -25,7 +25,7 @@ use tonic::transport::server::Connected;
 
 use super::credentials::{Credentials, PresentedCertificate};
 use super::founding::exchange::{self, FoundingResponder};
-use super::identity::{MemberIdentity, validity};
+use super::identity::{MemberIdentity, format_time, validity};
 use super::sniff::sniff;
 use crate::limits::{HANDSHAKE_TIMEOUT_MS, HANDSHAKES_MAX};
 use crate::model::access::{MemberId, MemberRole};
@@ -42,12 +42,20 @@ pub struct MemberNet {
     credentials: Credentials,
     /// Also connect to servers that still run with `--insecure`.
     allow_plaintext: bool,
+    /// Also connect with an expired certificate.
+    allow_expired: bool,
 }
 
 impl MemberNet {
     /// Encrypts the connections of `net`.
     pub fn shared(net: SharedNet, credentials: Credentials, also_clear: bool) -> SharedNet {
-        Arc::new(Self { net, credentials, allow_plaintext: also_clear })
+        Arc::new(Self { net, credentials, allow_plaintext: also_clear, allow_expired: true })
+    }
+
+    /// Like [`Self::shared`], but opens no connection while the certificate has expired: a server
+    /// would refuse all calls on it, even after the renewal.
+    pub fn while_valid(net: SharedNet, credentials: Credentials) -> SharedNet {
+        Arc::new(Self { net, credentials, allow_plaintext: false, allow_expired: false })
     }
 }
 
@@ -63,6 +71,12 @@ impl Net for MemberNet {
     ) -> BoxFuture<'static, io::Result<Connection>> {
         let this = self.clone();
         Box::pin(async move {
+            if !this.allow_expired && this.credentials.has_expired() {
+                let ended = format_time(this.credentials.validity().1);
+                return Err(io::Error::other(format!(
+                    "this host's certificate expired at {ended} by its clock; waiting for a new one"
+                )));
+            }
             let end = Instant::now() + within;
             let stream = this.net.connect(addr.clone(), within).await?;
             let connector = TlsConnector::from(this.credentials.client());
@@ -315,7 +329,9 @@ async fn handshake(
     let shown = credentials.verify_peer(Some(&chain));
     let slot = match &shown {
         PresentedCertificate::Member(identity) => Some(connections.add(identity.clone(), chain)),
-        PresentedCertificate::Nothing | PresentedCertificate::Refused(_) => None,
+        PresentedCertificate::Nothing
+        | PresentedCertificate::Expired(_)
+        | PresentedCertificate::Refused(_) => None,
     };
     let caller = GrpcCaller { from, certificate: Some(shown) };
     Ok(Some(MemberStream { stream: Box::new(stream), caller, guard: slot }))

@@ -4,17 +4,14 @@
 //! nonce, and the server proves it with that nonce and its authorities. `AdmitBySecret` then only
 //! goes to a server of those authorities, so that no other peer gets a proof that admits a member.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use orch_env::retry::Backoff;
 use rustls::pki_types::CertificateDer;
 
-use super::agent::renewal_interval;
 use super::authority::MemberKey;
-use super::config::Config;
 use super::credentials::Credentials;
 use super::join::{
     JoinAttemptError, JoinError, RETRY_DELAY_MAX, RETRY_DELAY_MIN, TokenNet, certificates, client,
@@ -32,9 +29,6 @@ use crate::rpc::v1::{AdmitBySecretRequest, AuthoritiesReply, AuthoritiesRequest}
 const REQUEST: &str = "authorities request";
 const REPLY: &str = "authorities reply";
 const ADMISSION: &str = "admission";
-
-/// Interval at which a member's certificate is compared with the clock.
-const EXPIRY_INTERVAL: Duration = Duration::from_secs(60);
 
 type Chain = Vec<CertificateDer<'static>>;
 
@@ -191,6 +185,23 @@ impl SecretClient<'_> {
         Ok(certificates(client.admit_by_secret(request).await.map_err(reason)?.into_inner().chain))
     }
 
+    /// Asks each server once to replace the `known` credentials.
+    pub(super) async fn readmit(
+        &self,
+        known: &Credentials,
+        key: &MemberKey,
+    ) -> Result<Chain, SecretJoinError> {
+        let member = known.identity().member;
+        let mut why = SecretJoinError::NoServer;
+        for server in all_addresses(self.net, self.servers).await {
+            match self.admit_at(&server, &member, key, Some(known)).await {
+                Ok(chain) => return Ok(chain),
+                Err(error) => why = SecretJoinError::AtServer { server, error: Box::new(error) },
+            }
+        }
+        Err(why)
+    }
+
     /// Tries until it is admitted; with `known` credentials, only by their cluster.
     async fn admit(
         &self,
@@ -217,7 +228,7 @@ impl SecretClient<'_> {
         }
     }
 
-    /// The credentials of an agent or proxy: `known` while they are valid, or else new ones, which
+    /// The credentials of an agent or proxy: `known` if they have its name, or else new ones, which
     /// are written to its data directory.
     pub(super) async fn credentials(
         &self,
@@ -226,7 +237,6 @@ impl SecretClient<'_> {
         known: Option<&Credentials>,
     ) -> Result<Credentials, JoinError> {
         if let Some(known) = known
-            && self.clock.now() < known.validity().1
             && known.identity().member == *member
         {
             return Ok(known.clone());
@@ -254,30 +264,6 @@ pub async fn admit(
     secret.read()?;
     let client = SecretClient { net, clock, servers, secret };
     Ok(client.admit(member, key, None).await)
-}
-
-/// Joins again whenever the certificate of a running agent or proxy has expired, until cancelled.
-/// Returns at once without a secret.
-pub async fn rejoin_loop(
-    credentials: Credentials,
-    config: Config,
-    dir: PathBuf,
-    net: SharedNet,
-    clock: SharedClock,
-) {
-    let Some(secret) = &config.agent_secret else { return };
-    let client = SecretClient { net: &net, clock: &clock, servers: &config.servers, secret };
-    let member = credentials.identity().member;
-    loop {
-        tokio::time::sleep(renewal_interval().min(EXPIRY_INTERVAL)).await;
-        // With a timeout, since the clock may be corrected meanwhile.
-        let joining = client.credentials(&member, &dir, Some(&credentials));
-        match tokio::time::timeout(EXPIRY_INTERVAL, joining).await {
-            Ok(Ok(valid)) => credentials.replace(&valid),
-            Ok(Err(error)) => tracing::warn!(%error, "can't replace the expired certificate"),
-            Err(_) => {}
-        }
-    }
 }
 
 #[cfg(test)]

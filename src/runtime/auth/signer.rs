@@ -24,6 +24,7 @@ use super::secret_join;
 use super::store::{ServerFiles, SignerState};
 use crate::clock::SharedClock;
 use crate::model::access::{self, Digest, MemberId, MemberRole};
+use crate::model::time::Timestamp;
 use crate::net::SharedNet;
 
 /// Signs for this server and for others.
@@ -211,7 +212,8 @@ impl Signer {
         Ok(Credentials::new(own, &key, &authorities, self.clock.clone())?)
     }
 
-    /// Signs for another member; returns its chain.
+    /// Signs for another member; returns its chain. While this server's clock is in doubt, `since` is
+    /// the last time that was not: the certificate then stays valid if the clocks are corrected.
     ///
     /// # Errors
     /// The key is invalid.
@@ -219,9 +221,11 @@ impl Signer {
         &self,
         public_key: &[u8],
         identity: &MemberIdentity,
+        since: Option<Timestamp>,
     ) -> Result<Vec<CertificateDer<'static>>, JoinError> {
         let (authority, authorities) = self.authority()?;
-        let own = authority.sign(public_key, identity, &[], self.clock.now())?;
+        let now = self.clock.now();
+        let own = authority.sign_backdated(public_key, identity, &[], since.unwrap_or(now), now)?;
         Ok(chain(own, &authorities))
     }
 

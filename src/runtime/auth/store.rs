@@ -16,6 +16,8 @@ use crate::rpc;
 
 /// An agent's key and certificates.
 const MEMBER: &str = "member.pem";
+/// The key for an agent's next certificate, until it has that.
+const NEXT_KEY: &str = "member.next";
 /// The data that a server needs to sign, except for the keyring.
 const SIGNER: &str = "signer";
 /// The certificates of the authorities, for clients.
@@ -89,6 +91,29 @@ pub fn write_member(
     text.push_str(&pem("PRIVATE KEY", key.private().secret_der()));
     chain.iter().for_each(|certificate| text.push_str(&to_pem(certificate)));
     write(&dir.join(MEMBER), text.as_bytes())
+}
+
+/// The key for the next certificate. It is the same in each attempt, also after a restart, since the
+/// cluster may have recorded it as the last one without the reply arriving.
+pub(super) fn next_key(dir: &Path) -> Result<MemberKey, JoinError> {
+    let path = dir.join(NEXT_KEY);
+    if let Ok(Some(der)) = read(&path)
+        && let Ok(key) = MemberKey::from_der(&der)
+    {
+        return Ok(key);
+    }
+    let key = MemberKey::generate()?;
+    if let Err(error) = write(&path, &key.to_der()) {
+        tracing::debug!(%error, "the next key is only in memory");
+    }
+    Ok(key)
+}
+
+/// Removes the next key, after it has become the current one.
+#[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
+pub(super) fn remove_next_key(dir: &Path) {
+    // If it stays, the next certificate has the same key.
+    let _ = fs::remove_file(dir.join(NEXT_KEY));
 }
 
 /// The data that a server stores beside the keyring, so that it can sign its own certificate before

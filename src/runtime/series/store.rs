@@ -331,15 +331,21 @@ impl SeriesStore {
     /// Syncs the logs, seals finished hours, downsamples old blocks and removes the oldest. To be
     /// called once for each point of the grid, by one caller; may take seconds.
     pub fn tick(&self, now: i64) {
+        self.tick_confirmed(now, now);
+    }
+
+    /// Like [`tick`](Self::tick), for a clock that may be ahead: blocks are downsampled and removed
+    /// by the `confirmed` time.
+    pub fn tick_confirmed(&self, now: i64, confirmed: i64) {
         let logs: Vec<_> =
             self.0.heads.lock().open.values().filter_map(HeadBlock::synced).collect();
         let synced = logs.iter().try_for_each(fs::File::sync_data);
-        let done = synced.and_then(|()| self.seal(now)).and_then(|()| self.downsample(now));
+        let done = synced.and_then(|()| self.seal(now)).and_then(|()| self.downsample(confirmed));
         if let Err(error) = done {
             let dir = self.0.dir.display();
             tracing::warn!(%dir, %error, "can't write measurements; trying again in 15 s");
         }
-        self.remove_old(now);
+        self.remove_old(confirmed);
     }
 
     fn seal(&self, now: i64) -> io::Result<()> {

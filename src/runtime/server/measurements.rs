@@ -153,7 +153,9 @@ impl MetricsStore {
                         tracing::debug!(error, "the state of this moment is not kept");
                     }
                 }
-                store.tick(i64::try_from(clock.now().0).unwrap_or_default());
+                let now = clock.now();
+                let confirmed = state.confirmed_time(now);
+                store.tick_confirmed(now.0.cast_signed(), confirmed.0.cast_signed());
                 (store.size(), store.overflow(), store.fullest_limit())
             });
             if let Ok((size, overflow, fullest)) = kept.await {

@@ -1,4 +1,5 @@
-//! A cluster that was started with wrong clocks says so, and can be corrected.
+//! A cluster that was started with wrong clocks says so, and can be corrected. One that was
+//! switched off for months comes back by itself.
 
 use orch::auth::identity::validity;
 use orch::clock::{Clock as _, SystemClock};
@@ -12,6 +13,8 @@ use crate::support::{Cluster, SHORT, wait_until};
 
 const DAY: i64 = 24 * 3600;
 const SERVERS: [&str; 3] = ["s1", "s2", "s3"];
+/// How long a jump of cluster time deletes nothing.
+const HOLD: &str = "ORCH_TEST_EXPIRY_HOLD_MS";
 
 fn restart_all(cluster: &mut Cluster) {
     let servers = cluster.servers();
@@ -139,6 +142,7 @@ fn an_authority_that_has_expired_is_reported_and_replaced() {
     cluster.server("s1", &[]);
     cluster.orch(&["status"]).ok();
     cluster.set_clock(0);
+    cluster.set_environment("s1", HOLD, Some("0"));
     restart_all(&mut cluster);
     let warning = "the certificate authority has expired at ";
     warns(&cluster, "s1", &["status"], &[warning]);
@@ -146,4 +150,74 @@ fn an_authority_that_has_expired_is_reported_and_replaced() {
     cluster.orch(&["ca", "rotate"]).ok();
     wait_until("an authority that is valid", SHORT, || authority_is_valid(&cluster));
     warns(&cluster, "s1", &["status"], &[]);
+}
+
+/// A secure server with a topic that keeps its one message for 7 days.
+fn server_with_message() -> Cluster {
+    let cluster = Cluster::secure(1);
+    cluster.orch(&["topic", "create", "orders", "--keep", "7d"]).ok();
+    cluster.orch(&["topic", "publish", "orders", "unread"]).ok();
+    cluster
+}
+
+fn messages(cluster: &Cluster) -> Value {
+    cluster.http("s1").get("/v1/topics/orders").ok().value()["messages"].clone()
+}
+
+#[test]
+fn one_start_with_a_wrong_clock_deletes_nothing() {
+    let mut cluster = server_with_message();
+    let request = json!({ "name": "ci", "role": "viewer", "ttl": "90d" });
+    let token = cluster.http("s1").json("POST", "/v1/tokens", &request).ok().value();
+    let status_with_token = |cluster: &Cluster| {
+        cluster.http("s1").with_token(token["secret"].as_str()).get("/v1/jobs").status
+    };
+
+    cluster.set_clock(365 * DAY);
+    cluster.restart("s1");
+    let warning = "cluster time has jumped 365d";
+    logs(&cluster, "s1", warning);
+    warns(&cluster, "s1", &["status"], &[warning]);
+    assert_eq!(status_with_token(&cluster), 401);
+    assert_eq!(messages(&cluster), 1);
+
+    cluster.set_clock(0);
+    cluster.restart("s1");
+    logs(&cluster, "s1", "ahead of the corrected clocks, and was set back");
+    warns(&cluster, "s1", &["status"], &[]);
+    assert_eq!(status_with_token(&cluster), 200);
+    cluster.orch(&["topic", "publish", "orders", "later"]).ok();
+    assert_eq!(messages(&cluster), 2);
+}
+
+#[test]
+fn a_cluster_that_was_off_for_months_comes_back_by_itself() {
+    let mut cluster = server_with_message();
+    for node in ["n1", "n2"] {
+        cluster.agent(node, &["--runtime", "process"]);
+    }
+    cluster.proxy("p1", &[]);
+    cluster.kill("n2");
+    cluster.orch(&["node", "revoke", "n2"]).ok();
+    for member in ["s1", "n1", "p1"] {
+        cluster.kill(member);
+    }
+
+    // All still have their join tokens, which have expired too.
+    cluster.set_clock(60 * DAY);
+    cluster.spawn("n1");
+    logs(&cluster, "n1", "this node's certificate could not be renewed");
+    cluster.set_environment("s1", HOLD, Some("0"));
+    cluster.start_member("s1");
+    cluster.spawn("n2");
+    cluster.spawn("p1");
+    for member in ["n1", "p1"] {
+        logs(&cluster, member, "certificate had expired, and was replaced");
+    }
+    logs(&cluster, "n2", "the certificate of agent n2 was revoked");
+    cluster.run("job: web\ncommand: sleep 600\nreplicas: 1\n");
+    wait_until("the message to expire", SHORT, || {
+        let count = messages(&cluster);
+        if count == 0 { Ok(()) } else { Err(count.to_string()) }
+    });
 }

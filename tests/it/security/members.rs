@@ -234,10 +234,23 @@ fn a_certificate_ends_when_the_clock_says_so_and_the_refusal_names_both() {
     let arguments = cluster.arguments("n1");
     let at = arguments.iter().position(|argument| argument == "--token").unwrap();
     arguments.drain(at..at + 2);
+    let file = cluster.member("n1").data_dir.join("member.pem");
+    let expired = std::fs::read(&file).unwrap();
+    cluster.spawn("n1");
+    // It has expired while the server was down.
+    wait_until("a new certificate", LONG, || {
+        let is_done =
+            std::fs::read(&file).unwrap() != expired && !file.with_extension("next").exists();
+        if is_done { Ok(()) } else { Err(cluster.log("n1")) }
+    });
+    // Its key is an earlier one now.
+    cluster.kill("n1");
+    std::fs::write(&file, expired).unwrap();
     cluster.spawn("n1");
     wait_until("the agent to hear that its certificate has ended", LONG, || {
         let log = cluster.log("n1");
         let reported = log.contains("the certificate of agent n1 is valid from ")
+            && log.contains("the cluster does not know it as this member's last one")
             && log.contains("join again with a new token: orch token join --role agent");
         if reported { Ok(()) } else { Err(log) }
     });

@@ -407,6 +407,29 @@ fn gates_never_wait_for_ever() {
 }
 
 #[test]
+fn a_gap_in_cluster_time_only_fires_timers_that_were_set_after_it() {
+    let gate = "steps: { go: { gate: approve, timeout: 1h, else: continue } }";
+    let mut played = Played::new(&format!("job: a\ntimeout: 3d\n{gate}\n"));
+    played.submit("job: b\nsteps: { nap: { gate: sleep, for: 5s } }\n");
+    played.apply(Command::MarkTime { confirms: None });
+    played.start("a", &[]).unwrap();
+    let right = played.now + Millis::from_secs(60);
+    played.now = played.now + Millis::from_secs(2 * 86_400);
+    played.start("b", &[]).unwrap();
+    played.now = played.now + Millis::from_secs(5);
+    played.change(RunChange::Timers { up_to: played.now }).unwrap();
+    assert_eq!([played.steps("a.1"), played.steps("b.1")], ["go running", "nap succeeded"]);
+
+    assert_eq!(
+        played.apply(Command::SetTime { from: played.now, to: right }).reply,
+        Ok(Reply::Done)
+    );
+    played.now = right;
+    let due = Timestamp(1_000_000) + Millis::from_secs(3600);
+    assert_eq!(played.state.runs().next_timer(), Some(due));
+}
+
+#[test]
 fn timers_keep_their_time_when_cluster_time_is_set_back() {
     let steps = "steps: { nap: { gate: sleep, for: 5s }, long: { gate: sleep, for: 1h } }";
     let mut played = Played::new(&format!("job: a\ntimeout: 1m\n{steps}\n"));

@@ -27,7 +27,8 @@ use super::golden::golden;
 use super::*;
 use crate::jobfile::{self, Format};
 use crate::model::access::{
-    ApiToken, Authority, Digest, JoinToken, MemberId, MemberRole, Permission, Role,
+    ApiToken, Authority, Digest, IssuedCertificate, JoinToken, MemberId, MemberRole, Permission,
+    Role,
 };
 use crate::model::backup::{BackupId, BackupSpec, CopyBackup};
 use crate::model::capability::Capabilities;
@@ -128,6 +129,12 @@ pub(super) fn later_commands() -> Vec<Command> {
     vec![
         Command::SetNodeCapabilities { node: name(), version: "0.5.0".into(), capabilities },
         ProxyChange::SetCapabilities(name(), Some(Capabilities::of_proxy())).into(),
+        Command::MarkTime { confirms: Some(Timestamp(1)) },
+        Command::ChangeAccess(Box::new(AccessChange::RecordCertificate {
+            member: MemberId { role: MemberRole::Agent, name: "n1".to_owned() },
+            issue: 1,
+            certificate: IssuedCertificate { key: Digest([1; 32]), expires_at: Timestamp(1) },
+        })),
     ]
 }
 

@@ -359,9 +359,12 @@ pub const USER_LOGINS_MAX: usize = 16;
 pub const CLAIM_BYTES_MAX: usize = 512;
 /// Milliseconds that the token of a job's identity is valid.
 pub const JOB_TOKEN_MS: u64 = 15 * 60_000;
-/// How long the certificate of a member is valid, in milliseconds: an agent that is cut off until
-/// it expires needs a new join token.
+/// How long the certificate of a member is valid, in milliseconds: an agent that is cut off from
+/// running servers until it expires needs a new join token.
 pub const CERTIFICATE_MS: u64 = 30 * 24 * 60 * 60 * 1000;
+/// How long servers run, in milliseconds, until they no longer renew a certificate that has expired
+/// while all of them were down.
+pub const READMISSION_MS: u64 = 30 * 24 * 60 * 60 * 1000;
 /// Admissions by a shared secret, above which the oldest without a node expire early. Internal.
 pub const SECRET_ADMISSIONS_KEPT: usize = 50_000;
 /// Earlier tokens of `--admin-token-file` that can't become valid again.
@@ -370,6 +373,12 @@ pub const DECLARED_TOKENS_KEPT: usize = 1000;
 pub const AUTHORITIES_MAX: usize = 8;
 /// How far a server's clock may differ from cluster time without a warning, in milliseconds.
 pub const CLOCK_DIFFERENCE_MS: u64 = 60_000;
+/// Interval of the log entries of an idle leader, in milliseconds. Internal.
+pub const TIME_MARK_MS: u64 = 10 * 60_000;
+/// Milliseconds without a log entry above which cluster time has jumped.
+pub const TIME_GAP_MS: u64 = 30 * 60_000;
+/// How long a jump of cluster time deletes nothing, in milliseconds.
+pub const EXPIRY_HOLD_MS: u64 = 15 * 60_000;
 
 // --- allocations and nodes ---
 

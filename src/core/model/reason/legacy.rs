@@ -252,6 +252,7 @@ pub fn text_with(reason: &Reason, nested: fn(&Reason) -> String) -> String {
         | Reason::VolumeMoving { .. }
         | Reason::StartsFailing { .. }
         | Reason::NodeFault { .. }
+        | Reason::CertificateExpired { .. }
         | Reason::BudgetWarning { .. }
         | Reason::BudgetExhausted { .. }
         | Reason::BudgetReserved { .. }

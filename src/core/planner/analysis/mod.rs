@@ -62,7 +62,11 @@ pub fn decide(
         _ if !is_ready => return None,
         (None, _) => (StepDecision::Promote, None),
         (Some(UpdateStep::Traffic(_)), _) => done(),
-        (Some(UpdateStep::Pause(time)), Some(since)) if since + time <= now => done(),
+        (Some(UpdateStep::Pause(time)), Some(since))
+            if state.postponed(since, now) + time <= now =>
+        {
+            done()
+        }
         (_, Some(_)) => return None,
         (_, None) => {
             let detail = format!("{steps} has started").into();

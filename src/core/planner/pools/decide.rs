@@ -9,7 +9,7 @@ use crate::model::job::JobKind;
 use crate::model::name::{JobId, NodeName};
 use crate::model::node::{Node, NodeState};
 use crate::model::pool::{Pool, PoolEvent, PoolProvider, PoolSpec, PoolStatus, ProviderRequest};
-use crate::model::time::Timestamp;
+use crate::model::time::{Millis, Timestamp};
 use crate::scheduler::refusal_when_empty;
 use crate::state::pools::{PoolChange, PoolDecision};
 use crate::state::{Command, State};
@@ -79,7 +79,12 @@ impl<'s> PoolPlanner<'s> {
     }
 
     fn is_overdue(&self, request: ProviderRequest) -> bool {
-        request.accepted_at.is_some_and(|at| self.now.since(at) >= self.spec.boot_timeout)
+        request.accepted_at.is_some_and(|at| self.elapsed(at) >= self.spec.boot_timeout)
+    }
+
+    /// The time since `at`, without the gaps in cluster time that don't count yet.
+    fn elapsed(&self, at: Timestamp) -> Millis {
+        self.now.since(self.state.postponed(at, self.now))
     }
 
     /// Makes the provider's call pending. The outbox only notices that with an event.
@@ -203,11 +208,11 @@ impl<'s> PoolPlanner<'s> {
         let returned = self.state.nodes().filter(|node| node.state == NodeState::Ready);
         let returned = returned.filter_map(|node| Some((*node.losses.last()?, node.state_since)));
         let returned: Vec<_> =
-            returned.filter(|(_, at)| self.now.since(*at) < self.spec.boot_timeout).collect();
+            returned.filter(|(_, at)| self.elapsed(*at) < self.spec.boot_timeout).collect();
         let is_due = |lost_at: Timestamp| {
             let is_together =
                 |other: Timestamp| other.ahead_of(lost_at).unsigned_abs() < SAME_FAULT_MS;
-            self.now.since(lost_at) >= self.spec.boot_timeout
+            self.elapsed(lost_at) >= self.spec.boot_timeout
                 && !returned.iter().any(|(other, _)| is_together(*other))
         };
         let lost = self.members().into_iter().find(|node| {
@@ -424,7 +429,7 @@ impl<'s> PoolPlanner<'s> {
             } else {
                 let since = before.get(&node.name).copied().unwrap_or(self.now);
                 self.status.unneeded.insert(node.name.clone(), since);
-                due.extend((self.now.since(since) >= after).then_some(node));
+                due.extend((self.elapsed(since) >= after).then_some(node));
             }
         }
         // The one with the least work, then the newest.

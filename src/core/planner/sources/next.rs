@@ -92,7 +92,10 @@ pub fn soaked_commit(
     let head = source.head.as_ref();
     let current = source.current.as_ref().map(|commit| &commit.id);
     let is_taken = |one: &&AppliedCommit| {
-        let healthy = one.healthy_since.map(|since| now.since(since)).or(one.healthy_for);
+        let healthy = one
+            .healthy_since
+            .map(|since| now.since(state.postponed(since, now)))
+            .or(one.healthy_for);
         let id = Some(&one.commit.id);
         id == current || (!one.rolled_back && (id == head || healthy >= Some(spec.soak)))
     };

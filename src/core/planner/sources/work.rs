@@ -159,7 +159,8 @@ pub fn wait_for_work(
     if busy.is_empty() || !state.has(Rule::WaitingSyncs) {
         return WorkDecision::Continue(busy);
     }
-    let Some(known) = source.waiting.as_ref().filter(|one| one.until <= now) else {
+    let Some(known) = source.waiting.as_ref().filter(|one| state.postponed(one.until, now) <= now)
+    else {
         let is_known = source
             .waiting
             .as_ref()
@@ -181,7 +182,7 @@ pub fn wait_for_work(
 pub fn is_waiting(state: &State, id: &SourceId, source: &Source, now: Timestamp) -> bool {
     source.waiting.as_ref().is_some_and(|one| {
         one.epoch == source.epoch
-            && now < one.until
+            && now < state.postponed(one.until, now)
             && one.jobs.iter().any(|name| is_busy(state, &id.job(name)))
     })
 }

@@ -201,6 +201,24 @@ fn a_batch_job_that_is_over_is_forgotten_bit_by_bit() {
 }
 
 #[test]
+fn an_ended_job_outlasts_a_gap_in_cluster_time_until_that_is_confirmed() {
+    let mut cluster = Cluster::new(1);
+    cluster.apply(Command::RaiseFormat { format: crate::state::format::FORMAT });
+    cluster.apply(Command::MarkTime { confirms: None });
+    cluster.submit(job("bills", JobKind::once(None)));
+    while cluster.step(|_| AllocStatus::Complete) {}
+    cluster.now = cluster.now + Millis(10 * GONE_KEPT_MS);
+    cluster.settle();
+    cluster.apply(Command::MarkTime { confirms: None });
+    cluster.settle();
+    assert_eq!(cluster.state.jobs().count(), 1);
+    let confirms = cluster.state.held_gaps(cluster.now).span().map(|(_, to)| to);
+    cluster.apply(Command::MarkTime { confirms });
+    cluster.settle();
+    assert_eq!(cluster.state.jobs().count(), 0);
+}
+
+#[test]
 fn a_stopped_service_can_be_started_again_at_any_time() {
     let mut cluster = Cluster::new(3);
     cluster.submit(service("web", 2));

@@ -50,7 +50,8 @@ pub fn plan_moves(state: &State, now: Timestamp, is_full: bool) -> Vec<MoveChang
 /// The outdated copies whose time is over.
 pub fn expired_copies(state: &State, now: Timestamp) -> impl Iterator<Item = (NodeName, VolumeId)> {
     let due = state.volumes().inactive_copies().filter(move |(node, _, copy)| {
-        is_ready(state, node) && state.outdated_until(copy).is_some_and(|at| at <= now)
+        let until = state.outdated_until(copy).map(|at| state.postponed(at, now));
+        is_ready(state, node) && until.is_some_and(|at| at <= now)
     });
     due.map(|(node, volume, _)| (node.clone(), volume.clone()))
 }
@@ -76,7 +77,7 @@ fn next_change(state: &State, one: &VolumeMove, now: Timestamp) -> Option<MoveCh
     }
     one.stopped_at?;
     let is_late = state.node(one.data_node()).is_none_or(|node| {
-        let waited = now.since(one.changed_at.max(node.state_since));
+        let waited = now.since(state.postponed(one.changed_at.max(node.state_since), now));
         node.state == NodeState::Ready && waited >= Millis(MOVE_READY_TIMEOUT_MS)
     });
     let is_stable =

@@ -119,7 +119,7 @@ impl ApplyContext<'_> {
         }
         self.state.check_secret_admission(member)?;
         let issue = self.stamp.index.max(known.issue + 1).max(known.valid_from);
-        let admission = Admission { key, issue, valid_from: issue };
+        let admission = Admission { key, issue, valid_from: issue, certificate: None };
         self.state.access.members.insert(member.clone(), admission);
         if member.role != MemberRole::Server {
             self.expire_admissions();
@@ -133,11 +133,14 @@ impl ApplyContext<'_> {
     /// Drops old admissions without a node. Their certificates stay valid; revocations are kept.
     fn expire_admissions(&mut self) {
         let now = self.stamp.at;
+        let held = self.state.held_gaps(now);
         self.work.add_each(4 * EXPIRY_BATCH, cost::LOOKUP);
         for _ in 0..EXPIRY_BATCH {
             let queue = &mut self.state.access.secret_admissions;
             let is_due = queue.len() >= SECRET_ADMISSIONS_KEPT
-                || queue.front().is_some_and(|one| now.since(one.since).0 >= ADMISSION_KEPT_MS);
+                || queue
+                    .front()
+                    .is_some_and(|one| now.since(held.postpone(one.since)).0 >= ADMISSION_KEPT_MS);
             if !is_due {
                 return;
             }

@@ -19,6 +19,7 @@ use crate::state::projects::format_list;
 use crate::state::table::{Change, Table};
 use crate::state::volumes::CopyId;
 use crate::state::{ApplyContext, Command, Event, Rejected, RejectedCode, Reply, State, cost};
+use crate::time::TimeShift;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupChange {
@@ -244,12 +245,12 @@ impl Table for BackupPlanTable {
         self.0.entry(plan.id.project.clone()).or_default().insert(plan.id.name.clone(), plan);
     }
 
-    fn shift_times(&mut self, by: i64) {
+    fn shift_times(&mut self, by: &TimeShift) {
         self.change_each(&|plan| {
             let runs = plan.runs.iter_mut();
             let runs = runs.flat_map(|run| run.ended_at.iter_mut().chain([&mut run.started_at]));
             let last = plan.last_success.as_mut().map(|(at, _)| at);
-            runs.chain(last).chain([&mut plan.created_at]).for_each(|at| *at = at.shifted(by));
+            runs.chain(last).chain([&mut plan.created_at]).for_each(|at| *at = by.apply(*at));
         });
     }
 

@@ -18,6 +18,7 @@ use crate::model::workflow::Workflow;
 use crate::model::workflow::budget::{Amount, Amounts, Budget, BudgetPeriod, DAY_MS};
 use crate::state::table::Table;
 use crate::state::{State, cost};
+use crate::time::TimeShift;
 
 /// A run, a step and a cell.
 pub(crate) type CellId = (RunId, u16, u32);
@@ -170,15 +171,22 @@ impl BudgetTable {
         }
     }
 
-    /// Adds to today's spending of a step, and expires a few old rows.
-    pub(crate) fn add_to_day(&mut self, job: &JobId, step: &str, now: Timestamp, more: &Amounts) {
+    /// Adds to today's spending of a step, and expires a few rows that are old at `confirmed`.
+    pub(crate) fn add_to_day(
+        &mut self,
+        job: &JobId,
+        step: &str,
+        now: Timestamp,
+        confirmed: Timestamp,
+        more: &Amounts,
+    ) {
         let today = now.0 / DAY_MS;
         let days = self.days.entry(job.project.clone()).or_default();
         let sum = days.entry((today, job.clone(), step.to_owned())).or_default();
         Arc::make_mut(sum).add_bounded(more, None);
         let oldest: Vec<DayKey> = days.keys().take(2).cloned().collect();
         for key in oldest {
-            if key.0 + COST_DAYS_KEPT < today || days.len() > COST_ROWS_KEPT {
+            if key.0 + COST_DAYS_KEPT < confirmed.0 / DAY_MS || days.len() > COST_ROWS_KEPT {
                 days.remove(&key);
             }
         }
@@ -264,8 +272,8 @@ impl Table for BudgetTable {
         }
     }
 
-    fn shift_times(&mut self, by: i64) {
-        self.checked_at = self.checked_at.map(|at| at.shifted(by));
+    fn shift_times(&mut self, by: &TimeShift) {
+        self.checked_at = self.checked_at.map(|at| by.apply(at));
     }
 
     fn merge_current(&mut self, _: &State, _: bool) {

@@ -322,5 +322,9 @@ rules! {
         Capabilities,
         /// The state stores a digest of the log entries that have led to it.
         LogDigest,
+        /// A long time without a log entry is recorded, and ends no deadline until it is confirmed.
+        TimeGaps,
+        /// The state stores the last certificate of each agent and proxy.
+        LastCertificates,
     }
 }

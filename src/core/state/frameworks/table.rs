@@ -11,6 +11,7 @@ use crate::model::job::JobSpec;
 use crate::model::name::{AllocId, JobId};
 use crate::state::table::Table;
 use crate::state::{Rejected, RejectedCode, State};
+use crate::time::TimeShift;
 
 /// The frameworks, each until its job expires.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -112,11 +113,16 @@ impl Table for FrameworkTable {
         }
     }
 
-    fn shift_times(&mut self, by: i64) {
+    fn shift_times(&mut self, by: &TimeShift) {
         self.change_each(|framework| {
             if let Some(times) = &mut framework.disconnected {
-                (times.since, times.deadline) =
-                    (times.since.shifted(by), times.deadline.shifted(by));
+                let spans_gap = by.of(times.since) != by.of(times.deadline);
+                times.since = by.apply(times.since);
+                times.deadline = by.apply(times.deadline);
+                if spans_gap {
+                    let whole = times.since + framework.info.failover_timeout;
+                    times.deadline = times.deadline.max(whole);
+                }
             }
         });
     }

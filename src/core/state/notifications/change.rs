@@ -231,7 +231,7 @@ impl ApplyContext<'_> {
     fn put_silence(&mut self, silence: &Silence, duration: Millis) -> Result<(), Rejected> {
         let now = self.stamp.at;
         let mut kept = self.state.notifications.silences().to_vec();
-        kept.retain(|one| now < one.until);
+        kept.retain(|one| now < self.state.postponed(one.until, now));
         let same = kept.iter().position(|one| one.has_scope_of(silence));
         let replaced = same.map(|place| kept.remove(place).id);
         let own = kept.iter().filter(|one| one.project == silence.project).count();

@@ -18,7 +18,7 @@ use crate::model::notification::{Receiver, ReceiverId, Silence, Suppression};
 use crate::model::time::{Millis, Timestamp};
 use crate::projects::format_list;
 use crate::table::Table;
-use crate::time::{change_each, shift_all};
+use crate::time::{TimeShift, change_each, shift_all};
 use crate::{State, cost};
 
 /// The alert that inhibits the others of its node.
@@ -166,7 +166,7 @@ impl Table for NotificationTable {
         }
     }
 
-    fn shift_times(&mut self, by: i64) {
+    fn shift_times(&mut self, by: &TimeShift) {
         change_each(&mut self.queues, |queue| {
             let queue = Arc::make_mut(queue);
             shift_all(queue.status.delivered_at.iter_mut().chain(&mut queue.status.failed_at), by);
@@ -176,7 +176,7 @@ impl Table for NotificationTable {
                 shift_all(&mut entry.resolved_at, by);
             });
         });
-        change_each(&mut self.returned_nodes, |at| *at = at.shifted(by));
+        change_each(&mut self.returned_nodes, |at| *at = by.apply(*at));
         for silence in Arc::make_mut(&mut self.silences) {
             let silence = Arc::make_mut(silence);
             shift_all(silence.starts_at.iter_mut().chain([&mut silence.until]), by);

@@ -219,12 +219,13 @@ impl ApplyContext<'_> {
     /// Fires the timers that are due. Idempotent.
     pub(super) fn fire_timers(&mut self, up_to: Timestamp) -> Result<Reply, Rejected> {
         let up_to = up_to.min(self.stamp.at);
+        let held = self.state.held_gaps(self.stamp.at);
         for _ in 0..TIMERS_PER_COMMAND_MAX {
             // The planner asks again for the others.
             if self.must_pause() {
                 break;
             }
-            let first = self.state.runs.timers.get_min().filter(|(at, ..)| *at <= up_to).cloned();
+            let first = self.state.runs.first_timer(&held).filter(|(at, ..)| *at <= up_to);
             let Some((_, id, step, cell)) = first else { break };
             if step == WHOLE_RUN {
                 self.time_out_run(&id);

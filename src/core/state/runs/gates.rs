@@ -71,6 +71,7 @@ impl ApplyContext<'_> {
         now: Timestamp,
     ) {
         let began = run.steps[usize::from(index)].began_at.unwrap_or(now);
+        let began = self.state.postponed(began, now);
         match &gate.awaits {
             GateCondition::Sleep => {
                 self.end_cell(run, index, 0, StepStatus::Succeeded, &Reason::NONE)

@@ -241,7 +241,8 @@ impl ApplyContext<'_> {
             }
         }
         if !more.is_empty() && self.keeps_costs(&run.job.project) {
-            self.state.budgets.add_to_day(&run.job, &attempt.name, now, &more);
+            let confirmed = self.state.confirmed_time(now);
+            self.state.budgets.add_to_day(&run.job, &attempt.name, now, confirmed, &more);
         }
         let refusal = self.budget_refusal(&meter.accounts, &Amounts::default());
         if let Some(refusal) = refusal

@@ -19,7 +19,8 @@ use crate::model::run::{LedgerEntry, RunId, RunStatus, StepStatus};
 use crate::model::time::Timestamp;
 use crate::model::topic::TopicId;
 use crate::model::workflow::{StepAction, TriggerEvent};
-use crate::state::time::{change_each, shift_all};
+use crate::state::HeldGaps;
+use crate::state::time::{TimeShift, change_each, shift_all};
 
 /// A slot in a concurrency group: when it was requested, and the run, step and cell.
 pub(super) type GroupSlot = (u64, RunId, u16, u32);
@@ -168,6 +169,21 @@ impl RunTable {
         self.timers.get_min().map(|(at, ..)| *at)
     }
 
+    /// Like [`Self::next_timer`], with the timers that gaps postpone at their later time.
+    pub fn next_timer_after(&self, held: &HeldGaps) -> Option<Timestamp> {
+        self.first_timer(held).map(|(at, ..)| at)
+    }
+
+    /// The timer that is due first, with its postponed time.
+    pub(super) fn first_timer(&self, held: &HeldGaps) -> Option<(Timestamp, RunId, u16, u32)> {
+        let first = self.timers.get_min()?;
+        let after_gaps = held
+            .end()
+            .and_then(|end| self.timers.range((end, first.1.clone(), 0_u16, 0_u32)..).next());
+        let candidates = std::iter::once(first).chain(after_gaps).cloned();
+        candidates.map(|(at, run, step, cell)| (held.postpone(at), run, step, cell)).min()
+    }
+
     /// The cells of a job that wait for a node, as run and cell: those of one version and step are
     /// alike.
     pub fn ready<'s>(
@@ -304,7 +320,11 @@ impl RunTable {
 
     /// Shifts the timers and times of all runs. Their ledgers stay as they are, and the planner
     /// corrects schedules.
-    pub(crate) fn shift_times(&mut self, by: i64) {
+    pub(crate) fn shift_times(&mut self, by: &TimeShift) {
+        // The deadline of a run follows from its start, which may shift differently.
+        for timer in self.all.values().filter_map(|run| deadline(run)) {
+            self.timers.remove(&timer);
+        }
         change_each(&mut self.all, |run| {
             let Run { created_at, started_at, ended_at, steps, stop, .. } = Arc::make_mut(run);
             shift_all(started_at.iter_mut().chain(ended_at).chain([created_at]), by);
@@ -323,12 +343,12 @@ impl RunTable {
             }
         });
         let timers = self.timers.iter().cloned();
-        self.timers =
-            timers.map(|(at, run, step, cell)| (at.shifted(by), run, step, cell)).collect();
+        let timers = timers.map(|(at, run, step, cell)| (by.apply(at), run, step, cell));
+        self.timers = timers.chain(self.all.values().filter_map(|run| deadline(run))).collect();
         change_each(&mut self.large, |large| {
             let all = std::mem::take(large).into_iter();
             *large =
-                all.map(|((at, run), size)| ((at.map(|at| at.shifted(by)), run), size)).collect();
+                all.map(|((at, run), size)| ((at.map(|at| by.apply(at)), run), size)).collect();
         });
     }
 

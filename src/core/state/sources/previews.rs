@@ -68,8 +68,10 @@ impl State {
         }
         let parent = self.sources.get(id);
         let Some(parent) = parent.filter(|one| one.spec.previews.is_some()) else { return true };
+        let since = parent.branches.get(&origin.branch).and_then(|branch| branch.since);
+        let delay = self.held_gaps(now).delay(since.unwrap_or(now));
         !self.previews_are_suspended(id, now)
-            && parent.preview_end(&origin.branch).is_none_or(|end| end <= now)
+            && parent.preview_end(&origin.branch).is_none_or(|end| end + delay <= now)
     }
 }
 

@@ -16,6 +16,7 @@ use crate::model::source::{
 use crate::model::time::Timestamp;
 use crate::projects::format_list;
 use crate::table::Table;
+use crate::time::TimeShift;
 use crate::time::change_each;
 use crate::{State, cost};
 
@@ -211,7 +212,7 @@ impl Table for SourceTable {
         }
     }
 
-    fn shift_times(&mut self, by: i64) {
+    fn shift_times(&mut self, by: &TimeShift) {
         change_each(&mut self.all, |source| {
             let source = Arc::make_mut(source);
             let until = source.suspension.iter_mut().map(|one| &mut one.until);
@@ -220,7 +221,7 @@ impl Table for SourceTable {
                 Arc::make_mut(&mut source.branches).values_mut().map(|one| &mut one.since);
             let waiting = source.waiting.iter_mut().map(|one| &mut one.until);
             let all = until.chain(since).chain(previews).flatten().chain(waiting);
-            all.for_each(|time| *time = time.shifted(by));
+            all.for_each(|time| *time = by.apply(*time));
         });
     }
 

@@ -273,7 +273,10 @@ impl ApplyContext<'_> {
             self.state.topics.edit(id, Topic::upgrade);
         }
         let full = self.state.topics.get(id).map(|topic| self.state.full_subscribers(topic));
-        self.state.topics.edit(id, |topic| topic.maintain(at, &full.unwrap_or_default(), work));
+        let held = self.state.held_gaps(at);
+        self.state
+            .topics
+            .edit(id, |topic| topic.maintain(at, &held, &full.unwrap_or_default(), work));
         if self.work.is_exceeded() {
             self.defer(FollowUp::Topic(id.clone()));
         }

@@ -13,7 +13,7 @@ use crate::model::subject;
 use crate::model::time::{Millis, Timestamp};
 use crate::model::topic::{DeadCause, OnFull, SubscriptionSpec};
 use crate::model::work::WorkMeter;
-use crate::{State, cost};
+use crate::{HeldGaps, State, cost};
 
 /// Expiry may be this late, so that one log entry removes many messages.
 const EXPIRY_SLACK: Millis = Millis(250);
@@ -41,7 +41,7 @@ impl State {
             || topic.is_indexing()
             || topic.must_drop()
             || topic.subscriptions().any(is_behind);
-        if is_due { Some(Millis(0)) } else { topic.next_deadline_in(now) }
+        if is_due { Some(Millis(0)) } else { topic.next_deadline_in(now, &self.held_gaps(now)) }
     }
 }
 
@@ -56,16 +56,22 @@ impl Topic {
         }
     }
 
-    fn next_deadline_in(&self, now: Timestamp) -> Option<Millis> {
-        let id = self.ids.by_time.get_min().map(|(at, _)| *at + self.spec.duplicate_window);
-        let expiries = self.next_expiry().into_iter().chain(id).map(|at| at + EXPIRY_SLACK);
-        let timers = self.subscriptions().filter_map(|one| Some(one.index.timers.get_min()?.0));
-        let idle = self.subscriptions().filter_map(Subscription::expires_at);
+    fn next_deadline_in(&self, now: Timestamp, held: &HeldGaps) -> Option<Millis> {
+        let held = &held.shifted(self.clock_offset);
+        let id = self
+            .ids
+            .by_time
+            .get_min()
+            .map(|(at, _)| held.postpone(*at) + self.spec.duplicate_window);
+        let expiries = self.next_expiry(held).into_iter().chain(id).map(|at| at + EXPIRY_SLACK);
+        let timers = self.subscriptions().filter_map(|one| Some(one.first_timer(held)?.0));
+        let idle = self.subscriptions().filter_map(|one| one.expires_at(held));
         Some(expiries.chain(timers).chain(idle).min()?.since(self.time(now).clock))
     }
 
-    fn next_expiry(&self) -> Option<Timestamp> {
-        Some(self.messages.get_min()?.1.clock + self.spec.keep?)
+    /// `held` is in the topic's clock, as in all steps of the maintenance.
+    fn next_expiry(&self, held: &HeldGaps) -> Option<Timestamp> {
+        Some(held.postpone(self.messages.get_min()?.1.clock) + self.spec.keep?)
     }
 
     fn must_drop(&self) -> bool {
@@ -76,24 +82,33 @@ impl Topic {
     }
 
     /// Does what is due, until the meter is exceeded.
-    pub(super) fn maintain(&mut self, at: Timestamp, full: &[ProjectName], work: &WorkMeter) {
+    pub(super) fn maintain(
+        &mut self,
+        at: Timestamp,
+        held: &HeldGaps,
+        full: &[ProjectName],
+        work: &WorkMeter,
+    ) {
+        let held = &held.shifted(self.clock_offset);
         let now = self.time(at);
         let last_seq = self.last_seq;
         work.add_each(1 + self.subscriptions.len(), cost::LOOKUP);
-        while !work.is_exceeded() && self.removal_step(now, work) {
+        while !work.is_exceeded() && self.removal_step(now, held, work) {
             work.add(cost::ROW);
         }
         for position in 0..self.subscriptions.len() {
             self.finish_ranges(position, now, work);
             let subscription = &mut self.subscriptions[position];
-            while !work.is_exceeded() && subscription.step(&self.messages, last_seq, full, now) {
+            while !work.is_exceeded()
+                && subscription.step(&self.messages, last_seq, full, now, held)
+            {
                 work.add(entry_work(subscription));
             }
             if self.is_format_4 {
-                subscription.begin_grace(now);
+                subscription.begin_grace(now, held);
             }
         }
-        self.retain_subscriptions(|one| one.expires_at().is_none_or(|end| end > now.clock));
+        self.retain_subscriptions(|one| one.expires_at(held).is_none_or(|end| end > now.clock));
         // After new filters, a subscription has entries that it does not need.
         while !work.is_exceeded() && self.sweep_step(now, work) {
             work.add(cost::ROW);
@@ -101,7 +116,7 @@ impl Topic {
     }
 
     /// Returns whether there was something to do.
-    fn removal_step(&mut self, now: TopicTime, work: &WorkMeter) -> bool {
+    fn removal_step(&mut self, now: TopicTime, held: &HeldGaps, work: &WorkMeter) -> bool {
         if let Some(purge) = self.purge.take() {
             let next = self.messages_from(purge.from).next().cloned();
             if let Some(message) = next.filter(|message| message.seq < purge.before) {
@@ -114,11 +129,11 @@ impl Topic {
                 }
                 self.purge = Some(PurgeRange { from: message.seq + 1, ..purge });
             }
-        } else if self.must_drop() || self.next_expiry().is_some_and(|end| end <= now.clock) {
+        } else if self.must_drop() || self.next_expiry(held).is_some_and(|end| end <= now.clock) {
             let was_open = self.remove(self.first_seq(), now, work);
             self.dropped += u64::from(was_open);
         } else if let Some((at, id)) = self.ids.by_time.get_min().cloned()
-            && at + self.spec.duplicate_window <= now.clock
+            && held.postpone(at) + self.spec.duplicate_window <= now.clock
         {
             self.remove_id(&id);
         } else {
@@ -136,8 +151,9 @@ impl Subscription {
         last_seq: u64,
         full: &[ProjectName],
         now: TopicTime,
+        held: &HeldGaps,
     ) -> bool {
-        if let Some((due, seq)) = self.index.timers.get_min().copied()
+        if let Some((due, seq)) = self.first_timer(held)
             && due <= now.clock
             && let (Some(message), Some(entry)) = (all.get(&seq), self.open.get(&seq).copied())
         {

@@ -11,6 +11,7 @@ use crate::model::name::ProjectName;
 use crate::model::time::Timestamp;
 use crate::model::topic::{DeadLetter, StoredMessage, TopicId};
 use crate::table::Table;
+use crate::time::TimeShift;
 use crate::{State, cost};
 
 const ITEMS_PER_ROW: usize = 64;
@@ -72,6 +73,33 @@ impl Topic {
         }
     }
 
+    /// The topic's clock continues, unless the shift shortens a gap. Then it goes back by as much,
+    /// with all that was stamped after the gap.
+    fn shift_times(&mut self, by: &TimeShift) {
+        let offset = self.clock_offset;
+        let earliest = by.of(Timestamp(0));
+        self.clock_offset = offset.saturating_sub(earliest);
+        if earliest == by.total() {
+            return;
+        }
+        let step_at = |clock: Timestamp| by.of(clock.shifted(-offset)) - earliest;
+        for subscription in &mut self.subscriptions {
+            subscription.shift_clock(&self.messages, step_at);
+        }
+        let messages = self.messages.clone();
+        for message in messages.values().rev().take_while(|one| step_at(one.clock) != 0) {
+            let clock = message.clock.shifted(step_at(message.clock));
+            let shifted = StoredMessage { clock, ..StoredMessage::clone(message) };
+            self.messages.insert(message.seq, Arc::new(shifted));
+        }
+        let ids = self.ids.by_id.clone();
+        for (id, (clock, seq)) in ids.iter() {
+            if step_at(*clock) != 0 {
+                self.insert_id(id.clone(), clock.shifted(step_at(*clock)), *seq);
+            }
+        }
+    }
+
     /// Grants are access, which a restore does not bring back.
     fn with_grants_of(&self, now: &TopicTable) -> Self {
         let grants = now.get(&self.id).map(|topic| topic.grants.clone()).unwrap_or_default();
@@ -101,11 +129,9 @@ impl Table for TopicTable {
         }
     }
 
-    fn shift_times(&mut self, by: i64) {
+    fn shift_times(&mut self, by: &TimeShift) {
         for known in self.clone().all() {
-            self.edit(&known.id, |topic| {
-                topic.clock_offset = topic.clock_offset.saturating_sub(by)
-            });
+            self.edit(&known.id, |topic| topic.shift_times(by));
         }
     }
 

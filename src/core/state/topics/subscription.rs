@@ -6,6 +6,7 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
+use crate::HeldGaps;
 use crate::limits::TOPIC_TEXT_BYTES_MAX;
 use crate::model::name::ProjectName;
 use crate::model::sparse::is_default;
@@ -252,12 +253,39 @@ impl Subscription {
     }
 
     /// When it is removed for lack of consumers.
-    pub(super) fn expires_at(&self) -> Option<Timestamp> {
+    pub(super) fn expires_at(&self, held: &HeldGaps) -> Option<Timestamp> {
         let idle = self.spec.idle_timeout?;
         if self.in_flight() > 0 {
             return None;
         }
-        Some(self.grace_end().unwrap_or(self.active_at + idle))
+        let grace_end = self.grace_end().map(|end| held.postpone(end));
+        Some(grace_end.unwrap_or(held.postpone(self.active_at) + idle))
+    }
+
+    /// The postponed time and the message of the timer that is due first.
+    pub(super) fn first_timer(&self, held: &HeldGaps) -> Option<(Timestamp, u64)> {
+        let timers = &self.index.timers;
+        let after_gaps = held.end().and_then(|end| timers.range((end, 0_u64)..).next());
+        let candidates = timers.get_min().into_iter().chain(after_gaps);
+        candidates.map(|(due, seq)| (held.postpone(*due), *seq)).min()
+    }
+
+    /// Follows a change of the topic's clock, which moves each time by `step_at` milliseconds.
+    pub(super) fn shift_clock(&mut self, all: &Messages, step_at: impl Fn(Timestamp) -> i64) {
+        let shift = |at: Timestamp| at.shifted(step_at(at));
+        self.active_at = shift(self.active_at);
+        self.grace = self.grace.map(|(since, end)| (shift(since), shift(end)));
+        for (due, seq) in self.index.timers.clone() {
+            let (Some(message), Some(entry)) = (all.get(&seq), self.open.get(&seq).copied()) else {
+                continue;
+            };
+            let phase = match entry.phase {
+                Phase::InFlight(_) => Phase::InFlight(shift(due)),
+                _ if due == due_at(message) => Phase::Delayed(due.shifted(step_at(message.clock))),
+                _ => Phase::Delayed(shift(due)),
+            };
+            self.put(message, OpenEntry { phase, ..entry });
+        }
     }
 
     fn grace_end(&self) -> Option<Timestamp> {
@@ -265,9 +293,9 @@ impl Subscription {
     }
 
     /// Postpones its expiry once: without a leader, its consumers could not keep it alive.
-    pub(super) fn begin_grace(&mut self, now: TopicTime) {
+    pub(super) fn begin_grace(&mut self, now: TopicTime, held: &HeldGaps) {
         if let (Some(end), Some(idle), None) =
-            (self.expires_at(), self.spec.idle_timeout, self.grace_end())
+            (self.expires_at(held), self.spec.idle_timeout, self.grace_end())
             && end <= now.clock
         {
             let time = idle.min((now.clock + IDLE_GRACE).since(end));

@@ -16,6 +16,7 @@ use crate::model::time::{Millis, Timestamp};
 use crate::model::variable::Layer;
 use crate::state::apply::ApplyContext;
 use crate::state::{Rejected, RejectedCode, Reply, cost};
+use crate::time::TimeShift;
 
 /// A write in the queue.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,8 +29,8 @@ pub(crate) struct QueuedWrite {
 
 impl VariableTable {
     /// Shifts the expiry of reservations.
-    pub(crate) fn shift_times(&mut self, by: i64) {
-        self.reservations.iter_mut().for_each(|one| one.until = one.until.shifted(by));
+    pub(crate) fn shift_times(&mut self, by: &TimeShift) {
+        self.reservations.iter_mut().for_each(|one| one.until = by.apply(one.until));
     }
 
     /// Whether a reservation is in the queue.

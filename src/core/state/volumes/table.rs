@@ -14,6 +14,7 @@ use crate::model::volume_move::{InactiveCopy, InactiveStatus, VolumeMove};
 use crate::state::State;
 use crate::state::backups::SavedCopy;
 use crate::state::table::Table;
+use crate::time::TimeShift;
 
 /// A named volume.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -383,8 +384,8 @@ impl Table for VolumeTable {
         }
     }
 
-    fn shift_times(&mut self, by: i64) {
-        let shift = |at: &mut Timestamp| at.0 = at.0.saturating_add_signed(by);
+    fn shift_times(&mut self, by: &TimeShift) {
+        let shift = |at: &mut Timestamp| at.0 = at.0.saturating_add_signed(by.of(*at));
         for (_, mut one) in self.moves.clone() {
             let VolumeMove { started_at, changed_at, stopped_at, .. } = Arc::make_mut(&mut one);
             [started_at, changed_at].into_iter().chain(stopped_at).for_each(shift);

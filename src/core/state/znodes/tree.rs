@@ -22,6 +22,8 @@ use crate::jute::file::{AclRow, NodeRow, OPEN_ACL_KEY};
 use crate::jute::op::{EphemeralOwner, PERM_READ};
 use crate::jute::{Acl, StatPersisted, path};
 use crate::limits::{ZK_CHANGES_BYTES_KEPT, ZK_CHANGES_KEPT};
+use crate::model::time::Timestamp;
+use crate::time::TimeShift;
 
 /// The first zxid of a tree that was not imported.
 pub const FIRST_ZXID: i64 = 1 << 32;
@@ -501,18 +503,19 @@ impl ZnodeTree {
     }
 
     /// Shifts the times of znodes with a TTL, which counts from their last change.
-    pub(crate) fn shift_times(&mut self, by: i64) {
+    pub(crate) fn shift_times(&mut self, by: &TimeShift) {
         for path in &self.expirable.clone() {
             if self.get(path).is_some_and(|node| matches!(node.owner(), EphemeralOwner::Ttl(_))) {
                 self.change_stat(path, |stat| {
-                    stat.ctime = stat.ctime.saturating_add(by);
-                    stat.mtime = stat.mtime.saturating_add(by);
+                    for at in [&mut stat.ctime, &mut stat.mtime] {
+                        *at = at.saturating_add(by.of(Timestamp(at.unsigned_abs())));
+                    }
                 });
             }
         }
-        self.recounts.shift_time(by);
+        self.recounts.shift_time(by.total());
         if let Some(origin) = self.origin.as_mut().map(Arc::make_mut) {
-            origin.at = origin.at.shifted(by);
+            origin.at = by.apply(origin.at);
         }
     }
 

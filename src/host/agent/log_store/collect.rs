@@ -16,6 +16,7 @@ use super::meta::LogMeta;
 use super::retention::enforce_retention;
 use super::segments::{LogSegment, SegmentWriter, list_segments};
 use crate::agent::launch_spec::TaskKey;
+use crate::agent::local_time::SteadyTime;
 use crate::agent::log_files::{LogFiles, LogFollower};
 use crate::agent::runtime::{OutputLine, OutputPosition};
 use crate::clock::SharedClock;
@@ -87,6 +88,7 @@ impl LogCollector {
     pub(super) fn run(mut self, orders: &Receiver<CollectorCommand>) {
         let mut round = Instant::now();
         let mut tidied = None::<Instant>;
+        let mut time = SteadyTime::new(self.clock.clone());
         loop {
             let wait = COLLECT_INTERVAL.saturating_sub(round.elapsed());
             match orders.recv_timeout(wait) {
@@ -104,7 +106,7 @@ impl LogCollector {
             if tidied.is_none_or(|at| at.elapsed() >= RETENTION_INTERVAL) {
                 tidied = Some(Instant::now());
                 let active = |name: &str| self.followed.keys().any(|key| key.to_string() == name);
-                enforce_retention(&self.dir, self.clock.now(), active);
+                enforce_retention(&self.dir, time.read().unwrap_or_default(), active);
             }
         }
         self.followed.values_mut().for_each(FollowedTask::write);

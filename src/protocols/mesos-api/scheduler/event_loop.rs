@@ -140,7 +140,8 @@ impl Scheduler {
             let epoch = framework.epoch;
             match framework.disconnected {
                 Some(times) if recorded.get(&job) == Some(&epoch) => {
-                    (times.deadline <= now).then_some(FrameworkChange::Teardown { job, epoch })
+                    let deadline = times.deadline + state.held_gaps(now).delay(times.since);
+                    (deadline <= now).then_some(FrameworkChange::Teardown { job, epoch })
                 }
                 _ => {
                     let has_left = all.left.get(&job) == Some(&epoch);

@@ -6,7 +6,8 @@ use tonic::{Request, Response, Status};
 
 use crate::agents::service::from_propose;
 use crate::auth::config::Config;
-use crate::auth::identity::MemberIdentity;
+use crate::auth::credentials::{ExpiredCertificate, PresentedCertificate};
+use crate::auth::identity::{MemberIdentity, validity};
 use crate::auth::join::JoinError;
 use crate::auth::members::{GrpcCaller, MemberConnections};
 use crate::auth::secret::digest;
@@ -15,7 +16,7 @@ use crate::auth::shared_secret::{SharedSecret, secret_flag};
 use crate::auth::signer::Signer;
 use crate::consensus::{Consensus, Consistency};
 use crate::limits::PUBLIC_KEY_BYTES_MAX;
-use crate::model::access::{MemberId, MemberRole};
+use crate::model::access::{IssuedCertificate, MemberId, MemberRole};
 use crate::model::name::NodeName;
 use crate::model::node::NodeState;
 use crate::proxy::reports::ProxyReports;
@@ -24,6 +25,8 @@ use crate::rpc::v1;
 use crate::rpc::v1::admission_server::AdmissionServer;
 use crate::state::access::AccessChange;
 use crate::state::access::declared::name_in_use;
+use crate::state::access::readmission::ReadmissionRequest;
+use crate::state::format::Rule;
 use crate::state::{Command, Reply, State};
 
 /// Implements `orch.v1.Admission`.
@@ -82,15 +85,57 @@ impl AdmissionService {
         }
     }
 
-    /// Signs a member's public key.
+    /// Checks that an expired certificate may be replaced by one for `public_key`.
     #[allow(clippy::result_large_err, reason = "tonic's type")]
-    fn sign(
+    async fn check_readmission(
+        &self,
+        expired: &ExpiredCertificate,
+        public_key: &[u8],
+    ) -> Result<(), Status> {
+        let view = self.consensus.read(Consistency::Linearizable).await;
+        let view = view.map_err(|error| Status::unavailable(error.to_string()))?;
+        let refusal = |why: &str| {
+            Status::permission_denied(expired.refusal(&format!("is not renewed, since {why}")))
+        };
+        let now = self.consensus.state_time();
+        let clock = self.consensus.env().clock.now();
+        if !view.state.access().trusted(now).any(|one| expired.has_valid_signer(one, clock)) {
+            return Err(refusal("its certificate authority has expired"));
+        }
+        let request = ReadmissionRequest {
+            member: expired.identity.member.clone(),
+            issue: expired.identity.issue,
+            expired_at: expired.expired_at,
+            key: expired.key,
+            next_key: digest(public_key),
+        };
+        view.state.check_readmission(&request, now).map_err(|why| refusal(&why.to_string()))
+    }
+
+    /// Signs a member's public key. An agent or proxy only gets a certificate that the state has as
+    /// its last one, since no other is renewed after its expiry.
+    #[allow(clippy::result_large_err, reason = "tonic's type")]
+    async fn sign(
         &self,
         public_key: &[u8],
         identity: &MemberIdentity,
     ) -> Result<Response<v1::AdmitReply>, Status> {
         let invalid = |error: JoinError| Status::invalid_argument(error.to_string());
-        let chain = self.signer.sign(public_key, identity).map_err(invalid)?;
+        let state = self.consensus.views().borrow().state.clone();
+        let since = state.held_gaps(self.consensus.state_time()).span().map(|(from, _)| from);
+        let chain = self.signer.sign(public_key, identity, since).map_err(invalid)?;
+        if state.has(Rule::LastCertificates)
+            && identity.member.role != MemberRole::Server
+            && let Some((_, expires_at)) = chain.first().and_then(validity)
+        {
+            let change = AccessChange::RecordCertificate {
+                member: identity.member.clone(),
+                issue: identity.issue,
+                certificate: IssuedCertificate { key: digest(public_key), expires_at },
+            };
+            let command = Command::ChangeAccess(Box::new(change));
+            self.consensus.propose(command.into()).await.map_err(from_propose)?;
+        }
         self.connections.record_certificate(identity, &chain);
         let chain = chain.into_iter().map(|certificate| certificate.to_vec().into()).collect();
         let mut response = Response::new(v1::AdmitReply { chain });
@@ -121,6 +166,13 @@ fn member<T>(request: &Request<T>) -> Result<MemberIdentity, Status> {
     let caller = request.extensions().get::<GrpcCaller>();
     let identity = caller.and_then(|caller| caller.identity().cloned());
     identity.ok_or_else(|| Status::permission_denied("only members have certificates to renew"))
+}
+
+fn expired_certificate<T>(request: &Request<T>) -> Option<Arc<ExpiredCertificate>> {
+    match &request.extensions().get::<GrpcCaller>()?.certificate {
+        Some(PresentedCertificate::Expired(expired)) => Some(expired.clone()),
+        _ => None,
+    }
 }
 
 #[tonic::async_trait]
@@ -168,7 +220,7 @@ impl v1::admission_server::Admission for AdmissionService {
             return Err(Status::internal("unexpected reply to an admission"));
         };
         tracing::info!(%member, issue, "admitted a new member");
-        self.sign(&request.public_key, &MemberIdentity { member, issue })
+        self.sign(&request.public_key, &MemberIdentity { member, issue }).await
     }
 
     async fn authorities(
@@ -213,17 +265,24 @@ impl v1::admission_server::Admission for AdmissionService {
             return Err(Status::internal("unexpected reply to an admission"));
         };
         tracing::info!(%member, issue, "admitted a new member by its shared secret");
-        self.sign(&request.public_key, &MemberIdentity { member, issue })
+        self.sign(&request.public_key, &MemberIdentity { member, issue }).await
     }
 
     async fn renew(
         &self,
         request: Request<v1::RenewRequest>,
     ) -> Result<Response<v1::AdmitReply>, Status> {
-        let identity = member(&request)?;
         let public_key = &request.get_ref().public_key;
         check_key(public_key)?;
-        self.sign(public_key, &identity)
+        let Some(expired) = expired_certificate(&request) else {
+            let identity = member(&request)?;
+            return self.sign(public_key, &identity).await;
+        };
+        self.check_readmission(&expired, public_key).await?;
+        let response = self.sign(public_key, &expired.identity).await?;
+        let member = &expired.identity.member;
+        tracing::info!(%member, "renewed a certificate that expired while all servers were down");
+        Ok(response)
     }
 
     async fn keys(

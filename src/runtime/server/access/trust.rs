@@ -279,12 +279,16 @@ impl TrustManager {
     }
 }
 
-/// Also true if events since `seen` have expired: one of them may have revoked a member.
+/// Also true if events since `seen` have expired: one of them may have revoked a member. After cluster
+/// time was set back, a former authority may be trusted again.
 fn may_have_changed_access(state: &State, seen: u64) -> bool {
     let Ok(events) = state.events_after(seen) else { return true };
-    events
-        .iter()
-        .any(|record| matches!(record.event, Event::AccessChanged { .. } | Event::Restored))
+    events.iter().any(|record| {
+        matches!(
+            record.event,
+            Event::AccessChanged { .. } | Event::Restored | Event::TimeSet { .. }
+        )
+    })
 }
 
 fn trusted(consensus: &Consensus, view: &View) -> Vec<Authority> {

@@ -132,6 +132,7 @@ impl BackupAttempt<'_> {
             self.controller.state().backup_plans().get(&self.plan.id).map(|it| it.spec.retention);
         let backup = self.plan.id.to_string();
         let retention = retention.ok_or(BackupRunError::Cancelled)?;
+        let now = self.controller.state().confirmed_time(now);
         let task = WorkerTask::Expire { backup, retention, current, now };
         let reply = self.repository.run(task, node.as_ref().map(|it| (it, VolumeStep::None))).await;
         let reply = reply.map_err(BackupRunError::Expire)?;

@@ -1,0 +1,211 @@
+//! Gaps in cluster time: long intervals without a log entry, in which all servers were down or the
+//! first leader after them had a wrong clock. The state can't tell which.
+//!
+//! A leader writes an entry even when it is idle, so the first entry after a gap shows it. A new gap
+//! is held: it does not count towards any deadline whose end can't be undone. The code that checks
+//! such a deadline passes its start through [`State::postponed`]. The leader ends the hold once the
+//! clocks of a majority have agreed for a while, or sets cluster time back when they were corrected
+//! (`consensus/clock_watch`). Refusals, such as that of an expired token, don't wait.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::table::Table;
+use super::time::TimeShift;
+use super::{ApplyContext, Reply, State};
+use crate::limits::{CLOCK_DIFFERENCE_MS, EXPIRY_HOLD_MS, TIME_GAP_MS, TIME_MARK_MS};
+use crate::model::time::{Millis, Timestamp, ahead_or_behind};
+
+/// The number of gaps that are kept after their hold.
+const GAPS_KEPT: usize = 32;
+
+/// An interval without a log entry.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct TimeGap {
+    /// The time of the entry before it.
+    pub(crate) from: Timestamp,
+    /// The time of the entry after it.
+    pub(crate) to: Timestamp,
+    is_held: bool,
+}
+
+impl TimeGap {
+    pub(crate) fn length(&self) -> Millis {
+        self.to.since(self.from)
+    }
+
+    /// The earliest time that can have been read after the gap. A command's times are read before
+    /// its entry is stamped.
+    fn end(&self) -> Timestamp {
+        self.to - Millis(CLOCK_DIFFERENCE_MS)
+    }
+}
+
+/// The latest gaps.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct TimeGapTable {
+    /// Whether leaders write entries when they are idle. Until then, a gap means nothing.
+    is_marked: bool,
+    /// Oldest first.
+    gaps: Arc<Vec<TimeGap>>,
+}
+
+/// A row of a snapshot.
+#[derive(Serialize, Deserialize)]
+pub(crate) enum TimeGapRow {
+    Marked(bool),
+    Gap(TimeGap),
+}
+
+impl Table for TimeGapTable {
+    type Row = TimeGapRow;
+
+    fn rows(&self) -> impl Iterator<Item = TimeGapRow> {
+        let marked = self.is_marked.then_some(TimeGapRow::Marked(true));
+        marked.into_iter().chain(self.gaps.iter().copied().map(TimeGapRow::Gap))
+    }
+
+    fn put_row(&mut self, row: TimeGapRow) {
+        match row {
+            TimeGapRow::Marked(is_marked) => self.is_marked = is_marked,
+            TimeGapRow::Gap(gap) => Arc::make_mut(&mut self.gaps).push(gap),
+        }
+    }
+
+    /// A gap shrinks by as much as it was wrong.
+    fn shift_times(&mut self, by: &TimeShift) {
+        Arc::make_mut(&mut self.gaps).retain_mut(|gap| {
+            gap.from = by.apply(gap.from);
+            gap.to = by.apply(gap.to);
+            gap.length().0 > TIME_GAP_MS
+        });
+    }
+
+    /// A restore does not change when the servers ran.
+    fn merge_current(&mut self, now: &State, _from_other_cluster: bool) {
+        self.clone_from(&now.time_gaps);
+    }
+}
+
+impl TimeGapTable {
+    /// The shift that sets cluster time. A step back shortens the gaps that may have caused it, the
+    /// latest first, so that the times before them stay.
+    pub(crate) fn shift(&self, from: Timestamp, to: Timestamp) -> TimeShift {
+        let mut shift = TimeShift::uniform(to.ahead_of(from));
+        let mut left = from.since(to);
+        for gap in self.gaps.iter().rev().filter(|gap| gap.is_held || gap.to > to) {
+            let part = left.min(gap.length());
+            shift.exempt_before(gap.end(), part);
+            left = Millis(left.0 - part.0);
+        }
+        shift
+    }
+}
+
+/// The gaps that don't count yet, oldest first; usually none.
+#[derive(Debug, Clone, Default)]
+pub struct HeldGaps(Vec<TimeGap>);
+
+impl HeldGaps {
+    /// The time of the last entry before the first gap, and of the first entry after the last one.
+    pub fn span(&self) -> Option<(Timestamp, Timestamp)> {
+        Some((self.0.first()?.from, self.0.last()?.to))
+    }
+
+    /// By how much the gaps postpone a deadline that is measured from `since`.
+    pub fn delay(&self, since: Timestamp) -> Millis {
+        Millis(self.0.iter().filter(|gap| since < gap.end()).map(|gap| gap.length().0).sum())
+    }
+
+    /// A time, later by the gaps after it.
+    pub fn postpone(&self, at: Timestamp) -> Timestamp {
+        at + self.delay(at)
+    }
+
+    /// The earliest time that is not postponed; none without gaps.
+    pub(crate) fn end(&self) -> Option<Timestamp> {
+        self.0.last().map(TimeGap::end)
+    }
+
+    /// The same gaps by a clock that is `by` milliseconds ahead of cluster time.
+    pub(crate) fn shifted(&self, by: i64) -> Self {
+        let shift =
+            |gap: &TimeGap| TimeGap { from: gap.from.shifted(by), to: gap.to.shifted(by), ..*gap };
+        Self(self.0.iter().map(shift).collect())
+    }
+
+    /// The sentence for operators; none without gaps.
+    pub fn warning(&self) -> Option<String> {
+        let (from, to) = self.span()?;
+        Some(format!(
+            "cluster time has jumped {} the last log entry at {}; expired tokens are refused, but \
+             nothing is deleted because of the jump before {}",
+            ahead_or_behind(to.ahead_of(from)),
+            from.to_rfc3339(),
+            (to + Millis(EXPIRY_HOLD_MS)).to_rfc3339(),
+        ))
+    }
+}
+
+impl State {
+    /// The gap that an entry at `now` would end.
+    fn open_gap(&self, now: Timestamp) -> Option<TimeGap> {
+        let gap = TimeGap { from: self.last.at, to: now, is_held: true };
+        (self.time_gaps.is_marked && gap.length().0 > TIME_GAP_MS).then_some(gap)
+    }
+
+    /// The known gaps up to `now`, oldest first.
+    pub(crate) fn gaps_until(&self, now: Timestamp) -> impl Iterator<Item = TimeGap> {
+        self.time_gaps.gaps.iter().copied().chain(self.open_gap(now))
+    }
+
+    /// The gaps that don't count at `now`, also before the first entry after them.
+    pub fn held_gaps(&self, now: Timestamp) -> HeldGaps {
+        HeldGaps(self.gaps_until(now).filter(|gap| gap.is_held).collect())
+    }
+
+    /// A deadline or its start, later by the held gaps after it.
+    pub fn postponed(&self, at: Timestamp, now: Timestamp) -> Timestamp {
+        self.held_gaps(now).postpone(at)
+    }
+
+    /// `now` without the held gaps, for the retention of files. It may be the time of a server's
+    /// own clock. A state without entries confirms no time.
+    pub fn confirmed_time(&self, now: Timestamp) -> Timestamp {
+        if self.last.at == Timestamp(0) {
+            return Timestamp(0);
+        }
+        now - self.held_gaps(now).delay(Timestamp(0))
+    }
+
+    /// Whether the leader has to write [`MarkTime`](crate::Command::MarkTime): also when a member's
+    /// certificate has expired, so that this is never taken for a part of a later gap.
+    pub fn needs_time_mark(&self, now: Timestamp) -> bool {
+        !self.time_gaps.is_marked
+            || now.since(self.last.at).0 >= TIME_MARK_MS
+            || self.access.has_expiry_between(self.last.at, now)
+    }
+
+    /// Records the gap that an entry at `at` ends, if there is one.
+    pub(crate) fn record_gap(&mut self, at: Timestamp) {
+        let Some(gap) = self.open_gap(at) else { return };
+        let gaps = Arc::make_mut(&mut self.time_gaps.gaps);
+        if gaps.len() >= GAPS_KEPT && gaps.first().is_some_and(|oldest| !oldest.is_held) {
+            gaps.remove(0);
+        }
+        gaps.push(gap);
+    }
+}
+
+impl ApplyContext<'_> {
+    pub(crate) fn mark_time(&mut self, confirms: Option<Timestamp>) -> Reply {
+        let table = &mut self.state.time_gaps;
+        table.is_marked = true;
+        // A late command finds another last gap, and confirms none.
+        if confirms.is_some() && confirms == table.gaps.last().map(|gap| gap.to) {
+            Arc::make_mut(&mut table.gaps).iter_mut().for_each(|gap| gap.is_held = false);
+        }
+        Reply::Done
+    }
+}
