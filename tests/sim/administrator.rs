@@ -195,6 +195,10 @@ impl AdminTask {
         let status = self.probe(secret, server).await;
         // After a restart it may be further back in the log.
         let Some(status) = status.filter(|_| self.lives.of(server) == life) else { return false };
+        // Without a leader, it can't tell a revoked token from a new one.
+        if status == 503 {
+            return false;
+        }
         assert_eq!(status, 401, "s{} does not refuse the revoked token {name}", server + 1);
         self.count("revoked tokens refused");
         true

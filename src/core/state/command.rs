@@ -53,6 +53,9 @@ pub struct Request {
     /// receives the request, since other releases may encode the same command differently.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub fingerprint: u64,
+    /// The fingerprint without the caller's name, if the command has that; ignored below format 5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub callerless_fingerprint: Option<u64>,
     /// Whose key it is; ignored below format 4.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key_owner: Option<Arc<super::KeyOwner>>,
@@ -74,6 +77,7 @@ impl From<Command> for Request {
         Self {
             idempotency_key: None,
             fingerprint: 0,
+            callerless_fingerprint: None,
             key_owner: None,
             trace: None,
             by: None,

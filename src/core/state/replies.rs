@@ -184,7 +184,7 @@ impl ReplyTable {
         }
     }
 
-    pub(super) fn shift_times(&mut self, by: i64) {
+    pub(super) fn shift_times(&mut self, by: &super::time::TimeShift) {
         change_each(&mut self.all, |row| shift_all([&mut Arc::make_mut(row).1.at], by));
     }
 }

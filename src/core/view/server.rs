@@ -159,6 +159,9 @@ pub struct RestoreReply {
     /// clients know that they have ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zk_sessions_revoked: Option<u64>,
+    /// Warnings about topics that the restore has left as they are, although the snapshot differs.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// The program of a server.

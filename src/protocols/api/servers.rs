@@ -110,7 +110,7 @@ pub(super) async fn remove_server(
     match found {
         Ok(()) => context.remove_server(name.as_str()).await?,
         // An earlier request has removed it, and could not revoke its certificate.
-        Err(_) if is_secure && admitted() => {}
+        Err(problem) if problem.code == "not_found" && is_secure && admitted() => {}
         Err(unknown) => return Err(unknown.into()),
     }
     if is_secure {
@@ -129,9 +129,11 @@ pub(super) async fn remove_server(
 
 /// Returns 404 for an unknown server.
 async fn check_exists(context: &Context, name: &ServerName) -> Result<(), Problem> {
-    let servers = context.consensus.servers().await;
-    let found = servers.iter().any(|status| status.server.name == *name);
-    found.then_some(()).ok_or_else(|| Problem::not_found("server", name))
+    let is_member = || context.consensus.members().iter().any(|server| server.name == *name);
+    if !is_member() {
+        context.catch_up().await?;
+    }
+    if is_member() { Ok(()) } else { Err(Problem::not_found("server", name)) }
 }
 
 /// Transfers leadership to another server. Takes no Idempotency-Key: leadership is not part of the

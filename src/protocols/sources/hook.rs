@@ -99,6 +99,7 @@ pub(super) async fn call_source_hook(
         is_authenticated(&headers, &body, |named| digest(named) == digest(&secret), signs)
     });
     if !is_known {
+        context.check_keyring(&state)?;
         return Err(unauthenticated(
             "unknown source, or a missing or wrong secret; check that the webhook has the address \
              and the newest secret of orch source hook, in GitLab as its secret token",

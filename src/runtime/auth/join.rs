@@ -99,6 +99,8 @@ pub(super) enum JoinAttemptError {
     Transient(String),
     /// No attempt will succeed.
     Permanent(String),
+    /// The server lacks the token's authority: it is of another cluster, or has missed a rotation.
+    UnknownAuthority(String),
 }
 
 impl From<Status> for JoinAttemptError {
@@ -120,9 +122,8 @@ pub(super) async fn client(
     let client = MemberClient::new(net, CONNECT_TIMEOUT).request_timeout(RESPONSE_TIMEOUT);
     let channel = client.connect(addr).await.map_err(|error| match error {
         DialError::Unreachable(why) => JoinAttemptError::Transient(why),
-        DialError::Address { .. } | DialError::Denied(_) => {
-            JoinAttemptError::Permanent(error.to_string())
-        }
+        DialError::Address { .. } => JoinAttemptError::Permanent(error.to_string()),
+        DialError::Denied(_) => JoinAttemptError::UnknownAuthority(error.to_string()),
     })?;
     Ok(AdmissionClient::new(channel))
 }
@@ -136,10 +137,17 @@ async fn try_servers<T>(
     let mut backoff = Backoff::new(RETRY_DELAY_MIN, RETRY_DELAY_MAX);
     let mut last_logged = String::new();
     loop {
+        let mut without_authority = 0;
         for server in servers {
             match attempt(server).await {
                 Ok(answer) => return Ok(answer),
-                Err(JoinAttemptError::Permanent(why)) => {
+                Err(JoinAttemptError::UnknownAuthority(why))
+                    if without_authority + 1 < servers.len() =>
+                {
+                    without_authority += 1;
+                    tracing::warn!(server, why, "joining the cluster: trying the other servers");
+                }
+                Err(JoinAttemptError::Permanent(why) | JoinAttemptError::UnknownAuthority(why)) => {
                     let server = server.clone();
                     let member = member.clone();
                     return Err(JoinError::Refused { server, member, why });
@@ -237,7 +245,9 @@ pub async fn renew(
         };
         match renewed.await {
             Ok(reply) => return Ok(certificates(reply.chain)),
-            Err(JoinAttemptError::Transient(error)) => why = format!("{server}: {error}"),
+            Err(JoinAttemptError::Transient(error) | JoinAttemptError::UnknownAuthority(error)) => {
+                why = format!("{server}: {error}")
+            }
             Err(JoinAttemptError::Permanent(error)) => refusal = Some(format!("{server}: {error}")),
         }
     }

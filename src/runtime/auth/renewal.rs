@@ -135,7 +135,7 @@ impl CertificateRenewal {
         for server in &self.config.servers {
             match join::admit_at(&self.net, server, token, &member, key, &self.clock).await {
                 Ok(chain) => return Some((chain, digest(token.secret.as_bytes()))),
-                Err(JoinAttemptError::Transient(_)) => {}
+                Err(JoinAttemptError::Transient(_) | JoinAttemptError::UnknownAuthority(_)) => {}
                 Err(JoinAttemptError::Permanent(why)) => {
                     tracing::warn!("{server} refused to admit {member}: {why}");
                     self.token_due = Some(Instant::now() + RETRY_DELAY);

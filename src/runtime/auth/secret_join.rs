@@ -104,7 +104,9 @@ pub enum SecretJoinError {
 
 /// No failure is permanent: the secrets' files may change, and a name may become free.
 fn reason(error: impl Into<JoinAttemptError>) -> SecretJoinError {
-    let (JoinAttemptError::Transient(why) | JoinAttemptError::Permanent(why)) = error.into();
+    let (JoinAttemptError::Transient(why)
+    | JoinAttemptError::Permanent(why)
+    | JoinAttemptError::UnknownAuthority(why)) = error.into();
     SecretJoinError::Call(why)
 }
 

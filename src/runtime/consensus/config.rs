@@ -129,6 +129,18 @@ pub enum OpenError {
     /// A snapshot is damaged or unreadable, or does not match the log.
     #[error("{0}")]
     State(String),
+    /// Entries were purged from the log, and no snapshot has them.
+    #[error(
+        "{dir} lacks the snapshot of the entries up to {purged}, which its log no longer has; put \
+         that file back into `snapshots`, or check what is left with `orch server recover \
+         --data-dir {dir} --save FILE`"
+    )]
+    SnapshotMissing {
+        /// The data directory.
+        dir: PathBuf,
+        /// The index of the last purged entry.
+        purged: u64,
+    },
     /// The timings contradict each other.
     #[error("invalid Raft timings: {0}")]
     Config(String),

@@ -43,6 +43,7 @@ mod raft_log;
 mod reachability;
 mod reader;
 mod runtime;
+pub mod salvage;
 mod services;
 pub mod snapshot_store;
 mod start;

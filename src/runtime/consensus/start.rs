@@ -20,7 +20,7 @@ use super::channels::Channels;
 use super::config::{Config, OpenError, StartError};
 use super::controller::ControllerErrors;
 use super::core::Core;
-use super::directory::{Directory, OsDirectory};
+use super::directory::{Directory, LOG_DIR, OsDirectory, SNAPSHOT_DIR};
 use super::discovery::{self, Discovery};
 use super::followers::FollowerTracker;
 use super::grpc_peers::GrpcPeers;
@@ -76,9 +76,11 @@ impl Storage {
     /// If it is in use, damaged or unreadable.
     #[expect(clippy::disallowed_methods, reason = "the simulation has its own `Storage`")]
     pub async fn open(data_dir: &Path, new_id: u64, metrics: Metrics) -> Result<Self, OpenError> {
-        let log_dir = data_dir.join("raft");
-        let snapshot_dir = data_dir.join("snapshots");
+        let log_dir = data_dir.join(LOG_DIR);
+        let snapshot_dir = data_dir.join(SNAPSHOT_DIR);
+        let data_dir = data_dir.to_owned();
         let opened = tokio::task::spawn_blocking(move || {
+            super::salvage::check_not_held(&data_dir)?;
             let opened = LogStore::open(&log_dir, new_id, metrics)?;
             let directory = OsDirectory::open(&snapshot_dir)
                 .map_err(|error| LogOpenError::Io { dir: snapshot_dir, error })?;
@@ -136,6 +138,13 @@ impl Consensus {
             let snapshots = offload.run(move || SnapshotStore::open(directory)).await;
             let snapshots =
                 snapshots.map_err(|error| failed(&error))?.map_err(|error| failed(&error))?;
+            let covered = snapshots.current().and_then(|(meta, _)| meta.last_log_id);
+            if let Some(purged) = storage.loaded.last_purged
+                && covered.is_none_or(|id| id.index < purged.index)
+            {
+                let dir = config.data_dir.clone();
+                return Err(OpenError::SnapshotMissing { dir, purged: purged.index });
+            }
             let log = RaftLog::new(storage.disk, storage.loaded);
             let empty = View { state: Arc::new(State::default()), applied_index: 0 };
             let (publish_view, views) = watch::channel(empty.clone());

@@ -119,6 +119,18 @@ impl StateMachine {
         }
     }
 
+    /// Continues from the state of a snapshot.
+    pub(super) fn set_state(&mut self, meta: &SnapshotMeta, state: State) {
+        self.state = state;
+        self.last_applied = meta.last_log_id;
+        self.membership = meta.last_membership.clone();
+    }
+
+    /// The state after the last applied entry, with that entry and the membership.
+    pub(super) fn into_state(self) -> (SnapshotMeta, State) {
+        (self.meta(), self.state)
+    }
+
     fn publish(&self) {
         let applied_index = self.last_applied.map_or(0, |id| id.index);
         let view = View { state: Arc::new(self.state.clone()), applied_index };
@@ -297,9 +309,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                 Ok::<_, io::Error>(state)
             })
             .await??;
-        self.state = state;
-        self.last_applied = meta.last_log_id;
-        self.membership = meta.last_membership.clone();
+        self.set_state(meta, state);
         self.publish();
         Ok(())
     }

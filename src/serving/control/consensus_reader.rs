@@ -49,6 +49,10 @@ impl ConsensusReader {
         self.0.is_leader_reachable()
     }
 
+    pub fn check_health(&self) -> Option<crate::consensus::MemberFault> {
+        self.0.check_health()
+    }
+
     pub fn me(&self) -> Server {
         self.0.me()
     }

@@ -14,6 +14,7 @@ use crate::view::reason::Render;
 /// A node as a row.
 pub fn row(state: &State, node: &Node) -> NodeRow {
     let draining = node.state == NodeState::Ready && node.drain.is_some();
+    let reason = state.node_reason(node);
     NodeRow {
         name: node.name.to_string(),
         id: format!("{:016x}", node.agent_id),
@@ -23,8 +24,8 @@ pub fn row(state: &State, node: &Node) -> NodeRow {
             NodeState::Ready if node.probation_until.is_some() => NodeRowState::Probation,
             state => state.into(),
         },
-        reason: node.shown_reason().sentence(),
-        reason_code: node.shown_reason().reason_code(),
+        reason: reason.sentence(),
+        reason_code: reason.reason_code(),
         eligible: node.eligible,
         class: node.class.clone(),
         address: node.address.clone(),

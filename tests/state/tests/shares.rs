@@ -331,6 +331,38 @@ fn a_key_belongs_to_its_caller_and_is_recognized_across_the_upgrade() {
 }
 
 #[test]
+fn another_caller_cannot_repeat_a_successful_request_with_its_key() {
+    let ann = ("big", "ann");
+    let bob = ("big", "bob");
+    let delete = || put_and_delete("big", 2)[1].clone();
+    for (format, repeated) in [(4, Ok(())), (5, Err(RejectedCode::KeyReused))] {
+        let mut state = cluster(format);
+        assert_eq!(send(&mut state, ann, "k", put("big", 1)), Ok(true));
+        assert_eq!(send(&mut state, ann, "failed", delete()), Err(RejectedCode::NotFound));
+        for mut state in [reread(&state), state] {
+            assert_eq!(send(&mut state, bob, "k", put("big", 1)).map(|_| ()), repeated);
+            assert_eq!(send(&mut state, ann, "k", put("big", 1)), Ok(false));
+            assert_eq!(send(&mut state, ("big", "eve"), "k", put("big", 2)), Ok(true));
+            assert_eq!(send(&mut state, bob, "failed", delete()), Ok(true));
+        }
+    }
+}
+
+#[test]
+fn the_fingerprint_without_the_caller_is_stored_from_format_5() {
+    for format in [4, 5] {
+        let bytes = [None, Some(7)].map(|callerless_fingerprint| {
+            let mut state = cluster(format);
+            let request = Request::idempotent("k".into(), put("big", 1)).unwrap();
+            let stamp = Stamp { index: 100, at: Timestamp(100_000) };
+            state.apply(stamp, &Request { callerless_fingerprint, ..request }).reply.unwrap();
+            bytes_of(&reread(&state))
+        });
+        assert_eq!(bytes[0] == bytes[1], format == 4);
+    }
+}
+
+#[test]
 fn a_snapshot_has_each_alert_once() {
     for (format, copies) in [(3, 4), (4, 1)] {
         let mut state = cluster(format);

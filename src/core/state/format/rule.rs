@@ -320,6 +320,9 @@ rules! {
     5 => {
         /// The state stores what each agent and proxy says that it can do.
         Capabilities,
+        /// A request that has succeeded is refused if another caller repeats it with the same
+        /// idempotency key.
+        KeysAcrossCallers,
         /// The state stores a digest of the log entries that have led to it.
         LogDigest,
         /// A long time without a log entry is recorded, and ends no deadline until it is confirmed.

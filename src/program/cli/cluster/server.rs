@@ -5,8 +5,10 @@ use clap::{Args, Subcommand};
 use reqwest::Method;
 use serde_json::json;
 
+use super::recover::{self, RecoverArgs};
 use super::start::ServerFlags;
 use super::upgrade::{self, UpgradeArgs};
+use crate::backends::Backends;
 use crate::client::ApiCall;
 use crate::context::Context;
 use crate::failure::{Exit, Outcome};
@@ -56,11 +58,20 @@ pub(crate) enum ServerVerb {
     SetTime,
     /// Give all servers another program, and restart one after the other
     Upgrade(UpgradeArgs),
+    /// Save the state in a stopped server's data directory, even if that is damaged
+    Recover(RecoverArgs),
+}
+
+impl ServerArgs {
+    /// Whether the verb works without a running server.
+    pub(crate) fn is_offline(&self) -> bool {
+        matches!(self.verb, Some(ServerVerb::Recover(_)))
+    }
 }
 
 const HINT: &str = "orch server ls";
 
-pub(crate) async fn run(verb: ServerVerb, context: &Context) -> Outcome {
+pub(crate) async fn run(verb: ServerVerb, context: &Context, backends: &Backends) -> Outcome {
     let output = &context.output;
     match verb {
         ServerVerb::Ls => {
@@ -124,6 +135,7 @@ pub(crate) async fn run(verb: ServerVerb, context: &Context) -> Outcome {
             })?;
         }
         ServerVerb::Upgrade(args) => return upgrade::run(args, context).await,
+        ServerVerb::Recover(args) => return recover::run(&args, context, backends),
         ServerVerb::Remove { server } => {
             let call =
                 ApiCall::new(Method::DELETE, ["servers", server.as_str()]).without_key().hint(HINT);

@@ -117,6 +117,9 @@ impl PlanningLoop {
                 successors = Replacements::default();
             }
             liveness.since = liveness.since.max(suspend_detector.resumed_at());
+            // Agents may be unable to call this server whenever the other servers are.
+            let calls = self.consensus.majority_calls();
+            liveness.since = liveness.since.max(calls.since);
             liveness.observe_agents(self.peers.borrow().len(), Instant::now());
             liveness.busy_at = *self.busy_at.borrow();
             let now = Instant::now();
@@ -133,7 +136,7 @@ impl PlanningLoop {
                             Some(left) => left.max(LIVENESS_INTERVAL_MIN),
                             None => LIVENESS_INTERVAL_OVERDUE,
                         };
-                    oldest >= timeout
+                    oldest >= timeout && calls.last + timeout / 2 >= now
                 };
                 if silent {
                     planner.mark_nodes();

@@ -51,6 +51,7 @@ impl AuditDetails for AccessChange {
             Self::FoundAuthority { .. }
             | Self::Admit { .. }
             | Self::AdmitOwn { .. }
+            | Self::RecordCertificate { .. }
             | Self::AdmitBySecret { .. }
             | Self::DeclareToken { .. } => Value::Null,
         }

@@ -92,6 +92,7 @@ pub fn of(command: &Command) -> Value {
         | Command::DropParts { .. }
         | Command::Continue
         | Command::RecordBackup
+        | Command::MarkTime { .. }
         | Command::SetNodeFault { .. }
         | Command::SetNodeCapabilities { .. }
         | Command::ReserveLayer { .. }
@@ -165,6 +166,7 @@ pub(super) fn job_versions(command: &Command) -> JobVersions {
         | Command::SetTime { .. }
         | Command::ChangeAnomalies(..)
         | Command::RecordBackup
+        | Command::MarkTime { .. }
         | Command::ChangeNotifications(..)
         | Command::ChangeAlerts(..)
         | Command::ChangeStep(..)
