@@ -212,9 +212,11 @@ impl SessionExpiry {
         mut touched: Vec<i64>,
         term: u64,
     ) -> bool {
-        // This process was suspended, so that heartbeats could not arrive.
+        // No heartbeat could arrive while this process was suspended, or could not be called.
         let now = Instant::now();
-        let missed = now.duration_since(std::mem::replace(last, now)).saturating_sub(self.tick);
+        let passed = now.duration_since(std::mem::replace(last, now));
+        let is_called = self.consensus.majority_calls().is_recent();
+        let missed = if is_called { passed.saturating_sub(self.tick) } else { passed };
         if missed > Duration::ZERO {
             heartbeats.extend_all(missed);
         }

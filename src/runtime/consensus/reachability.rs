@@ -58,6 +58,13 @@ pub struct MajorityCalls {
     pub last: Instant,
 }
 
+impl MajorityCalls {
+    /// Whether the last round had a majority. Otherwise silence says nothing about a caller.
+    pub fn is_recent(&self) -> bool {
+        self.last.elapsed() <= ROUND_TIMEOUT + CALL_BACK_TIMEOUT / 2
+    }
+}
+
 /// The results of calls back, in both directions.
 #[derive(Debug)]
 pub(super) struct CallResults {

@@ -144,7 +144,9 @@ impl Controller for ProxyTracker {
                 let state = self.consensus.views().borrow().state.clone();
                 rounds = if last.elapsed() > LOST_AFTER / 2 { 0 } else { rounds + 1 };
                 last = Instant::now();
-                let changes = self.proxies.changes(&state, INTERVAL * rounds >= LOST_AFTER);
+                let is_called = self.consensus.majority_calls().is_recent();
+                let has_listened = is_called && INTERVAL * rounds >= LOST_AFTER;
+                let changes = self.proxies.changes(&state, has_listened);
                 let requests: Vec<Request> =
                     changes.into_iter().map(|one| Command::from(one).into()).collect();
                 if state.has(Rule::ProxyRecords)
