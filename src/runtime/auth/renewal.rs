@@ -3,6 +3,7 @@
 //! member joins again with its token or its shared secret.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use orch_env::retry::Backoff;
@@ -17,7 +18,7 @@ use super::join::{self, JoinAttemptError, JoinError, RETRY_DELAY_MAX, RETRY_DELA
 use super::members::MemberNet;
 use super::secret::digest;
 use super::secret_join::{SecretClient, SecretJoinError};
-use super::store::{joined_with, next_key, remove_next_key, write_member};
+use super::store::{joined_with, next_key, write_member};
 use crate::clock::SharedClock;
 use crate::model::access::Digest;
 use crate::net::SharedNet;
@@ -48,6 +49,9 @@ pub struct CertificateRenewal {
     /// When the join token may be tried next. It only replaces the certificate of the start, so that
     /// a revoked member that keeps running does not return with it.
     token_due: Option<Instant>,
+    /// The key for a new admission. It is only in memory, since the next key may have been stolen
+    /// with a certificate that was then revoked.
+    join_key: Option<Arc<MemberKey>>,
 }
 
 impl CertificateRenewal {
@@ -60,7 +64,7 @@ impl CertificateRenewal {
         clock: SharedClock,
     ) -> Self {
         let token_due = credentials.has_expired().then(Instant::now);
-        Self { credentials, config, dir, net, clock, token_due }
+        Self { credentials, config, dir, net, clock, token_due, join_key: None }
     }
 
     /// Renews the certificate at one of `servers`, until cancelled.
@@ -108,6 +112,11 @@ impl CertificateRenewal {
         if !self.credentials.has_expired() {
             return Err(RenewalError::NotRenewed(why));
         }
+        let key = match self.join_key.take() {
+            Some(key) => key,
+            None => Arc::new(MemberKey::generate().map_err(JoinError::from)?),
+        };
+        self.join_key = Some(key.clone());
         if let Some((chain, token)) = self.join_with_token(&key).await {
             return self.install(&chain, &key, Some(token));
         }
@@ -160,8 +169,8 @@ impl CertificateRenewal {
         }
         self.credentials.replace(&new);
         self.token_due = None;
+        self.join_key = None;
         write_member(&self.dir, chain, key, token)?;
-        remove_next_key(&self.dir);
         Ok(())
     }
 }

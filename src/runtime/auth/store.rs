@@ -77,7 +77,8 @@ pub fn read_member(
     Ok(Some((chain, key)))
 }
 
-/// Writes an agent's key and certificates, with the digest of the join token that it used.
+/// Writes an agent's key and certificates, with the digest of the join token that it used. It removes
+/// the next key, which is in use now, or may have been stolen with the certificate that is replaced.
 ///
 /// # Errors
 /// The file can't be written.
@@ -90,7 +91,9 @@ pub fn write_member(
     let mut text = token.map(|token| format!("{JOINED_WITH}{token}\n")).unwrap_or_default();
     text.push_str(&pem("PRIVATE KEY", key.private().secret_der()));
     chain.iter().for_each(|certificate| text.push_str(&to_pem(certificate)));
-    write(&dir.join(MEMBER), text.as_bytes())
+    write(&dir.join(MEMBER), text.as_bytes())?;
+    remove_next_key(dir);
+    Ok(())
 }
 
 /// The key for the next certificate. It is the same in each attempt, also after a restart, since the
@@ -109,9 +112,8 @@ pub(super) fn next_key(dir: &Path) -> Result<MemberKey, JoinError> {
     Ok(key)
 }
 
-/// Removes the next key, after it has become the current one.
 #[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
-pub(super) fn remove_next_key(dir: &Path) {
+fn remove_next_key(dir: &Path) {
     // If it stays, the next certificate has the same key.
     let _ = fs::remove_file(dir.join(NEXT_KEY));
 }

@@ -208,8 +208,11 @@ fn a_revoked_node_is_out_at_once_and_its_work_moves() {
     let arguments = cluster.arguments("n1");
     let at = arguments.iter().position(|argument| argument == "--token").unwrap();
     arguments[at + 1] = token;
+    let next_key = cluster.member("n1").data_dir.join("member.next");
+    std::fs::write(&next_key, "left by a refused renewal").unwrap();
     cluster.start_member("n1");
     cluster.wait_for_node("n1", "ready");
+    assert!(!next_key.exists(), "a thief of the revoked certificate may have this key too");
 }
 
 #[test]
