@@ -430,6 +430,19 @@ fn a_gap_in_cluster_time_only_fires_timers_that_were_set_after_it() {
 }
 
 #[test]
+fn a_timer_that_spans_a_gap_keeps_its_time_when_the_clock_is_corrected() {
+    let mut played = Played::new("job: a\nsteps: { nap: { gate: sleep, for: 3d } }\n");
+    played.apply(Command::MarkTime { confirms: None });
+    played.start("a", &[]).unwrap();
+    let due = played.state.runs().next_timer().unwrap();
+    let right = played.now + Millis::from_secs(60);
+    played.now = played.now + Millis::from_secs(2 * 86_400);
+    let set = played.apply(Command::SetTime { from: played.now, to: right });
+    assert_eq!(set.reply, Ok(Reply::Done));
+    assert_eq!(played.state.runs().next_timer(), Some(due));
+}
+
+#[test]
 fn timers_keep_their_time_when_cluster_time_is_set_back() {
     let steps = "steps: { nap: { gate: sleep, for: 5s }, long: { gate: sleep, for: 1h } }";
     let mut played = Played::new(&format!("job: a\ntimeout: 1m\n{steps}\n"));

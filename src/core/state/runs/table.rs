@@ -18,7 +18,7 @@ use crate::model::reason::Reason;
 use crate::model::run::{LedgerEntry, RunId, RunStatus, StepStatus};
 use crate::model::time::Timestamp;
 use crate::model::topic::TopicId;
-use crate::model::workflow::{StepAction, TriggerEvent};
+use crate::model::workflow::{GateCondition, StepAction, TriggerEvent};
 use crate::state::HeldGaps;
 use crate::state::time::{TimeShift, change_each, shift_all};
 
@@ -321,30 +321,46 @@ impl RunTable {
     /// Shifts the timers and times of all runs. Their ledgers stay as they are, and the planner
     /// corrects schedules.
     pub(crate) fn shift_times(&mut self, by: &TimeShift) {
-        // The deadline of a run follows from its start, which may shift differently.
-        for timer in self.all.values().filter_map(|run| deadline(run)) {
-            self.timers.remove(&timer);
-        }
         change_each(&mut self.all, |run| {
+            let workflow = run.workflow.clone();
             let Run { created_at, started_at, ended_at, steps, stop, .. } = Arc::make_mut(run);
             shift_all(started_at.iter_mut().chain(ended_at).chain([created_at]), by);
             shift_all(stop.iter_mut().flat_map(|stop| &mut stop.cleanup_until), by);
             // Steps that have not begun are shared.
-            for step in steps.iter_mut().filter(|step| ***step != StepState::default()) {
+            for (index, step) in steps.iter_mut().enumerate() {
+                if **step == StepState::default() {
+                    continue;
+                }
+                let is_check = matches!(
+                    workflow.steps.get(index).map(|step| &step.action),
+                    Some(StepAction::Gate(gate)) if matches!(gate.awaits, GateCondition::Check { .. })
+                );
                 let StepState { began_at, ended_at, cells, .. } = Arc::make_mut(step);
+                let began = began_at.unwrap_or_default();
                 shift_all(began_at.iter_mut().chain(ended_at), by);
                 change_each(cells, |cell| {
                     let Cell { due, since, cache, .. } = Arc::make_mut(cell);
                     let result =
                         cache.as_mut().and_then(|cache| Arc::make_mut(cache).result.as_mut());
                     shift_all(result.map(|result| &mut result.at), by);
-                    shift_all(due.iter_mut().chain([since]), by);
+                    // A timer moves with its start, so that one that spans a gap does not fire early.
+                    // A check sets its timer again and again, and an early one only repeats it.
+                    if let Some(due) = due {
+                        let start = if is_check { *due } else { began.max(*since) };
+                        *due = due.shifted(by.of(start));
+                    }
+                    *since = by.apply(*since);
                 });
             }
         });
-        let timers = self.timers.iter().cloned();
-        let timers = timers.map(|(at, run, step, cell)| (by.apply(at), run, step, cell));
-        self.timers = timers.chain(self.all.values().filter_map(|run| deadline(run))).collect();
+        let timers = self.timers.iter().filter_map(|(_, id, step, cell)| {
+            let run = self.all.get(id)?;
+            if *step == WHOLE_RUN {
+                return deadline(run);
+            }
+            Some((run.cell(*step, *cell)?.due?, id.clone(), *step, *cell))
+        });
+        self.timers = timers.collect();
         change_each(&mut self.large, |large| {
             let all = std::mem::take(large).into_iter();
             *large =
