@@ -219,6 +219,25 @@ fn an_ended_job_outlasts_a_gap_in_cluster_time_until_that_is_confirmed() {
 }
 
 #[test]
+fn a_lost_node_outlasts_a_gap_in_cluster_time_until_that_is_confirmed() {
+    let mut cluster = Cluster::new(5);
+    cluster.apply(Command::RaiseFormat { format: crate::state::format::FORMAT });
+    cluster.apply(Command::MarkTime { confirms: None });
+    let lost = cluster.state.nodes().next().unwrap().name.clone();
+    cluster.silent.extend([lost]);
+    cluster.now = cluster.now + Millis::from_secs(11);
+    cluster.settle();
+    cluster.now = cluster.now + Millis(GONE_KEPT_MS);
+    cluster.apply(Command::MarkTime { confirms: None });
+    cluster.settle();
+    assert_eq!(cluster.state.nodes().count(), 5);
+    let confirms = cluster.state.held_gaps(cluster.now).span().map(|(_, to)| to);
+    cluster.apply(Command::MarkTime { confirms });
+    cluster.settle();
+    assert_eq!(cluster.state.nodes().count(), 4);
+}
+
+#[test]
 fn a_stopped_service_can_be_started_again_at_any_time() {
     let mut cluster = Cluster::new(3);
     cluster.submit(service("web", 2));
