@@ -59,11 +59,13 @@ class Session {
       this.problem = undefined;
     } catch (error) {
       // Without a leader, a server can't confirm that a token is needed, but accepts a known one.
-      const mayNeedToken = error instanceof Refused && error.code === 'no_leader' && !half();
+      const mayNeedToken = error instanceof Refused && error.code === 'no_leader';
       if (mayNeedToken || (error instanceof Refused && error.status === 401)) {
         this.who = undefined;
         this.closed = true;
         this.problem = undefined;
+        // The session may be newer than this server's state.
+        if (mayNeedToken && half()) setTimeout(() => void this.read(), 2_000);
       } else {
         this.problem = message(error);
         setTimeout(() => void this.read(), 2_000);
