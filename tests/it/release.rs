@@ -75,7 +75,11 @@ fn the_compose_demo_comes_up_runs_a_job_survives_a_server_and_goes_down() {
     });
     std::fs::write(demo.secret("ca.pem"), &authorities).unwrap();
     let anonymous = Http::secure(demo.address.port(7400), &authorities, None);
-    assert_eq!(anonymous.get("/v1/nodes").status, 401);
+    wait_until("a request without a token to be refused", LONG, || {
+        let reply = anonymous.try_get("/v1/nodes")?;
+        assert!([401, 503].contains(&reply.status), "{}", reply.text());
+        if reply.status == 401 { Ok(()) } else { Err(reply.text()) }
+    });
     let orch = |arguments: &[&str]| demo.orch(7400, arguments);
     wait_until("three servers and two nodes", LONG, || {
         let servers = orch(&["server", "ls", "-o", "json"]);
