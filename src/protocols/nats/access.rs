@@ -106,7 +106,7 @@ fn check(client: &Client, written: &str, right: TopicRight) -> Result<(), String
     let Some(missing) = missing_right(client, written, right) else { return Ok(()) };
     if let MissingRight::Permission(topic) = missing {
         login.needs(permission_for(right), project, topic.as_ref().map(|id| &*id.name))?;
-        // The role has arrived just now, which says nothing about a grant.
+        // The role has arrived between the two checks; a grant may still be missing.
         return check(client, written, right);
     }
     let qualified = subject::qualify(project.as_str(), written);

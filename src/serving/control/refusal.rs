@@ -86,7 +86,7 @@ pub(crate) fn changed_caller(context: &Context, caller: &Caller) -> Option<Calle
 /// Fails with a retryable error unless the error `code` of a request also holds for its caller in the
 /// newest state. For requests that the server can't run again.
 pub async fn confirm(context: &Context, caller: &Caller, code: &str) -> Result<(), Problem> {
-    // The log has decided, and a part of the request may have been applied.
+    // A part of the request may have been applied, so the client must not be told to retry.
     if caller.audit.with(|facts| facts.has_attempted_change) == Some(true) {
         return Ok(());
     }

@@ -17,7 +17,7 @@ use crate::output::format::printable;
 use crate::output::{note, warn};
 use crate::view::source::{SourceRow, SourceRowState, SourceStatus, SyncRow, SyncRowState};
 
-/// After this time, progress is also shown beside output for programs.
+/// After this time, progress is printed to stderr even if the output is not text.
 const SILENT_WAIT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Args)]
