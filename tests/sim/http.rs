@@ -117,11 +117,7 @@ pub async fn send_with_key(
     limit: Duration,
 ) -> Result<HttpResponse, RequestError> {
     let key = key.map(|key| format!("idempotency-key: {key}\r\n")).unwrap_or_default();
-    match exchange(None, &key, client, addr, request, body, limit).await? {
-        // A server that has just joined, and has no leader to ask, does not know the token yet.
-        answer if answer.status == 401 => Err(RequestError::NotSent),
-        answer => Ok(answer),
-    }
+    exchange(None, &key, client, addr, request, body, limit).await
 }
 
 /// Like [`send`], with additional header lines, and optionally another secret than the client's.

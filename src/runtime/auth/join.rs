@@ -332,7 +332,9 @@ impl Net for TokenNet {
 }
 
 fn wrong_cluster() -> rustls::Error {
-    rustls::Error::General("the join token is for another cluster than this server's".to_owned())
+    let why = "the join token is for another cluster than this server's, or the server has missed \
+               orch ca rotate; check the token, or add another server to --join";
+    rustls::Error::General(why.to_owned())
 }
 
 /// Accepts a server whose certificate comes from the authority that a join token names.
