@@ -23,7 +23,7 @@ use crate::model::access::{
     MemberId, MemberRole,
 };
 use crate::model::issuer::{TokenHolder, User};
-use crate::model::name::{NodeName, ProjectName, TokenName};
+use crate::model::name::{NodeName, ProjectName, ServerName, TokenName};
 use crate::model::node::NodeState;
 use crate::model::reason::Reason;
 use crate::model::time::{Millis, Timestamp};
@@ -512,6 +512,25 @@ impl ApplyContext<'_> {
                 self.emit_access(AccessEvent::TokenRevoked, token.name.as_str());
             }
         }
+    }
+
+    /// In a recovery: admits one server again, and revokes the others with their tokens.
+    pub(super) fn revoke_servers_but(&mut self, survivor: &ServerName) -> Result<(), Rejected> {
+        if self.state.access.signer().is_none() {
+            return Ok(());
+        }
+        let own = MemberId { role: MemberRole::Server, name: survivor.to_string() };
+        let access = self.state.access.clone();
+        for member in access.members.keys() {
+            if member.role == MemberRole::Server && *member != own && access.has_admitted(member) {
+                self.revoke(member)?;
+            }
+        }
+        let issue = self.stamp.index;
+        let known = access.members.get(&own).cloned().unwrap_or_default();
+        self.state.access.members.insert(own, Admission { issue, valid_from: issue, ..known });
+        self.revoke_tokens_of_other_servers();
+        Ok(())
     }
 
     pub(super) fn emit_access(&mut self, change: AccessEvent, name: impl Into<String>) {

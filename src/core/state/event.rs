@@ -353,6 +353,8 @@ pub enum AccessEvent {
     IssuerWritten,
     /// An issuer was removed.
     IssuerRemoved,
+    /// The cluster was recovered from this server, and refuses all others of that time.
+    ClusterRecovered,
 }
 
 /// A change of a job.
@@ -609,6 +611,7 @@ fn access_change_name(change: AccessEvent) -> &'static str {
         AccessEvent::RoleUnbound => "role unbound",
         AccessEvent::IssuerWritten => "issuer written",
         AccessEvent::IssuerRemoved => "issuer removed",
+        AccessEvent::ClusterRecovered => "cluster recovered",
     }
 }
 

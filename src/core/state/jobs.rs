@@ -84,6 +84,9 @@ pub struct Job {
     /// Its number of replicas, if the current version has `autoscale`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scaling: Option<Arc<ScalingState>>,
+    /// The lowest number of its next version: writes that a recovery has undone may have used others.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub version_floor: Option<u64>,
     /// When it was first submitted.
     pub created_at: Timestamp,
     /// The last change by a user.
@@ -132,6 +135,19 @@ impl Job {
     pub fn current(&self) -> &JobVersion {
         // Never empty: created with one version, and pruning keeps the last.
         &self.versions[self.versions.len() - 1]
+    }
+
+    /// The number of the version that follows the current one.
+    pub fn next_version(&self) -> u64 {
+        self.version_floor.unwrap_or(0).max(self.current().version + 1)
+    }
+
+    /// The version before the current one, if it is still kept.
+    pub fn previous_version(&self) -> Option<&JobVersion> {
+        let current = self.current().version;
+        let before = self.versions.iter().nth_back(1)?;
+        let is_next = before.version + 1 == current || self.version_floor == Some(current);
+        is_next.then_some(before)
     }
 
     /// The current spec.
@@ -362,6 +378,7 @@ impl ApplyContext<'_> {
                 delay_reset_at: None,
                 labelled_at: None,
                 exceptions: None,
+                version_floor: None,
                 created_at: at,
                 changed_at: at,
             };
@@ -378,7 +395,7 @@ impl ApplyContext<'_> {
         }
         let mut job = (*known).clone();
         self.push_declared(&id, &mut job, (spec, marathon), change, None);
-        Ok(Reply::Job { version: version_now + 1, changed: true })
+        Ok(Reply::Job { version: job.current().version, changed: true })
     }
 
     /// Makes a variant of the current version, or of an earlier one, the current one. It keeps that
@@ -411,7 +428,7 @@ impl ApplyContext<'_> {
         change: JobChange,
         back: Option<Reversion>,
     ) {
-        let version = job.current().version + 1;
+        let version = job.next_version();
         // These may bring back a version whose names were released.
         let is_earlier = back.is_some() || !job.active();
         let spec = if is_earlier { self.claim_names(spec) } else { spec };
@@ -554,21 +571,20 @@ impl ApplyContext<'_> {
             return Ok(Reply::Job { version, changed: false });
         }
         self.push_version(id, &mut job, spec, JobChange::RolledBack, Some(back));
-        Ok(Reply::Job { version: version + 1, changed: true })
+        Ok(Reply::Job { version: job.current().version, changed: true })
     }
 
     /// Creates a version with the same specification, whose deployment replaces all replicas.
     pub(super) fn restart_job(&mut self, id: &JobId) -> Result<Reply, Rejected> {
         self.state.check_not_framework(id)?;
         let mut job = self.require_job(id)?;
-        let version = job.current().version;
         let mut spec = self.check_exposed(job.spec())?;
         if !job.active() {
             spec = self.accept_again(&spec)?;
         }
         job.volumes_left_on = None;
         self.push_version(id, &mut job, spec, JobChange::Restarted, None);
-        Ok(Reply::Job { version: version + 1, changed: true })
+        Ok(Reply::Job { version: job.current().version, changed: true })
     }
 
     /// Creates a version with other resources. Unlike a submission, it keeps rendered templates,
@@ -606,7 +622,7 @@ impl ApplyContext<'_> {
             })
         });
         self.push_declared(&id, &mut job, (spec, marathon), JobChange::Resized, None);
-        Ok(Reply::Job { version: version + 1, changed: true })
+        Ok(Reply::Job { version: job.current().version, changed: true })
     }
 
     pub(super) fn require_job(&self, id: &JobId) -> Result<Job, Rejected> {
@@ -643,7 +659,7 @@ impl ApplyContext<'_> {
         spec.kind = JobKind::Service { replicas };
         self.check_scale(&spec, now, replicas)?;
         self.push_version(id, &mut job, Arc::new(spec), JobChange::Scaled, None);
-        Ok(Reply::Job { version: version + 1, changed: true })
+        Ok(Reply::Job { version: job.current().version, changed: true })
     }
 
     pub(super) fn stop_job(&mut self, id: &JobId, purge: bool) -> Result<Reply, Rejected> {

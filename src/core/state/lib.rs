@@ -51,6 +51,7 @@ mod placement_rules;
 pub mod projects;
 mod availability;
 pub mod query;
+pub mod recovery;
 pub mod rejected;
 mod replies;
 mod restore;
@@ -120,6 +121,7 @@ macro_rules! with_tables {
             history: crate::history::HistoryTable => History,
             backup_plans: crate::backups::BackupPlanTable => BackupPlan,
             time_gaps: crate::time_gaps::TimeGapTable => TimeGap,
+            recovery: crate::recovery::RecoveryTable => Recovery,
         }
     };
 }

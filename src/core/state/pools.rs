@@ -17,6 +17,7 @@ use crate::model::name::{JobId, NodeName, PoolName};
 use crate::model::node::NodeState;
 use crate::model::pool::{Pool, PoolEvent, PoolProvider, PoolSpec, PoolStatus};
 use crate::model::work;
+use crate::recovery::CounterJump;
 use crate::time::TimeShift;
 
 /// A change of a pool.
@@ -150,6 +151,17 @@ impl Table for PoolTable {
 
     fn needed_keys(&self) -> Vec<KeyId> {
         self.all().filter_map(|pool| pool.spec.sealed_by()).collect()
+    }
+
+    /// The provider may have been asked for more hosts since, which the known size would delete.
+    fn recover(&mut self, jump: CounterJump) {
+        self.change_each(|pool| {
+            pool.paused = true;
+            pool.accepted += jump.small;
+            pool.status.revision += jump.small;
+            pool.status.unneeded.clear();
+            pool.index = jump.index;
+        });
     }
 
     /// Hosts are not restored with the state, so what their provider was asked for stays.

@@ -10,6 +10,7 @@ use super::{ApplyContext, Rejected, Reply, State};
 use crate::limits::REQUEST_BYTES_MAX;
 use crate::model::access::KeyId;
 use crate::model::name::ProjectName;
+use crate::recovery::CounterJump;
 use crate::time::TimeShift;
 
 /// A part of the state that can be written and read on its own. By default it has no times, nothing
@@ -41,6 +42,10 @@ pub(crate) trait Table {
 
     /// Called on the table of a snapshot that replaces the state `now`: keeps what must not go back.
     fn merge_current(&mut self, _now: &State, _from_other_cluster: bool) {}
+
+    /// Called in a [recovery](super::recovery): skips the numbers that lost writes may have used, and
+    /// drops what they may have outdated.
+    fn recover(&mut self, _jump: CounterJump) {}
 
     /// Describes the rows that keep a project from being deleted without `--cascade`.
     fn project_contents(&self, _project: &ProjectName) -> Option<String> {

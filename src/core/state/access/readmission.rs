@@ -3,7 +3,7 @@
 
 use super::AccessTable;
 use crate::limits::READMISSION_MS;
-use crate::model::access::{Digest, IssuedCertificate, MemberId, MemberRole};
+use crate::model::access::{Admission, Digest, IssuedCertificate, MemberId, MemberRole};
 use crate::model::node::{Node, NodeState};
 use crate::model::reason::Reason;
 use crate::model::time::{Millis, Timestamp};
@@ -104,6 +104,11 @@ impl ApplyContext<'_> {
                 member.role
             );
             return Err(Rejected::new(RejectedCode::Conflict, message));
+        }
+        if issue < self.state.recovery_number() && !self.state.access.has_admitted(member) {
+            // The recovery has undone its admission.
+            let admission = Admission { issue, valid_from: issue, ..Admission::default() };
+            self.state.access.members.insert(member.clone(), admission);
         }
         if let Some(admission) = self.state.access.members.get_mut(member) {
             admission.certificate = Some(certificate);

@@ -9,6 +9,7 @@ use crate::model::allocation::{AllocStatus, Allocation};
 use crate::model::framework::Framework;
 use crate::model::job::JobSpec;
 use crate::model::name::{AllocId, JobId};
+use crate::recovery::CounterJump;
 use crate::state::table::Table;
 use crate::state::{Rejected, RejectedCode, State};
 use crate::time::TimeShift;
@@ -125,6 +126,11 @@ impl Table for FrameworkTable {
                 }
             }
         });
+    }
+
+    /// A framework may have subscribed again, so its failover timeout starts again.
+    fn recover(&mut self, _jump: CounterJump) {
+        self.change_each(|framework| (framework.epoch, framework.disconnected) = (0, None));
     }
 
     /// No subscription outlasts a restore, and failover timeouts start again.

@@ -9,6 +9,7 @@ use crate::limits::{MARATHON_CALLERS_KEPT, MARATHON_CHANGES_KEPT};
 use crate::model::marathon::{AnonymousRequest, DeploymentPlan, FormerVersion, Group};
 use crate::model::name::{JobId, ServerName};
 use crate::model::time::Timestamp;
+use crate::recovery::CounterJump;
 use crate::state::State;
 use crate::state::table::Table;
 
@@ -201,6 +202,10 @@ impl Table for MarathonTable {
             MarathonRow::Server(server, address) => self.set_address(&server, &address),
             MarathonRow::Anonymous(from, call) => drop(self.anonymous.insert(from, call)),
         }
+    }
+
+    fn recover(&mut self, jump: CounterJump) {
+        self.last.0 += jump.large;
     }
 
     /// After a restore: keeps the current plan counter and server addresses.

@@ -17,6 +17,7 @@ use crate::model::node::NodeState;
 use crate::model::notification::{Receiver, ReceiverId, Silence, Suppression};
 use crate::model::time::{Millis, Timestamp};
 use crate::projects::format_list;
+use crate::recovery::CounterJump;
 use crate::table::Table;
 use crate::time::{TimeShift, change_each, shift_all};
 use crate::{State, cost};
@@ -185,6 +186,10 @@ impl Table for NotificationTable {
 
     fn needed_keys(&self) -> Vec<KeyId> {
         self.queues().map(|queue| queue.receiver.sealed_by()).collect()
+    }
+
+    fn recover(&mut self, jump: CounterJump) {
+        self.last_silence += jump.large;
     }
 
     fn merge_current(&mut self, now: &State, _: bool) {

@@ -13,12 +13,14 @@ use super::run::{Cell, Run, StepState};
 use super::run_groups::RunQueue;
 use super::triggers::{HookSecret, NextScheduled, TriggerIndex, TriggerKey};
 use crate::limits::{LARGE_RUN_CELLS, PROJECT_CELLS_KEPT, RUNS_KEPT_PER_JOB};
+use crate::model::job::{JobKind, JobSpec};
 use crate::model::name::{JobId, JobName, ProjectName};
 use crate::model::reason::Reason;
 use crate::model::run::{LedgerEntry, RunId, RunStatus, StepStatus};
 use crate::model::time::Timestamp;
 use crate::model::topic::TopicId;
 use crate::model::workflow::{GateCondition, StepAction, TriggerEvent};
+use crate::recovery::CounterJump;
 use crate::state::HeldGaps;
 use crate::state::time::{TimeShift, change_each, shift_all};
 
@@ -543,6 +545,13 @@ impl RunTable {
                 saved.planned.clone_from(&current.planned);
                 saved.completed.clone_from(&current.completed);
             });
+        }
+    }
+
+    /// In a recovery: leaves out the numbers that a job's runs may have had in the lost writes.
+    pub(crate) fn skip_numbers(&mut self, job: &JobId, spec: &JobSpec, jump: CounterJump) {
+        if spec.kind == JobKind::Workflow || self.jobs.contains_key(job) {
+            self.change_job(job, |known| known.last += jump.within(u32::MAX - known.last));
         }
     }
 

@@ -122,7 +122,7 @@ impl ApplyContext<'_> {
                 if item.orphaned {
                     return None;
                 }
-                let failed = job.version(job.current().version - 1)?;
+                let failed = job.previous_version()?;
                 if failed.commit.is_some() || job.runs_alike(failed.version, item.version) {
                     let commit = source.current.clone()?;
                     item.reverted = Some(commit.id.clone());

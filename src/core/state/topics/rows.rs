@@ -10,6 +10,7 @@ use super::{Topic, TopicTable};
 use crate::model::name::ProjectName;
 use crate::model::time::Timestamp;
 use crate::model::topic::{DeadLetter, StoredMessage, TopicId};
+use crate::recovery::CounterJump;
 use crate::table::Table;
 use crate::time::TimeShift;
 use crate::{State, cost};
@@ -132,6 +133,14 @@ impl Table for TopicTable {
     fn shift_times(&mut self, by: &TimeShift) {
         for known in self.clone().all() {
             self.edit(&known.id, |topic| topic.shift_times(by));
+        }
+    }
+
+    fn recover(&mut self, jump: CounterJump) {
+        for known in self.clone().all() {
+            let mut topic = Topic::clone(known);
+            topic.skip_sequence_numbers(jump.large);
+            self.put(topic);
         }
     }
 

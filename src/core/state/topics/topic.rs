@@ -38,6 +38,9 @@ pub struct Topic {
     pub created_at: Timestamp,
     /// The sequence number of the last message that was published.
     pub last_seq: u64,
+    /// The sequence numbers that recoveries have left out.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(super) unused_seqs: u64,
     /// Messages that expired or were dropped while a subscription had not acknowledged them.
     pub dropped: u64,
     /// Messages that the last purge has removed.
@@ -95,6 +98,7 @@ impl Topic {
             grants: OrdMap::new(),
             created_at,
             last_seq: 0,
+            unused_seqs: 0,
             dropped: 0,
             purged: 0,
             clock_offset: 0,
@@ -138,6 +142,23 @@ impl Topic {
     /// The maximum of [`Topic::bytes`].
     pub fn max_bytes(&self) -> u64 {
         if self.is_format_4 && self.spec.is_unlimited() { u64::MAX } else { self.spec.size }
+    }
+
+    /// The number of messages that were published.
+    pub fn published(&self) -> u64 {
+        self.last_seq - self.unused_seqs
+    }
+
+    /// Leaves out so many sequence numbers. What has reached the last message stays at the end.
+    pub(super) fn skip_sequence_numbers(&mut self, count: u64) {
+        let scanned = self.subscriptions.iter_mut().map(|one| &mut one.scanned);
+        for position in scanned.chain([&mut self.indexed]) {
+            if *position == self.last_seq {
+                *position += count;
+            }
+        }
+        self.last_seq += count;
+        self.unused_seqs += count;
     }
 
     /// The sequence number of its oldest message, or else of the next one.

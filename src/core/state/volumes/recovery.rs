@@ -1,7 +1,7 @@
-//! The records after an upgrade to format 4, and after the restore of a snapshot.
+//! The records after an upgrade to format 4, the restore of a snapshot, and a recovery.
 //!
 //! They describe disks, which a restore does not change. So a cluster keeps its own, and takes
-//! from another cluster's snapshot only what its nodes then confirm.
+//! from another cluster's snapshot, or from a recovered server, only what its nodes then confirm.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -24,6 +24,14 @@ fn may_have_volumes(job: &Job) -> bool {
 }
 
 impl Volume {
+    /// Marks a record whose cluster may have used other copies since.
+    fn doubt(&mut self) {
+        if !self.is_scattered() {
+            self.origin = RecordOrigin::Snapshot;
+        }
+        self.copies.values_mut().for_each(|copy| copy.seen = 0);
+    }
+
     /// Before format 4, a backup of a service's volume could run anywhere, and made an empty copy
     /// there. That is not its own.
     fn unassign_runs(&mut self) {
@@ -37,6 +45,17 @@ impl Volume {
 }
 
 impl State {
+    /// Waits for the ready nodes to list the copies that they have made for these clusters.
+    fn await_listings(&mut self, clusters: impl Iterator<Item = u64>) {
+        let ready = self.nodes().filter(|one| one.state == NodeState::Ready && one.lists_volumes());
+        let ready: Vec<_> = ready.map(|node| node.name.clone()).collect();
+        let table = &mut self.volumes;
+        table.awaited.extend(ready);
+        table.former_clusters.extend(clusters);
+        table.former_clusters.sort_unstable();
+        table.former_clusters.dedup();
+    }
+
     /// The allocations that may have named volumes, with their specifications, oldest first.
     fn allocs_with_volumes(&self) -> Vec<(Arc<Allocation>, Arc<JobSpec>)> {
         let jobs = self.jobs().filter(|(_, job)| may_have_volumes(job));
@@ -122,24 +141,12 @@ impl ApplyContext<'_> {
         self.state.volumes.changed = self.stamp.index;
         self.fail_moves(&|_| true, "a snapshot was restored");
         if saved_cluster != before.cluster_id {
-            let ready = self
-                .state
-                .nodes()
-                .filter(|one| one.state == NodeState::Ready && one.lists_volumes());
-            let ready: Vec<_> = ready.map(|node| node.name.clone()).collect();
-            let table = &mut self.state.volumes;
-            table.awaited.extend(ready);
-            table.former_clusters.extend(saved.former_clusters.into_iter().chain([saved_cluster]));
-            table.former_clusters.sort_unstable();
-            table.former_clusters.dedup();
+            self.state.await_listings(saved.former_clusters.into_iter().chain([saved_cluster]));
             for (id, mut volume) in
                 saved.all.into_iter().filter(|(id, _)| before.volumes.get(id).is_none())
             {
-                let record = Arc::make_mut(&mut volume);
-                record.origin =
-                    if record.is_scattered() { record.origin } else { RecordOrigin::Snapshot };
-                record.copies.values_mut().for_each(|copy| copy.seen = 0);
-                table.put_row(VolumeRow::Volume(id, volume));
+                Arc::make_mut(&mut volume).doubt();
+                self.state.volumes.put_row(VolumeRow::Volume(id, volume));
             }
         }
         let awaited = self.state.volumes.awaited.iter();
@@ -149,6 +156,20 @@ impl ApplyContext<'_> {
             if !alloc.grant.volumes.is_empty() {
                 self.check_restored(&alloc, &spec);
             }
+        }
+    }
+
+    /// In a recovery: any volume may have moved since the last entry.
+    pub(crate) fn recover_volumes(&mut self) {
+        self.fail_moves(&|_| true, "the cluster was recovered");
+        self.state.await_listings([self.state.cluster_id].into_iter());
+        let table = &mut self.state.volumes;
+        // Inactive copies are deleted, and one of them may have the only data by now. Without a
+        // record here, a listing adds it as one more copy.
+        table.inactive.clear();
+        table.changed = self.stamp.index;
+        for id in table.all.clone().keys() {
+            table.get_mut(id).into_iter().for_each(Volume::doubt);
         }
     }
 

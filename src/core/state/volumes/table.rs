@@ -11,6 +11,7 @@ use crate::model::name::{JobId, NodeName, ProjectName};
 use crate::model::time::Timestamp;
 use crate::model::volume::{VolumeId, VolumeIdentity};
 use crate::model::volume_move::{InactiveCopy, InactiveStatus, VolumeMove};
+use crate::recovery::CounterJump;
 use crate::state::State;
 use crate::state::backups::SavedCopy;
 use crate::state::table::Table;
@@ -36,7 +37,7 @@ pub(super) enum RecordOrigin {
     Placement,
     /// It is older than format 4, so that each run may have made a copy.
     Upgrade,
-    /// The snapshot of another cluster, which may have used other copies since.
+    /// The snapshot of another cluster, or a recovery; other copies may have been used since.
     Snapshot,
 }
 
@@ -197,7 +198,8 @@ pub struct VolumeTable {
     pub(super) all: OrdMap<VolumeId, Arc<Volume>>,
     /// The nodes that have not listed their volumes since an upgrade or a restore.
     pub(super) awaited: OrdSet<NodeName>,
-    /// The clusters whose snapshots were restored, and whose label a copy may have.
+    /// The clusters whose snapshots were restored, and whose label a copy may have; after a recovery
+    /// also this one.
     pub(super) former_clusters: Vec<u64>,
     /// The log index at which an operator last changed a copy; older listings are void.
     pub(super) changed: u64,
@@ -354,6 +356,10 @@ impl VolumeTable {
 
 impl Table for VolumeTable {
     type Row = VolumeRow;
+
+    fn recover(&mut self, jump: CounterJump) {
+        self.last_move += jump.large;
+    }
 
     fn rows(&self) -> impl Iterator<Item = VolumeRow> {
         let volumes = self.all.iter().map(|(id, one)| VolumeRow::Volume(id.clone(), one.clone()));

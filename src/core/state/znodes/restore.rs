@@ -1,4 +1,4 @@
-//! What restoring a snapshot does to znodes, sessions and migrations.
+//! What a recovery, or restoring a snapshot, does to znodes, sessions and migrations.
 //!
 //! A live session never sees the tree go back: if the znodes change, all sessions end, and those with
 //! ephemeral znodes stay `revoked` for a while.
@@ -9,6 +9,8 @@
 use super::import_step::ZkImportPhase;
 use super::reconfig::CONFIG;
 use super::tree::ZnodeTree;
+use crate::jute::op::EphemeralOwner;
+use crate::recovery::CounterJump;
 use crate::state::{Rejected, RejectedCode, State};
 
 impl State {
@@ -55,12 +57,34 @@ impl State {
             return Ok(());
         }
         self.zk.take_over_from(&now.zk);
-        let saved: Vec<i64> = self.zk.sessions.keys().copied().collect();
-        for id in saved {
-            self.zk.end_session(id, self.zk.zxid);
-        }
-        self.zk.revoke_sessions_of(&now.zk);
+        self.zk.end_all_sessions(&now.zk);
         Ok(())
+    }
+
+    /// In a recovery: clients may have seen later zxids, sequence numbers and locks.
+    pub(crate) fn recover_zk(&mut self, jump: CounterJump) {
+        if self.zk_endpoint_is_closed() {
+            // The tree has had no clients, and a migration is going to replace it.
+            return;
+        }
+        let before = self.zk.clone();
+        self.zk.zxid = before.zxid.saturating_add_unsigned(jump.large);
+        self.zk.end_all_sessions(&before);
+        for (path, node) in before.walk("/") {
+            let created = node.persisted().cversion;
+            let may_be_parent = match node.owner() {
+                EphemeralOwner::Session(_) => false,
+                // An empty container would be removed, as if it had had children.
+                EphemeralOwner::Container => created > 0,
+                _ => path != "/zookeeper" && !path.starts_with("/zookeeper/"),
+            };
+            if may_be_parent {
+                let skipped = jump.within(i32::MAX.abs_diff(created));
+                self.zk.change_stat(path, |stat| {
+                    stat.cversion = created.saturating_add_unsigned(skipped);
+                });
+            }
+        }
     }
 }
 
@@ -71,6 +95,15 @@ fn incomplete_copy() -> Rejected {
 }
 
 impl ZnodeTree {
+    /// Ends its own sessions, and revokes those whose clients have seen `before`.
+    fn end_all_sessions(&mut self, before: &Self) {
+        let own: Vec<i64> = self.sessions.keys().copied().collect();
+        for id in own {
+            self.end_session(id, self.zxid);
+        }
+        self.revoke_sessions_of(before);
+    }
+
     fn has_same_znodes(&self, other: &Self) -> bool {
         self.node_count() == other.node_count()
             && self.nodes.iter().zip(&other.nodes).all(|((path, a), (other_path, b))| {

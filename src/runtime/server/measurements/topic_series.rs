@@ -14,7 +14,7 @@ pub(super) fn groups(state: &State, now: Timestamp) -> Vec<SampleGroup> {
         let name = ("topic", topic.id.to_string());
         let mut group = SampleGroup::new([(PROJECT, topic.id.project.to_string()), name.clone()]);
         group.add(TOPIC_BYTES, topic.bytes() as f64);
-        group.add(TOPIC_PUBLISHED, topic.last_seq as f64);
+        group.add(TOPIC_PUBLISHED, topic.published() as f64);
         groups.push(group);
         for one in topic.subscriptions().filter(|one| one.spec.idle_timeout.is_none()) {
             let own = ("subscription", one.id.name.to_string());
