@@ -262,6 +262,7 @@ impl LeaderLink {
 
     /// Keeps the agent stream connected until `down`, or until the agent has sent its goodbye.
     pub(super) async fn run(mut self, down: CancellationToken) {
+        self.network.term.send_replace(self.identity.term);
         let mut backoff = reconnect_backoff(&self.clock);
         let mut throttle = ServerErrorThrottle::default();
         let mut next: Option<String> = None;
@@ -438,6 +439,7 @@ impl LeaderLink {
             sent_at: Instant::now(),
             incoming: VecDeque::from([Event::Welcome(owner)]),
             snapshot: converge::AssignmentSnapshot::default(),
+            recovery: first.recovery,
         };
         let end = line.run(self, &mut stream).await;
         self.last_contact = Some(line.received_at);
@@ -495,6 +497,7 @@ impl LeaderLink {
             self.identity_unsaved = saved.is_err();
             self.publish_servers();
         }
+        self.network.term.send_replace(welcome.term);
         self.network.range.send_replace(welcome.network_range.parse().ok());
         Ok(Duration::from_millis(u64::from(welcome.heartbeat_millis.max(100))))
     }
@@ -529,6 +532,8 @@ struct LeaderStream {
     incoming: VecDeque<Event>,
     /// The assignments received so far, until the last chunk has arrived.
     snapshot: converge::AssignmentSnapshot,
+    /// The number of the cluster's last recovery; 0: none.
+    recovery: u64,
 }
 
 impl LeaderStream {
@@ -664,6 +669,7 @@ impl LeaderStream {
                 self.snapshot.ended.extend(ended.into_iter().map(AllocId));
                 if !more {
                     let mut everything = std::mem::take(&mut self.snapshot);
+                    everything.recovery = self.recovery;
                     everything.run.sort_by_key(|order| order.id);
                     let is_listed = |id: &AllocId| {
                         everything.run.binary_search_by_key(id, |order| order.id).is_ok()

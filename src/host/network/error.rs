@@ -16,6 +16,9 @@ pub enum ServerLinkError {
     /// A report was not accepted. The text includes the status code.
     #[error(transparent)]
     Report(Status),
+    /// The server has the state from before a recovery.
+    #[error("the server is from before the last recovery of the cluster")]
+    OldServer,
     /// The stream to the server takes no more messages.
     #[error(transparent)]
     Closed(#[from] SendError),

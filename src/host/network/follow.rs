@@ -112,10 +112,18 @@ async fn follow_server(
         tokio::select! {
             message = stream.message() => match message {
                 Ok(Some(message)) => {
+                    let known = recovery_of(services, message.cluster_id);
+                    if message.recovery < known {
+                        return Err(ServerLinkError::OldServer);
+                    }
+                    let is_recovered = message.recovery > known;
                     let changed = !message.services.is_empty() || message.all;
                     let is_last = !message.more;
                     services.apply(message);
-                    if changed && save_at.is_none() {
+                    if is_recovered && is_last {
+                        // The next process must not follow an old server either.
+                        *save_at = Some(Instant::now());
+                    } else if changed && save_at.is_none() {
                         *save_at = Some(Instant::now() + SAVE_DELAY);
                     }
                     if is_last && look_up_at > Instant::now() && has_new_hosts(services) {
@@ -135,6 +143,12 @@ async fn follow_server(
             }
         }
     }
+}
+
+/// The number of the last recovery that is known of a cluster; 0: none.
+fn recovery_of(services: &Services, cluster_id: u64) -> u64 {
+    let known = services.read();
+    if known.cluster_id == cluster_id { known.recovery } else { 0 }
 }
 
 fn has_new_hosts(services: &Services) -> bool {

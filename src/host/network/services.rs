@@ -66,6 +66,8 @@ pub struct ReadyReplica {
 #[derive(Debug, Default)]
 pub(crate) struct ServiceCatalog {
     pub(crate) cluster_id: u64,
+    /// The number of the cluster's last recovery; 0: none.
+    pub(crate) recovery: u64,
     /// The last event that is included; 0 if something is missing.
     pub(crate) position: u64,
     /// Host name or address of the leader.
@@ -317,6 +319,7 @@ impl Services {
         *known = ServiceCatalog {
             position,
             cluster_id,
+            recovery: message.recovery,
             leader: message.leader,
             servers: message.servers,
             ..std::mem::take(&mut *known)
@@ -420,6 +423,7 @@ impl Services {
             services,
             position: known.position,
             cluster_id: known.cluster_id,
+            recovery: known.recovery,
             leader: known.leader.clone(),
             servers: known.servers.clone(),
             saved_format: SAVED_FORMAT,

@@ -43,6 +43,9 @@ pub(crate) struct Alloc {
     /// The leader has deleted it: stop it and remove everything.
     #[serde(default)]
     pub(crate) gone: bool,
+    /// It was stopped, and a recovery has undone that in the cluster's state. No order starts it again.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) stays_stopped: bool,
     /// Whether it was ready at the last check.
     #[serde(default)]
     was_ready: bool,
@@ -79,6 +82,7 @@ impl Alloc {
             ended_at: Timestamp(0),
             lasts: false,
             gone: false,
+            stays_stopped: false,
             was_ready: false,
             left_at: None,
             unheard_since: None,

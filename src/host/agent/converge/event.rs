@@ -100,6 +100,8 @@ pub(crate) struct AssignmentSnapshot {
     pub(crate) stop: Vec<StopOrder>,
     /// Allocations that have ended and are not deleted yet.
     pub(crate) ended: BTreeSet<AllocId>,
+    /// The number of the cluster's last recovery; 0: none.
+    pub(crate) recovery: u64,
 }
 
 /// An order to stop an allocation.

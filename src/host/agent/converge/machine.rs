@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::alloc::Alloc;
 use super::event::{Action, AssignmentSnapshot, Event, StopOrder};
+use super::recovery::RecoveryProgress;
 use super::start_order::StartupProgress;
 use super::task::{DecisionContext, ObservedState, Task};
 use super::unknown::PendingStop;
@@ -41,6 +42,7 @@ pub(crate) struct AllocReconciler {
     pub(super) synced: bool,
     /// Until then, or until the leader has sent the assignments, no task is started.
     pub(super) held_until: Timestamp,
+    pub(super) recovery: RecoveryProgress,
     /// Counts operations, to tell whether a listing is older than the last one.
     pub(super) sequence: u64,
     pub(super) touched: BTreeSet<AllocId>,
@@ -72,6 +74,7 @@ impl AllocReconciler {
             strays: BTreeMap::new(),
             synced: false,
             held_until: now + START_HOLD_TIMEOUT,
+            recovery: RecoveryProgress::default(),
             sequence: 0,
             touched,
             dirty: BTreeSet::new(),
@@ -175,7 +178,7 @@ impl AllocReconciler {
     /// Until when the allocation's tasks are not started: they wait for the leader, or for other jobs.
     fn held_until(&self, alloc: &Alloc) -> Timestamp {
         let for_leader = match self.synced {
-            _ if alloc.awaits_image() => Timestamp(u64::MAX),
+            _ if alloc.awaits_image() || self.recovery.holds(alloc) => Timestamp(u64::MAX),
             true => Timestamp(0),
             false if alloc.needs_confirmation() => Timestamp(u64::MAX),
             false => self.held_until,
@@ -191,7 +194,7 @@ impl AllocReconciler {
     // --- orders ---
 
     fn sync(&mut self, now: Timestamp, everything: AssignmentSnapshot, actions: &mut Vec<Action>) {
-        let AssignmentSnapshot { run, stop, ended } = everything;
+        let AssignmentSnapshot { run, stop, ended, recovery } = everything;
         self.synced = true;
         self.unknown.clear();
         self.on_reconnect(now);
@@ -207,9 +210,10 @@ impl AllocReconciler {
         let mut named = ended.clone();
         named.extend(run.iter().map(|order| order.id));
         named.extend(stop.iter().map(|order| order.id));
-        self.apply_orders(run, stop);
         let unnamed: Vec<_> =
             self.allocs.keys().filter(|id| !named.contains(id)).copied().collect();
+        self.recovery.begin(recovery, &unnamed);
+        self.apply_orders(run, stop);
         unnamed.into_iter().for_each(|id| self.mark_deleted(id));
         // A new leader may lack reports that were sent to the previous one, except for allocations
         // that it lists as ended.
@@ -222,7 +226,9 @@ impl AllocReconciler {
 
     fn apply_orders(&mut self, run: Vec<Assignment>, stop: Vec<StopOrder>) {
         for assignment in run {
-            self.apply_run_order(assignment);
+            if !self.refuse_if_ended(&assignment) {
+                self.apply_run_order(assignment);
+            }
         }
         for order in stop {
             self.apply_stop_order(order);
@@ -394,6 +400,7 @@ impl AllocReconciler {
     // --- what follows ---
 
     fn reconcile_touched(&mut self, now: Timestamp, actions: &mut Vec<Action>) {
+        self.hold_for_undone();
         self.order_starts(now);
         for id in std::mem::take(&mut self.touched) {
             let held = self.allocs.get(&id).is_some_and(|alloc| now < self.held_until(alloc));

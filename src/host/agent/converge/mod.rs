@@ -20,6 +20,7 @@ mod ended;
 mod event;
 mod machine;
 mod oom;
+mod recovery;
 mod start_order;
 mod step_services;
 mod task;

@@ -177,6 +177,7 @@ impl NetworkFollower {
             // Any server, then the leader that it names.
             for _ in 0..2 {
                 let Some(server) = next.take() else { break };
+                term = u64::max(term, *self.handle.term.borrow());
                 let Err(status) = self.follow_server(&server, &mut term).await else { break };
                 tracing::debug!(
                     server,

@@ -32,6 +32,8 @@ pub(crate) struct ClusterNetwork {
     pub(super) path: watch::Sender<DataPath>,
     /// From the last registration, so that a collision shows before the first replica.
     pub(crate) range: watch::Sender<Option<NetworkRange>>,
+    /// The highest term of a leader that the agent has followed, also before its restart.
+    pub(crate) term: watch::Sender<u64>,
     /// Why the engine's containers can't take part.
     pub(crate) engine_problem: watch::Sender<Option<&'static str>>,
     /// A replica needs them.
