@@ -49,6 +49,7 @@ fn main() -> ExitCode {
         inspect_snapshot: orch::backup::inspect_file,
         verify_snapshot: orch::backup::verify_file,
         salvage_snapshot: orch::node::salvage_snapshot,
+        recover_server: orch::node::recover_server,
         trees: &orch::zkserver::import::LocalTrees,
     };
     orch::cli::main(&words, &backends)

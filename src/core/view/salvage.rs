@@ -1,6 +1,8 @@
-//! What `orch server recover` has read from the data directory of a stopped server.
+//! What `orch server recover` has read from the data directory of a stopped server, and done to it.
 
 use serde::Serialize;
+
+use super::time::Time;
 
 /// The state of a directory, as a snapshot.
 #[derive(Debug)]
@@ -39,4 +41,29 @@ pub enum MissingWrites {
     },
     /// No state can be read.
     Everything,
+}
+
+/// A recovery, whether it was made or only checked.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct RecoveryReport {
+    /// The name of the server.
+    pub server: String,
+    /// The index of its last entry.
+    pub last_index: u64,
+    /// The time of that entry. Later writes are undone.
+    pub last_at: Time,
+    /// How complete its state is.
+    #[serde(flatten)]
+    pub contents: SalvageReport,
+    /// None if nothing was changed.
+    pub recovered: Option<CompletedRecovery>,
+}
+
+/// The result of a recovery.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct CompletedRecovery {
+    /// The log index and the term from which the cluster continues.
+    pub number: u64,
+    /// The directory with the old log and snapshots.
+    pub kept_in: String,
 }

@@ -5,8 +5,12 @@ use std::fs::File;
 use std::io;
 use std::path::Path;
 
-use crate::config::{BenchArgs, BenchContext, BenchFailure, BenchOutput, ProcessRunner};
-use crate::view::salvage::SalvagedSnapshot;
+use futures::future::LocalBoxFuture;
+
+use crate::config::{
+    BenchArgs, BenchContext, BenchFailure, BenchOutput, ProcessRunner, RecoverySettings,
+};
+use crate::view::salvage::{RecoveryReport, SalvagedSnapshot};
 use crate::view::snapshot::{SnapshotSummary, VerifiedSnapshot};
 use orch_migrate::zookeeper::tree_builder::TreeBuilder;
 
@@ -22,6 +26,8 @@ pub struct Backends {
     pub verify_snapshot: fn(File) -> Result<VerifiedSnapshot, String>,
     /// Reads a stopped server's data directory, with temporary files below the second path.
     pub salvage_snapshot: fn(&Path, &Path) -> io::Result<SalvagedSnapshot>,
+    /// Makes a stopped server a cluster of one, or only checks that.
+    pub recover_server: fn(RecoverySettings) -> LocalBoxFuture<'static, io::Result<RecoveryReport>>,
     /// Builds trees of znodes from ZooKeeper's data.
     pub trees: &'static dyn TreeBuilder,
 }

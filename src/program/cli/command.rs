@@ -541,6 +541,8 @@ mod tests {
             "orch setup agent --join s1:7401 --token x --class web",
             "orch server transfer --to s2",
             "orch server recover --data-dir /srv/orch --save last.snap -o json",
+            "orch server recover --config s.toml --accept-missing --switched-off s2,s3",
+            "orch server recover --switched-off",
             "orch events -f --since 10 --job web",
             "orch audit --who ci --what web --since 10m --limit 50 -o json",
             "orch audit verify",

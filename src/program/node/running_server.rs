@@ -17,7 +17,7 @@ use super::audit_export::AuditExports;
 use super::error::NodeError;
 use super::founding::{self, WaitingServer};
 use super::security::ServerSecurity;
-use super::{expiries, measurements};
+use super::{expiries, measurements, recovery};
 use crate::api::Resources;
 use crate::audit_log::{self, AuditLog};
 use crate::auth::gate::{GateLayer, RefusedCall};
@@ -160,8 +160,11 @@ impl Server {
             metrics.clone(),
         )
         .await?;
-        if let Err(error) = founding::declare(&consensus, &part.consensus, security.as_ref()).await
-        {
+        let prepared = async {
+            recovery::adopt(&consensus, security.as_ref(), audit.as_ref())?;
+            founding::declare(&consensus, &part.consensus, security.as_ref()).await
+        };
+        if let Err(error) = prepared.await {
             consensus.stop_at_once().await;
             return Err(error);
         }

@@ -17,7 +17,7 @@ pub fn salvage_snapshot(data_dir: &Path, scratch: &Path) -> io::Result<SalvagedS
     Ok(SalvagedSnapshot { bytes, report: report(&server) })
 }
 
-fn report(server: &StoppedServer) -> SalvageReport {
+pub(super) fn report(server: &StoppedServer) -> SalvageReport {
     let own = server.identity.map(|identity| identity.server_id);
     let others = server.membership.nodes().filter(|(id, _)| Some(**id) != own);
     SalvageReport {

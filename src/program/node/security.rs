@@ -107,8 +107,16 @@ impl ServerSecurity {
         let revoked = move |identity: &MemberIdentity| {
             views.borrow().state.access().refuses(&identity.member, identity.issue)
         };
+        let consensus = consensus.clone();
+        let superseded = move |identity: &MemberIdentity| match identity.member.role {
+            MemberRole::Server => {
+                consensus.refuse_old_server(&identity.member.name, identity.issue)
+            }
+            MemberRole::Agent | MemberRole::Proxy => None,
+        };
         GateRules {
             accept_insecure: self.config.accept_insecure,
+            superseded: Box::new(superseded),
             revoked: Box::new(revoked),
             on_refusal: Box::new(note),
         }

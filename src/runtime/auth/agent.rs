@@ -35,6 +35,18 @@ pub async fn join_as(
     net: &SharedNet,
     clock: &SharedClock,
 ) -> Result<Credentials, JoinError> {
+    let credentials = read_or_join(member, config, dir, net, clock).await?;
+    credentials.store_recoveries_in(dir);
+    Ok(credentials)
+}
+
+async fn read_or_join(
+    member: MemberId,
+    config: &Config,
+    dir: &Path,
+    net: &SharedNet,
+    clock: &SharedClock,
+) -> Result<Credentials, JoinError> {
     let known = read_member(dir)?;
     let known = known.map(|(chain, key)| Credentials::from_chain(chain, &key, clock.clone()));
     let known = known.transpose()?;

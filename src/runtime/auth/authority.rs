@@ -211,10 +211,11 @@ impl CertificateAuthority {
         names: &[String],
         now: Timestamp,
     ) -> Result<CertificateDer<'static>, AuthorityError> {
-        self.sign_backdated(public_key, identity, names, now, now)
+        self.sign_backdated(public_key, identity, names, now, now, 0)
     }
 
-    /// Like [`Self::sign`], for a certificate that is also valid back to `since`.
+    /// Like [`Self::sign`], for a certificate that is also valid back to `since`, and has the number
+    /// of the cluster's last recovery unless that is 0.
     pub(super) fn sign_backdated(
         &self,
         public_key: &[u8],
@@ -222,6 +223,7 @@ impl CertificateAuthority {
         names: &[String],
         since: Timestamp,
         now: Timestamp,
+        recovery: u64,
     ) -> Result<CertificateDer<'static>, AuthorityError> {
         let public_key = SubjectPublicKeyInfo::from_der(public_key)?;
         let role = identity.member.role;
@@ -231,6 +233,9 @@ impl CertificateAuthority {
         let mut params = self.params(all, &identity.member.name, now)?;
         params.not_before = date(since.min(now).0.saturating_sub(BACKDATE_MS)).into();
         params.subject_alt_names.push(SanType::URI(identity.uri().try_into()?));
+        if recovery > 0 {
+            params.subject_alt_names.push(SanType::URI(super::recovery::uri(recovery).try_into()?));
+        }
         params.extended_key_usages.push(ExtendedKeyUsagePurpose::ClientAuth);
         if role == MemberRole::Agent {
             params

@@ -1,6 +1,7 @@
 //! The certificate of a running member and the authorities that it trusts. Renewals replace both
 //! while connections continue.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use parking_lot::RwLock;
@@ -19,10 +20,12 @@ use rustls::{
 
 use super::authority::{MemberKey, chain};
 use super::identity::{MemberIdentity, format_time, is_root, public_key, validity};
+use super::recovery::{self, KnownRecovery};
 use super::secret::digest;
 use crate::clock::SharedClock;
 use crate::model::access;
 use crate::model::time::Timestamp;
+use crate::net::OldServerError;
 
 /// Certificates that TLS can't use.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -67,6 +70,8 @@ pub(super) fn provider() -> Arc<CryptoProvider> {
 #[derive(Debug)]
 struct CurrentCredentials {
     identity: MemberIdentity,
+    /// The number of the last recovery before the certificate was signed; 0: none.
+    recovery: u64,
     not_after: Timestamp,
     not_before: Timestamp,
     own: Arc<CertifiedKey>,
@@ -80,6 +85,7 @@ struct CurrentCredentials {
 #[derive(Debug, Clone)]
 pub struct Credentials {
     live: Arc<RwLock<Arc<CurrentCredentials>>>,
+    known_recovery: Arc<KnownRecovery>,
     clock: SharedClock,
 }
 
@@ -168,13 +174,25 @@ impl Credentials {
     ) -> Result<Self, CredentialsError> {
         let trusted: Vec<_> = chain.iter().filter(|one| is_root(one)).cloned().collect();
         let live = live(chain, key, trusted, &clock)?;
-        Ok(Self { live: Arc::new(RwLock::new(Arc::new(live))), clock })
+        let live = Arc::new(RwLock::new(Arc::new(live)));
+        Ok(Self { live, known_recovery: Arc::default(), clock })
     }
 
     /// Uses those of `other` from now on, for new connections.
     pub fn replace(&self, other: &Self) {
         let other = other.live();
         *self.live.write() = other;
+    }
+
+    /// Remembers the recoveries of the cluster in a data directory.
+    pub(super) fn store_recoveries_in(&self, dir: &Path) {
+        self.known_recovery.store_in(dir, &self.live().trusted);
+    }
+
+    /// Refuses the verified certificate of a server from before the last recovery.
+    pub(super) fn check_server(&self, server: &CertificateDer<'_>) -> Result<(), OldServerError> {
+        let live = self.live();
+        self.known_recovery.check(server, live.recovery, &live.trusted)
     }
 
     fn live(&self) -> Arc<CurrentCredentials> {
@@ -295,6 +313,7 @@ fn live(
     let own = chain.first().ok_or_else(|| unusable("there is none"))?;
     let identity = MemberIdentity::of(own).ok_or_else(|| unusable("it names no member"))?;
     let (begins, ends) = validity(own).ok_or_else(|| unusable("it can't be read"))?;
+    let recovery = recovery::number_in(own);
     let provider = provider();
     let signing = provider.key_provider.load_private_key(key.private()).map_err(unusable)?;
     let certified = Arc::new(CertifiedKey::new(chain, signing));
@@ -323,6 +342,7 @@ fn live(
     server.send_tls13_tickets = 0;
     Ok(CurrentCredentials {
         identity,
+        recovery,
         not_before: begins,
         not_after: ends,
         own: certified,

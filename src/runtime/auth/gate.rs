@@ -91,10 +91,15 @@ pub struct RefusedCall {
     pub why: String,
 }
 
+/// Returns the refusal of a member, if there is one.
+pub type MemberCheck = Box<dyn Fn(&MemberIdentity) -> Option<Status> + Send + Sync>;
+
 /// How a secure server authorizes calls.
 pub struct GateRules {
     /// Accept calls without TLS, while a cluster becomes secure.
     pub accept_insecure: bool,
+    /// The refusal of a server that was admitted before the last recovery; none for other members.
+    pub superseded: MemberCheck,
     /// Whether a member's certificate was revoked.
     pub revoked: Box<dyn Fn(&MemberIdentity) -> bool + Send + Sync>,
     /// Records refused calls.
@@ -134,6 +139,9 @@ impl GateRules {
                 return denied("no certificate; a join token buys one: orch token join");
             }
         };
+        if let Some(refusal) = (self.superseded)(identity) {
+            return Err(refusal);
+        }
         let member = &identity.member;
         if (self.revoked)(identity) {
             let mut status = Status::permission_denied(format!(
@@ -221,7 +229,8 @@ mod tests {
 
     fn rules(accept_insecure: bool) -> GateRules {
         let revoked = Box::new(|identity: &MemberIdentity| identity.issue < 5);
-        GateRules { accept_insecure, revoked, on_refusal: Box::new(|_| {}) }
+        let superseded = Box::new(|_: &MemberIdentity| None::<Status>);
+        GateRules { accept_insecure, superseded, revoked, on_refusal: Box::new(|_| {}) }
     }
 
     fn caller(shown: Option<PresentedCertificate>) -> GrpcCaller {

@@ -31,6 +31,7 @@ pub mod members;
 pub mod oauth;
 mod passphrase;
 pub mod client_certs;
+mod recovery;
 pub mod renewal;
 pub mod sealed;
 pub mod secret;

@@ -83,6 +83,9 @@ impl Net for MemberNet {
             let connecting = connector.connect(server_name()?, stream);
             match timeout_at(end, connecting).await {
                 Ok(Ok(stream)) => {
+                    if let Some([server, ..]) = stream.get_ref().1.peer_certificates() {
+                        this.credentials.check_server(server).map_err(io::Error::other)?;
+                    }
                     let stream: Connection = Box::new(stream);
                     Ok(stream)
                 }

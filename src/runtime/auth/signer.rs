@@ -85,7 +85,8 @@ impl Signer {
                 let authority =
                     CertificateAuthority::generate(clock.now())?.sealed(&keys.keyring())?;
                 let joined_with = config.bootstrap_secret.as_ref().and(token_digest(config));
-                let kept = SignerState { issue: 0, authorities: vec![authority], joined_with };
+                let authorities = vec![authority];
+                let kept = SignerState { issue: 0, authorities, joined_with, recovery: None };
                 files.write_signer_state(&kept)?;
                 kept
             }
@@ -125,7 +126,8 @@ impl Signer {
         let text = Zeroizing::new(copy.keyring);
         let authorities = copy.authorities;
         add_keys(keys, &Keyring::parse(&text).map_err(|error| keys.keyring_error(error))?)?;
-        let kept = SignerState { issue: 0, authorities, joined_with: token_digest(config) };
+        let joined_with = token_digest(config);
+        let kept = SignerState { issue: 0, authorities, joined_with, recovery: None };
         ServerFiles::new(dir).write_signer_state(&kept)
     }
 
@@ -160,6 +162,27 @@ impl Signer {
         self.files.write_signer_state(&now)?;
         *kept = now;
         Ok(true)
+    }
+
+    /// Adopts the last recovery of the cluster's state. Returns whether it is new. A server has that
+    /// state only if it was admitted later, or is the recovered one, which gets its admission here.
+    ///
+    /// # Errors
+    /// It can't be written to disk.
+    pub fn update_recovery(&self, number: u64) -> Result<bool, JoinError> {
+        let mut kept = self.state.lock();
+        if number <= kept.recovery.unwrap_or(0) {
+            return Ok(false);
+        }
+        let issue = kept.issue.max(number);
+        let now = SignerState { issue, recovery: Some(number), ..kept.clone() };
+        self.files.write_signer_state(&now)?;
+        *kept = now;
+        Ok(true)
+    }
+
+    fn recovery(&self) -> u64 {
+        self.state.lock().recovery.unwrap_or(0)
     }
 
     /// Discards an authority that the cluster has refused.
@@ -208,7 +231,9 @@ impl Signer {
     ) -> Result<Credentials, JoinError> {
         let (authority, authorities) = self.authority()?;
         let key = MemberKey::generate()?;
-        let own = authority.sign(&key.public(), identity, names, self.clock.now())?;
+        let now = self.clock.now();
+        let own =
+            authority.sign_backdated(&key.public(), identity, names, now, now, self.recovery())?;
         Ok(Credentials::new(own, &key, &authorities, self.clock.clone())?)
     }
 
@@ -225,7 +250,9 @@ impl Signer {
     ) -> Result<Vec<CertificateDer<'static>>, JoinError> {
         let (authority, authorities) = self.authority()?;
         let now = self.clock.now();
-        let own = authority.sign_backdated(public_key, identity, &[], since.unwrap_or(now), now)?;
+        let since = since.unwrap_or(now);
+        let own =
+            authority.sign_backdated(public_key, identity, &[], since, now, self.recovery())?;
         Ok(chain(own, &authorities))
     }
 
@@ -356,5 +383,5 @@ async fn join_as_server(
     let members = MemberNet::shared(net.clone(), credentials, false);
     let (keyring, authorities) = join::fetch_keys(&members, &config.servers, &member).await?;
     let joined_with = token_digest(config);
-    Ok((keyring, SignerState { issue, authorities, joined_with }))
+    Ok((keyring, SignerState { issue, authorities, joined_with, recovery: None }))
 }

@@ -128,6 +128,9 @@ pub(super) struct SignerState {
     pub(super) authorities: Vec<Authority>,
     /// The digest of the join token that it used.
     pub(super) joined_with: Option<Digest>,
+    /// The number of the cluster's last recovery.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) recovery: Option<u64>,
 }
 
 /// The files of a server.

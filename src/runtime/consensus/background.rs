@@ -315,7 +315,7 @@ pub(super) async fn maintain_membership(core: Arc<Core>) {
 
 fn handle_join_answer(core: &Core, answer: Result<PeerReply, CallError>) {
     core.record_standby(&answer);
-    if let Err(CallError::Retired(message)) = answer {
+    if let Err(CallError::Retired(message) | CallError::Superseded(message)) = answer {
         core.fail(message);
     }
 }
@@ -345,6 +345,7 @@ impl Core {
             format: self.tuning().format,
             replace: false,
             expect: self.expect(),
+            term: self.log.term(),
         }
     }
 

@@ -24,7 +24,7 @@ pub(super) const CLUSTER: &str = "orch-cluster";
 pub(super) const FORWARDED: &str = "orch-passed-on";
 /// Metadata of an error: nothing was done, and a retry is safe.
 pub(super) const NOT_DONE: &str = "orch-not-done";
-pub(super) use crate::rpc::RETIRED;
+pub(super) use crate::rpc::{RETIRED, SUPERSEDED};
 
 /// Short, so that a hanging peer delays nothing else.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);

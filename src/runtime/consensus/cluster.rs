@@ -26,6 +26,7 @@ impl Core {
         forwarded: bool,
     ) -> Result<PeerReply, CallError> {
         if let PeerCall::Join(join) = &call {
+            self.check_not_old(join)?;
             self.record_announcement(&join.server);
         }
         let is_status =
@@ -95,6 +96,8 @@ impl Core {
             fault: self.health().fault,
             call_back: None,
             has_written: None,
+            recovery: self.recovery_number(),
+            old_servers: self.old_servers.recent(),
         }
     }
 

@@ -23,6 +23,7 @@ use super::health::MemberHealth;
 use super::history::{LogHistory, OtherHistory};
 use super::large::OwnReplies;
 use super::log_disk::ServerIdentity;
+use super::old_servers::OldServers;
 use super::peers::{CallError, PeerCall, PeerReply, Peers, ZkEndpoint};
 use super::proposer::PendingProposal;
 use super::raft_log::RaftLog;
@@ -102,6 +103,7 @@ pub(super) struct Core {
     /// Set with `--expect`.
     pub(super) declaration: OnceLock<Declaration>,
     pub(super) discovery: Discovery,
+    pub(super) old_servers: OldServers,
     /// The leader's last reason for not making this server a voter.
     pub(super) join_refusal: watch::Sender<Option<String>>,
 }

@@ -1,5 +1,6 @@
-//! Asks the addresses of `--join` who answers there. This finds members whose stored addresses are
-//! out of date, other clusters, and the original of a copied data directory.
+//! Asks the addresses of `--join` and of the members who answers there. This finds members whose
+//! stored addresses are out of date, other clusters, the original of a copied data directory, and
+//! servers on the other side of a recovery.
 //!
 //! A member that was found elsewhere is only called there; the leader changes the membership.
 
@@ -18,10 +19,10 @@ use super::peers::{CallError, PeerCall, PeerReply, PeerStatus};
 use crate::model::name::ServerName;
 use crate::model::reason::legacy;
 use crate::model::server::Server;
-use crate::net::{OtherClusterError, all_addresses};
+use crate::net::{OldServerError, OtherClusterError, all_addresses};
 
 const LEADERLESS_INTERVAL: Duration = Duration::from_secs(1);
-/// With a leader, only other clusters are of interest.
+/// With a leader, only other clusters and recoveries are of interest.
 const USUAL_INTERVAL: Duration = Duration::from_secs(30);
 const CALL_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -79,7 +80,7 @@ pub(super) async fn run(core: Arc<Core>) {
     let mut ticks = Ticker::every(LEADERLESS_INTERVAL);
     let mut due = Instant::now();
     while ticks.tick(&core).await {
-        if core.lacks_majority() || Instant::now() >= due {
+        if core.lacks_majority() || core.old_servers.is_suspected() || Instant::now() >= due {
             due = Instant::now() + USUAL_INTERVAL;
             core.stopping.run_until_cancelled(core.discover()).await;
         }
@@ -119,17 +120,22 @@ impl Core {
         }
     }
 
+    /// Whether a call has failed because of another cluster. Also records an old server.
     async fn is_foreign(&self, addr: &str, error: &CallError) -> bool {
         match error {
             CallError::Refused(message) => legacy::is_other_cluster(message),
             // gRPC hides why a connection has failed.
             CallError::NotDone(_) => {
                 let connected = self.env.members.connect(addr.to_owned(), CALL_TIMEOUT).await;
-                connected.is_err_and(|error| {
-                    error.get_ref().is_some_and(|cause| cause.is::<OtherClusterError>())
-                })
+                let Some(cause) = connected.err().and_then(std::io::Error::into_inner) else {
+                    return false;
+                };
+                if let Some(old) = cause.downcast_ref::<OldServerError>() {
+                    self.old_servers.record(&old.name);
+                }
+                cause.is::<OtherClusterError>()
             }
-            CallError::Retired(_) | CallError::Unknown(_) => false,
+            CallError::Retired(_) | CallError::Superseded(_) | CallError::Unknown(_) => false,
         }
     }
 
@@ -139,6 +145,9 @@ impl Core {
         let listed = all_addresses(&self.env.net, &self.config.join).await;
         let mut addresses = BTreeSet::from_iter(listed.iter().cloned());
         let announced = std::mem::take(&mut self.discovery.found.lock().announced);
+        let others = members.iter().filter(|member| member.id != self.me.id);
+        addresses.extend(others.map(|member| member.rpc_addr.clone()));
+        addresses.extend(self.suspected_old_addresses());
         if lacks_majority {
             addresses.extend(announced.into_values());
             addresses.extend(members.iter().map(|member| member.rpc_addr.clone()));
@@ -150,7 +159,8 @@ impl Core {
                 Ok(_) => false,
                 Err(error) => self.is_foreign(&addr, error).await,
             };
-            (addr, status.ok(), is_foreign)
+            let status = self.compare_recoveries(&addr, status).await;
+            (addr, status, is_foreign)
         });
         let mut foreign = Vec::new();
         let mut answers = BTreeMap::new();

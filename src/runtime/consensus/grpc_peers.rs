@@ -8,7 +8,7 @@ use futures::future::BoxFuture;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 
-use super::channels::{Channels, FORWARDED, NOT_DONE, RETIRED, addressed, never_sent};
+use super::channels::{Channels, FORWARDED, NOT_DONE, RETIRED, SUPERSEDED, addressed, never_sent};
 use super::controller::ControllerError;
 use super::peers::{
     CallBackResult, CallError, JoinCall, MemberFault, PeerCall, PeerReply, PeerStatus, Peers,
@@ -134,9 +134,11 @@ impl GrpcPeers {
                     .map_err(|error| CallError::Unknown(error.to_string()))?;
                 PeerReply::Status(Box::new(status))
             }
-            PeerCall::Join(JoinCall { server, cluster_id, version, format, replace, expect }) => {
+            PeerCall::Join(join) => {
+                let JoinCall { server, cluster_id, version, format, replace, expect, term } = join;
                 let server = Some(server.into());
-                let message = JoinRequest { server, version, cluster_id, format, replace, expect };
+                let message =
+                    JoinRequest { server, version, cluster_id, format, replace, expect, term };
                 let reply = client.join(self.request(options, message)).await.map_err(failed)?;
                 PeerReply::Joined { cluster_id: reply.into_inner().cluster_id }
             }
@@ -211,6 +213,8 @@ fn error_of(addr: &str, status: &Status) -> CallError {
         CallError::NotDone(format!("{addr} can't be reached: {message}"))
     } else if status.metadata().contains_key(NOT_DONE) {
         CallError::NotDone(message)
+    } else if status.metadata().contains_key(SUPERSEDED) {
+        CallError::Superseded(message)
     } else if status.metadata().contains_key(RETIRED) {
         CallError::Retired(message)
     } else {
@@ -254,6 +258,8 @@ impl From<PeerStatus> for StatusReply {
                 Some(CallBackResult::Failed) => v1::CallBackKind::Failed,
             }),
             has_written: status.has_written,
+            recovery: status.recovery,
+            old_servers: status.old_servers,
             controller_errors: status
                 .controller_errors
                 .into_iter()
@@ -297,6 +303,8 @@ impl TryFrom<StatusReply> for PeerStatus {
             fault,
             call_back,
             has_written: reply.has_written,
+            recovery: reply.recovery,
+            old_servers: reply.old_servers,
             controller_errors: reply
                 .controller_errors
                 .into_iter()

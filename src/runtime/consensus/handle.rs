@@ -128,6 +128,8 @@ pub struct MemberStatus {
     pub clock_ahead: Option<i64>,
     /// The addresses of its `--join` that belong to another cluster.
     pub foreign_addresses: Vec<String>,
+    /// The names of the servers from before a recovery that it has met recently.
+    pub old_servers: Vec<String>,
     /// Its fault, from its response or from its own recent call.
     pub fault: Option<MemberFault>,
 }
@@ -408,6 +410,7 @@ impl Consensus {
                     .iter()
                     .flat_map(|status| status.foreign_addresses.clone())
                     .collect(),
+                old_servers: status.iter().flat_map(|status| status.old_servers.clone()).collect(),
                 zk: status.map(|status| status.zk).unwrap_or_default(),
             });
             let mut servers: Vec<_> = statuses.collect();
@@ -498,7 +501,9 @@ impl Consensus {
                 CallError::Refused(message) => {
                     ProposeError::Rejected(Rejected::new(RejectedCode::Conflict, message))
                 }
-                CallError::Retired(message) => ProposeError::Stopping(message),
+                CallError::Retired(message) | CallError::Superseded(message) => {
+                    ProposeError::Stopping(message)
+                }
                 CallError::Unknown(message) => ProposeError::Unknown(message),
             })
         })

@@ -147,7 +147,7 @@ impl Core {
     /// Adds a server: first as a learner, then as a voter when it has caught up. Members also use
     /// it to update their addresses, and to learn that they were removed.
     pub(super) async fn admit(&self, join: JoinCall) -> Result<PeerReply, CallError> {
-        let JoinCall { server, cluster_id, version, format, replace, expect } = join;
+        let JoinCall { server, cluster_id, version, format, replace, expect, .. } = join;
         // A new server that became the leader before its own admission was answered knows its
         // cluster only from the state, and must not refuse itself.
         let ours = match self.identity().cluster_id {

@@ -51,6 +51,8 @@ pub struct JoinCall {
     pub replace: bool,
     /// Its `--expect`; 0: none.
     pub expect: u32,
+    /// Its term; 0 from an empty server, or an older release.
+    pub term: u64,
 }
 
 /// The reply to a [`PeerCall`].
@@ -119,6 +121,10 @@ pub struct PeerStatus {
     pub call_back: Option<CallBackResult>,
     /// The result of [`PeerCall::CheckDisk`]; none from an older release.
     pub has_written: Option<bool>,
+    /// The number of the cluster's last recovery; 0: none.
+    pub recovery: u64,
+    /// The names of the servers from before that recovery that it has met recently.
+    pub old_servers: Vec<String>,
 }
 
 /// Why a running server can't do its work.
@@ -168,6 +174,9 @@ pub enum CallError {
     /// The calling server has to stop: it was removed from the cluster, or is a copy of a member.
     #[error("{0}")]
     Retired(String),
+    /// The calling server has to stop: the cluster was recovered without it.
+    #[error("{0}")]
+    Superseded(String),
     /// It may or may not have been done.
     #[error("{0}")]
     Unknown(String),

@@ -125,9 +125,9 @@ pub(super) fn not_written(error: CallError) -> ProposeError {
     match error {
         CallError::NotDone(message) => ProposeError::NoLeader(message),
         CallError::Unknown(message) => ProposeError::Unknown(message),
-        CallError::Refused(message) | CallError::Retired(message) => {
-            ProposeError::Stopping(message)
-        }
+        CallError::Refused(message)
+        | CallError::Retired(message)
+        | CallError::Superseded(message) => ProposeError::Stopping(message),
     }
 }
 

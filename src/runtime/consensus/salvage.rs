@@ -64,6 +64,9 @@ pub enum SalvageError {
     /// A server or another reader uses it.
     #[error("{0} is in use by another process; stop the server first")]
     InUse(PathBuf),
+    /// Its log and snapshots are being replaced.
+    #[error("the recovery of {0} was interrupted; start the server, which completes it")]
+    Interrupted(PathBuf),
     /// It can't be opened.
     #[error("can't open {dir}: {error}; check --data-dir, and run this as the directory's owner")]
     Open {
@@ -143,7 +146,9 @@ impl StoppedServer {
         let committed = log.committed.map(|id| id.index);
         let unconfirmed = entries.iter().filter(|one| Some(one.log_id.index) > committed).count();
 
-        let mut machine = state_machine(&private.path().join(SNAPSHOT_DIR)).map_err(failed)?;
+        let unused = OsDirectory::open(&private.path().join(SNAPSHOT_DIR)).map_err(failed)?;
+        let snapshots = SnapshotStore::open(Arc::new(unused)).map_err(failed)?;
+        let mut machine = state_machine(snapshots).map_err(failed)?;
         machine.set_state(&start, state);
         let entries = futures::stream::iter(entries.into_iter().map(|entry| Ok((entry, None))));
         // The checksums were right, so an entry that can't be applied is from a newer release.
@@ -162,6 +167,37 @@ impl StoppedServer {
         })
     }
 
+    /// Reads a storage that has been opened, and so is not damaged: that of a simulated server.
+    ///
+    /// # Errors
+    /// Its snapshot can't be read, or an entry can't be applied.
+    pub fn of_storage(storage: super::Storage) -> io::Result<Self> {
+        let snapshots = SnapshotStore::open(storage.directory)?;
+        let (start, state) = match snapshots.current() {
+            Some((meta, data)) => (meta, data.state(FORMAT)?),
+            None => Default::default(),
+        };
+        let mut log = storage.loaded;
+        log.entries.retain(|entry| Some(entry.log_id) > start.last_log_id);
+        let unconfirmed = log.entries.iter().filter(|one| Some(one.log_id) > log.committed).count();
+        let mut machine = state_machine(snapshots)?;
+        machine.set_state(&start, state);
+        let entries = futures::stream::iter(log.entries.into_iter().map(|entry| Ok((entry, None))));
+        poll_to_end(machine.apply(entries))?;
+        let (meta, state) = machine.into_state();
+        Ok(Self {
+            identity: Some(storage.identity),
+            vote: log.vote,
+            membership: meta.last_membership,
+            last: meta.last_log_id,
+            state,
+            unconfirmed: unconfirmed as u64,
+            missing: missing(meta.last_log_id, meta.last_log_id),
+            damage: Vec::new(),
+            _locks: Vec::new(),
+        })
+    }
+
     /// The cluster time of the last good entry that has one; elections and changes of the membership
     /// have none.
     pub fn last_at(&self) -> Timestamp {
@@ -175,6 +211,9 @@ fn lock(dir: &Path) -> Result<Vec<File>, SalvageError> {
     let failed = |error: io::Error| SalvageError::Open { dir: dir.to_owned(), error };
     let mut files = vec![File::open(dir).map_err(failed)?];
     let has = |name: &str| dir.join(name).try_exists().map_err(failed);
+    if has(super::recovery::READY_DIR)? {
+        return Err(SalvageError::Interrupted(dir.to_owned()));
+    }
     if !has(LOG_DIR)? && !has(SNAPSHOT_DIR)? {
         return Err(SalvageError::NoData(dir.to_owned()));
     }
@@ -229,11 +268,11 @@ fn is_damage(error: &SnapshotError) -> bool {
     }
 }
 
-/// A state machine that nothing observes, with its snapshots in `dir`.
-fn state_machine(dir: &Path) -> io::Result<StateMachine> {
+/// A state machine that nothing observes.
+fn state_machine(snapshots: SnapshotStore) -> io::Result<StateMachine> {
     let empty = View { state: Arc::new(State::default()), applied_index: 0 };
     Ok(StateMachine::new(StateMachineDeps {
-        snapshots: SnapshotStore::open(Arc::new(OsDirectory::open(dir)?))?,
+        snapshots,
         offload: Offload::Inline,
         views: watch::Sender::new(empty.clone()),
         event_views: watch::Sender::new(empty),

@@ -13,7 +13,7 @@ use serde::de::DeserializeOwned;
 use tonic::service::Routes;
 use tonic::{Code, Request, Response, Status, Streaming};
 
-use super::channels::{CLUSTER, FORWARDED, NOT_DONE, RETIRED, TO, number};
+use super::channels::{CLUSTER, FORWARDED, NOT_DONE, RETIRED, SUPERSEDED, TO, number};
 use super::core::Core;
 use super::fast_failover::LeaderConnection;
 use super::grpc_peers::status_call;
@@ -67,11 +67,12 @@ fn fatal(error: Fatal<TypeConfig>) -> Status {
 
 impl RaftService {
     /// Checks that the request is for this server and from this cluster, since addresses are
-    /// reused.
+    /// reused. This also refuses servers from before a recovery, since no ID outlasts one.
     #[allow(clippy::result_large_err, reason = "tonic's type")]
     fn check<T>(&self, request: &Request<T>) -> Result<(), Status> {
         let to = number(request, TO);
         if to != 0 && to != self.0.me.id {
+            self.0.record_call_for(to);
             let name = &self.0.me.name;
             let message = format!("this address now belongs to server {name}");
             return Err(Status::failed_precondition(message));
@@ -222,15 +223,17 @@ impl RaftService {
     }
 }
 
-fn status_of(error: CallError) -> Status {
-    let (code, mark) = match &error {
-        CallError::NotDone(_) => (Code::Unavailable, Some(NOT_DONE)),
-        CallError::Refused(_) => (Code::FailedPrecondition, None),
-        CallError::Retired(_) => (Code::PermissionDenied, Some(RETIRED)),
-        CallError::Unknown(_) => (Code::Unknown, None),
+pub(super) fn status_of(error: CallError) -> Status {
+    let (code, marks) = match &error {
+        CallError::NotDone(_) => (Code::Unavailable, vec![NOT_DONE]),
+        CallError::Refused(_) => (Code::FailedPrecondition, Vec::new()),
+        CallError::Retired(_) => (Code::PermissionDenied, vec![RETIRED]),
+        // Releases up to 0.4.0 know only the first, and stop too.
+        CallError::Superseded(_) => (Code::PermissionDenied, vec![RETIRED, SUPERSEDED]),
+        CallError::Unknown(_) => (Code::Unknown, Vec::new()),
     };
     let mut status = Status::new(code, error.to_string());
-    if let Some(mark) = mark {
+    for mark in marks {
         status.metadata_mut().insert(mark, 1.into());
     }
     status
@@ -300,8 +303,9 @@ impl Cluster for RaftService {
         let format = message.format;
         let replace = message.replace;
         let expect = message.expect;
+        let term = message.term;
         let call =
-            PeerCall::Join(JoinCall { server, cluster_id, version, format, replace, expect });
+            PeerCall::Join(JoinCall { server, cluster_id, version, format, replace, expect, term });
         match self.dispatch(&request, call).await? {
             PeerReply::Joined { cluster_id } => Ok(Response::new(JoinReply { cluster_id })),
             _ => Err(unexpected_reply()),
@@ -365,6 +369,7 @@ impl Cluster for RaftService {
         &self,
         request: Request<RemoveServerRequest>,
     ) -> Result<Response<RemoveServerReply>, Status> {
+        self.check(&request)?;
         let name = request.get_ref().name.clone();
         match self.dispatch(&request, PeerCall::Remove { name }).await? {
             PeerReply::Removed => Ok(Response::new(RemoveServerReply {})),
@@ -376,6 +381,7 @@ impl Cluster for RaftService {
         &self,
         request: Request<TransferLeadershipRequest>,
     ) -> Result<Response<TransferLeadershipReply>, Status> {
+        self.check(&request)?;
         let to = request.get_ref().to.clone();
         match self.dispatch(&request, PeerCall::Transfer { to }).await? {
             PeerReply::Transferred { leader } => {

@@ -30,6 +30,7 @@ use super::history::{self, LogHistory};
 use super::large::OwnReplies;
 use super::log_disk::{LoadedLog, LogDisk, ServerIdentity};
 use super::log_store::{LogOpenError, LogStore};
+use super::old_servers::OldServers;
 use super::peers::{CallError, JoinCall, MemberFault, PeerCall, PeerReply};
 use super::raft_log::RaftLog;
 use super::reachability::{self, CallResults};
@@ -81,6 +82,8 @@ impl Storage {
         let data_dir = data_dir.to_owned();
         let opened = tokio::task::spawn_blocking(move || {
             super::salvage::check_not_held(&data_dir)?;
+            super::recovery::finish(&data_dir)
+                .map_err(|error| LogOpenError::Io { dir: data_dir, error })?;
             let opened = LogStore::open(&log_dir, new_id, metrics)?;
             let directory = OsDirectory::open(&snapshot_dir)
                 .map_err(|error| LogOpenError::Io { dir: snapshot_dir, error })?;
@@ -229,6 +232,7 @@ impl Consensus {
                 tasks: TaskTracker::new(),
                 controller_errors: ControllerErrors::new(env.clock.clone(), metrics.clone()),
                 discovery: Discovery::new(env.clock.random()),
+                old_servers: OldServers::default(),
                 join_refusal: watch::Sender::new(None),
                 env,
                 time,
@@ -384,7 +388,11 @@ impl Core {
                     return Ok(());
                 }
                 Ok(_) => tracing::warn!(addr, "joining the cluster: unexpected answer"),
-                Err(CallError::Refused(message) | CallError::Retired(message)) => {
+                Err(
+                    CallError::Refused(message)
+                    | CallError::Retired(message)
+                    | CallError::Superseded(message),
+                ) => {
                     return Err(StartError::Refused(message));
                 }
                 Err(CallError::NotDone(message) | CallError::Unknown(message)) => {

@@ -81,6 +81,13 @@ pub async fn all_addresses(net: &SharedNet, names: &[String]) -> Vec<String> {
 )]
 pub struct OtherClusterError;
 
+/// The cause of a failed connection to a server that a recovery has left out.
+#[derive(Debug, thiserror::Error)]
+#[error("server {name} is from before the last recovery of the cluster; switch it off")]
+pub struct OldServerError {
+    pub name: String,
+}
+
 /// A shared network.
 pub type SharedNet = Arc<dyn Net>;
 

@@ -48,6 +48,9 @@ impl TryFrom<v1::ServerInfo> for Server {
 /// Metadata of an error: the caller is a server that was removed from the cluster.
 pub const RETIRED: &str = "orch-retired";
 
+/// Metadata of an error, beside [`RETIRED`]: the caller is a server from before a recovery.
+pub const SUPERSEDED: &str = "orch-superseded";
+
 /// Metadata of an error: the certificate of the caller was revoked.
 pub const REVOKED: &str = "orch-revoked";
 

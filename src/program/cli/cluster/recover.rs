@@ -1,177 +1,149 @@
-//! `orch server recover`: writes a snapshot file from the data directory of a stopped server, up to
-//! its last good entry.
+//! `orch server recover`: makes a stopped server a cluster of one, after a majority was lost.
 
 use std::ffi::OsString;
-use std::io::Write as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::{Args, FromArgMatches as _};
 use serde::Serialize;
-use tempfile::NamedTempFile;
 
-use super::settings;
+use super::{salvage, settings};
 use crate::backends::Backends;
-use crate::config::ServerFlags;
+use crate::config::{RecoverySettings, ServerFlags};
 use crate::context::Context;
-use crate::env::disk::sync_directory;
 use crate::failure::{Exit, Failure, Outcome};
-use crate::output::format::{age, bytes, count};
+use crate::output::format::age;
 use crate::output::{note, warn};
-use crate::view::salvage::{MissingWrites, SalvageReport, SalvagedSnapshot};
-use crate::view::snapshot::SnapshotSummary;
+use crate::view::salvage::{MissingWrites, RecoveryReport};
 
 /// Flags of `orch server recover`.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
-  orch server recover --save last.snap
+  orch server recover --config /etc/orch/server.toml
+  orch server recover --config /etc/orch/server.toml --switched-off s2,s3
   orch server recover --config /etc/orch/server.toml --save last.snap")]
 pub(crate) struct RecoverArgs {
-    /// Write the state to this new snapshot file; the data directory is not changed
-    #[arg(long, value_name = "FILE")]
-    save: PathBuf,
+    /// All other servers of the cluster, which you have switched off for good; without this flag,
+    /// nothing is changed
+    #[arg(long, value_name = "NAME", value_delimiter = ',', num_args = 0..)]
+    switched_off: Option<Vec<String>>,
+    /// Continue although the data directory is damaged, and has lost entries
+    #[arg(long)]
+    accept_missing: bool,
+    /// Only write the state to this new snapshot file; the data directory is not changed
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["switched_off", "accept_missing"])]
+    save: Option<PathBuf>,
     /// Data directory of the stopped server [default: that of orch server]
     #[arg(long, env = "ORCH_DATA_DIR", value_name = "DIR")]
     data_dir: Option<PathBuf>,
     /// Settings file of the server (TOML); flags and environment variables override it
     #[arg(long, env = "ORCH_CONFIG", value_name = "FILE")]
     config: Option<PathBuf>,
+    /// gRPC addresses at which to look for running servers, besides those of the members
+    #[arg(long, env = "ORCH_JOIN", value_name = "HOST:PORT")]
+    join: Option<String>,
+    /// The server's keyring [default: in its data directory]
+    #[arg(long, env = "ORCH_KEY_FILE", value_name = "FILE")]
+    key_file: Option<PathBuf>,
+    /// File with the passphrase of that keyring
+    #[arg(long, env = "ORCH_PASSPHRASE_FILE", value_name = "FILE")]
+    passphrase_file: Option<PathBuf>,
 }
 
 impl RecoverArgs {
+    /// The flags that it shares with `orch server`.
+    fn shared_flags(&self) -> Vec<OsString> {
+        let values = [
+            ("--config=", self.config.clone().map(OsString::from)),
+            ("--data-dir=", self.data_dir.clone().map(OsString::from)),
+            ("--join=", self.join.clone().map(OsString::from)),
+            ("--key-file=", self.key_file.clone().map(OsString::from)),
+            ("--passphrase-file=", self.passphrase_file.clone().map(OsString::from)),
+        ];
+        let flags = values.into_iter().filter_map(|(name, value)| {
+            let mut flag = OsString::from(name);
+            flag.push(value?);
+            Some(flag)
+        });
+        flags.collect()
+    }
+
     /// The settings that `orch server` would start with.
     fn server_flags(&self) -> Result<ServerFlags, Failure> {
         let mut args: Vec<OsString> = vec!["orch".into(), "server".into()];
-        for (flag, value) in [("--data-dir=", &self.data_dir), ("--config=", &self.config)] {
-            if let Some(value) = value {
-                let mut arg = OsString::from(flag);
-                arg.push(value);
-                args.push(arg);
-            }
-        }
+        args.extend(self.shared_flags());
         Ok(ServerFlags::from_arg_matches(&settings::flags(&args)?)?)
+    }
+
+    /// The command that makes the recovery which this one has checked.
+    fn command(&self, report: &RecoveryReport) -> String {
+        let mut words = vec!["orch server recover".to_owned()];
+        words.extend(self.shared_flags().iter().map(|flag| flag.to_string_lossy().into_owned()));
+        if report.contents.missing != MissingWrites::Nothing {
+            words.push("--accept-missing".to_owned());
+        }
+        words.push(format!("--switched-off {}", report.contents.other_servers.join(",")));
+        words.join(" ").trim_end().to_owned()
     }
 }
 
 /// The output of the command.
 #[derive(Serialize)]
-struct SavedDirectory {
-    snapshot: SnapshotSummary,
+struct RecoveryOutput {
     #[serde(flatten)]
-    report: SalvageReport,
-    /// The server's keyring; none if that file is missing.
-    keyring: Option<String>,
-    /// The command that restores the snapshot into a new cluster.
-    restore_command: String,
+    report: RecoveryReport,
+    /// The command that makes the recovery; none if it was made.
+    command: Option<String>,
 }
 
-pub(crate) fn run(args: &RecoverArgs, context: &Context, backends: &Backends) -> Outcome {
+pub(crate) async fn run(args: &RecoverArgs, context: &Context, backends: &Backends) -> Outcome {
     let flags = args.server_flags()?;
-    let file = args.save.as_path();
-    if file.symlink_metadata().is_ok() {
-        let message = format!("{} exists already; name another file with --save", file.display());
-        return Err(Failure::new(Exit::REFUSED, message));
+    if let Some(file) = &args.save {
+        return salvage::save(&flags, file, context, backends);
     }
-    let parent = file.parent().filter(|parent| !parent.as_os_str().is_empty());
-    let parent = parent.unwrap_or(Path::new("."));
-    let cannot_write =
-        |error: std::io::Error| Failure::failed(format!("can't write {}: {error}", file.display()));
-    // Only its owner can read it, and it is removed unless it gets its final name.
-    let mut partial = NamedTempFile::new_in(parent).map_err(cannot_write)?;
-
-    let salvaged = (backends.salvage_snapshot)(&flags.data_dir, parent);
-    let SalvagedSnapshot { bytes: contents, report } =
-        salvaged.map_err(|error| Failure::failed(error.to_string()))?;
-    report.damage.iter().for_each(|damage| warn(damage));
-    if report.missing == MissingWrites::Everything {
-        return Err(Failure::failed(format!(
-            "{} has no usable snapshot, and its log lacks the first entry, so no state can be read; \
-             use another server's data directory, or restore a backup",
-            flags.data_dir.display()
-        ))
-        .hint("orch help backup"));
-    }
-
-    partial.write_all(&contents).map_err(cannot_write)?;
-    drop(contents);
-    partial.as_file().sync_all().map_err(cannot_write)?;
-    let snapshot = (backends.inspect_snapshot)(partial.reopen().map_err(cannot_write)?)
-        .map_err(|error| Failure::failed(format!("{} was not saved: {error}", file.display())))?;
-    partial.persist_noclobber(file).map_err(|failed| cannot_write(failed.error))?;
-    sync_directory(parent).map_err(cannot_write)?;
-
-    let keyring = keyring(&flags);
-    let restore_command = restore_command(file, keyring.as_deref(), &flags);
-    let saved = SavedDirectory { snapshot, report, keyring, restore_command };
-    context.output.value(&saved, || describe(&saved, file, context))?;
-    if context.output.is_text() {
-        print_notes(&saved);
-    }
-    Ok(Exit::DONE)
-}
-
-fn keyring(flags: &ServerFlags) -> Option<String> {
-    let path = flags.security.key_file.clone().unwrap_or_else(|| flags.data_dir.join("keyring"));
-    path.exists().then(|| path.display().to_string())
-}
-
-fn restore_command(file: &Path, keyring: Option<&str>, flags: &ServerFlags) -> String {
-    let mut command = format!("orch snapshot restore {}", file.display());
-    if let Some(keyring) = keyring {
-        command.push_str(&format!(" --keyring {keyring}"));
-        if let Some(passphrase) = &flags.security.passphrase_file {
-            command.push_str(&format!(" --passphrase-file {}", passphrase.display()));
-        }
-    }
-    command
-}
-
-fn describe(saved: &SavedDirectory, file: &Path, context: &Context) -> String {
-    let SnapshotSummary { index, at, checksum, .. } = &saved.snapshot;
-    let missing = match saved.report.missing {
-        MissingWrites::Nothing => "nothing that this server has stored".to_owned(),
-        MissingWrites::Entries { from, count: Some(lost) } => {
-            format!("{}, from index {from} on", count(lost, "entry", "entries"))
-        }
-        MissingWrites::Entries { from, count: None } => {
-            format!("any entries from index {from} on; their number is unknown")
-        }
-        MissingWrites::Everything => "everything".to_owned(),
-    };
-    format!(
-        "saved {} ({}, checksum {checksum})\n\
-         last entry   {index}, at {at} ({} ago)\n\
-         missing      {missing}",
-        file.display(),
-        bytes(saved.snapshot.bytes),
-        age(context.output.now, *at),
-    )
-}
-
-fn print_notes(saved: &SavedDirectory) {
-    let report = &saved.report;
-    if report.missing != MissingWrites::Nothing {
-        warn("a restore undoes the writes and revocations in the missing entries");
-    }
-    if report.unconfirmed_entries > 0 {
-        note(&format!(
-            "note: the snapshot includes {} not known to be committed, since clients may have \
-             received a reply",
-            count(report.unconfirmed_entries, "entry that is", "entries that are")
-        ));
-    }
-    if !report.other_servers.is_empty() {
-        note(&format!(
-            "note: other servers may have later entries: {}; if the cluster still has a majority, \
-             replace this server instead of restoring (orch help backup)",
-            report.other_servers.join(", ")
-        ));
-    }
-    note(match saved.keyring {
-        Some(_) => "note: keep the keyring, without which secrets can't be restored",
-        None => "note: no keyring was found; to restore secrets, add --keyring with a copy of it",
-    });
-    note(&format!(
-        "next: keep this data directory, start a server on an empty one, and run: {}",
-        saved.restore_command
+    let settings = RecoverySettings::new(&flags, args.switched_off.as_deref(), args.accept_missing);
+    let report = (backends.recover_server)(settings).await;
+    let report =
+        report.map_err(|error| Failure::failed(error.to_string()).hint("orch help backup"))?;
+    report.contents.damage.iter().for_each(|damage| warn(damage));
+    let command = report.recovered.is_none().then(|| args.command(&report));
+    let output = RecoveryOutput { report, command };
+    context.output.value(&output, || describe(&output.report, context))?;
+    warn(&format!(
+        "a recovery undoes all writes after {}, also revocations: tasks that were placed later are \
+         stopped, and tokens and nodes that were revoked later are accepted again",
+        output.report.last_at
     ));
+    match &output.command {
+        Some(command) => {
+            note(&format!(
+                "nothing was changed; make sure that no other server can start, then run: {command}"
+            ));
+            Ok(Exit::USAGE)
+        }
+        None => {
+            note("next: start this server, then see \"Majority lost\" in orch help backup");
+            Ok(Exit::DONE)
+        }
+    }
+}
+
+fn describe(report: &RecoveryReport, context: &Context) -> String {
+    let RecoveryReport { server, last_index, last_at, contents, recovered } = report;
+    let others = match &contents.other_servers[..] {
+        [] => "none".to_owned(),
+        names => names.join(", "),
+    };
+    let verb = if recovered.is_some() { "is now" } else { "would become" };
+    let mut text = format!(
+        "server {server} {verb} a cluster of one\n\
+         last entry     {last_index}, at {last_at} ({} ago)\n\
+         missing        {}\n\
+         other servers  {others}",
+        age(context.output.now, *last_at),
+        salvage::describe_missing(contents.missing),
+    );
+    if let Some(done) = recovered {
+        text.push_str(&format!("\nold log        {}", done.kept_in));
+    }
+    text
 }

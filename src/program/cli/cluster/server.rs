@@ -58,7 +58,7 @@ pub(crate) enum ServerVerb {
     SetTime,
     /// Give all servers another program, and restart one after the other
     Upgrade(UpgradeArgs),
-    /// Save the state in a stopped server's data directory, even if that is damaged
+    /// Make a stopped server a cluster of one after a majority was lost, or save its state
     Recover(RecoverArgs),
 }
 
@@ -135,7 +135,7 @@ pub(crate) async fn run(verb: ServerVerb, context: &Context, backends: &Backends
             })?;
         }
         ServerVerb::Upgrade(args) => return upgrade::run(args, context).await,
-        ServerVerb::Recover(args) => return recover::run(&args, context, backends),
+        ServerVerb::Recover(args) => return recover::run(&args, context, backends).await,
         ServerVerb::Remove { server } => {
             let call =
                 ApiCall::new(Method::DELETE, ["servers", server.as_str()]).without_key().hint(HINT);

@@ -145,8 +145,7 @@ fn with_members(own: &EmptyServer, all: &[&ServerReport]) -> Option<FoundingStep
     Some(if !lost.is_empty() && !lost.contains(&false) {
         FoundingStep::Wait(format!(
             "a majority of the servers has lost its data, which is left only on {members}; bring \
-             the old disks back, or run `orch --stale snapshot save last.snap` there, start all \
-             servers with empty data directories, and restore it with the old keyring: see \
+             the old disks back, or stop that server and run `orch server recover` there: see \
              \"Majority lost\" in orch help backup"
         ))
     } else if led.is_empty() {

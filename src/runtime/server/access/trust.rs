@@ -162,7 +162,8 @@ impl TrustManager {
                 seen = 0;
                 continue;
             }
-            if self.signer.update_authorities(trusted)? || renews {
+            let is_recovered = self.signer.update_recovery(view.state.recovery_number())?;
+            if self.signer.update_authorities(trusted)? || is_recovered || renews {
                 self.renew(&view)?;
                 renewed = Instant::now();
             }
@@ -188,8 +189,23 @@ impl TrustManager {
         }
     }
 
+    /// Gives a recovered server the admission that its state has for it. Call it before the server
+    /// has any connection. Returns whether this is its first start since the recovery.
+    ///
+    /// # Errors
+    /// The data directory can't be written, or the certificates can't be signed.
+    pub fn adopt_recovery(&self, view: &View) -> Result<bool, JoinError> {
+        let number = view.state.recovery_number();
+        if self.credentials.identity().issue >= number {
+            return Ok(false);
+        }
+        self.signer.update_recovery(number)?;
+        self.renew(view)?;
+        Ok(true)
+    }
+
     /// New certificates for this server, its agent and its proxy.
-    fn renew(&self, view: &View) -> Result<(), TrustError> {
+    fn renew(&self, view: &View) -> Result<(), JoinError> {
         self.credentials.replace(&self.signer.own_credentials()?);
         for (member, credentials) in &self.hosted {
             // A revoked node comes back with its server, which may sign for it.

@@ -500,6 +500,7 @@ impl AgentHub {
             heartbeat_millis: u32::try_from(self.config.heartbeat.0).unwrap_or(u32::MAX),
             servers: self.consensus.server_addrs(),
             compares_digests: true,
+            recovery: view.state.recovery_number(),
             network_range: if is_in_effect { range.to_string() } else { String::new() },
         };
         let peer = AgentPeer { last_heartbeat: attach.last_heartbeat.clone(), connected: true };

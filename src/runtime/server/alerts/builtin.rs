@@ -51,6 +51,7 @@ enum RemoteCheck {
     Servers,
     ServerFaults,
     OtherClusters,
+    OldServers,
     Disks,
     Certificates,
     Proxies,
@@ -92,6 +93,12 @@ pub const RULES: &[BuiltinRule] = {
             0,
             Remote(RemoteCheck::OtherClusters),
             "an address of --join belongs to another cluster",
+        ),
+        page(
+            "OldServerFound",
+            0,
+            Remote(RemoteCheck::OldServers),
+            "a server from before a recovery has run again",
         ),
         page(
             "ManyNodesLost",

@@ -72,6 +72,7 @@ pub(crate) fn all_services(state: &State, leader: &str) -> Vec<v1::Services> {
         message.all = at == 0;
         message.more = at < last;
         message.cluster_id = state.cluster_id();
+        message.recovery = state.recovery_number();
         message.position = state.last_event();
         if at == last {
             leader.clone_into(&mut message.leader);

@@ -211,6 +211,7 @@ fn changes(
         services,
         position: state.last_event(),
         cluster_id: state.cluster_id(),
+        recovery: state.recovery_number(),
         leader: leader.to_owned(),
         servers: Vec::new(),
     }]

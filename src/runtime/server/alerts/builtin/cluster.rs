@@ -99,6 +99,22 @@ pub(super) fn other_clusters(input: &RuleInput, servers: &[MemberStatus]) -> Vec
     found.collect()
 }
 
+pub(super) fn old_servers(input: &RuleInput, servers: &[MemberStatus]) -> Vec<Condition> {
+    let names: BTreeSet<_> = servers.iter().flat_map(|one| &one.old_servers).collect();
+    if names.is_empty() && servers.iter().any(|one| !one.reachable) {
+        return input.firing.clone();
+    }
+    // Not the label of members: its replacement has the same name.
+    let found = names.into_iter().map(|name| {
+        Condition::of("old_server", name).describe(
+            &format!("server {name} has run with its data from before the recovery"),
+            "Switch it off, since clients could write to it; replace it with an empty server",
+            "orch help backup",
+        )
+    });
+    found.collect()
+}
+
 pub(super) fn many_lost_nodes(input: &RuleInput) -> Vec<Condition> {
     let loss = MassLoss::of(&input.state, 0).filter(MassLoss::is_ongoing);
     Vec::from_iter(loss.map(|_| {

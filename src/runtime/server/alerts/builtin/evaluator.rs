@@ -161,7 +161,7 @@ fn is_small(state: &State) -> bool {
 
 fn interval(check: RemoteCheck, state: &State) -> Duration {
     let (seconds, subjects) = match check {
-        RemoteCheck::Servers | RemoteCheck::ServerFaults => (0, 0),
+        RemoteCheck::Servers | RemoteCheck::ServerFaults | RemoteCheck::OldServers => (0, 0),
         RemoteCheck::OtherClusters => (10, 0),
         RemoteCheck::Disks => (60, state.nodes().count()),
         RemoteCheck::Certificates => (30, state.nodes().count()),
@@ -190,6 +190,10 @@ impl RemoteSources {
             }
             RemoteCheck::OtherClusters => {
                 return Ok(cluster::other_clusters(&input, &self.consensus.servers().await));
+            }
+            RemoteCheck::OldServers if input.state.recovery().is_none() => return Ok(Vec::new()),
+            RemoteCheck::OldServers => {
+                return Ok(cluster::old_servers(&input, &self.consensus.servers().await));
             }
             RemoteCheck::Disks => measured::disk_queries(),
             RemoteCheck::Certificates => measured::certificate_queries(),
@@ -230,9 +234,10 @@ impl RemoteSources {
         let is_complete = reader.gaps.is_empty() && self.elected_at.elapsed() > WARM_UP;
         let answers = QueryAnswers { results, at, is_complete };
         found.extend(match check {
-            RemoteCheck::Servers | RemoteCheck::ServerFaults | RemoteCheck::OtherClusters => {
-                Vec::new()
-            }
+            RemoteCheck::Servers
+            | RemoteCheck::ServerFaults
+            | RemoteCheck::OtherClusters
+            | RemoteCheck::OldServers => Vec::new(),
             RemoteCheck::Disks => measured::disks(&input, &answers),
             RemoteCheck::Certificates => measured::certificates(&input, &answers),
             RemoteCheck::Proxies => measured::proxy_errors(&input, &answers),

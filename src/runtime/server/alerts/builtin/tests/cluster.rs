@@ -60,6 +60,7 @@ fn a_server_is_failing_until_it_answers_without_a_fault() {
             zk: Default::default(),
             clock_ahead: None,
             foreign_addresses: Vec::new(),
+            old_servers: Vec::new(),
             fault,
         }];
         let found = s.evaluate("ServerFailing", |input| failing_servers(input, &servers));
