@@ -14,7 +14,7 @@ use orch::env::Env;
 use orch::model::access::MemberRole;
 use orch::model::allocation::AllocStatus;
 use orch::model::gpu::MODEL_ATTRIBUTE;
-use orch::model::name::NodeName;
+use orch::model::name::{AllocId, JobId, NodeName};
 use orch::model::run::RunStatus;
 use orch::node::join_agent;
 use orch::state::State;
@@ -238,6 +238,25 @@ impl Fleet {
         });
     }
 
+    /// Ends the random failures of tasks.
+    pub fn stop_task_faults(&self) {
+        self.nodes.iter().for_each(|node| node.machine.stop_faults());
+    }
+
+    /// Kills all agents, and starts them again.
+    pub fn restart_agents(&self, cluster: &mut Cluster) {
+        for (number, node) in self.nodes.iter().enumerate() {
+            cluster.kernel.end(node.host, false);
+            self.start_agent(cluster, number);
+        }
+    }
+
+    /// The allocations that have a running task, with their jobs.
+    pub fn running(&self) -> BTreeMap<AllocId, JobId> {
+        let tasks = self.nodes.iter().flat_map(|node| node.machine.running());
+        tasks.map(|(key, task)| (key.alloc, task.job)).collect()
+    }
+
     /// Injects and undoes the faults that are due, and checks the running tasks.
     pub fn tick(&mut self, cluster: &mut Cluster) {
         let now = cluster.kernel.now;
@@ -431,7 +450,7 @@ impl Fleet {
             self.undo(cluster, NodeRecovery::Readmit(number));
         }
         self.user_state.stop_requests();
-        self.nodes.iter().for_each(|node| node.machine.stop_faults());
+        self.stop_task_faults();
         for host in 0..HOSTS {
             self.submit(cluster, user::eligible(host));
         }

@@ -126,6 +126,7 @@ impl Invariants {
             "was taken out",
             "was removed",
             "has a copy of its data directory",
+            "has data from before the cluster was recovered",
             // It was no member yet when the others were upgraded: it is started as a newer one then.
             "runs release",
             // It was rotated while the server joined, which is then started with the new one.

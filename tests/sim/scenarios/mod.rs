@@ -2,6 +2,7 @@
 //! one fault without any other, or breaks invariants that the storm must keep.
 
 mod lasting_fault;
+mod recovery;
 mod rollback;
 
 use std::time::Duration;
@@ -21,10 +22,11 @@ const REQUEST_TIMEOUT: Duration = Duration::from_millis(2200);
 pub enum ShortScenario {
     LastingFault,
     Rollback,
+    Recovery,
 }
 
 impl ShortScenario {
-    pub const ALL: [Self; 2] = [Self::LastingFault, Self::Rollback];
+    pub const ALL: [Self; 3] = [Self::LastingFault, Self::Rollback, Self::Recovery];
 
     /// Runs it; returns the kinds of events that have happened. The seed's remainder chooses the
     /// main kind, so that a few seeds have them all.
@@ -32,6 +34,7 @@ impl ShortScenario {
         let happened = match self {
             Self::LastingFault => lasting_fault::run(seed, trace),
             Self::Rollback => rollback::run(seed, trace),
+            Self::Recovery => recovery::run(seed, trace),
         };
         happened.into_iter().map(|what| (what.to_owned(), 1))
     }
@@ -39,7 +42,7 @@ impl ShortScenario {
 
 /// What must have happened at least once in the fixed seeds, and in any larger number of others.
 pub fn expected() -> impl Iterator<Item = &'static str> {
-    lasting_fault::EXPECTED.into_iter().chain(rollback::EXPECTED)
+    lasting_fault::EXPECTED.into_iter().chain(rollback::EXPECTED).chain(recovery::EXPECTED)
 }
 
 /// Starts the servers, and waits until all of them vote.
