@@ -24,6 +24,7 @@ mod placement_rules;
 mod pools;
 mod projects;
 mod reasons;
+pub(crate) mod recovery;
 mod releases;
 mod scale;
 mod secrets;

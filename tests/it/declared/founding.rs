@@ -120,7 +120,7 @@ fn servers_found_one_cluster_replace_themselves_and_wait_without_a_majority() {
         waits_because(&cluster, name, "orch help");
     }
 
-    // The remedy: save what is left, empty the last server too, and restore.
+    // The way by snapshot: save what is left, empty the last server too, and restore.
     let [snapshot, keyring] =
         ["last.snap", "keyring"].map(|name| cluster.path().join(name).display().to_string());
     cluster.orch_at("s3", &["--stale", "snapshot", "save", &snapshot]).ok();

@@ -4,4 +4,5 @@
 mod drain;
 mod founding;
 mod hosts;
+mod recovery;
 mod secrets;

@@ -112,6 +112,23 @@ fn create_ttl(path: &str, ttl: i64) -> Vec<u8> {
 }
 
 #[test]
+fn a_recovery_ends_sessions_and_repeats_no_zxid_or_sequence_number() {
+    let mut world = World::new();
+    world.create("/locks", 0).unwrap();
+    world.create("/leader", 1).unwrap();
+    let survivor = world.state.clone();
+    let lost = world.create("/locks/n-", 2).unwrap();
+    let zxid = world.tree().zxid();
+
+    world.state = crate::tests::recovery::recover(&survivor, 1_800_000_000_000);
+    world.index = world.state.stamp().index;
+    assert!(world.tree().zxid() > zxid && world.tree().get("/leader").is_none());
+    assert_eq!(world.create("/other", 0), Err(ErrorCode::SessionExpired));
+    world.caller = world.open();
+    assert!(world.create("/locks/n-", 2).unwrap() > lost);
+}
+
+#[test]
 fn a_ttl_keeps_its_time_when_cluster_time_is_set_back() {
     let mut world = World::new();
     world.now = 9_000_000;

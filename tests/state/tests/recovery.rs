@@ -1,0 +1,160 @@
+//! The state of a server that is recovered without the later writes of its cluster.
+
+use super::access::found;
+use super::topics::{batch, keyed, plain, put, subscribe, topic};
+use super::*;
+use crate::jobfile::{Format, read};
+use crate::model::access::{ApiToken, Digest, MemberId, MemberRole};
+use crate::model::node::NodeSpec;
+use crate::model::server::Server;
+use crate::model::topic::SubscriptionSpec;
+use crate::state::access::AccessChange;
+use crate::state::recovery::RecoveryRequest;
+use crate::topics::TopicOp;
+use crate::volumes::VolumeWait;
+
+const START: u64 = 1_800_000_000_000;
+const HOUR: u64 = 3_600_000;
+
+fn server(id: u64) -> Server {
+    let name = format!("s{id}").parse().unwrap();
+    Server { id, name, rpc_addr: String::new(), api_addr: String::new() }
+}
+
+fn request(at: u64) -> RecoveryRequest {
+    RecoveryRequest {
+        at: Timestamp(at),
+        term: 3,
+        survivor: server(1),
+        switched_off: vec![server(2)],
+    }
+}
+
+/// The state of s1 after a recovery at that time, as it reads it from its snapshot.
+pub(crate) fn recover(state: &State, at: u64) -> State {
+    let recovered = state.recovered(&request(at)).unwrap();
+    let loaded = snapshot::read(&mut &bytes_of(&recovered)[..]).unwrap();
+    assert_eq!(loaded.checksum(), recovered.checksum());
+    loaded
+}
+
+/// Applies commands one after another, at that time.
+#[track_caller]
+fn apply_at(state: &mut State, at: u64, commands: impl IntoIterator<Item = Command>) {
+    for command in commands {
+        let stamp = Stamp { index: state.stamp().index + 1, at: Timestamp(at) };
+        state.apply_to_completion(stamp, &command.into()).reply.unwrap();
+    }
+}
+
+fn cluster(spec: Arc<JobSpec>) -> State {
+    let mut state = State::default();
+    let job = spec.name.to_string();
+    let lists_volumes = NodeSpec { version: "0.4.0".into(), ..Node::example("n2").spec };
+    let commands = [
+        Command::FoundCluster { cluster_id: 9 },
+        Command::RaiseFormat { format: 4 },
+        register("n1"),
+        Command::RegisterNode { spec: lists_volumes },
+        Command::SubmitJob { spec, if_version: None },
+        place(&job, 1, 0, "n1"),
+        report("n1", 1, AllocStatus::Running),
+        put(plain()),
+        subscribe("shop", SubscriptionSpec::default()),
+    ];
+    apply_at(&mut state, START, commands);
+    state
+}
+
+/// Makes one more of everything that has a number; returns those numbers.
+fn use_numbers(state: &mut State, at: u64) -> [u64; 7] {
+    let publish = batch("shop", vec![TopicOp::Publish(Arc::new(keyed("a")))]);
+    let replicas = state.job(&id("web")).unwrap().replicas() + 1;
+    let scale = Command::ScaleJob { job: id("web"), replicas };
+    apply_at(state, at, [scale, Command::RestartJob { job: id("web") }, publish]);
+    let job = state.job(&id("web")).unwrap().clone();
+    let version = job.current().version;
+    apply_at(state, at, [place("web", version, replicas - 1, "n2")]);
+    let alloc = state.allocs().last().unwrap();
+    assert_eq!(alloc.version, version);
+    [
+        state.stamp().index,
+        state.last_event(),
+        alloc.id.0,
+        alloc.grant.generation,
+        version,
+        job.deployments.last().unwrap().0,
+        state.topics().get(&topic()).unwrap().last_seq,
+    ]
+}
+
+#[track_caller]
+fn assert_above(later: [u64; 7], earlier: [u64; 7]) {
+    let mut pairs = later.into_iter().zip(earlier);
+    assert!(pairs.all(|(new, old)| old < new && new < 1 << 53), "{later:?} after {earlier:?}");
+}
+
+#[test]
+fn no_number_is_used_twice_whatever_the_clock_shows() {
+    let survivor = cluster(service("web", 1));
+    let mut lost = survivor.clone();
+    use_numbers(&mut lost, START + HOUR / 2);
+    let used = use_numbers(&mut lost, START + HOUR);
+    for clock in [START + 2 * HOUR, START, 0] {
+        let mut state = recover(&survivor, clock);
+        assert_eq!(state.format(), format::FORMAT);
+        assert_eq!(state.alloc(AllocId(1)).unwrap().grant.generation, state.recovery_number());
+        assert!(state.retired_server(1).is_some() && state.retired_server(2).is_some());
+        assert_above(use_numbers(&mut state, clock), used);
+        assert_eq!(state.topics().get(&topic()).unwrap().published(), 1);
+    }
+    assert!(survivor.recovered(&request(START * 10)).is_err(), "the clock is centuries ahead");
+}
+
+#[test]
+fn a_later_recovery_outranks_one_that_it_has_never_seen() {
+    let old = cluster(service("web", 1));
+    let mut first = recover(&old, START + HOUR);
+    let copy = first.clone();
+    let used = use_numbers(&mut first, START + HOUR);
+    for from in [&old, &copy] {
+        let at = START + HOUR + 10_000;
+        assert_above(use_numbers(&mut recover(from, at), at), used);
+    }
+}
+
+#[test]
+fn the_other_servers_lose_their_certificates_and_tokens() {
+    let member = |name: &str| MemberId { role: MemberRole::Server, name: name.to_owned() };
+    let change = |change: AccessChange| Command::ChangeAccess(Box::new(change));
+    let mut state = cluster(service("web", 1));
+    let admit = AccessChange::AdmitBySecret { member: member("s2"), key: Digest([2; 32]) };
+    apply_at(&mut state, START, [found(1), change(admit)]);
+    let issue = state.stamp().index;
+    for (number, creator) in [(1, "server s1"), (2, "server s2"), (3, "admin")] {
+        let token = ApiToken {
+            digest: Digest([number; 32]),
+            created_by: creator.to_owned(),
+            created_at: Timestamp(START),
+            ..ApiToken::named(format!("t{number}").parse().unwrap())
+        };
+        apply_at(&mut state, START, [change(AccessChange::CreateToken { token, replace: false })]);
+    }
+    let state = recover(&state, START + HOUR);
+    let access = state.access();
+    assert_eq!(Vec::from_iter(access.tokens().map(|token| token.name.as_str())), ["t1", "t3"]);
+    assert!(access.refuses(&member("s2"), issue) && access.refuses(&member("s1"), 0));
+    assert!(!access.refuses(&member("s1"), state.recovery_number()));
+}
+
+#[test]
+fn a_replica_with_a_volume_keeps_running_and_starts_nowhere_before_all_nodes_have_reported() {
+    let file = "{ job: db, replicas: 1, image: a, volumes: ['data:/d'] }";
+    let spec: Arc<JobSpec> = read(file, Format::Yaml).unwrap().remove(0).into();
+    let mut state = cluster(spec.clone());
+    assert!(state.data_node(&id("db"), &spec, 0).is_ok());
+    state = recover(&state, START + HOUR);
+    assert!(state.alloc(AllocId(1)).unwrap().is_active());
+    let wait = state.data_node(&id("db"), &spec, 0);
+    assert!(matches!(wait, Err(VolumeWait::Listing { .. })), "{wait:?}");
+}
