@@ -189,6 +189,35 @@ fn has_jargon(identifier: &str) -> bool {
 }
 
 #[test]
+fn one_file_words_the_remedies_that_take_files_out_of_a_data_directory() {
+    const ADVICE: &[&str] = &[
+        "move aside",
+        "empty its data",
+        "empty the data",
+        "empty this server",
+        "empty the copy",
+        "remove the data directory and",
+        "remove it and join",
+        "or an empty data directory",
+        "an empty --data-dir",
+        "a new --data-dir",
+        "it with an empty",
+        "rm -rf /",
+        ": rm -r",
+    ];
+    let mut faults = Vec::new();
+    for file in sources().iter().filter(|file| !file.is_test && file.relative != "env/remedy.rs") {
+        let lines = file.text.lines().take(file.code.lines().count()).map(str::trim);
+        let lines = lines.filter(|line| !line.starts_with("//"));
+        let text = lines.map(|line| line.trim_end_matches('\\')).collect::<String>().to_lowercase();
+        for advice in ADVICE.iter().filter(|advice| text.contains(**advice)) {
+            faults.push(format!("{}: {advice:?}: use remedy::move_aside", file.relative));
+        }
+    }
+    none(&faults);
+}
+
+#[test]
 fn dependencies_have_known_licences() {
     let listed = Command::new(env!("CARGO"))
         .args(["tree", "--offline", "--locked", "--package", "orch", "--edges", "normal,build"])

@@ -262,7 +262,7 @@ async fn a_removed_server_never_comes_back() {
     // With its old data it is told so again and again.
     let again = open(dirs[2].path(), "s3", &[], fast()).await;
     let message = within(again.consensus.fatal()).await;
-    assert!(message.contains("empty its data directory"), "{message}");
+    assert!(message.contains("move aside only raft, snapshots"), "{message}");
     again.kill().await;
 
     // With an empty directory it is another server, and the name is free.

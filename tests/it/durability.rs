@@ -167,6 +167,44 @@ fn a_damaged_log_is_a_clear_message_and_no_silent_loss() {
     let end: String = log.lines().rev().take(10).collect::<Vec<_>>().join("\n");
     let names_it = ["corrupt", "damaged", "checksum"].iter().any(|word| end.contains(word));
     assert!(names_it && !end.contains("panicked"), "{end}");
+    assert!(end.contains("orch server recover --save") && !end.contains("Nothing was"), "{end}");
+}
+
+#[test]
+fn the_remedies_for_damaged_files_work_and_keep_the_volumes() {
+    let mut cluster = Cluster::start(3);
+    cluster.wait_for_voters(3);
+    cluster.kill("s3");
+    cluster.add_agent("n1", &["--runtime", "process"]);
+    for (name, file, volumes) in
+        [("s3", "snapshots/1.snapshot", "agent/volumes"), ("n1", "identity.json", "volumes")]
+    {
+        let dir = cluster.member(name).data_dir.clone();
+        let volumes = dir.join(volumes);
+        std::fs::create_dir_all(volumes.join("v")).unwrap();
+        std::fs::write(volumes.join("v/data"), "kept").unwrap();
+        std::fs::write(dir.join(file), "").unwrap();
+        cluster.spawn(name);
+        assert!(!cluster.process(name).wait(LONG).success());
+        let log = cluster.log(name);
+        cluster.kill(name);
+        assert!(log.contains(&format!("keep the volumes v in {}", volumes.display())), "{log}");
+        assert_eq!(log.contains(", and the keyring)"), dir.join("keyring").exists(), "{log}");
+
+        let advice = log.rsplit("move aside only ").next().unwrap();
+        for entry in advice.split(" from ").next().unwrap().split(", ") {
+            std::fs::rename(dir.join(entry), cluster.path().join(entry)).unwrap();
+        }
+        if name == "s3" {
+            cluster.remove_server("s1", name);
+            cluster.start_member(name);
+            cluster.wait_for_voters(3);
+        } else {
+            cluster.start_member(name);
+            cluster.wait_for_node(name, "ready");
+        }
+        assert_eq!(std::fs::read_to_string(volumes.join("v/data")).unwrap(), "kept");
+    }
 }
 
 #[test]

@@ -2,6 +2,8 @@
 
 use std::path::PathBuf;
 
+use crate::env::remedy::move_entry_aside;
+
 /// An error that stops an agent.
 #[derive(Debug, thiserror::Error)]
 pub enum AgentError {
@@ -21,8 +23,8 @@ pub enum AgentError {
     },
     /// A file in it can't be decoded.
     #[error(
-        "{path} is damaged: {why}; if this node's tasks may be lost, remove the data directory and \
-         start the agent again"
+        "{path} is damaged: {why}; {}, and start the agent again. Its tasks restart",
+        move_entry_aside(path)
     )]
     Damaged { path: PathBuf, why: String },
     /// The engine is required (`--runtime docker`) and does not answer.

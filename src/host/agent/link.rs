@@ -107,7 +107,7 @@ impl ServerErrorThrottle {
 pub(super) enum LeaderMessageError {
     #[error(
         "the server belongs to another cluster ({theirs:016x}) than this agent ({own:016x}); to \
-         move the node, start the agent with a new --data-dir"
+         move the node with its volumes, see step 6 of \"Create the cluster again\" in orch help backup"
     )]
     OtherCluster { theirs: u64, own: u64 },
     #[error("stale leader: it is in term {theirs}, but this agent has orders from term {own}")]

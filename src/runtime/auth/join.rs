@@ -25,6 +25,7 @@ use super::secret::{JoinSecret, digest};
 use crate::clock::SharedClock;
 use crate::model::access::{self, Digest, MemberId};
 use crate::net::{Connection, DialError, Listener, MemberClient, Net, SharedNet, timeout_error};
+use crate::remedy::move_entry_aside;
 use crate::rpc;
 use crate::rpc::v1::admission_client::AdmissionClient;
 use crate::rpc::v1::{AdmitRequest, KeysRequest, RenewRequest};
@@ -84,7 +85,10 @@ pub enum JoinError {
         error: io::Error,
     },
     /// A file of the data directory is damaged.
-    #[error("{path} is damaged: {why}; remove it and join again with a new token")]
+    #[error(
+        "{path} is damaged: {why}; {}, and join again with a new token",
+        move_entry_aside(std::path::Path::new(path))
+    )]
     Damaged {
         /// Its path.
         path: String,

@@ -23,6 +23,7 @@ use super::store::{joined_with, write_member};
 use crate::clock::SharedClock;
 use crate::model::access::{Digest, MemberId, MemberRole};
 use crate::net::{SharedNet, all_addresses};
+use crate::remedy::move_aside;
 use crate::rpc::v1::{AdmitBySecretRequest, AuthoritiesReply, AuthoritiesRequest};
 
 // The purposes of proofs.
@@ -87,8 +88,9 @@ pub enum SecretJoinError {
     /// The server has none of the authorities that this host trusts.
     #[error(
         "the server belongs to another cluster, or its authority was replaced; for another \
-         cluster, see Majority lost in orch help backup; for a new authority, remove \
-         member.pem from the data directory and restart"
+         cluster, see Majority lost in orch help backup; for a new authority, restart this \
+         process after you {}",
+        move_aside(&["member.pem"], None)
     )]
     OtherCluster,
     /// The server's reply has no certificate.

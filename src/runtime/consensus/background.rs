@@ -18,6 +18,7 @@ use super::handle::Leadership;
 use super::peers::{CallError, JoinCall, PeerCall, PeerReply};
 use super::state_machine::Checkpoint;
 use super::types::Member;
+use crate::env::remedy::{SERVER_MEMBERSHIP, move_aside};
 use crate::env::retry::Backoff;
 use crate::model::server::Server;
 use crate::state::Command;
@@ -406,9 +407,12 @@ pub(super) async fn compare_checksums(core: Arc<Core>) {
             core.fail(format!(
                 "this server's state at entry {index} differs from that of the leader, {} \
                  ({mine:016x}, {:016x} there). To replace this server, remove it from the cluster \
-                 (`orch server remove {}`), keep its data directory for a bug report, and start \
-                 it with an empty one and --join",
-                leader.name, theirs.checksum, core.me.name
+                 (`orch server remove {}`), {}, and start it with --join. Keep what you moved for \
+                 a bug report",
+                leader.name,
+                theirs.checksum,
+                core.me.name,
+                move_aside(SERVER_MEMBERSHIP, Some(&core.config.data_dir))
             ));
         }
     }

@@ -16,6 +16,7 @@ use tokio::time::Instant;
 use super::background::{LEADERLESS_MAX, Ticker};
 use super::core::Core;
 use super::peers::{CallError, PeerCall, PeerReply, PeerStatus};
+use crate::env::remedy::{SERVER_MEMBERSHIP, move_aside};
 use crate::model::name::ServerName;
 use crate::model::reason::legacy;
 use crate::model::server::Server;
@@ -60,7 +61,8 @@ impl Discovery {
 #[derive(Debug, thiserror::Error)]
 #[error(
     "server {name} is already running at {original}, and the one at {copy} has a copy of its data \
-     directory; to add a server, start it with an empty one and another --name"
+     directory; to add the copy as a server, give it another --name, and {}",
+    move_aside(SERVER_MEMBERSHIP, None)
 )]
 pub(super) struct CopiedServerError {
     name: ServerName,

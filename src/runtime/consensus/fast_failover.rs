@@ -16,6 +16,7 @@ use super::core::Core;
 use super::history::HistoryMark;
 use super::peers::{CallError, PeerCall, PeerReply};
 use super::types::TypeConfig;
+use crate::env::remedy::{SERVER_MEMBERSHIP, move_aside};
 use crate::model::server::Server;
 use crate::model::time::Timestamp;
 
@@ -89,8 +90,8 @@ impl LeaderConnection {
             "the log ends at entry {last}, but this server has acknowledged entry {acknowledged}: its data \
              directory was restored from an older copy, or its disk has lost writes. It can't continue \
              without risking data: remove it from the cluster (`orch server remove {}` on another \
-             server), empty its data directory, and start it with --join",
-            self.0.me.name
+             server), {}, and start it with --join",
+ self.0.me.name, move_aside(SERVER_MEMBERSHIP, Some(&self.0.config.data_dir))
         ));
     }
 

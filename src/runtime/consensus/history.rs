@@ -22,6 +22,7 @@ use super::handle::View;
 use super::peers::PeerCall;
 use super::raft_log::RaftLog;
 use super::types::{Entry, LogId, Payload, TypeConfig, Vote};
+use crate::env::remedy::{SERVER_MEMBERSHIP, move_aside};
 use crate::rpc::v1;
 
 /// Timeout for a leader to confirm that it has a majority.
@@ -228,8 +229,9 @@ impl Core {
         self.fail(format!(
             "the leader lacks acknowledged writes that this server has, at entry {index} or before: \
              another server's data directory was restored from an older copy, or its disk has lost \
-             writes. Keep this data directory, which has those writes, and replace this server: see \
-             \"Replace a server\" in orch help backup"
+             writes. Only this server's log and snapshots have those writes, so don't delete them: \
+             {}, as in \"Replace a server\" in orch help backup",
+ move_aside(SERVER_MEMBERSHIP, None)
         ));
     }
 }

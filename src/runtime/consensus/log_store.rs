@@ -35,6 +35,7 @@ pub(crate) use self::salvage::SalvagedLog;
 use self::writer::LogStoreWriter;
 use super::log_disk::{LogDisk, LogJob};
 use crate::env::disk::is_full;
+use crate::env::remedy::{SERVER_MEMBERSHIP, move_aside};
 use crate::state::codec;
 
 /// Names of sled's trees.
@@ -69,12 +70,7 @@ pub enum LogOpenError {
         error: io::Error,
     },
     /// The contents are damaged.
-    #[error(
-        "the log in {dir} is damaged: {what}. Nothing was changed. To recover, remove \
-         the server from the cluster (`orch server remove NAME` on another server), empty its data \
-         directory, and start it with --join; if it was the only server, restore a backup into a \
-         new one (`orch snapshot restore FILE`)"
-    )]
+    #[error("the log in {dir} is damaged: {what}. {}", damage_remedy(dir.parent()))]
     Damaged {
         dir: PathBuf,
         /// What is damaged.
@@ -92,6 +88,18 @@ pub enum LogOpenError {
         /// The newest format that this release supports.
         known: u32,
     },
+}
+
+/// The remedy for a damaged log or snapshot in the data directory `dir`.
+pub(super) fn damage_remedy(dir: Option<&Path>) -> String {
+    format!(
+        "If the other servers have a leader, run `orch server remove NAME` on one of them; then, \
+         for this server, {}, and start it with --join. Otherwise save what is left with \
+         `orch server recover --save FILE --data-dir {}`, and see \"Majority lost\" in orch help \
+         backup",
+        move_aside(SERVER_MEMBERSHIP, dir),
+        dir.unwrap_or(Path::new("DIR")).display()
+    )
 }
 
 /// The remedy for an error of the file system, appended to its message.

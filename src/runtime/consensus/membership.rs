@@ -17,6 +17,7 @@ use super::core::Core;
 use super::discovery::copy_error;
 use super::peers::{CallError, JoinCall, MemberFault, PeerCall, PeerReply, PeerStatus};
 use super::types::{LogId, Member, StoredMembership, TypeConfig, Vote};
+use crate::env::remedy::{SERVER_MEMBERSHIP, move_aside};
 use crate::limits::SERVERS_MAX;
 use crate::model::server::Server;
 use crate::state::codec::BatchWriter;
@@ -162,8 +163,9 @@ impl Core {
         if cluster_id != 0 && cluster_id != ours {
             return Err(CallError::Refused(format!(
                 "server {} belongs to another cluster ({cluster_id:016x}, this is {ours:016x}); \
-                 to move it to this one, empty its data directory",
-                server.name
+                 to join this one, {}",
+                server.name,
+                move_aside(SERVER_MEMBERSHIP, None)
             )));
         }
         // The newest state, since the server may have been removed just now.
@@ -254,9 +256,10 @@ impl Core {
             return CallError::NotDone(message);
         }
         CallError::Retired(format!(
-            "server {} was removed from the cluster and can't rejoin with its old data; empty \
-             its data directory, and start it with --join",
-            server.name
+            "server {} was removed from the cluster and can't rejoin with its old data; {}. \
+             Then start it with --join",
+            server.name,
+            move_aside(SERVER_MEMBERSHIP, None)
         ))
     }
 

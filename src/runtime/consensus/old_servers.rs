@@ -17,6 +17,7 @@ use super::core::Core;
 use super::handle::Consensus;
 use super::peers::{CallError, JoinCall, PeerCall, PeerStatus};
 use super::services::status_of;
+use crate::env::remedy::{SERVER_MEMBERSHIP, move_aside};
 use crate::limits::SERVERS_MAX;
 
 /// For how long an old server is reported after its last contact.
@@ -59,7 +60,8 @@ impl OldServers {
 fn refusal(name: &str) -> String {
     format!(
         "server {name} has data from before the cluster was recovered, and can't rejoin with it; \
-         replace it with an empty server: see \"Replace a server\" in orch help backup"
+         {}. See \"Replace a server\" in orch help backup",
+        move_aside(SERVER_MEMBERSHIP, None)
     )
 }
 

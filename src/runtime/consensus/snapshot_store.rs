@@ -6,12 +6,14 @@
 //! [`SnapshotMeta`]. A snapshot from another server has the same body and gets a new head.
 
 use std::io::{self, Read, Write};
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
 use super::directory::{Directory, DurableWrite};
+use super::log_store::damage_remedy;
 use super::types::{LogId, SnapshotMeta};
 use crate::fault::{self, Point};
 use crate::limits::SNAPSHOT_BLOCK_BYTES;
@@ -241,18 +243,15 @@ pub(super) fn read_file(
 }
 
 fn damaged(directory: &dyn Directory, name: &str, error: &dyn std::fmt::Display) -> io::Error {
+    let path = directory.describe(name);
+    let remedy = damage_remedy(Path::new(&path).parent().and_then(Path::parent));
     io::Error::new(
         io::ErrorKind::InvalidData,
-        format!(
-            "the snapshot {} can't be read: {error}. Remove the server from the cluster \
-             (`orch server remove NAME` on another server), empty its data directory, and start \
-             it with --join",
-            directory.describe(name)
-        ),
+        format!("the snapshot {path} can't be read: {error}. {remedy}"),
     )
 }
 
-/// The file is not damaged: emptying the directory would lose data that a newer release can read.
+/// The file is not damaged: replacing the server would lose data that a newer release can read.
 fn newer(directory: &dyn Directory, name: &str, error: &dyn std::fmt::Display) -> io::Error {
     io::Error::new(
         io::ErrorKind::Unsupported,

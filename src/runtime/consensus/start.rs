@@ -41,6 +41,7 @@ use super::transport::RaftTransport;
 use super::types::Member;
 use super::{background, disk_watch, fast_failover, formats, large, proposer, reader, services};
 use crate::env::Env;
+use crate::env::remedy::{SERVER_MEMBERSHIP, move_aside};
 use crate::env::retry::Backoff;
 use crate::limits::{PROPOSALS_BYTES_MAX, PROPOSALS_MAX, READS_MAX};
 use crate::model::server::Server;
@@ -346,11 +347,11 @@ impl Core {
             return self.join().await;
         }
         if identity.joining || identity.cluster_id != 0 {
-            return Err(StartError::Refused(
+            return Err(StartError::Refused(format!(
                 "this server did not finish joining its cluster; start it with --join again, or \
-                 empty its data directory to create a new cluster"
-                    .to_owned(),
-            ));
+                 to create a new cluster, {}",
+                move_aside(SERVER_MEMBERSHIP, Some(&self.config.data_dir))
+            )));
         }
         let stopped = |error: &dyn std::fmt::Display| StartError::Stopped(error.to_string());
         let founders = BTreeMap::from([(self.me.id, Member::from(&self.me))]);

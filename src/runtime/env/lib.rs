@@ -17,6 +17,7 @@ mod offload;
 pub mod opaque;
 pub mod egress;
 pub mod staged_binaries;
+pub mod remedy;
 pub mod retry;
 pub mod work;
 

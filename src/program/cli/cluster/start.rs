@@ -16,6 +16,7 @@ use crate::config::{
     self, LogFlags, ProcessConfig, ProcessFailure, ProcessRunner, ServerPart, StopSignals,
 };
 pub(crate) use crate::config::{AgentFlags, ProxyFlags, ServerFlags};
+use crate::env::remedy::move_entry_aside;
 use crate::env::staged_binaries::StagedBinaries;
 use crate::failure::{Exit, Failure, Outcome};
 
@@ -45,7 +46,7 @@ fn exec_program(program: &Path, programs: &StagedBinaries) -> Failure {
     let name = args.next().unwrap_or_else(|| "orch".into());
     let error = std::process::Command::new(program).arg0(name).args(args).exec();
     Failure::failed(format!("can't start {}: {error}", program.display()))
-        .hint(format!("for the installed program: rm -r {}", programs.dir().display()))
+        .hint(format!("for the installed program, {}", move_entry_aside(programs.dir())))
 }
 
 pub(crate) fn server(flags: &ServerFlags, parts: &'static dyn ProcessRunner) -> Outcome {

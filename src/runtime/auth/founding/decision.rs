@@ -15,6 +15,7 @@ mod tests;
 use serde::{Deserialize, Serialize};
 
 use crate::model::server::{Founders, Server};
+use crate::remedy::{SERVER_MEMBERSHIP, move_aside};
 
 /// What a server reports about itself.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -88,7 +89,8 @@ pub fn decide(
             }
             if a.id == b.id {
                 return FoundingStep::Wait(format!(
-                    "the servers {at} have copies of one data directory; empty the copy"
+                    "the servers {at} have copies of one data directory; on the copy, {}",
+                    move_aside(SERVER_MEMBERSHIP, None)
                 ));
             }
         }
@@ -205,8 +207,9 @@ fn among_empty(
     if let Some(missing) = own.promise.servers.iter().find(is_missing) {
         return FoundingStep::Wait(format!(
             "server {} may have founded the cluster, and does not answer; start it, or if it is \
-             gone for good, empty this server's data directory",
-            missing.name
+             gone for good, stop this server, and {}",
+            missing.name,
+            move_aside(SERVER_MEMBERSHIP, None)
         ));
     }
     if founders != own.promise {

@@ -164,7 +164,8 @@ impl v1::agents_server::Agents for AgentService {
         if hello.cluster_id != 0 && hello.cluster_id != cluster {
             return Err(Status::permission_denied(format!(
                 "the agent of node {} belongs to another cluster ({:016x}, this one is {:016x}); \
-                 give it the addresses of its own servers, or an empty data directory",
+                 give it the addresses of its own servers, or to move it with its volumes, see \
+                 step 6 of \"Create the cluster again\" in orch help backup",
                 spec.name, hello.cluster_id, cluster
             )));
         }

@@ -4,6 +4,7 @@ use tonic::Status;
 
 use super::hub::AgentPeers;
 use crate::auth::members::GrpcCaller;
+use crate::env::remedy::{AGENT_MEMBERSHIP, move_aside};
 use crate::limits::{
     ADOPT_TASKS_MAX, COMMAND_WORDS_MAX, FILE_PATH_BYTES_MAX, JOB_FILE_BYTES_MAX,
     LOG_TAIL_LINES_MAX, MAP_KEY_BYTES_MAX, MESOS_TASK_ID_CHARS_MAX, NAME_CHARS_MAX,
@@ -43,7 +44,8 @@ pub(crate) fn node_ownership(
     if is_known && (renamed || has_moved) && connected(name) {
         return Err(Status::already_exists(format!(
             "its data directory belongs to node {name}, which is connected from another host; if \
-             this one is a copy of that host, start its agent with an empty --data-dir"
+             this one is a copy of that host, give its agent another --name, and {}",
+            move_aside(AGENT_MEMBERSHIP, None)
         )));
     }
     if is_known {

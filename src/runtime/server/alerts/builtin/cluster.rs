@@ -108,7 +108,7 @@ pub(super) fn old_servers(input: &RuleInput, servers: &[MemberStatus]) -> Vec<Co
     let found = names.into_iter().map(|name| {
         Condition::of("old_server", name).describe(
             &format!("server {name} has run with its data from before the recovery"),
-            "Switch it off, since clients could write to it; replace it with an empty server",
+            "Switch it off, since clients could write to it; see Replace a server in orch help backup",
             "orch help backup",
         )
     });
