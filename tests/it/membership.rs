@@ -151,8 +151,12 @@ fn a_leader_that_cannot_hand_over_leads_on() {
     let cluster = one_sided();
     // On a busy machine, it may just have lost its majority.
     wait_until("a refusal", LONG, || {
-        let said = cluster.orch_at("s1", &["server", "transfer", "--to", "s2"]).code(1).to_string();
-        if said.contains("take over") { Ok(()) } else { Err(said) }
+        let done = cluster.orch_at("s1", &["server", "transfer", "--to", "s2"]);
+        assert_ne!(done.code, 0, "{done}");
+        // Once it knows that it can't be called, it refuses before it tries.
+        let said = done.to_string();
+        let is_refused = said.contains("take over") || said.contains("elect another leader");
+        if is_refused { Ok(()) } else { Err(said) }
     });
     wait_for_writes(&cluster);
 }

@@ -216,18 +216,6 @@ impl State {
     pub fn skip_entry(&mut self, index: u64) {
         self.last.index = index;
     }
-
-    /// The digest of the log up to the last applied entry, if this format has one.
-    pub fn log_digest(&self) -> Option<u64> {
-        self.has(Rule::LogDigest).then_some(self.log_digest)
-    }
-
-    /// Sets that digest after an entry, if this format has one.
-    pub fn set_log_digest(&mut self, digest: u64) {
-        if self.has(Rule::LogDigest) {
-            self.log_digest = digest;
-        }
-    }
 }
 
 /// A command that is being applied: the state and the resulting events.

@@ -9,6 +9,7 @@ use super::backlog::Remainder;
 use super::dependencies::NeededBy;
 use super::expose::RouteOwners;
 use super::id_map::IdMap;
+use super::log_digest::LogDigest;
 use super::parts::RequestParts;
 use super::placement_rules::AvoidedBy;
 use super::projects::ProjectTable;
@@ -34,8 +35,7 @@ macro_rules! define_state {
             /// 0 if none was written yet, which means the first format.
             pub(crate) format: u32,
             pub(crate) last: Stamp,
-            /// Servers compare it to find different histories; apply never reads it.
-            pub(crate) log_digest: u64,
+            pub(crate) log_digest: Option<LogDigest>,
             pub(crate) time_set: TimeSet,
             pub(crate) next_alloc: u64,
             pub(crate) next_event: u64,

@@ -39,6 +39,7 @@ mod id_map;
 pub mod images;
 pub mod incidents;
 mod jobs;
+pub mod log_digest;
 pub mod marathon;
 pub mod mesos_masters;
 mod moves;

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::format::FORMAT;
+use super::log_digest::LogDigest;
 use super::table::Table;
 use super::{AccessEvent, ApplyContext, Event, Job, Rejected, RejectedCode, Stamp, State};
 use crate::model::server::Server;
@@ -135,7 +136,7 @@ impl State {
         // Readers of events may have seen later ones, and have to read the whole state again.
         context.emit(Event::Restored);
         context.follow_up();
-        state.set_log_digest(number);
+        state.set_log_digest(LogDigest { sum: number, ..LogDigest::default() });
         Ok(state)
     }
 

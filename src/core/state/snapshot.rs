@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::backlog::Remainder;
 use super::codec::{self, CodecError};
 use super::format::{FORMAT, Rule};
+use super::log_digest::LogDigest;
 use super::notifications::SharedAlerts;
 use super::projects::ProjectRow;
 use super::replies::StoredReply;
@@ -102,7 +103,7 @@ enum RowRef<'s> {
     Purge(&'s JobId, AllocId),
     /// A row whose alert has the labels and annotations of the last one of its ID, which are left out.
     SameAlert(&'s TableRow),
-    LogDigest(u64),
+    LogDigest(&'s LogDigest),
     #[serde(untagged)]
     Table(&'s TableRow),
 }
@@ -150,7 +151,7 @@ enum Row {
     TimeSet(TimeSet),
     Purge(JobId, AllocId),
     SameAlert(TableRow),
-    LogDigest(u64),
+    LogDigest(LogDigest),
 }
 
 /// Data of earlier rows that later rows leave out, from format 3 on.
@@ -196,7 +197,7 @@ pub fn write(state: &State, out: &mut impl Write) -> Result<(), SnapshotError> {
 pub fn write_for_backup(state: &State, out: &mut impl Write) -> Result<(), SnapshotError> {
     let staging = StagedSnapshot::default();
     let parts = OrdMap::new();
-    write(&State { staging, parts, log_digest: 0, ..state.clone() }, out)
+    write(&State { staging, parts, log_digest: None, ..state.clone() }, out)
 }
 
 /// Writes everything that a checksum covers: the contents, whichever log has led to them.
@@ -204,7 +205,7 @@ pub fn write_for_backup(state: &State, out: &mut impl Write) -> Result<(), Snaps
 /// # Errors
 /// If `out` fails.
 pub(super) fn write_for_checksum(state: &State, out: &mut impl Write) -> Result<(), SnapshotError> {
-    write_rows(&State { log_digest: 0, ..state.clone() }, false, out)
+    write_rows(&State { log_digest: None, ..state.clone() }, false, out)
 }
 
 fn write_rows(state: &State, with_nodes: bool, out: &mut impl Write) -> Result<(), SnapshotError> {
@@ -300,8 +301,8 @@ fn write_rows(state: &State, with_nodes: bool, out: &mut impl Write) -> Result<(
     for (job, alloc) in &state.purges {
         put(RowRef::Purge(job, *alloc))?;
     }
-    if state.log_digest != 0 {
-        put(RowRef::LogDigest(state.log_digest))?;
+    if let Some(digest) = &state.log_digest {
+        put(RowRef::LogDigest(digest))?;
     }
     znodes::write_all(state, with_nodes, |row| put(RowRef::Zk(row)))?;
     let before_end = rows;
@@ -428,7 +429,7 @@ fn put_row(state: &mut State, row: Row, shared: &mut SharedRowData) -> Result<()
             let spec = spec.ok_or(SnapshotError::Damaged("an attempt has no specification"))?;
             state.load_alloc(Allocation { own_spec: Some(spec), ..alloc });
         }
-        Row::LogDigest(digest) => state.log_digest = digest,
+        Row::LogDigest(digest) => state.log_digest = Some(digest),
         Row::TimeSet(set) => state.time_set = set,
         Row::Purge(job, alloc) => drop(state.purges.insert(job, alloc)),
         Row::Remainder(remainder) => state.backlog.push_back(remainder),

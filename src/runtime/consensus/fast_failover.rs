@@ -13,12 +13,12 @@ use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest};
 use tokio::time::Instant;
 
 use super::core::Core;
-use super::history::HistoryMark;
 use super::peers::{CallError, PeerCall, PeerReply};
 use super::types::TypeConfig;
 use crate::env::remedy::{SERVER_MEMBERSHIP, move_aside};
 use crate::model::server::Server;
 use crate::model::time::Timestamp;
+use crate::rpc::v1::RaftBytes;
 
 /// Timeout for a response of the leader.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(150);
@@ -99,9 +99,13 @@ impl LeaderConnection {
     pub(super) fn accepts(
         &self,
         rpc: &AppendEntriesRequest<TypeConfig>,
-        before: Option<HistoryMark>,
+        message: &RaftBytes,
     ) -> bool {
-        self.0.accepts_history(&rpc.vote, self.0.history.find_difference_in(rpc, before))
+        let history = &self.0.history;
+        let difference = history
+            .find_applied_difference(message.applied.as_ref())
+            .or_else(|| history.find_difference_in(rpc, message.history.map(Into::into)));
+        self.0.accepts_history(&rpc.vote, difference)
     }
 }
 

@@ -2,12 +2,13 @@
 //!
 //! Raft takes entries of the same term and index for equal, and committed entries for final. Neither
 //! holds after a disk has lost writes or was restored from an older copy, since terms are then used
-//! twice. So a leader sends the digest of its log with each append and each read index, and a voter
-//! that of its applied entries with each vote.
+//! twice. So a leader sends the digest of its log with each append and each read index. What a server
+//! has applied is final in any term: a leader sends that digest when it opens a stream, and a voter
+//! with each vote.
 //!
 //! The digest at an entry is the sum of the digests of all entries up to it. The state has it for
 //! the last applied entry, from `Rule::LogDigest` on, and the log has the differences to the others.
-//! Before that rule, only terms are compared.
+//! For purged entries, the state's anchors are compared. Before that rule, only terms are compared.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -24,6 +25,8 @@ use super::raft_log::RaftLog;
 use super::types::{Entry, LogId, Payload, TypeConfig, Vote};
 use crate::env::remedy::{SERVER_MEMBERSHIP, move_aside};
 use crate::rpc::v1;
+use crate::state::codec;
+use crate::state::log_digest::LogDigest;
 
 /// Timeout for a leader to confirm that it has a majority.
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(2);
@@ -90,13 +93,40 @@ impl LogHistory {
         let view = self.views.borrow();
         let (id, difference) = self.log.digest_difference(view.applied_index, index)?;
         let known = view.state.log_digest().zip(difference);
-        Some(HistoryMark { id, digest: known.map(|(own, more)| own.wrapping_add(more)) })
+        Some(HistoryMark { id, digest: known.map(|(own, more)| own.sum.wrapping_add(more)) })
     }
 
     /// The mark of the last applied entry; none before the first.
     pub(super) fn applied_mark(&self) -> Option<HistoryMark> {
         let applied = self.views.borrow().applied_index;
         if applied == 0 { None } else { self.mark_at(applied) }
+    }
+
+    /// What this server has applied; none in a format without digests.
+    pub(super) fn applied(&self) -> Option<v1::AppliedHistory> {
+        let view = self.views.borrow();
+        let digest = codec::to_bytes(view.state.log_digest()?).ok()?.into();
+        Some(v1::AppliedHistory { index: view.applied_index, digest })
+    }
+
+    /// The last index that another server and this one have applied, if they differ up to it.
+    pub(super) fn find_applied_difference(
+        &self,
+        theirs: Option<&v1::AppliedHistory>,
+    ) -> Option<u64> {
+        let their_index = theirs?.index;
+        let theirs: LogDigest = codec::from_bytes(&theirs?.digest).ok()?;
+        let view = self.views.borrow().clone();
+        let index = their_index.min(view.applied_index);
+        let own = view.state.log_digest()?;
+        let anchors = own.anchor_at(index).zip(theirs.anchor_at(index));
+        let sum = if index == their_index { self.mark_at(index) } else { None };
+        let differs = anchors.is_some_and(|(own, theirs)| own != theirs)
+            || sum.and_then(|own| own.digest).is_some_and(|own| own != theirs.sum);
+        if differs {
+            self.warn_once(index);
+        }
+        differs.then_some(index)
     }
 
     /// Whether a log with the entry `theirs` has another history than this one, which Raft would not
@@ -155,14 +185,10 @@ impl LogHistory {
     /// Whether this log lacks entries that a voter has applied. With sound disks such a candidate
     /// can't win anyway; without them it would make the servers stop that are right.
     pub(super) fn lacks(&self, voter: HistoryMark) -> bool {
-        let Some(own) = self.mark_at(voter.id.index) else {
-            return self.log.last().is_none_or(|last| last.index < voter.id.index);
-        };
-        let differs = own.differs_from(voter);
-        if differs && voter.id.index <= self.views.borrow().applied_index {
-            self.warn_once(voter.id.index);
+        match self.mark_at(voter.id.index) {
+            Some(own) => own.differs_from(voter),
+            None => self.log.last().is_none_or(|last| last.index < voter.id.index),
         }
-        differs
     }
 
     fn warn_once(&self, index: u64) {
@@ -270,8 +296,11 @@ mod tests {
         let mut state = State::default();
         let raise = Command::RaiseFormat { format: FORMAT };
         state.apply(Stamp { index: 0, at: Timestamp(1) }, &raise.into()).reply.unwrap();
-        let digests = entries[..=applied as usize].iter().map(entry_digest);
-        state.set_log_digest(digests.fold(0, u64::wrapping_add));
+        let mut digest = LogDigest::default();
+        for entry in &entries[..=applied as usize] {
+            digest.add(entry.log_id.leader_id.term, entry.log_id.index, entry_digest(entry), true);
+        }
+        state.set_log_digest(digest);
         let vote = entries.last().map(|entry| Vote::new(entry.log_id.leader_id.term, 1));
         let loaded = LoadedLog { vote, entries, ..LoadedLog::default() };
         let views = watch::channel(View { state: Arc::new(state), applied_index: applied }).1;
@@ -321,6 +350,22 @@ mod tests {
             assert_eq!(purged.mark_at(index), whole.mark_at(index));
         }
         assert_eq!(difference(&purged, "1a 1x 4c 4d 4e", 0), Some(2));
+    }
+
+    #[tokio::test]
+    async fn applied_entries_are_compared_also_after_they_are_purged() {
+        let mut long = history("1a 1b 4c 4d 5e 5f", 5);
+        long.log.purge(LogId::new_term_index(5, 5)).await.unwrap();
+        for (log, applied, found) in [
+            ("1a 1b 4c 4d 9x", 3, None),
+            ("1a 1b 1c", 2, Some(2)),
+            ("1a 1b 3c 3d", 3, Some(3)),
+            ("1a 1b 4x 4d", 3, Some(3)),
+        ] {
+            let short = history(log, applied);
+            assert_eq!(long.find_applied_difference(short.applied().as_ref()), found, "{log}");
+            assert_eq!(short.find_applied_difference(long.applied().as_ref()), found, "{log}");
+        }
     }
 
     #[tokio::test]

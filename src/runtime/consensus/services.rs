@@ -95,7 +95,8 @@ impl RaftService {
         let answer = pack(&answer.map_err(|error| Status::unavailable(error.to_string()))?)?;
         let state_time_ms = self.0.time.leader_time().map_or(0, |time| time.0);
         let history = self.0.history.applied_mark().map(Into::into);
-        Ok(Response::new(RaftBytes { state_time_ms, history, ..answer }))
+        let applied = self.0.history.applied();
+        Ok(Response::new(RaftBytes { state_time_ms, history, applied, ..answer }))
     }
 }
 
@@ -126,7 +127,7 @@ impl Raft for RaftService {
             let bytes = messages.message().await.ok()??;
             // A message that can't be decoded also ends the stream.
             let rpc: AppendEntriesRequest<TypeConfig> = unpack(&bytes).ok()?;
-            if !line.accepts(&rpc, bytes.history.map(Into::into)) {
+            if !line.accepts(&rpc, &bytes) {
                 return None;
             }
             line.record_contact();
@@ -148,11 +149,15 @@ impl Raft for RaftService {
     ) -> Result<Response<RaftBytes>, Status> {
         self.check(&request)?;
         let mut pieces = request.into_inner();
-        let head = pieces.message().await?.ok_or_else(|| incomplete("no header"))?.head;
+        let first = pieces.message().await?.ok_or_else(|| incomplete("no header"))?;
         let (vote, meta): (Vote, SnapshotMeta) =
-            codec::from_bytes(&head).map_err(|error| incomplete(&error.to_string()))?;
+            codec::from_bytes(&first.head).map_err(|error| incomplete(&error.to_string()))?;
         let last = meta.last_log_id.map(|id| HistoryMark { id, digest: None });
-        if !self.0.accepts_history(&vote, self.0.history.find_difference(&vote, last.into_iter())) {
+        let history = &self.0.history;
+        let difference = history
+            .find_applied_difference(first.applied.as_ref())
+            .or_else(|| history.find_difference(&vote, last.into_iter()));
+        if !self.0.accepts_history(&vote, difference) {
             return Err(Status::failed_precondition("this server has another history"));
         }
         let snapshot = self.receive(&meta, pieces).await?;

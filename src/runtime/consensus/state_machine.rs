@@ -243,7 +243,9 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             unseen += entry_bytes(&entry);
             let index = entry.log_id.index;
             // Read before the entry is applied, since a restore replaces the state.
-            let digest = self.state.log_digest().unwrap_or(0).wrapping_add(entry_digest(&entry));
+            let mut digest = self.state.log_digest().cloned().unwrap_or_default();
+            let has_requests = matches!(entry.payload, Payload::Normal(_));
+            digest.add(entry.log_id.leader_id.term, index, entry_digest(&entry), has_requests);
             let replies = match entry.payload {
                 Payload::Blank => {
                     self.state.skip_entry(index);

@@ -184,6 +184,10 @@ impl PeerConnection {
         answer: Result<tonic::Response<RaftBytes>, Status>,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
         let answer = answer.map_err(|status| failed(&status))?.into_inner();
+        if self.transport.history.find_applied_difference(answer.applied.as_ref()).is_some() {
+            // Not even its term counts.
+            return Err(unreachable("the voter has another history"));
+        }
         if answer.state_time_ms > 0 {
             self.transport.time.set_from_vote(Timestamp(answer.state_time_ms));
         }
@@ -201,6 +205,9 @@ impl PeerConnection {
         messages: impl Stream<Item = RaftBytes> + Send + 'static,
     ) -> Result<Streaming<RaftBytes>, RpcError> {
         let mut client = self.client(self.kind)?;
+        let mut applied = self.transport.history.applied();
+        let messages =
+            messages.map(move |message| RaftBytes { applied: applied.take(), ..message });
         let answers = tokio::time::timeout(SETUP_TIMEOUT, client.append(self.addressed(messages)))
             .await
             .map_err(|_| unreachable("no answer in time"))?
@@ -365,7 +372,8 @@ impl RaftNetworkV2<TypeConfig> for PeerConnection {
         let data = snapshot.snapshot;
         let body = self.transport.offload.run(move || data.body()).await;
         let body = body.and_then(|body| body).map_err(|error| network(&error))?;
-        let first = SnapshotPiece { head: head.into(), ..SnapshotPiece::default() };
+        let applied = self.transport.history.applied();
+        let first = SnapshotPiece { head: head.into(), applied, ..SnapshotPiece::default() };
         let first = futures::stream::once(std::future::ready(first));
         let mut client = self.client(self.kind).map_err(|error| network(&error))?;
         let request = self.addressed(first.chain(snapshot_chunks(self.transport.offload, body)));

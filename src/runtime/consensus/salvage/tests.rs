@@ -149,7 +149,7 @@ async fn a_stopped_server_is_read_whole_and_stays_unchanged_and_locked() {
     assert_eq!((server.unconfirmed, server.missing), (2, MissingEntries::Nothing));
     assert!(server.damage.is_empty(), "{:?}", server.damage);
     let digest = (1..10).map(|index| entry_digest(&entry(index))).fold(0, u64::wrapping_add);
-    assert_eq!(server.state.log_digest(), Some(digest));
+    assert_eq!(server.state.log_digest().map(|own| own.sum), Some(digest));
 
     assert!(matches!(dir.try_read(), Err(SalvageError::InUse(_))));
     let started = Storage::open(dir.0.path(), 8, Metrics::new().unwrap()).await;
