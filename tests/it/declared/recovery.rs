@@ -1,6 +1,7 @@
 //! `orch server recover` on the last server of a cluster, which is an hour behind.
 
 use std::path::Path;
+use std::process::Command;
 
 use serde_json::{Value, json};
 
@@ -96,4 +97,35 @@ fn the_last_server_continues_with_its_tasks_and_refuses_the_old_ones() {
     ["s2", "s3"].iter().for_each(|name| cluster.spawn(name));
     wait_for_one_cluster(&mut cluster);
     assert_eq!(running(&cluster, "kept"), kept);
+}
+
+#[test]
+fn a_volume_that_has_moved_to_a_later_node_does_not_start_on_its_old_copy() {
+    let mut cluster = Cluster::empty();
+    cluster.server("s1", &["--node-timeout", "4s"]);
+    cluster.agent("n1", &["--runtime", "process"]);
+    cluster.submit("job: db\ncommand: sleep 600\nreplicas: 1\nvolumes: ['v:d']\n");
+    running(&cluster, "db");
+    let data = cluster.member("s1").data_dir.clone();
+    let copy = cluster.path().join("copy");
+    cluster.stop("s1");
+    assert!(Command::new("cp").arg("-a").args([&data, &copy]).status().unwrap().success());
+    cluster.start_member("s1");
+    cluster.agent("n2", &["--runtime", "process"]);
+    cluster.orch(&["volume", "move", "v", "--to", "n2"]).ok();
+
+    ["s1", "n2"].iter().for_each(|name| cluster.kill(name));
+    std::fs::remove_dir_all(&data).unwrap();
+    std::fs::rename(&copy, &data).unwrap();
+    recover(&cluster, &["--switched-off"]).ok();
+    cluster.start_member("s1");
+    let status_says = |cluster: &Cluster, wanted: &str| {
+        wait_until(wanted, LONG, || {
+            let status = cluster.orch(&["status", "db"]).stdout;
+            if status.contains(wanted) { Ok(()) } else { Err(status) }
+        });
+    };
+    status_says(&cluster, "to list its volumes");
+    cluster.start_member("n2");
+    status_says(&cluster, "has several copies");
 }

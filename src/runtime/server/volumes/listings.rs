@@ -119,6 +119,9 @@ impl Controller for VolumeListings {
             let mut schedule = ListingSchedule::default();
             let mut asked = BTreeSet::new();
             let mut answers = FuturesUnordered::new();
+            // An agent may first try each server that is switched off.
+            let connected_at =
+                Instant::now() + self.agents.inner.config.node_timeout.as_duration() * 2;
             loop {
                 let state = views.borrow_and_update().state.clone();
                 schedule.follow(&state);
@@ -127,6 +130,15 @@ impl Controller for VolumeListings {
                     schedule.due.extract_if(.., |node, at| *at <= now && !asked.contains(node));
                 let due: Vec<_> = due.take(NODES_IN_FLIGHT - asked.len()).collect();
                 for (name, _) in due {
+                    // Replicas start when the last awaited node has answered. A node that joined in
+                    // the writes that a recovery has undone is not awaited, and has to be first.
+                    if now < connected_at
+                        && state.recovery().is_some()
+                        && state.volumes().awaited().contains(&name)
+                    {
+                        schedule.add(&name, connected_at - now);
+                        continue;
+                    }
                     let node = state
                         .node(&name)
                         .filter(|node| node.state == NodeState::Ready && !node.is_simulated());
