@@ -3960,6 +3960,9 @@ export interface components {
                  *     Absent if the server is unreachable, or of an older release.
                  */
                 clock_ahead_ms?: number | null;
+                fault?: components["schemas"]["ServerFault"] | null;
+                /** @description The server's `fault` in words. */
+                fault_message?: string | null;
                 /**
                  * Format: int32
                  * @description The newest log format that the server supports; absent if it is unreachable. The cluster
@@ -5535,6 +5538,8 @@ export interface components {
             index: number;
             /** @description The secrets that no key of this cluster opens. */
             lost_secrets?: string[];
+            /** @description Warnings about topics that the restore has left as they are, although the snapshot differs. */
+            warnings?: string[];
             /**
              * Format: int64
              * @description The number of ZooKeeper sessions that the restore has ended; absent if the znodes are
@@ -5860,6 +5865,11 @@ export interface components {
              */
             version: number;
         };
+        /**
+         * @description The fault of a running server: its disk completes no write, or other servers can't call it.
+         * @enum {string}
+         */
+        ServerFault: "disk_stalled" | "unreachable";
         /** @description A server in a list. */
         ServerRow: {
             /** @description The address of the server's API, as `host:port`. */
@@ -5875,6 +5885,9 @@ export interface components {
              *     Absent if the server is unreachable, or of an older release.
              */
             clock_ahead_ms?: number | null;
+            fault?: components["schemas"]["ServerFault"] | null;
+            /** @description The server's `fault` in words. */
+            fault_message?: string | null;
             /**
              * Format: int32
              * @description The newest log format that the server supports; absent if it is unreachable. The cluster

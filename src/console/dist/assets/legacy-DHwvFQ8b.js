@@ -1,1 +1,0 @@
-import{Dn as e}from"./index-B4p1X0Nz.js";e();

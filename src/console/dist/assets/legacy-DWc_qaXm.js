@@ -1,0 +1,1 @@
+import{Dn as e}from"./index-DfP2ri8B.js";e();
