@@ -76,13 +76,16 @@ impl Core {
         let (checksum_index, checksum) =
             self.checksums.borrow().back().copied().unwrap_or_default();
         let clock_offset = self.clock_offset();
+        // Borrowed apart: a second borrow of a watch deadlocks with a sender that waits for the first.
+        let leader = self.leadership.borrow().leader.clone();
+        let applied_index = self.views.borrow().applied_index;
         PeerStatus {
             server: self.me.clone(),
             cluster_id: self.identity().cluster_id,
             term,
-            leader: self.leadership.borrow().leader.clone(),
+            leader,
             last_log_index,
-            applied_index: self.views.borrow().applied_index,
+            applied_index,
             checksum,
             checksum_index,
             version: env!("CARGO_PKG_VERSION").to_owned(),
