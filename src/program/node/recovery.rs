@@ -19,6 +19,7 @@ use crate::consensus::Consensus;
 use crate::consensus::recovery::{RecoveryError, RecoveryPlan, check_switchable};
 use crate::consensus::salvage::{MissingEntries, SalvageError, StoppedServer};
 use crate::env::Env;
+use crate::model::access::KeyId;
 use crate::view::audit::AuditRow;
 use crate::view::salvage::{CompletedRecovery, RecoveryReport};
 
@@ -41,6 +42,11 @@ enum RecoverCommandError {
          recover another server, or add --accept-missing to continue without them"
     )]
     MissingEntries(u64),
+    #[error(
+        "the data directory lacks the file `signer`, without which its server can't start; put \
+         that back, recover another server, or write a snapshot with --save FILE and restore it"
+    )]
+    NoSigner,
 }
 
 /// Checks a recovery, and makes it if the other servers are named as switched off.
@@ -73,7 +79,10 @@ async fn recover(settings: &RecoverySettings) -> Result<RecoveryReport, RecoverC
     if let Some(names) = &settings.switched_off {
         plan.check_names(names)?;
     }
-    let env = member_env(settings, plan.survivor.name.as_str()).await?;
+    if server.state.access().signer().is_some() && !Signer::exists(dir)? {
+        return Err(RecoverCommandError::NoSigner);
+    }
+    let (env, keys) = member_env(settings, plan.survivor.name.as_str()).await?;
     plan.check_others(&env, &settings.join).await?;
     let mut report = RecoveryReport {
         server: plan.survivor.name.to_string(),
@@ -83,6 +92,14 @@ async fn recover(settings: &RecoverySettings) -> Result<RecoveryReport, RecoverC
         recovered: None,
     };
     report.contents.other_servers.sort();
+    let needed = server.state.secrets().keys();
+    if keys.is_some_and(|own| needed.iter().any(|id| !own.contains(id))) {
+        report.contents.damage.push(
+            "the keyring lacks a key of the cluster's secrets, which can't be read without it; \
+             put a newer copy of the keyring in its place before you start the server"
+                .to_owned(),
+        );
+    }
     if settings.switched_off.is_some() {
         let (number, kept) = plan.replace(dir, &env).await?;
         report.recovered = Some(CompletedRecovery { number, kept_in: kept.display().to_string() });
@@ -90,20 +107,25 @@ async fn recover(settings: &RecoverySettings) -> Result<RecoveryReport, RecoverC
     Ok(report)
 }
 
-/// The environment of the stopped server, with its certificate if it has one. Writes no file.
-async fn member_env(settings: &RecoverySettings, name: &str) -> Result<Env, JoinError> {
+/// The environment of the stopped server; if it has a certificate, with that and the IDs of its keys.
+/// Writes no file.
+async fn member_env(
+    settings: &RecoverySettings,
+    name: &str,
+) -> Result<(Env, Option<Vec<KeyId>>), JoinError> {
     let env = Env::machine();
     let dir = &settings.data_dir;
     if !Signer::exists(dir)? {
-        return Ok(env);
+        return Ok((env, None));
     }
     // With a passphrase, a keyring that is not sealed yet would be written again.
     let unsealed = KeyFiles { passphrase: None, ..settings.keys.clone() };
     let keys = KeyStore::open(&unsealed, dir).or_else(|_| KeyStore::open(&settings.keys, dir))?;
+    let ids = keys.keyring().ids();
     let config = Config::default();
     let signer = Signer::open(&config, Arc::new(keys), dir, name, &env.net, &env.clock).await?;
     let members = MemberNet::shared(env.net.clone(), signer.own_credentials()?, true);
-    Ok(Env { members, ..env })
+    Ok((Env { members, ..env }, Some(ids)))
 }
 
 /// At the first start after its recovery, gives a server its new admission and the row in its audit

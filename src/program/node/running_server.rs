@@ -131,6 +131,7 @@ impl Server {
     ) -> Result<Self, NodeError> {
         let keys = Arc::new(KeyStore::open(&part.keys, &part.consensus.data_dir)?);
         if storage.loaded.entries.is_empty() && storage.loaded.last_purged.is_none() {
+            founding::warn_of_lost_log(&part)?;
             let id = storage.identity.server_id;
             let format = tuning.format;
             let waiting = WaitingServer { part: &part, id, format, keys: &keys, env: &env };

@@ -130,7 +130,8 @@ pub(super) fn with_remedy(error: io::Error) -> io::Error {
             return io::Error::new(error.kind(), crate::net::OtherClusterError);
         }
         Some(TlsError::AlertReceived(rustls::AlertDescription::AccessDenied)) => {
-            "the server is still waiting for its cluster; see its log".to_owned()
+            let why = "the server is still waiting for its cluster; see its log";
+            return io::Error::new(io::ErrorKind::ResourceBusy, why);
         }
         Some(TlsError::General(why)) => why.clone(),
         _ if speaks_no_tls(&error) => {

@@ -154,6 +154,12 @@ impl StoppedServer {
         // The checksums were right, so an entry that can't be applied is from a newer release.
         poll_to_end(machine.apply(entries)).map_err(|error| newer(error.to_string()))?;
         let (meta, state) = machine.into_state();
+        // A start without a log makes a new one with a new ID, which says nothing of the lost one.
+        let is_member =
+            |own: ServerIdentity| meta.last_membership.get_node(&own.server_id).is_some();
+        if meta.last_log_id == start.last_log_id && !log.identity.is_some_and(is_member) {
+            log.end = None;
+        }
         Ok(Self {
             identity: log.identity,
             vote: log.vote,

@@ -12,7 +12,7 @@ pub const AGENT_MEMBERSHIP: &[&str] = &["identity.json", "member.pem"];
 
 /// The volumes of an agent, and those of the agent within a server.
 const VOLUME_DIRS: [&str; 2] = ["volumes", "agent/volumes"];
-/// Further volumes of a directory are only counted.
+/// Further volumes of a directory are only counted. Internal.
 const NAMED_VOLUMES_MAX: usize = 10;
 
 /// Advises to move `entries` out of the data directory `dir`, and names what has to stay. `dir` is

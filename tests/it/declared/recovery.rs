@@ -62,10 +62,19 @@ fn the_last_server_continues_with_its_tasks_and_refuses_the_old_ones() {
     cluster.agent("n2", &["--runtime", "process"]);
     let old_token = cluster.login("s2").unwrap().1;
     recover(&cluster, &["--switched-off", "s2,s3"]).code(1).says(&["is a leader"]);
+    // With this clock, the certificates of the others are not valid.
+    cluster.set_clock(-400 * 24 * HOUR);
+    recover(&cluster, &["--switched-off", "s2,s3"]).code(1).says(&["status is unknown", "clock"]);
+    cluster.set_clock(HOUR);
 
     cluster.kill("s2");
     cluster.wipe("s3");
     recover(&cluster, &[]).code(2).says(&["(1h ago)", "revocations", "--switched-off s2,s3"]);
+    let signer = cluster.member("s1").data_dir.join("signer");
+    let aside = cluster.path().join("signer");
+    std::fs::rename(&signer, &aside).unwrap();
+    recover(&cluster, &["--switched-off", "s2,s3"]).code(1).says(&["lacks the file `signer`"]);
+    std::fs::rename(&aside, &signer).unwrap();
     recover(&cluster, &["--switched-off", "s2"]).code(1).says(&["s2,s3"]);
     let done = recover(&cluster, &["--switched-off", "s3,s2", "-o", "json"]).ok().json();
     assert_eq!(done["other_servers"], json!(["s2", "s3"]));

@@ -211,7 +211,7 @@ fn links_lead_somewhere() {
 fn each_table_of_the_state_is_configuration_or_live_data_in_a_restore() {
     // Counters, and requests in progress.
     let others = "cluster_id format last time_set next_alloc next_event next_deployment \
-                  time_gaps staging parts backlog only_project third_since";
+                  time_gaps log_digest staging parts backlog only_project third_since";
     let [fields, lib] =
         ["fields", "lib"].map(|one| Document::read(format!("src/core/state/{one}.rs")).text);
     let stored = fields.split("// Indexes").next().unwrap().lines();

@@ -51,7 +51,7 @@ pub enum RecoveryError {
     )]
     Running { name: ServerName, addr: String },
     /// A server answers, and its status is unknown.
-    #[error("a server runs at {addr}, and refuses this one ({why}); switch it off first")]
+    #[error("a server runs at {addr}, and its status is unknown ({why}); switch it off first")]
     Unverified { addr: String, why: String },
     /// The state can't be recovered.
     #[error(transparent)]

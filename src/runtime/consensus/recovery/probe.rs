@@ -2,6 +2,7 @@
 //! why the operator has to name the other servers as switched off.
 
 use std::collections::BTreeSet;
+use std::io::ErrorKind;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
@@ -14,9 +15,28 @@ use crate::consensus::grpc_peers::GrpcPeers;
 use crate::consensus::peers::{CallError, PeerCall, PeerReply, PeerStatus, Peers as _};
 use crate::env::Env;
 use crate::model::reason::legacy;
-use crate::net::all_addresses;
+use crate::net::{OtherClusterError, all_addresses};
 
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Refuses an address without a status if a member may run there: a certificate that fails its
+/// check, for example by a wrong clock, and a process that hangs are no evidence of the contrary.
+async fn check_silent(env: &Env, addr: String) -> Option<RecoveryError> {
+    env.net.connect(addr.clone(), CONNECT_TIMEOUT).await.ok()?;
+    let why = match env.members.connect(addr.clone(), CALL_TIMEOUT).await {
+        Ok(_) => "it sends no status".to_owned(),
+        Err(error) => {
+            let is_foreign = error.get_ref().is_some_and(|cause| cause.is::<OtherClusterError>());
+            let is_empty = error.kind() == ErrorKind::ResourceBusy;
+            if is_foreign || is_empty {
+                return None;
+            }
+            error.to_string()
+        }
+    };
+    Some(RecoveryError::Unverified { addr, why })
+}
 
 impl RecoveryPlan {
     /// Asks the addresses of all members, and those of `join`, through `env.members`.
@@ -43,7 +63,9 @@ impl RecoveryPlan {
                 ) => {
                     refusals.push(RecoveryError::Unverified { addr, why });
                 }
-                Ok(_) | Err(CallError::NotDone(_) | CallError::Unknown(_)) => {}
+                Ok(_) | Err(CallError::NotDone(_) | CallError::Unknown(_)) => {
+                    refusals.extend(check_silent(env, addr).await);
+                }
             }
         }
         // The refusal that says best which server to recover, if any.

@@ -236,3 +236,17 @@ async fn a_lost_snapshot_matters_only_if_the_log_was_purged() {
     let error = Consensus::open(config, Env::machine(), Metrics::new().unwrap()).await.err();
     assert!(matches!(error, Some(OpenError::SnapshotMissing { purged: 5, .. })), "{error:?}");
 }
+
+#[tokio::test]
+async fn the_new_log_of_a_failed_start_does_not_hide_the_lost_one() {
+    let dir = DataDir::with(0..6).await;
+    dir.snapshot();
+    dir.close(dir.append(6..8).await).await;
+    std::fs::remove_dir_all(dir.path("raft")).unwrap();
+    let opened = LogStore::open(&dir.path("raft"), 8, Metrics::new().unwrap()).unwrap();
+    let mut log = RaftLog::new(Box::new(opened.store), opened.loaded);
+    log.purge(id(5)).await.unwrap();
+    log.save_vote(&Vote::new(1, 7)).await.unwrap();
+    dir.close(log).await;
+    dir.assert_read(5, MissingEntries::From { index: 6, count: None });
+}

@@ -51,7 +51,7 @@ pub enum VaultError {
     /// No server that answers has a key.
     #[error(
         "key {0} of the keyring is on no server that answers; start the other servers, or restore \
-         the keyring's file: orch help secrets"
+         the keyring's file and restart this one: orch help secrets"
     )]
     Missing(String),
     /// A new key would not survive the loss of a server.
