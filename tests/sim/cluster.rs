@@ -438,7 +438,7 @@ impl Cluster {
                 let had_bit_flip = self.servers[number].disk.had_bit_flip();
                 self.invariants().stopped_itself(number, &why, had_bit_flip);
                 self.crash(number, false);
-                if why.to_lowercase().contains("remove the server from the cluster") {
+                if why.contains("orch server remove NAME") {
                     self.damaged = Some(number);
                 }
                 self.servers[number].restart_at = Some(self.kernel.now + RESTART_DELAY);
