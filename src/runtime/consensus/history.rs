@@ -243,7 +243,10 @@ impl Core {
     /// Stops the server, and returns false, unless its state is on the way to the leader's. The
     /// leader has sent `committed` in answer to a call, before which `applied` was applied here.
     pub(super) fn check_read(&self, applied: u64, committed: HistoryMark) -> bool {
+        // A read index may be a new leader's first entry, which is not committed yet. The next leader
+        // may have replaced that entry since the call.
         let own = self.history.mark_at(committed.id.index);
+        let own = own.filter(|own| own.id == committed.id || committed.id.index <= applied);
         if committed.id.index < applied || own.is_some_and(|own| own.differs_from(committed)) {
             self.fail_for_history(applied.max(committed.id.index));
             return false;
