@@ -146,6 +146,16 @@ impl LogHistory {
         }
     }
 
+    /// Whether a leader's read index shows another history. `applied` was applied here before the
+    /// call that it answers.
+    fn contradicts_read(&self, applied: u64, read: HistoryMark) -> bool {
+        // A read index may be a new leader's first entry, which is not committed yet. The next leader
+        // may have replaced that entry since the call.
+        let own = self.mark_at(read.id.index);
+        let own = own.filter(|own| own.id == read.id || read.id.index <= applied);
+        read.id.index < applied || own.is_some_and(|own| own.differs_from(read))
+    }
+
     /// The index of the first of a leader's entries that shows another history. An earlier leader
     /// may have entries that were never committed, and Raft refuses those itself.
     pub(super) fn find_difference(
@@ -243,11 +253,7 @@ impl Core {
     /// Stops the server, and returns false, unless its state is on the way to the leader's. The
     /// leader has sent `committed` in answer to a call, before which `applied` was applied here.
     pub(super) fn check_read(&self, applied: u64, committed: HistoryMark) -> bool {
-        // A read index may be a new leader's first entry, which is not committed yet. The next leader
-        // may have replaced that entry since the call.
-        let own = self.history.mark_at(committed.id.index);
-        let own = own.filter(|own| own.id == committed.id || committed.id.index <= applied);
-        if committed.id.index < applied || own.is_some_and(|own| own.differs_from(committed)) {
+        if self.history.contradicts_read(applied, committed) {
             self.fail_for_history(applied.max(committed.id.index));
             return false;
         }
@@ -260,7 +266,7 @@ impl Core {
              another server's data directory was restored from an older copy, or its disk has lost \
              writes. Only this server's log and snapshots have those writes, so don't delete them: \
              {}, as in \"Replace a server\" in orch help backup",
- move_aside(SERVER_MEMBERSHIP, None)
+            move_aside(SERVER_MEMBERSHIP, None)
         ));
     }
 }
@@ -340,6 +346,21 @@ mod tests {
             ("1a 1b 4c 4d 4x 9f", 3, Some(4)),
         ] {
             assert_eq!(difference(&own, leader, before), found, "{leader} after {before}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_read_index_that_the_next_leader_has_replaced_is_no_other_history() {
+        let own = history("1a 1b 4c 6d", 3);
+        for (leader, read, applied_before, contradicts) in [
+            ("1a 1b 4c 6d", 3, 3, false),
+            ("1a 1b 4c 5x", 3, 2, false),
+            ("1a 1b 4c 5x", 3, 3, true),
+            ("1a 1b 4x 6d", 3, 2, true),
+            ("1a 1b 4c", 2, 3, true),
+        ] {
+            let read = history(leader, 1).mark_at(read).unwrap();
+            assert_eq!(own.contradicts_read(applied_before, read), contradicts, "{leader}");
         }
     }
 
