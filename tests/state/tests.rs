@@ -480,7 +480,7 @@ fn arb_command() -> impl Strategy<Value = Command> {
             };
             Command::SubmitJob { spec: spec(&name, kind, "serve"), if_version: None }
         }),
-        Just(Command::MarkTime { confirms: None }),
+        Just(Command::MarkTime { confirms: None, started_at: None }),
         (job(), any::<bool>()).prop_map(|(name, purge)| Command::StopJob { job: id(&name), purge }),
         (job(), 0..4_u32)
             .prop_map(|(name, replicas)| Command::ScaleJob { job: id(&name), replicas }),

@@ -7,7 +7,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::Pass;
 use super::scheduler::{PlacementRequest, PreparedNodes};
-use crate::limits::MISSED_RUNS_MAX;
+use crate::limits::{LONG_GAP_MS, MISSED_RUNS_MAX, SCHEDULE_HOLD_MS};
 use crate::model::allocation::StopReason;
 use crate::model::name::JobId;
 use crate::model::run::RunId;
@@ -23,6 +23,8 @@ use crate::state::{Command, Job};
 const CELLS_PER_PASS: usize = 1000;
 /// A run that starts later than this counts as missed.
 const MISSED_RUN_THRESHOLD: Millis = Millis::from_secs(60);
+/// Interval at which a waiting schedule is planned, since the confirmation of a gap emits no event.
+const HOLD_CHECK_INTERVAL: Millis = Millis::from_secs(5);
 
 /// Proposes to fire the timers that are due.
 pub(super) fn plan_timers(pass: &mut Pass<'_>) {
@@ -114,6 +116,10 @@ fn plan_schedules(pass: &mut Pass<'_>, id: &JobId, job: &Job) {
                     pass.plan.schedule_replan(next + delay);
                     continue;
                 }
+                if let Some(until) = held_until(pass, schedule) {
+                    pass.plan.schedule_replan(until.min(now + HOLD_CHECK_INTERVAL));
+                    continue;
+                }
                 let (times, after) = due_times(schedule, next, now - delay);
                 (Some(next), times, after)
             }
@@ -130,6 +136,19 @@ fn plan_schedules(pass: &mut Pass<'_>, id: &JobId, job: &Job) {
         };
         pass.plan.commands.push(Command::ChangeRuns(Box::new(due)));
     }
+}
+
+/// Until when a schedule waits at least, because a wrong clock may have caused a gap and a run can't
+/// be undone. A short gap is usually downtime, so it only leaves the time that NTP needs.
+fn held_until(pass: &Pass<'_>, schedule: &Schedule) -> Option<Timestamp> {
+    let now = pass.inputs.now;
+    let held = pass.state.held_gaps(now);
+    let until = held.seen_at()? + Millis(SCHEDULE_HOLD_MS);
+    if held.length().0 > LONG_GAP_MS {
+        return Some(now + HOLD_CHECK_INTERVAL);
+    }
+    // A schedule that makes up for nothing would lose its run by waiting.
+    (now < until && schedule.missed != MissedRunPolicy::None).then_some(until)
 }
 
 /// Whether a schedule has a time between `now` and the one that is planned.

@@ -391,7 +391,7 @@ impl ApplyContext<'_> {
             Command::ReserveLayer { id, layer } => self.reserve_layer(*id, layer),
             Command::ReleaseLayer { id } => self.release_layer(*id),
             Command::SetTime { from, to } => self.set_time(*from, *to),
-            Command::MarkTime { confirms } => Ok(self.mark_time(*confirms)),
+            Command::MarkTime { confirms, started_at } => Ok(self.mark_time(*confirms, *started_at)),
             Command::RecordBackup => Ok(self.record_backup()),
             Command::RetireServer { id, name } => {
                 self.state.retired_servers.insert(*id, name.clone());

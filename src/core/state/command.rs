@@ -423,6 +423,8 @@ pub enum Command {
     MarkTime {
         /// The end of the last gap, if the clocks have confirmed it.
         confirms: Option<Timestamp>,
+        /// When the leader began with its own clock, if all servers were down before.
+        started_at: Option<Timestamp>,
     },
 }
 

@@ -5,8 +5,9 @@
 //! were written: those of events, ledgers, variables, secrets, and Marathon's versions. The times
 //! before a [gap](super::time_gaps) that a wrong clock has caused were right, and stay too.
 //!
-//! `orch server set-time` sets cluster time back, and so does the leader while a gap is held. Entries
-//! and appends carry log time, which never goes back; apply subtracts what was set back.
+//! `orch server set-time` sets cluster time, and so does the leader when the clocks are corrected
+//! after a start. Entries and appends carry log time, which never goes back; apply subtracts what
+//! was set back.
 //! Certificates are dated and checked by the clock instead.
 
 use std::sync::Arc;
@@ -38,8 +39,8 @@ pub struct TimeSet {
 #[derive(Debug)]
 pub(crate) struct TimeShift {
     total: i64,
-    /// The times before each of these are exempt from so much of a step back.
-    exemptions: Vec<(Timestamp, Millis)>,
+    /// The times before each of these are exempt from so much of the total.
+    exemptions: Vec<(Timestamp, i64)>,
 }
 
 impl TimeShift {
@@ -48,7 +49,7 @@ impl TimeShift {
         Self { total, exemptions: Vec::new() }
     }
 
-    pub(crate) fn exempt_before(&mut self, end: Timestamp, part: Millis) {
+    pub(crate) fn exempt_before(&mut self, end: Timestamp, part: i64) {
         self.exemptions.push((end, part));
     }
 
@@ -60,7 +61,7 @@ impl TimeShift {
     /// The shift of a time.
     pub(crate) fn of(&self, at: Timestamp) -> i64 {
         let exemptions = self.exemptions.iter().filter(|(end, _)| at < *end);
-        exemptions.fold(self.total, |by, (_, part)| by.saturating_add_unsigned(part.0))
+        exemptions.fold(self.total, |by, (_, part)| by.saturating_sub(*part))
     }
 
     pub(crate) fn apply(&self, at: Timestamp) -> Timestamp {
@@ -170,7 +171,7 @@ impl ApplyContext<'_> {
         // Log time follows a step forward, as it follows every state that is ahead of it.
         let back = Millis(self.state.time_set.back.0.saturating_add(from.since(to).0));
         self.state.time_set = TimeSet { index: self.stamp.index, back };
-        let shift = self.state.time_gaps.shift(from, to);
+        let shift = self.state.time_gaps.begin_shift(from, to);
         self.state.shift_times(&shift);
         self.stamp = self.state.last;
         self.emit(Event::TimeSet { by });

@@ -6,6 +6,10 @@
 //! such a deadline passes its start through [`State::postponed`]. The leader ends the hold once the
 //! clocks of a majority have agreed for a while, or sets cluster time back when they were corrected
 //! (`consensus/clock_watch`). Refusals, such as that of an expired token, don't wait.
+//!
+//! Hosts without a real-time clock boot at the time of their shutdown, so their downtime only shows
+//! when NTP advances the clocks. A long step forward soon after a start of all servers is therefore
+//! a gap before that start.
 
 use std::sync::Arc;
 
@@ -14,7 +18,9 @@ use serde::{Deserialize, Serialize};
 use super::table::Table;
 use super::time::TimeShift;
 use super::{ApplyContext, Reply, State};
-use crate::limits::{CLOCK_DIFFERENCE_MS, EXPIRY_HOLD_MS, TIME_GAP_MS, TIME_MARK_MS};
+use crate::limits::{
+    CLOCK_DIFFERENCE_MS, EXPIRY_HOLD_MS, STALE_START_MS, TIME_GAP_MS, TIME_MARK_MS,
+};
 use crate::model::time::{Millis, Timestamp, ahead_or_behind};
 
 /// The number of gaps that are kept after their hold.
@@ -27,6 +33,8 @@ pub(crate) struct TimeGap {
     pub(crate) from: Timestamp,
     /// The time of the entry after it.
     pub(crate) to: Timestamp,
+    /// When cluster time jumped over it: later than `to` if the servers started with stale clocks.
+    pub(crate) seen_at: Timestamp,
     is_held: bool,
 }
 
@@ -49,6 +57,8 @@ pub(crate) struct TimeGapTable {
     is_marked: bool,
     /// Oldest first.
     gaps: Arc<Vec<TimeGap>>,
+    /// The last start after all servers were down.
+    started_at: Option<Timestamp>,
 }
 
 /// A row of a snapshot.
@@ -56,6 +66,7 @@ pub(crate) struct TimeGapTable {
 pub(crate) enum TimeGapRow {
     Marked(bool),
     Gap(TimeGap),
+    Started(Timestamp),
 }
 
 impl Table for TimeGapTable {
@@ -63,21 +74,25 @@ impl Table for TimeGapTable {
 
     fn rows(&self) -> impl Iterator<Item = TimeGapRow> {
         let marked = self.is_marked.then_some(TimeGapRow::Marked(true));
-        marked.into_iter().chain(self.gaps.iter().copied().map(TimeGapRow::Gap))
+        let started = self.started_at.map(TimeGapRow::Started);
+        marked.into_iter().chain(started).chain(self.gaps.iter().copied().map(TimeGapRow::Gap))
     }
 
     fn put_row(&mut self, row: TimeGapRow) {
         match row {
             TimeGapRow::Marked(is_marked) => self.is_marked = is_marked,
             TimeGapRow::Gap(gap) => Arc::make_mut(&mut self.gaps).push(gap),
+            TimeGapRow::Started(at) => self.started_at = Some(at),
         }
     }
 
-    /// A gap shrinks by as much as it was wrong.
+    /// A gap shrinks or grows by as much as it was wrong.
     fn shift_times(&mut self, by: &TimeShift) {
+        self.started_at = self.started_at.map(|at| by.apply(at));
         Arc::make_mut(&mut self.gaps).retain_mut(|gap| {
             gap.from = by.apply(gap.from);
             gap.to = by.apply(gap.to);
+            gap.seen_at = by.apply(gap.seen_at);
             gap.length().0 > TIME_GAP_MS
         });
     }
@@ -89,14 +104,42 @@ impl Table for TimeGapTable {
 }
 
 impl TimeGapTable {
-    /// The shift that sets cluster time. A step back shortens the gaps that may have caused it, the
-    /// latest first, so that the times before them stay.
-    pub(crate) fn shift(&self, from: Timestamp, to: Timestamp) -> TimeShift {
+    /// The start of all servers whose clocks may turn out at `now` to have been stale.
+    fn recent_start(&self, now: Timestamp) -> Option<Timestamp> {
+        let start = self.started_at?;
+        let is_last = self.gaps.last().is_none_or(|gap| gap.from < start);
+        (is_last && now.since(start).0 <= STALE_START_MS).then_some(start)
+    }
+
+    fn push(&mut self, gap: TimeGap) {
+        let gaps = Arc::make_mut(&mut self.gaps);
+        if gaps.len() >= GAPS_KEPT && gaps.first().is_some_and(|oldest| !oldest.is_held) {
+            gaps.remove(0);
+        }
+        gaps.push(gap);
+    }
+
+    /// The shift that sets cluster time, which the caller must apply. A step back shortens the gaps
+    /// that may have caused it, the latest first, and a long step forward lengthens and holds the
+    /// gap before a recent start. The times before these gaps stay.
+    pub(crate) fn begin_shift(&mut self, from: Timestamp, to: Timestamp) -> TimeShift {
         let mut shift = TimeShift::uniform(to.ahead_of(from));
+        if to.since(from).0 > TIME_GAP_MS
+            && let Some(start) = self.recent_start(from)
+        {
+            let known = Arc::make_mut(&mut self.gaps).pop_if(|gap| start <= gap.to);
+            self.push(TimeGap {
+                from: known.map_or(start - Millis(1), |gap| gap.from),
+                to: known.map_or(start, |gap| gap.to),
+                seen_at: from.max(start),
+                is_held: true,
+            });
+            shift.exempt_before(start, to.ahead_of(from));
+        }
         let mut left = from.since(to);
         for gap in self.gaps.iter().rev().filter(|gap| gap.is_held || gap.to > to) {
             let part = left.min(gap.length());
-            shift.exempt_before(gap.end(), part);
+            shift.exempt_before(gap.end(), -part.0.cast_signed());
             left = Millis(left.0 - part.0);
         }
         shift
@@ -111,6 +154,16 @@ impl HeldGaps {
     /// The time of the last entry before the first gap, and of the first entry after the last one.
     pub fn span(&self) -> Option<(Timestamp, Timestamp)> {
         Some((self.0.first()?.from, self.0.last()?.to))
+    }
+
+    /// When cluster time last jumped.
+    pub fn seen_at(&self) -> Option<Timestamp> {
+        self.0.last().map(|gap| gap.seen_at)
+    }
+
+    /// The sum of their lengths.
+    pub fn length(&self) -> Millis {
+        self.delay(Timestamp(0))
     }
 
     /// By how much the gaps postpone a deadline that is measured from `since`.
@@ -143,7 +196,7 @@ impl HeldGaps {
              nothing is deleted because of the jump before {}",
             ahead_or_behind(to.ahead_of(from)),
             from.to_rfc3339(),
-            (to + Millis(EXPIRY_HOLD_MS)).to_rfc3339(),
+            (self.seen_at()? + Millis(EXPIRY_HOLD_MS)).to_rfc3339(),
         ))
     }
 }
@@ -151,7 +204,7 @@ impl HeldGaps {
 impl State {
     /// The gap that an entry at `now` would end.
     fn open_gap(&self, now: Timestamp) -> Option<TimeGap> {
-        let gap = TimeGap { from: self.last.at, to: now, is_held: true };
+        let gap = TimeGap { from: self.last.at, to: now, seen_at: now, is_held: true };
         (self.time_gaps.is_marked && gap.length().0 > TIME_GAP_MS).then_some(gap)
     }
 
@@ -176,7 +229,12 @@ impl State {
         if self.last.at == Timestamp(0) {
             return Timestamp(0);
         }
-        now - self.held_gaps(now).delay(Timestamp(0))
+        now - self.held_gaps(now).length()
+    }
+
+    /// Whether all servers have started so recently that cluster time follows their clocks forward.
+    pub fn has_recent_start(&self, now: Timestamp) -> bool {
+        self.time_gaps.recent_start(now).is_some()
     }
 
     /// Whether the leader has to write [`MarkTime`](crate::Command::MarkTime): also when a member's
@@ -189,18 +247,27 @@ impl State {
 
     /// Records the gap that an entry at `at` ends, if there is one.
     pub(crate) fn record_gap(&mut self, at: Timestamp) {
-        let Some(gap) = self.open_gap(at) else { return };
-        let gaps = Arc::make_mut(&mut self.time_gaps.gaps);
-        if gaps.len() >= GAPS_KEPT && gaps.first().is_some_and(|oldest| !oldest.is_held) {
-            gaps.remove(0);
+        if let Some(gap) = self.open_gap(at) {
+            self.time_gaps.push(gap);
         }
-        gaps.push(gap);
     }
 }
 
 impl ApplyContext<'_> {
-    pub(crate) fn mark_time(&mut self, confirms: Option<Timestamp>) -> Reply {
+    pub(crate) fn mark_time(
+        &mut self,
+        confirms: Option<Timestamp>,
+        started_at: Option<Timestamp>,
+    ) -> Reply {
         let table = &mut self.state.time_gaps;
+        // A new cluster was never down. After two starts in quick succession, the downtime was
+        // before the first, and what was written between them must not age by it.
+        if let Some(at) = started_at
+            && table.is_marked
+            && table.started_at.is_none_or(|known| at.since(known).0 >= EXPIRY_HOLD_MS)
+        {
+            table.started_at = Some(at.min(self.stamp.at));
+        }
         table.is_marked = true;
         // A late command finds another last gap, and confirms none.
         if confirms.is_some() && confirms == table.gaps.last().map(|gap| gap.to) {

@@ -1,7 +1,7 @@
 //! Compares clocks with cluster time. Every server warns in the log while its own differs. The leader
 //! writes entries when it is idle, so that a gap shows, and decides what a held gap was
 //! (`state/time_gaps`): downtime if a majority of the clocks keep agreeing with cluster time, and a
-//! wrong clock if they go back.
+//! wrong clock if all go back. After a start of all servers, it also follows clocks that NTP advances.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,14 +13,16 @@ use super::background::Ticker;
 use super::core::Core;
 use super::peers::{PeerCall, PeerReply};
 use crate::fault;
-use crate::limits::{CLOCK_DIFFERENCE_MS, EXPIRY_HOLD_MS};
+use crate::limits::{CLOCK_DIFFERENCE_MS, EXPIRY_HOLD_MS, TIME_GAP_MS};
 use crate::model::server::Server;
-use crate::model::time::{Millis, Timestamp, ahead_or_behind};
+use crate::model::time::{Millis, ahead_or_behind};
 use crate::state::Command;
 use crate::state::format::Rule;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const WARNING_INTERVAL: Duration = Duration::from_secs(3600);
+/// Interval at which the clocks are read after a start of all servers, while no gap is held.
+const START_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) async fn run(core: Arc<Core>) {
@@ -67,6 +69,8 @@ async fn follow_gaps(core: &Core) {
     let mut leadership = core.leadership.clone();
     let mut ticks = Ticker::every(CHECK_INTERVAL);
     let mut logged = None;
+    let mut is_start_marked = false;
+    let mut read_at: Option<Instant> = None;
     loop {
         let continues = tokio::select! {
             biased;
@@ -81,42 +85,61 @@ async fn follow_gaps(core: &Core) {
             continue;
         }
         let state = core.view().state;
-        if state.needs_time_mark(core.state_time()) {
+        let start = if is_start_marked { None } else { core.time.started_at() };
+        if start.is_some() || state.needs_time_mark(core.state_time()) {
+            let started_at = start.map(|at| at - state.time_set().back);
             // After a failure, the next tick tries again.
-            let _ = core.write_one(Command::MarkTime { confirms: None }).await;
+            let written = core.write_one(Command::MarkTime { confirms: None, started_at }).await;
+            is_start_marked |= written.is_ok();
         }
         let state = core.view().state;
         let held = state.held_gaps(state.stamp().at);
-        let Some((from, to)) = held.span() else { continue };
-        if logged.replace(to) != Some(to)
+        let end = held.span().map(|(_, to)| to);
+        if std::mem::replace(&mut logged, end) != end
             && let Some(warning) = held.warning()
         {
             tracing::warn!(
                 "{warning}; if the servers were not down that long, correct their clocks before then"
             );
         }
-        settle_gaps(core, from, to).await;
+        let is_due = read_at.is_none_or(|at| at.elapsed() >= START_CHECK_INTERVAL);
+        if end.is_some() || (is_due && state.has_recent_start(core.state_time())) {
+            read_at = Some(Instant::now());
+            settle_gaps(core).await;
+        }
     }
 }
 
-/// Ends the hold of the gaps between two times, if the clocks show what they were.
-async fn settle_gaps(core: &Core, from: Timestamp, to: Timestamp) {
+/// Sets cluster time or ends the hold of gaps, if the clocks show how long the servers were down.
+async fn settle_gaps(core: &Core) {
     // Read first, so that the command is refused if cluster time is set meanwhile.
     let now = core.state_time();
+    let state = core.view().state;
+    let held = state.held_gaps(state.stamp().at);
     let voters: BTreeSet<u64> = core.membership().membership().voter_ids().collect();
     let mut servers = core.members();
     servers.retain(|server| voters.contains(&server.id));
     let asked = Vec::from_iter(servers.into_iter().map(|server| read_clock(core, server)));
     let clocks = futures::future::join_all(asked).await;
     let hold = Millis(fault::number("EXPIRY_HOLD_MS", EXPIRY_HOLD_MS));
-    match MajorityClock::of(&clocks) {
-        MajorityClock::NotBehind if now.since(to) >= hold => {
-            if core.write_one(Command::MarkTime { confirms: Some(to) }).await.is_ok() {
+    let is_hold_over = held.seen_at().is_some_and(|at| now.since(at) >= hold);
+    match ClockVerdict::of(&clocks, held.length()) {
+        ClockVerdict::Advanced(by) if state.has_recent_start(now) => {
+            if core.write_one(Command::SetTime { from: now, to: now + by }).await.is_ok() {
+                tracing::warn!(
+                    "cluster time was {} the clocks, which were stale at the start, and was set \
+                     forward",
+                    ahead_or_behind(-by.0.cast_signed())
+                );
+            }
+        }
+        ClockVerdict::Advanced(_) | ClockVerdict::NotBehind if is_hold_over => {
+            let confirms = held.span().map(|(_, to)| to);
+            if core.write_one(Command::MarkTime { confirms, started_at: None }).await.is_ok() {
                 tracing::info!("the clocks still agree with cluster time; expiry continues");
             }
         }
-        // A clock that is behind the entry before the gap is no correction.
-        MajorityClock::Behind(by) if now - by + Millis(CLOCK_DIFFERENCE_MS) >= from => {
+        ClockVerdict::Corrected(by) => {
             if core.write_one(Command::SetTime { from: now, to: now - by }).await.is_ok() {
                 tracing::warn!(
                     "cluster time was {} the corrected clocks, and was set back",
@@ -124,7 +147,7 @@ async fn settle_gaps(core: &Core, from: Timestamp, to: Timestamp) {
                 );
             }
         }
-        MajorityClock::NotBehind | MajorityClock::Behind(_) | MajorityClock::Unknown => {}
+        ClockVerdict::Advanced(_) | ClockVerdict::NotBehind | ClockVerdict::Unknown => {}
     }
 }
 
@@ -141,29 +164,44 @@ async fn read_clock(core: &Core, server: Server) -> Option<i64> {
     Some(core.clock_ahead(offset?))
 }
 
-/// How the clocks of a majority of the voters compare with cluster time.
+/// What the clocks of the voters show about cluster time.
 #[derive(Debug, PartialEq, Eq)]
-enum MajorityClock {
+enum ClockVerdict {
+    /// A majority has responded, and each of them is at least this far ahead: more than a gap.
+    Advanced(Millis),
+    /// All are at least this far behind, and the held gaps explain that.
+    Corrected(Millis),
+    /// A majority is ahead, or behind by less than a gap.
     NotBehind,
-    /// They are at least this far behind.
-    Behind(Millis),
-    /// No majority is one or the other.
     Unknown,
 }
 
-impl MajorityClock {
-    /// `clocks` has the milliseconds by which that of each voter is ahead.
-    fn of(clocks: &[Option<i64>]) -> Self {
+impl ClockVerdict {
+    /// `clocks` has the milliseconds by which that of each voter is ahead, and `held` is the length
+    /// of the held gaps.
+    fn of(clocks: &[Option<i64>], held: Millis) -> Self {
+        let mut known: Vec<i64> = clocks.iter().flatten().copied().collect();
+        known.sort_unstable();
         let majority = clocks.len() / 2 + 1;
-        let is_behind = |ahead: &i64| *ahead < -CLOCK_DIFFERENCE_MS.cast_signed();
-        let (mut behind, others): (Vec<i64>, Vec<i64>) =
-            clocks.iter().flatten().copied().partition(is_behind);
-        behind.sort_unstable();
-        match behind.get(majority - 1) {
-            Some(ahead) => Self::Behind(Millis(ahead.unsigned_abs())),
-            None if others.len() >= majority => Self::NotBehind,
-            None => Self::Unknown,
+        if known.len() < majority {
+            return Self::Unknown;
         }
+        let gap = TIME_GAP_MS.cast_signed();
+        if known[0] > gap {
+            return Self::Advanced(Millis(known[0].unsigned_abs()));
+        }
+        // A step back makes expired tokens work again, and a majority may be stale. So the clock that
+        // caused the gap must have gone back too, and any voter may have that one. A corrected
+        // clock also shows the time that has run since the gap began, so it is not further behind
+        // than the gap is long.
+        let behind = known[known.len() - 1].min(0).unsigned_abs();
+        if known.len() == clocks.len()
+            && behind > CLOCK_DIFFERENCE_MS
+            && behind <= held.0 + CLOCK_DIFFERENCE_MS
+        {
+            return Self::Corrected(Millis(behind));
+        }
+        if known[known.len() - majority] >= -gap { Self::NotBehind } else { Self::Unknown }
     }
 }
 
@@ -171,14 +209,37 @@ impl MajorityClock {
 mod tests {
     use super::*;
 
+    const HOUR: i64 = 3_600_000;
+
+    /// The verdict while a gap of 9 hours is held.
+    fn verdict(clocks: &[Option<i64>]) -> ClockVerdict {
+        ClockVerdict::of(clocks, Millis::from_secs(9 * 3600))
+    }
+
     #[test]
-    fn only_a_majority_of_the_clocks_decides_what_a_gap_was() {
-        const HOUR: i64 = 3_600_000;
-        let behind = MajorityClock::Behind(Millis(3_600_000));
-        assert_eq!(MajorityClock::of(&[Some(-HOUR)]), behind);
-        assert_eq!(MajorityClock::of(&[Some(0), Some(-HOUR), Some(-9 * HOUR)]), behind);
-        assert_eq!(MajorityClock::of(&[Some(0), Some(-HOUR), Some(5)]), MajorityClock::NotBehind);
-        assert_eq!(MajorityClock::of(&[Some(0), Some(-HOUR), None]), MajorityClock::Unknown);
-        assert_eq!(MajorityClock::of(&[Some(0), None, None]), MajorityClock::Unknown);
+    fn only_a_majority_of_the_clocks_confirms_a_gap() {
+        assert_eq!(verdict(&[Some(0), Some(-HOUR), Some(5)]), ClockVerdict::NotBehind);
+        assert_eq!(verdict(&[Some(0), Some(-HOUR / 10), None]), ClockVerdict::NotBehind);
+        assert_eq!(verdict(&[Some(0), Some(-HOUR), None]), ClockVerdict::Unknown);
+        assert_eq!(verdict(&[Some(0), None, None]), ClockVerdict::Unknown);
+    }
+
+    #[test]
+    fn stale_clocks_do_not_set_cluster_time_back() {
+        let stale = Some(-9 * HOUR);
+        assert_eq!(verdict(&[Some(0), stale, stale]), ClockVerdict::Unknown);
+        assert_eq!(verdict(&[None, stale, stale]), ClockVerdict::Unknown);
+        assert_eq!(verdict(&[Some(-9 * HOUR - HOUR / 10)]), ClockVerdict::Unknown);
+        let corrected = ClockVerdict::Corrected(Millis::from_secs(3600));
+        assert_eq!(verdict(&[Some(-HOUR)]), corrected);
+        assert_eq!(verdict(&[Some(-HOUR), stale, stale]), corrected);
+    }
+
+    #[test]
+    fn cluster_time_only_advances_as_far_as_every_clock_that_responds() {
+        let advanced = ClockVerdict::Advanced(Millis::from_secs(3600));
+        assert_eq!(verdict(&[Some(HOUR), Some(9 * HOUR), None]), advanced);
+        assert_eq!(verdict(&[Some(HOUR), Some(HOUR), Some(0)]), ClockVerdict::NotBehind);
+        assert_eq!(verdict(&[Some(HOUR), None, None]), ClockVerdict::Unknown);
     }
 }

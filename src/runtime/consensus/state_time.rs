@@ -13,6 +13,7 @@
 //!
 //! An entry has the time of its creation, but never an earlier one than the entry before it.
 
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -31,6 +32,7 @@ pub(super) struct StateTime {
     /// By how many milliseconds it is meant to be ahead of the clock.
     set_back: AtomicU64,
     known: Mutex<Option<TimeAnchor>>,
+    started_at: OnceLock<Timestamp>,
 }
 
 /// Microseconds since 1970 at a given uptime of the machine.
@@ -61,7 +63,12 @@ impl TimeAnchor {
 
 impl StateTime {
     pub(super) fn new(clock: SharedClock) -> Self {
-        Self { clock, set_back: AtomicU64::new(0), known: Mutex::new(None) }
+        Self {
+            clock,
+            set_back: AtomicU64::new(0),
+            known: Mutex::new(None),
+            started_at: OnceLock::new(),
+        }
     }
 
     /// Records the total by which cluster time was set back. It only grows.
@@ -124,8 +131,15 @@ impl StateTime {
     /// Called when this server becomes the leader of a state that was last changed at `stamp`.
     pub(super) fn not_before(&self, stamp: Timestamp) {
         // Without a leader before it, what it has is from its log, and lacks the time that it was down.
-        let now = self.leader_time().unwrap_or_else(|| self.now().max(self.day()));
+        // It begins after `stamp`, so that each time of the state is clearly before or after the start.
+        let start = || self.now().max(self.day()).max(stamp + Millis(1));
+        let now = self.leader_time().unwrap_or_else(|| *self.started_at.get_or_init(start));
         self.set_from_leader(now.max(stamp));
+    }
+
+    /// The time with which this server began as the first leader after all servers were down.
+    pub(super) fn started_at(&self) -> Option<Timestamp> {
+        self.started_at.get().copied()
     }
 }
 
@@ -183,9 +197,10 @@ mod tests {
     fn a_clock_behind_the_state_takes_it_no_time_back() {
         let (hands, time) = at(8 * HOUR);
         time.not_before(Timestamp(9 * HOUR));
-        assert_eq!(time.now(), Timestamp(9 * HOUR));
+        assert_eq!(time.now(), Timestamp(9 * HOUR + 1));
+        assert_eq!(time.started_at(), Some(time.now()));
         hands.pass(1000);
-        assert_eq!(time.now(), Timestamp(9 * HOUR + 990), "it goes on, a little slower");
+        assert_eq!(time.now(), Timestamp(9 * HOUR + 991), "it goes on, a little slower");
     }
 
     #[test]
@@ -216,6 +231,7 @@ mod tests {
         hands.pass(2000);
         time.not_before(Timestamp(9 * HOUR));
         assert_eq!(time.now(), Timestamp(10 * HOUR + 2020));
+        assert_eq!(time.started_at(), None);
     }
 
     #[test]

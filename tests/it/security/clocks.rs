@@ -122,15 +122,15 @@ fn clocks_that_were_ahead_are_reported_and_corrected() {
     cluster.orch(&["server", "set-time"]).ok().says(&["nothing was changed"]);
 
     // Forward, and only when all clocks agree.
-    cluster.set_clock(1800);
+    cluster.set_clock(1200);
     cluster.restart("s3");
-    warns(&cluster, "s1", &["status"], &["the clock of server s3 is 30m ahead of cluster time"]);
+    warns(&cluster, "s1", &["status"], &["the clock of server s3 is 20m ahead of cluster time"]);
     let refused = cluster.http("s1").send("POST", "/v1/time/set", &[], Vec::new()).unwrap();
     assert_eq!(refused.status, 409, "{}", refused.text());
     cluster.restart("s2");
     cluster.restart("s1");
-    warns(&cluster, "s1", &["status"], &["cluster time is 30m behind the clocks"]);
-    cluster.orch(&["server", "set-time"]).ok().says(&["it was 30m behind the clocks"]);
+    warns(&cluster, "s1", &["status"], &["cluster time is 20m behind the clocks"]);
+    cluster.orch(&["server", "set-time"]).ok().says(&["it was 20m behind the clocks"]);
     warns(&cluster, "s3", &["status"], &[]);
 }
 

@@ -411,7 +411,7 @@ fn a_gap_in_cluster_time_only_fires_timers_that_were_set_after_it() {
     let gate = "steps: { go: { gate: approve, timeout: 1h, else: continue } }";
     let mut played = Played::new(&format!("job: a\ntimeout: 3d\n{gate}\n"));
     played.submit("job: b\nsteps: { nap: { gate: sleep, for: 5s } }\n");
-    played.apply(Command::MarkTime { confirms: None });
+    played.apply(Command::MarkTime { confirms: None, started_at: None });
     played.start("a", &[]).unwrap();
     let right = played.now + Millis::from_secs(60);
     played.now = played.now + Millis::from_secs(2 * 86_400);
@@ -432,7 +432,7 @@ fn a_gap_in_cluster_time_only_fires_timers_that_were_set_after_it() {
 #[test]
 fn a_timer_that_spans_a_gap_keeps_its_time_when_the_clock_is_corrected() {
     let mut played = Played::new("job: a\nsteps: { nap: { gate: sleep, for: 3d } }\n");
-    played.apply(Command::MarkTime { confirms: None });
+    played.apply(Command::MarkTime { confirms: None, started_at: None });
     played.start("a", &[]).unwrap();
     let due = played.state.runs().next_timer().unwrap();
     let right = played.now + Millis::from_secs(60);

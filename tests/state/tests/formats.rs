@@ -129,7 +129,7 @@ pub(super) fn later_commands() -> Vec<Command> {
     vec![
         Command::SetNodeCapabilities { node: name(), version: "0.5.0".into(), capabilities },
         ProxyChange::SetCapabilities(name(), Some(Capabilities::of_proxy())).into(),
-        Command::MarkTime { confirms: Some(Timestamp(1)) },
+        Command::MarkTime { confirms: Some(Timestamp(1)), started_at: None },
         Command::ChangeAccess(Box::new(AccessChange::RecordCertificate {
             member: MemberId { role: MemberRole::Agent, name: "n1".to_owned() },
             issue: 1,

@@ -62,7 +62,13 @@ impl Site {
     }
 
     fn mark(&mut self) {
-        self.apply(Command::MarkTime { confirms: None });
+        self.apply(Command::MarkTime { confirms: None, started_at: None });
+    }
+
+    /// Starts all servers with clocks that show no downtime.
+    fn start_stale(&mut self) {
+        self.now = self.now + Millis(1);
+        self.apply(Command::MarkTime { confirms: None, started_at: Some(self.now) });
     }
 
     /// Runs idle, with the entries that a leader writes.
@@ -72,14 +78,15 @@ impl Site {
             self.now = end.min(self.now + Millis(crate::limits::TIME_MARK_MS));
             if self.state.needs_time_mark(self.now) {
                 let stamp = Stamp { index: self.state.stamp().index + 1, at: self.now };
-                self.state.apply(stamp, &Command::MarkTime { confirms: None }.into());
+                self.state
+                    .apply(stamp, &Command::MarkTime { confirms: None, started_at: None }.into());
             }
         }
     }
 
     fn confirm(&mut self) {
         let confirms = self.state.held_gaps(self.now).span().map(|(_, to)| to);
-        self.apply(Command::MarkTime { confirms });
+        self.apply(Command::MarkTime { confirms, started_at: None });
     }
 
     fn set_time(&mut self, to: Timestamp) {
@@ -191,7 +198,7 @@ fn after_real_downtime_expiry_continues_once_the_gap_is_confirmed() {
     site.publish();
     let first_end = site.now;
     site.now = site.now + days(1);
-    site.apply(Command::MarkTime { confirms: Some(first_end) });
+    site.apply(Command::MarkTime { confirms: Some(first_end), started_at: None });
     assert_eq!(site.messages(), 2, "a further gap needs its own confirmation");
     site.confirm();
     assert_eq!(site.messages(), 1);
@@ -206,6 +213,49 @@ fn a_correction_after_the_hold_still_brings_tokens_back() {
     site.idle(days(1));
     site.set_time(START + days(2));
     assert_eq!(site.token_end("ci"), START + days(90));
+}
+
+#[test]
+fn clocks_that_advance_after_a_stale_start_show_a_gap_that_is_held() {
+    let mut site = Site::with_message();
+    site.create_token("old", days(30));
+    site.start_stale();
+    site.publish();
+    site.create_token("new", days(1));
+    site.idle(MINUTE);
+    site.start_stale();
+    site.set_time(site.now + days(60));
+
+    assert_eq!(site.token_end("old"), START + days(30));
+    assert!(site.token_end("new") > site.now);
+    let held = site.state.held_gaps(site.now);
+    assert_eq!(held.span(), Some((START, START + Millis(1) + days(60))));
+    assert_eq!(held.seen_at(), Some(site.now));
+    assert_eq!(site.messages(), 2);
+
+    let mut corrected = site.clone();
+    corrected.set_time(site.now - days(60));
+    assert_eq!(corrected.state.held_gaps(corrected.now).span(), None);
+    assert_eq!(corrected.messages(), 2);
+
+    site.confirm();
+    assert_eq!(site.messages(), 1, "the one from after the start is new");
+}
+
+#[test]
+fn a_certificate_is_renewed_after_a_stale_start_but_not_after_a_later_step() {
+    let mut site = Site::with_node();
+    let request = request(2, 3, START + days(30));
+    site.start_stale();
+    let mut later = site.clone();
+    site.idle(MINUTE);
+    site.set_time(site.now + days(60));
+    assert_eq!(site.check(&request), Ok(()));
+
+    later.idle(days(2));
+    assert!(!later.state.has_recent_start(later.now));
+    later.set_time(later.now + days(60));
+    assert_eq!(later.check(&request), Err(ReadmissionError::ExpiredWhileRunning));
 }
 
 #[test]

@@ -204,35 +204,82 @@ fn a_batch_job_that_is_over_is_forgotten_bit_by_bit() {
 fn an_ended_job_outlasts_a_gap_in_cluster_time_until_that_is_confirmed() {
     let mut cluster = Cluster::new(1);
     cluster.apply(Command::RaiseFormat { format: crate::state::format::FORMAT });
-    cluster.apply(Command::MarkTime { confirms: None });
+    cluster.apply(Command::MarkTime { confirms: None, started_at: None });
     cluster.submit(job("bills", JobKind::once(None)));
     while cluster.step(|_| AllocStatus::Complete) {}
     cluster.now = cluster.now + Millis(10 * GONE_KEPT_MS);
     cluster.settle();
-    cluster.apply(Command::MarkTime { confirms: None });
+    cluster.apply(Command::MarkTime { confirms: None, started_at: None });
     cluster.settle();
     assert_eq!(cluster.state.jobs().count(), 1);
     let confirms = cluster.state.held_gaps(cluster.now).span().map(|(_, to)| to);
-    cluster.apply(Command::MarkTime { confirms });
+    cluster.apply(Command::MarkTime { confirms, started_at: None });
     cluster.settle();
     assert_eq!(cluster.state.jobs().count(), 0);
+}
+
+/// A cluster with a daily job, after a gap of so many days.
+fn scheduled_after_gap(days: u64) -> Cluster {
+    let mut cluster = Cluster::new(0);
+    cluster.apply(Command::RaiseFormat { format: crate::state::format::FORMAT });
+    cluster.apply(Command::MarkTime { confirms: None, started_at: None });
+    let file = "job: daily\ncommand: x\ntrigger: { cron: '@daily' }\n";
+    cluster.submit(orch_jobfile::read(file, orch_jobfile::Format::Yaml).unwrap().remove(0));
+    assert_eq!(runs_after(&mut cluster, 0), 0);
+    cluster.now = cluster.now + Millis::from_secs(days * 86_400);
+    cluster.apply(Command::MarkTime { confirms: None, started_at: None });
+    cluster
+}
+
+/// The number of runs after some seconds and a plan.
+fn runs_after(cluster: &mut Cluster, seconds: u64) -> usize {
+    cluster.now = cluster.now + Millis::from_secs(seconds);
+    for command in cluster.plan().commands {
+        cluster.apply(command);
+    }
+    cluster.state.runs().all().count()
+}
+
+#[test]
+fn a_schedule_waits_briefly_after_a_short_gap_and_for_the_confirmation_of_a_long_one() {
+    let mut cluster = scheduled_after_gap(1);
+    assert_eq!(runs_after(&mut cluster, 60), 0);
+    assert_eq!(runs_after(&mut cluster, 60), 1);
+
+    let mut cluster = scheduled_after_gap(365);
+    assert_eq!(runs_after(&mut cluster, 600), 0);
+    let confirms = cluster.state.held_gaps(cluster.now).span().map(|(_, to)| to);
+    cluster.apply(Command::MarkTime { confirms, started_at: None });
+    assert_eq!(runs_after(&mut cluster, 0), 1);
+}
+
+#[test]
+fn a_schedule_keeps_its_next_time_when_a_wrong_clock_is_corrected() {
+    let mut cluster = scheduled_after_gap(365);
+    assert_eq!(runs_after(&mut cluster, 60), 0);
+    let to = Timestamp(86_400_000 - 60_000);
+    cluster.apply(Command::SetTime { from: cluster.now, to });
+    cluster.now = to;
+    assert_eq!(runs_after(&mut cluster, 0), 0);
+    cluster.apply(Command::MarkTime { confirms: None, started_at: None });
+    assert_eq!(runs_after(&mut cluster, 120), 1);
 }
 
 #[test]
 fn a_lost_node_outlasts_a_gap_in_cluster_time_until_that_is_confirmed() {
     let mut cluster = Cluster::new(5);
     cluster.apply(Command::RaiseFormat { format: crate::state::format::FORMAT });
-    cluster.apply(Command::MarkTime { confirms: None });
+    cluster.apply(Command::MarkTime { confirms: None, started_at: None });
     let lost = cluster.state.nodes().next().unwrap().name.clone();
     cluster.silent.extend([lost]);
     cluster.now = cluster.now + Millis::from_secs(11);
     cluster.settle();
     cluster.now = cluster.now + Millis(GONE_KEPT_MS);
-    cluster.apply(Command::MarkTime { confirms: None });
+    cluster.apply(Command::MarkTime { confirms: None, started_at: None });
     cluster.settle();
     assert_eq!(cluster.state.nodes().count(), 5);
     let confirms = cluster.state.held_gaps(cluster.now).span().map(|(_, to)| to);
-    cluster.apply(Command::MarkTime { confirms });
+    cluster.apply(Command::MarkTime { confirms, started_at: None });
     cluster.settle();
     assert_eq!(cluster.state.nodes().count(), 4);
 }

@@ -65,11 +65,11 @@ impl State {
         if !last.is_some_and(|last| [request.key, request.next_key].contains(&last.key)) {
             return Err(ReadmissionError::NotLastKey);
         }
-        let mut gaps = self.gaps_until(now).skip_while(|gap| gap.to < request.expired_at);
+        let mut gaps = self.gaps_until(now).skip_while(|gap| gap.seen_at < request.expired_at);
         let gap = gaps.next().filter(|gap| gap.from < request.expired_at);
         let gap = gap.ok_or(ReadmissionError::ExpiredWhileRunning)?;
         let down_since: u64 = gaps.map(|later| later.length().0).sum();
-        if now.since(gap.to).0.saturating_sub(down_since) > READMISSION_MS {
+        if now.since(gap.seen_at).0.saturating_sub(down_since) > READMISSION_MS {
             return Err(ReadmissionError::TooLate);
         }
         Ok(())

@@ -211,7 +211,9 @@ pub(super) const CASES: &[Case] = &[
     .atomic(),
     case("a full entry", |cluster| cluster.full_entry(|_| Command::FoundCluster { cluster_id: 1 })),
     case("a full entry", |cluster| cluster.full_entry(|_| Command::RecordBackup)),
-    case("a full entry", |cluster| cluster.full_entry(|_| Command::MarkTime { confirms: None })),
+    case("a full entry", |cluster| {
+        cluster.full_entry(|_| Command::MarkTime { confirms: None, started_at: None })
+    }),
     case("a full entry", |cluster| {
         cluster.full_entry(|id| Command::RetireServer { id: id as u64, name: parsed("s1") })
     }),
