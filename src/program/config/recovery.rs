@@ -18,6 +18,8 @@ pub struct RecoverySettings {
     pub switched_off: Option<Vec<String>>,
     /// Whether the directory may have lost entries.
     pub accepts_missing: bool,
+    /// Whether the other servers may run a release that the recovered cluster can't stop.
+    pub accepts_old_servers: bool,
 }
 
 impl RecoverySettings {
@@ -26,6 +28,7 @@ impl RecoverySettings {
         flags: &ServerFlags,
         switched_off: Option<&[String]>,
         accepts_missing: bool,
+        accepts_old_servers: bool,
     ) -> Self {
         Self {
             data_dir: flags.data_dir.clone(),
@@ -33,6 +36,7 @@ impl RecoverySettings {
             keys: flags.security.keys(),
             switched_off: switched_off.map(non_empty),
             accepts_missing,
+            accepts_old_servers,
         }
     }
 }

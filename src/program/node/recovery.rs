@@ -92,6 +92,14 @@ async fn recover(settings: &RecoverySettings) -> Result<RecoveryReport, RecoverC
         recovered: None,
     };
     report.contents.other_servers.sort();
+    if !settings.accepts_old_servers
+        && let Err(refusal) = plan.check_releases()
+    {
+        if settings.switched_off.is_some() {
+            return Err(refusal.into());
+        }
+        report.contents.damage.push(refusal.to_string());
+    }
     let needed = server.state.secrets().keys();
     if keys.is_some_and(|own| needed.iter().any(|id| !own.contains(id))) {
         report.contents.damage.push(

@@ -29,6 +29,10 @@ pub(crate) struct RecoverArgs {
     /// Continue although the data directory is damaged, and has lost entries
     #[arg(long)]
     accept_missing: bool,
+    /// Continue although the other servers may run 0.4.0 or older, and would accept writes if they
+    /// returned: you must empty each of them before it is switched on
+    #[arg(long, conflicts_with = "save")]
+    accept_old_servers: bool,
     /// Only write the state to this new snapshot file; the data directory is not changed
     #[arg(long, value_name = "FILE", conflicts_with_all = ["switched_off", "accept_missing"])]
     save: Option<PathBuf>,
@@ -81,6 +85,9 @@ impl RecoverArgs {
         if report.contents.missing != MissingWrites::Nothing {
             words.push("--accept-missing".to_owned());
         }
+        if self.accept_old_servers {
+            words.push("--accept-old-servers".to_owned());
+        }
         words.push(format!("--switched-off {}", report.contents.other_servers.join(",")));
         words.join(" ").trim_end().to_owned()
     }
@@ -100,7 +107,12 @@ pub(crate) async fn run(args: &RecoverArgs, context: &Context, backends: &Backen
     if let Some(file) = &args.save {
         return salvage::save(&flags, file, context, backends);
     }
-    let settings = RecoverySettings::new(&flags, args.switched_off.as_deref(), args.accept_missing);
+    let settings = RecoverySettings::new(
+        &flags,
+        args.switched_off.as_deref(),
+        args.accept_missing,
+        args.accept_old_servers,
+    );
     let report = (backends.recover_server)(settings).await;
     let report =
         report.map_err(|error| Failure::failed(error.to_string()).hint("orch help backup"))?;

@@ -32,6 +32,14 @@ pub enum RecoveryError {
     /// The operator has not named exactly the other members.
     #[error("--switched-off must name all other servers of the cluster, and only those: {0}")]
     WrongNames(String),
+    /// Nothing can stop the other members if they return.
+    #[error(
+        "the servers {0} may run 0.4.0 or older; if they start with their data, they go on \
+         accepting writes, and agents may follow them. Add --accept-old-servers if you will empty \
+         each before it is switched on, or write a snapshot with --save FILE and restore it into a \
+         new cluster"
+    )]
+    OldRelease(String),
     /// The cluster may still work.
     #[error(
         "server {name} at {addr} is a leader; if its cluster has a majority, replace this server \

@@ -16,6 +16,9 @@ use crate::model::time::Timestamp;
 use crate::state::State;
 use crate::state::recovery::RecoveryRequest;
 
+/// From this format on, all members run a release that stops when it meets a recovered cluster.
+const FENCED_FORMAT: u32 = 5;
+
 /// The recovery of one server.
 #[derive(Debug)]
 pub struct RecoveryPlan {
@@ -59,6 +62,19 @@ impl RecoveryPlan {
         }
         let list = if others.is_empty() { "there are none".to_owned() } else { others.join(",") };
         Err(RecoveryError::WrongNames(list))
+    }
+
+    /// Checks that the other members would stop if they returned, even with a majority. A leader of an
+    /// older release stops for no answer, and would use a higher term to outrank the recovery.
+    ///
+    /// # Errors
+    /// They may run such a release.
+    pub fn check_releases(&self) -> Result<(), RecoveryError> {
+        if self.others.is_empty() || self.state.format() >= FENCED_FORMAT {
+            return Ok(());
+        }
+        let others: Vec<&str> = self.others.iter().map(|one| one.name.as_str()).collect();
+        Err(RecoveryError::OldRelease(others.join(",")))
     }
 
     /// Writes the recovered server to an empty storage, whose ID it gets. Returns the number of the

@@ -16,7 +16,7 @@ use crate::env::Env;
 use crate::model::time::Timestamp;
 use crate::observe::metrics::Metrics;
 use crate::state::codec::{self, BatchWriter};
-use crate::state::{Command, Request};
+use crate::state::{Command, Request, Stamp};
 
 const OLD_ID: u64 = 2;
 
@@ -74,6 +74,23 @@ async fn a_learner_becomes_the_only_voter_and_its_old_log_is_kept() {
     assert_eq!(new.membership.nodes().count(), 1);
     assert!([1, 2, 3].into_iter().all(|id| new.state.retired_server(id).is_some()));
     assert_eq!(read(&kept).last, Some(LogId::new_term_index(1, 1)));
+}
+
+#[tokio::test]
+async fn servers_that_may_run_an_older_release_are_refused() {
+    let dir = stopped_learner().await;
+    let mut plan = RecoveryPlan::new(&read(dir.path())).unwrap();
+    let refusal = plan.check_releases().unwrap_err().to_string();
+    for part in ["s1,s3", "--accept-old-servers", "--save"] {
+        assert!(refusal.contains(part), "{refusal}");
+    }
+    let others = std::mem::take(&mut plan.others);
+    plan.check_releases().unwrap();
+
+    plan.others = others;
+    let stamp = Stamp { index: 2, at: Timestamp(1000) };
+    plan.state.apply(stamp, &Command::RaiseFormat { format: 5 }.into()).reply.unwrap();
+    plan.check_releases().unwrap();
 }
 
 #[tokio::test]
