@@ -191,7 +191,7 @@ pub struct Variable {
     /// Whether this revision is the variable's deletion.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub deleted: bool,
-    /// The number of revisions before this one.
+    /// The number of revisions before this one, with those that a recovery has skipped.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub changes: u64,
     /// The most recent earlier revisions, oldest first, each without its own history.

@@ -403,8 +403,12 @@ impl ApplyContext<'_> {
         self.work.add_each(known.spec.secrets().count(), cost::LOOKUP);
         known.spec.secrets().find_map(|name| {
             let id = SecretId { project: known.spec.project.clone(), name: name.clone() };
-            let newer = self.state.secrets.get(&id)?.iter().find(|value| value.at > since)?;
-            (newer.version > 1).then(|| (id, newer.version - 1))
+            let values = self.state.secrets.get(&id)?;
+            let newer = values.iter().find(|value| value.at > since)?.version;
+            // A recovery leaves a gap between two versions.
+            let earlier = values.iter().map(|value| value.version).rfind(|number| *number < newer);
+            let is_first = earlier.is_none() && newer == self.state.number_after(0);
+            (!is_first).then(|| (id, earlier.unwrap_or(newer - 1)))
         })
     }
 

@@ -139,7 +139,12 @@ impl Job {
 
     /// The number of the version that follows the current one.
     pub fn next_version(&self) -> u64 {
-        self.version_floor.unwrap_or(0).max(self.current().version + 1)
+        self.version_after(self.current().version)
+    }
+
+    /// The number of the version that a write gives it if `version` is current then.
+    pub fn version_after(&self, version: u64) -> u64 {
+        self.version_floor.unwrap_or(0).max(version + 1)
     }
 
     /// The version before the current one, if it is still kept.

@@ -5,7 +5,8 @@
 //! the next log index and Raft's term, and every counter whose values have left the cluster moves by
 //! as much. No counter grows by a million each second, so the lost writes have used only lower
 //! values, and so has an earlier recovery that this state has never seen. Counters of 32 bits, and
-//! those of one job, move by the seconds.
+//! those of one job, move by the seconds. Numbers that are given with a write continue from the
+//! recovery's own ([`State::number_after`]).
 //!
 //! This is the only change of the state outside of `apply`. It is made on a stopped server, and
 //! others receive its result as a snapshot.
@@ -72,6 +73,16 @@ impl CounterJump {
     pub(crate) fn within(self, left: u32) -> u32 {
         u32::try_from(self.small).unwrap_or(u32::MAX).min(left / 2)
     }
+
+    /// A znode's version after the jump. It wraps as in ZooKeeper, but only if it was about to, and
+    /// is never -1, which a client can't send as a condition.
+    pub(crate) fn znode_version(self, version: i32) -> i32 {
+        let step = self.within(i32::MAX.abs_diff(version)).max(SMALL_MARGIN as u32);
+        match version.wrapping_add_unsigned(step) {
+            -1 => 0,
+            jumped => jumped,
+        }
+    }
 }
 
 /// Has a row only in a cluster that was recovered.
@@ -104,6 +115,12 @@ impl State {
     /// The number of the last recovery; 0 if there was none.
     pub fn recovery_number(&self) -> u64 {
         self.recovery().map_or(0, |record| record.number)
+    }
+
+    /// The version of a secret, revision of a variable or number of a sync that follows `last`, which
+    /// is 0 before the first. It is above any that the lost writes of a recovery have used.
+    pub fn number_after(&self, last: u64) -> u64 {
+        self.recovery_number().max(last + 1)
     }
 
     /// The state with which a cluster of one continues, at the index of its recovery's number.
@@ -173,5 +190,19 @@ impl State {
             table.recover(jump);
         }
         self.recover_zk(jump);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_version_of_a_znode_always_jumps_and_is_never_the_wildcard() {
+        let jump = CounterJump { index: 0, large: 0, small: 5_000_000 };
+        assert_eq!(jump.znode_version(7), 5_000_007);
+        assert_eq!(jump.znode_version(i32::MAX - 4_000_000), i32::MAX - 2_000_000);
+        assert_eq!(jump.znode_version(i32::MAX), i32::MIN + 999_999);
+        assert_eq!(jump.znode_version(-5_000_001), 0);
     }
 }

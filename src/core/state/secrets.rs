@@ -331,7 +331,8 @@ impl ApplyContext<'_> {
         self.state.check_writable(&id.project)?;
         let secrets = &self.state.secrets;
         let last = secrets.get(id).and_then(Vector::back).map_or(0, |last| last.version);
-        if version.version != last + 1 || secrets.keys.first() != Some(&version.sealed_by()) {
+        let next = self.state.number_after(last);
+        if version.version != next || secrets.keys.first() != Some(&version.sealed_by()) {
             return conflict(format!("secret {id} was changed by another request; try again"));
         }
         if last == 0 && secrets.of(&id.project).count() >= PROJECT_SECRETS_MAX {

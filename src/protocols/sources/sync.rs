@@ -154,6 +154,7 @@ impl SyncLoop {
         let writes = if plan.problems.is_empty() { &plan.writes[..] } else { &[] };
         let decision = wait_for_work(&state, &worker.id, source, writes, now);
         let format = state.format();
+        let number = state.number_after(source.last_sync());
         drop(state);
         match decision {
             WorkDecision::Wait(None) => return Ok(SyncState::Running),
@@ -171,7 +172,7 @@ impl SyncLoop {
         }
         let warnings = plan.warnings.iter().take(SYNC_DETAILS_KEPT);
         let mut record = SyncRecord {
-            number: source.last_sync() + 1,
+            number,
             commit: contents.commit.clone(),
             cause,
             by: source.request.as_ref().map(|request| request.by.clone()),

@@ -205,7 +205,10 @@ impl Context {
         admitted: &[AdmittedJob],
     ) -> Result<CommittedReply, Problem> {
         admission::require_admitted(&command, admitted)?;
-        let jobs = audit::record_proposal(&caller.audit, &command);
+        let jobs = {
+            let state = self.consensus.views().borrow().state.clone();
+            audit::record_proposal(&caller.audit, &command, &state)
+        };
         if let Command::SubmitJob { spec, .. } | Command::AdoptJob { spec, .. } = &command {
             admission::scan(self, spec).await?;
         }

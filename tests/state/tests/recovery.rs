@@ -7,10 +7,14 @@ use crate::jobfile::{Format, read};
 use crate::model::access::{ApiToken, Digest, MemberId, MemberRole};
 use crate::model::node::NodeSpec;
 use crate::model::server::Server;
+use crate::model::source::{SourceCommit, SourceId, SourceSpec, SyncRecord};
 use crate::model::topic::SubscriptionSpec;
+use crate::model::variable::{Layer, VariableKey};
+use crate::sources::{SourceAction, SyncFence, SyncStep};
 use crate::state::access::AccessChange;
 use crate::state::recovery::RecoveryRequest;
 use crate::topics::TopicOp;
+use crate::variables::{VariableChange, VariableEdit};
 use crate::volumes::VolumeWait;
 
 const START: u64 = 1_800_000_000_000;
@@ -121,6 +125,73 @@ fn a_later_recovery_outranks_one_that_it_has_never_seen() {
         let at = START + HOUR + 10_000;
         assert_above(use_numbers(&mut recover(from, at), at), used);
     }
+}
+
+fn is_accepted(state: &State, command: Command) -> bool {
+    let stamp = Stamp { index: state.stamp().index + 1, ..state.stamp() };
+    state.clone().apply_to_completion(stamp, &command.into()).reply.is_ok()
+}
+
+#[test]
+fn no_version_of_a_secret_and_no_number_of_a_sync_is_used_twice() {
+    let mut survivor = cluster(service("web", 1));
+    let secret = super::secrets::put;
+    let source = SourceId::parse_relative(&Default::default(), "shop").unwrap();
+    let put_source = SourceAction::Put(SourceSpec::default().into()).on(&source);
+    apply_at(
+        &mut survivor,
+        START,
+        [super::secrets::keys(&[1], &[]), secret("a", 1, 1), put_source],
+    );
+    let mut state = recover(&survivor, START + HOUR);
+    let number = state.recovery_number();
+    assert!(!is_accepted(&state, secret("a", 2, 1)) && !is_accepted(&state, secret("b", 1, 1)));
+    let writes = [secret("a", number, 1), secret("a", number + 1, 1), secret("b", number, 1)];
+    apply_at(&mut state, START + HOUR, writes);
+
+    let step = |state: &State, step: SyncStep| {
+        let epoch = state.sources().get(&source).unwrap().epoch;
+        SourceAction::Step(SyncFence { term: number, epoch }, step).on(&source)
+    };
+    let observe = step(&state, SyncStep::Observe { head: Some("c1".into()), error: None });
+    apply_at(&mut state, START + HOUR, [observe]);
+    let commit = Arc::new(SourceCommit { id: "c1".into(), ..SourceCommit::default() });
+    for sync in [1, number] {
+        let record = SyncRecord { number: sync, commit: commit.clone(), ..SyncRecord::default() };
+        let begin = step(&state, SyncStep::Record(record.into()));
+        assert_eq!(is_accepted(&state, begin), sync == number);
+    }
+}
+
+#[test]
+fn a_variable_skips_revisions_and_rolls_back_across_the_gap() {
+    let key: VariableKey = (Layer::Project(Default::default()), "a".parse().unwrap());
+    let change = |edit: VariableEdit| Command::from(VariableChange::new(key.clone(), edit, None));
+    let write =
+        |value: &[u8]| change(VariableEdit::Put { value: value.to_vec(), json: false, lock: None });
+    let mut survivor = cluster(service("web", 1));
+    apply_at(&mut survivor, START, [write(b"old")]);
+    let mut state = recover(&survivor, START + HOUR);
+    apply_at(
+        &mut state,
+        START + HOUR,
+        [write(b"new"), change(VariableEdit::Rollback { to: None })],
+    );
+    let variable = state.variables().next().unwrap().1;
+    let number = state.recovery_number();
+    assert_eq!(
+        Vec::from_iter(variable.revisions().map(|one| one.revision())),
+        [1, number, number + 1]
+    );
+    assert_eq!(&variable.value[..], b"old");
+}
+
+#[test]
+fn the_version_that_a_write_gives_a_job_is_known_before_it() {
+    let mut state = recover(&cluster(service("web", 1)), START + HOUR);
+    let expected = state.job(&id("web")).unwrap().version_after(1);
+    apply_at(&mut state, START + HOUR, [Command::RestartJob { job: id("web") }]);
+    assert_eq!(state.job(&id("web")).unwrap().current().version, expected);
 }
 
 #[test]

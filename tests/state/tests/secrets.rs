@@ -14,12 +14,12 @@ fn secret(name: &str) -> SecretId {
     SecretId { project: "shop".parse().unwrap(), name: name.parse().unwrap() }
 }
 
-fn keys(ids: &[u8], after: &[u8]) -> Command {
+pub(super) fn keys(ids: &[u8], after: &[u8]) -> Command {
     let [ids, after] = [ids, after].map(|ids| ids.iter().map(|id| [*id; 8]).collect());
     SecretChange::Keys { ids, after }.into()
 }
 
-fn put(name: &str, version: u64, key: u8) -> Command {
+pub(super) fn put(name: &str, version: u64, key: u8) -> Command {
     let key = vec![key; 9];
     let data = vec![1];
     let version = SecretVersion { version, at: Timestamp(0), by: "ann".into(), key, data };

@@ -129,6 +129,28 @@ fn a_recovery_ends_sessions_and_repeats_no_zxid_or_sequence_number() {
 }
 
 #[test]
+fn a_version_from_the_lost_writes_matches_nothing_after_a_recovery() {
+    let mut world = World::new();
+    world.create("/a", 0).unwrap();
+    // The second recovery loses a write that has followed the first.
+    for at in [1_800_000_000_000, 1_800_000_001_000] {
+        let survivor = world.state.clone();
+        world.set("/a", b"lost", -1).unwrap();
+        let lost = world.stat("/a");
+
+        world.state = crate::tests::recovery::recover(&survivor, at);
+        world.index = world.state.stamp().index;
+        world.now = at;
+        world.caller = world.open();
+        let jumped = world.stat("/a");
+        assert!(jumped.version > lost.version && jumped.aversion > lost.aversion + 1);
+        world.set("/a", b"new", jumped.version).unwrap();
+        assert_eq!(world.stat("/a").version, jumped.version + 1);
+        assert_eq!(world.set("/a", b"stale", lost.version), Err(ErrorCode::BadVersion));
+    }
+}
+
+#[test]
 fn a_ttl_keeps_its_time_when_cluster_time_is_set_back() {
     let mut world = World::new();
     world.now = 9_000_000;

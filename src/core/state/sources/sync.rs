@@ -22,10 +22,11 @@ impl ApplyContext<'_> {
         let now = self.stamp.at;
         let running =
             if fence.term == source.term { source.running().map(|one| one.number) } else { None };
+        let next = self.state.number_after(source.last_sync());
         let is_valid = match step {
             SyncStep::Observe { .. } | SyncStep::Decline(_) | SyncStep::Preview(_) => true,
             SyncStep::Wait(_) | SyncStep::Revoke(_) => true,
-            SyncStep::Record(record) if record.number == source.last_sync() + 1 => {
+            SyncStep::Record(record) if record.number == next => {
                 (source.request.is_some() || source.is_automatic(now))
                     && !self.has_pending_push(id)
                     && [source.target(), source.synced()].contains(&Some(record.commit.id.as_str()))

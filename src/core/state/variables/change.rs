@@ -98,7 +98,8 @@ impl State {
             }
             VariableEdit::Rollback { to } => {
                 let last = self.variables.last(&key).ok_or_else(missing)?;
-                let to = to.unwrap_or(last.changes);
+                let previous = last.earlier.last().map_or(0, |earlier| earlier.revision());
+                let to = to.unwrap_or(previous);
                 let found = last.revisions().find(|one| one.revision() == to).ok_or_else(|| {
                     let message = match to {
                         0 => format!("variable {path} has no earlier revision"),
@@ -214,14 +215,14 @@ impl ApplyContext<'_> {
         let index = last.map_or(0, |last| last.modified_index);
         new.modified_index = (self.state.next_event + 1).max(index + 1);
         new.modified_at = self.stamp.at;
-        (new.changes, new.earlier) = (0, Vec::new());
+        (new.changes, new.earlier) = (self.state.number_after(0) - 1, Vec::new());
         if let Some(last) = last
             && self.state.has(Rule::VariableRevisions)
         {
             let surplus = (last.earlier.len() + 1).saturating_sub(VARIABLE_REVISIONS_KEPT);
             let bare = Variable { value: last.value.clone(), earlier: Vec::new(), ..**last };
             new.earlier = last.earlier.iter().skip(surplus).cloned().chain([bare.into()]).collect();
-            new.changes = last.revision();
+            new.changes = self.state.number_after(last.revision()) - 1;
         }
         Arc::new(new)
     }

@@ -61,7 +61,7 @@ impl State {
         Ok(())
     }
 
-    /// In a recovery: clients may have seen later zxids, sequence numbers and locks.
+    /// In a recovery: clients may have seen later zxids, versions, sequence numbers and locks.
     pub(crate) fn recover_zk(&mut self, jump: CounterJump) {
         if self.zk_endpoint_is_closed() {
             // The tree has had no clients, and a migration is going to replace it.
@@ -78,12 +78,14 @@ impl State {
                 EphemeralOwner::Container => created > 0,
                 _ => path != "/zookeeper" && !path.starts_with("/zookeeper/"),
             };
-            if may_be_parent {
-                let skipped = jump.within(i32::MAX.abs_diff(created));
-                self.zk.change_stat(path, |stat| {
+            self.zk.change_stat(path, |stat| {
+                if may_be_parent {
+                    let skipped = jump.within(i32::MAX.abs_diff(created));
                     stat.cversion = created.saturating_add_unsigned(skipped);
-                });
-            }
+                }
+                stat.version = jump.znode_version(stat.version);
+                stat.aversion = jump.znode_version(stat.aversion);
+            });
         }
     }
 }

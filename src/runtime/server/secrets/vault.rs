@@ -320,7 +320,7 @@ impl Vault {
             return Ok(WriteResult { version: last.version, changed: false });
         }
         let last = secrets.get(id).and_then(|versions| versions.back());
-        let number = last.map_or(0, |last| last.version) + 1;
+        let number = view.state.number_after(last.map_or(0, |last| last.version));
         let (key, data) = self.sealing(&view).await?.seal_secret(id, number, value)?;
         let at = Default::default();
         let by = by.to_owned();

@@ -11,13 +11,13 @@ use crate::model::name::JobId;
 use crate::model::project::SettingsPatch;
 use crate::model::quota::QuotaEdit;
 use crate::model::variable::Layer;
-use crate::state::marathon::{MarathonChange, MarathonDeploy};
+use crate::state::marathon::{JobWrite, MarathonChange, MarathonDeploy};
 use crate::state::ownership::{NameAction, SharedWith};
 use crate::state::projects::ProjectChange;
 use crate::state::runs::{RunChange, RunVerb};
 use crate::state::variables::{VariableChange, VariableEdit};
 use crate::state::znodes::ZkImportStep;
-use crate::state::{Command, match_command};
+use crate::state::{Command, State, match_command};
 use crate::view::audit::AuditedJob;
 use crate::view::project::ALL_PROJECTS;
 use crate::view::time::Time;
@@ -102,7 +102,7 @@ pub fn of(command: &Command) -> Value {
 
 /// The jobs that a command gives new versions.
 #[deny(clippy::wildcard_enum_match_arm)]
-pub(super) fn job_versions(command: &Command) -> JobVersions {
+pub(super) fn job_versions(command: &Command, state: &State) -> JobVersions {
     match command {
         Command::SubmitJob { spec, .. }
         | Command::AdoptJob { spec, .. }
@@ -113,7 +113,7 @@ pub(super) fn job_versions(command: &Command) -> JobVersions {
         | Command::RestartJob { job } => JobVersions::FromReply(job.clone()),
         Command::ChangeScaling(change) => JobVersions::FromReply(change.job.clone()),
         Command::ChangeMarathon(change) => JobVersions::Known(match &**change {
-            MarathonChange::Deploy(deploy) => versions(deploy),
+            MarathonChange::Deploy(deploy) => versions(deploy, state),
             MarathonChange::Declare(..)
             | MarathonChange::Cancel { .. }
             | MarathonChange::Kill { .. }
@@ -187,9 +187,13 @@ pub(super) fn job_versions(command: &Command) -> JobVersions {
 }
 
 /// The versions that a request to Marathon's API gives its jobs, if it is accepted.
-pub fn versions(deploy: &MarathonDeploy) -> Vec<AuditedJob> {
+pub fn versions(deploy: &MarathonDeploy, state: &State) -> Vec<AuditedJob> {
+    let version = |write: &JobWrite| {
+        let known = state.job(&write.job);
+        known.map_or(write.if_version + 1, |job| job.version_after(write.if_version))
+    };
     let written = deploy.writes.iter().filter(|write| write.after.is_some());
-    written.map(|write| super::audited_job(&write.job, write.if_version + 1)).collect()
+    written.map(|write| super::audited_job(&write.job, version(write))).collect()
 }
 
 pub fn with(mut details: Value, more: Value) -> Value {

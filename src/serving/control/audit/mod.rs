@@ -11,7 +11,7 @@ mod workloads;
 
 use crate::consensus::CommittedReply;
 use crate::model::name::JobId;
-use crate::state::{Command, Reply};
+use crate::state::{Command, Reply, State};
 use crate::view::audit::AuditedJob;
 use parking_lot::Mutex;
 use serde_json::Value;
@@ -93,12 +93,16 @@ pub enum JobVersions {
 }
 
 /// Records what a request is about to change: its client may not wait for the outcome.
-pub(crate) fn record_proposal(record: &AuditRecord, command: &Command) -> JobVersions {
+pub(crate) fn record_proposal(
+    record: &AuditRecord,
+    command: &Command,
+    state: &State,
+) -> JobVersions {
     if record.with(|facts| facts.has_attempted_change = true).is_none() {
         return JobVersions::Known(Vec::new());
     }
     record.describe(details::of(command));
-    details::job_versions(command)
+    details::job_versions(command, state)
 }
 
 fn audited_job(id: &JobId, version: u64) -> AuditedJob {

@@ -114,7 +114,9 @@ pub(super) async fn diff(
         })
     };
     let to = find(to.or(rows.first().map(|row| row.revision)).unwrap_or(0))?;
-    let from = find(from.unwrap_or(to.revision - 1))?;
+    // A recovery leaves a gap between two revisions.
+    let earlier = rows.iter().map(|row| row.revision).filter(|number| *number < to.revision);
+    let from = find(from.or(earlier.max()).unwrap_or(to.revision - 1))?;
     let [old, new] = [from, to].map(|one| format!("{path} revision {}", one.revision));
     let before = lines(from);
     let after = lines(to);
