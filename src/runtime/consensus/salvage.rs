@@ -157,7 +157,9 @@ impl StoppedServer {
         // A start without a log makes a new one with a new ID, which says nothing of the lost one.
         let is_member =
             |own: ServerIdentity| meta.last_membership.get_node(&own.server_id).is_some();
-        if meta.last_log_id == start.last_log_id && !log.identity.is_some_and(is_member) {
+        // If the ID is lost too, only entries after the snapshot tell the two apart.
+        let is_own_log = log.identity.map_or(log.end > start.last_log_id, is_member);
+        if meta.last_log_id == start.last_log_id && !is_own_log {
             log.end = None;
         }
         Ok(Self {

@@ -249,4 +249,6 @@ async fn the_new_log_of_a_failed_start_does_not_hide_the_lost_one() {
     log.save_vote(&Vote::new(1, 7)).await.unwrap();
     dir.close(log).await;
     dir.assert_read(5, MissingEntries::From { index: 6, count: None });
+    std::fs::remove_file(dir.path("raft/db")).unwrap();
+    dir.assert_read(5, MissingEntries::From { index: 6, count: None });
 }
