@@ -125,8 +125,8 @@ impl LogDisk for LogStore {
 }
 
 /// The number of records, damaged or not, in a file of the journal: the fuzzer's entry point.
-pub fn count_journal_records(bytes: &[u8]) -> usize {
-    journal::records(bytes).len()
+pub fn count_journal_records(mut bytes: &[u8]) -> usize {
+    journal::records(&mut bytes).len()
 }
 
 /// A second file descriptor of sled's file.

@@ -17,7 +17,7 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-use super::blocks::BlockFile;
+use super::blocks::{BlockFile, next_block};
 use super::changes::Changes;
 use crate::env::disk::sync_directory;
 use crate::fault::{self, Point};
@@ -169,7 +169,7 @@ pub(super) fn read_all(dir: &Path) -> io::Result<BTreeMap<u64, Option<Changes>>>
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
             bytes => bytes?,
         };
-        for (number, changes) in records(&bytes) {
+        for (number, changes) in records(&mut bytes.as_slice()) {
             // The number of a torn record is used again after the next start.
             if changes.is_some() || !all.contains_key(&number) {
                 all.insert(number, changes);
@@ -179,9 +179,51 @@ pub(super) fn read_all(dir: &Path) -> io::Result<BTreeMap<u64, Option<Changes>>>
     Ok(all)
 }
 
-/// The consecutive records at the start of a file. A damaged one is skipped by its length, and never
-/// by searching for the next: values of clients could contain bytes that look like a record.
-pub(super) fn records(mut bytes: &[u8]) -> Vec<(u64, Option<Changes>)> {
+/// Whether the journal in `dir` may have had records after sync `synced` that [`read_all`] can't find.
+///
+/// # Errors
+/// Of the file system.
+pub(super) fn may_hide_records(dir: &Path, synced: u64) -> io::Result<bool> {
+    // Release 0.1.0 has only the first file, and does not pad its writes.
+    let is_padded = dir.join(FILES[1]).try_exists()?;
+    for name in FILES {
+        let is_in_doubt = match std::fs::read(dir.join(name)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => name == FILES[0],
+            bytes => is_end_in_doubt(&bytes?, synced, is_padded),
+        };
+        if is_in_doubt {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Whether the records of a file may end at a destroyed head instead of at the last write.
+fn is_end_in_doubt(bytes: &[u8], synced: u64, is_padded: bool) -> bool {
+    let mut rest = bytes;
+    let found = records(&mut rest);
+    // A checkpoint ends the use of a file, so sled has all of it or none.
+    if found.iter().any(|(number, changes)| changes.is_some() && *number <= synced) {
+        return false;
+    }
+    let is_zero = |bytes: &[u8]| bytes.iter().all(|byte| *byte == 0);
+    let Some((last, Some(_))) = found.last() else { return !is_zero(bytes) };
+    let end = (bytes.len() - rest.len()) as u64;
+    let padding = rest.get(..(next_block(end) - end) as usize);
+    if is_padded && !padding.is_some_and(is_zero) {
+        return true;
+    }
+    // What the search finds may be the value of a client, so it is never applied.
+    let later = last.saturating_add(1)..last.saturating_add(rest.len() as u64);
+    rest.windows(HEAD_BYTES).enumerate().any(|(at, head)| {
+        let number = head.last_chunk::<8>().copied().map_or(0, u64::from_be_bytes);
+        later.contains(&number) && read(&rest[at..], number).is_some()
+    })
+}
+
+/// Takes the consecutive records from the start of a file. A damaged one is skipped by its length, and
+/// never by searching for the next: values of clients could contain bytes that look like a record.
+pub(super) fn records(bytes: &mut &[u8]) -> Vec<(u64, Option<Changes>)> {
     let mut found: Vec<(u64, Option<Changes>)> = Vec::new();
     while let Some((head, rest)) = bytes.split_first_chunk::<HEAD_BYTES>() {
         let [_, _, _, _, l0, l1, l2, l3, number @ ..] = *head;
@@ -191,7 +233,7 @@ pub(super) fn records(mut bytes: &[u8]) -> Vec<(u64, Option<Changes>)> {
         }
         found.push((number, read(bytes, number).map(|(changes, _)| changes)));
         let length = u32::from_be_bytes([l0, l1, l2, l3]) as usize;
-        bytes = rest.get(length..).unwrap_or_default();
+        *bytes = rest.get(length..).unwrap_or_default();
     }
     found
 }

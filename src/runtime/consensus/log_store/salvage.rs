@@ -60,8 +60,10 @@ impl SalvagedLog {
         let records = journal::read_all(dir)?;
         let newest = records.last_key_value().map_or(0, |(number, _)| *number);
         let noted = end_mark::read(dir)?;
-        // The record of the last sync is never overwritten.
-        let has_last_sync = noted.is_some_and(|noted| newest >= noted.max(synced));
+        // The record of the last sync is never overwritten, but after a power failure the mark may
+        // have an older number.
+        let has_last_sync = noted.is_some_and(|noted| newest >= noted.max(synced))
+            && !journal::may_hide_records(dir, synced)?;
 
         let mut replayed = of_sled.clone();
         let mut reached = synced;

@@ -198,6 +198,35 @@ async fn lost_files_of_the_log_cost_only_what_no_other_file_has() {
 }
 
 #[tokio::test]
+async fn a_destroyed_head_in_the_journal_is_not_taken_for_its_end() {
+    let dir = DataDir::with(0..4).await;
+    let old = files(&dir.path("raft"));
+    // The records fill more than one block.
+    dir.close(dir.append(4..80).await).await;
+    // As after a power failure: only the journal has the last writes.
+    let journal = dir.path("raft/journal");
+    let whole = std::fs::read(&journal).unwrap();
+    std::fs::remove_dir_all(dir.path("raft")).unwrap();
+    std::fs::create_dir(dir.path("raft")).unwrap();
+    for (path, bytes) in old.iter().filter(|(path, _)| !path.ends_with("blobs")) {
+        std::fs::write(path, bytes).unwrap();
+    }
+    std::fs::write(&journal, &whole).unwrap();
+    dir.assert_read(79, MissingEntries::Nothing);
+
+    let start_of = |index: u64| {
+        let length = |at: usize| u32::from_be_bytes(whole[at + 4..at + 8].try_into().unwrap());
+        (4..index).fold(0, |at: usize, _| at + 16 + length(at) as usize)
+    };
+    for (index, end) in [(4, 16), (79, start_of(79) + 16), (6, 4096)] {
+        let mut bytes = whole.clone();
+        bytes[start_of(index)..end].fill(0);
+        std::fs::write(&journal, bytes).unwrap();
+        dir.assert_read(index - 1, MissingEntries::From { index, count: None });
+    }
+}
+
+#[tokio::test]
 async fn a_damaged_large_entry_ends_the_state() {
     let dir = DataDir(TempDir::new().unwrap());
     let mut log = dir.append(0..4).await;
