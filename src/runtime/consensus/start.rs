@@ -190,7 +190,14 @@ impl Consensus {
                 Ok(raft) => raft,
                 Err(error) => {
                     let _ = log.close().await;
-                    return Err(failed(&error));
+                    // Raft puts its own words before the error of a snapshot, and hides its type.
+                    let current = snapshots.current();
+                    let format = config.tuning.format;
+                    let read = offload.run(move || current?.1.state(format).err()).await;
+                    return Err(match read {
+                        Ok(Some(cause)) => failed(&cause),
+                        Ok(None) | Err(_) => failed(&error),
+                    });
                 }
             };
             let turns = config.tuning.batches_in_flight;

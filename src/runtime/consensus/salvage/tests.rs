@@ -109,6 +109,18 @@ impl DataDir {
         self.try_read().unwrap()
     }
 
+    async fn open_error(&self) -> Option<OpenError> {
+        let config = Config {
+            data_dir: self.0.path().to_owned(),
+            name: "s1".parse().unwrap(),
+            rpc_addr: String::new(),
+            api_addr: String::new(),
+            join: Vec::new(),
+            tuning: Tuning::default(),
+        };
+        Consensus::open(config, Env::machine(), Metrics::new().unwrap()).await.err()
+    }
+
     #[track_caller]
     fn assert_read(&self, last: u64, missing: MissingEntries) {
         let server = self.read();
@@ -254,15 +266,7 @@ async fn a_lost_snapshot_matters_only_if_the_log_was_purged() {
     std::fs::remove_file(&file).unwrap();
     assert_eq!(dir.read().missing, MissingEntries::Everything);
 
-    let config = Config {
-        data_dir: dir.0.path().to_owned(),
-        name: "s1".parse().unwrap(),
-        rpc_addr: String::new(),
-        api_addr: String::new(),
-        join: Vec::new(),
-        tuning: Tuning::default(),
-    };
-    let error = Consensus::open(config, Env::machine(), Metrics::new().unwrap()).await.err();
+    let error = dir.open_error().await;
     assert!(matches!(error, Some(OpenError::SnapshotMissing { purged: 5, .. })), "{error:?}");
 }
 
@@ -280,4 +284,14 @@ async fn the_new_log_of_a_failed_start_does_not_hide_the_lost_one() {
     dir.assert_read(5, MissingEntries::From { index: 6, count: None });
     std::fs::remove_file(dir.path("raft/db")).unwrap();
     dir.assert_read(5, MissingEntries::From { index: 6, count: None });
+}
+
+#[tokio::test]
+async fn the_error_of_a_start_begins_with_the_damaged_snapshot() {
+    let dir = DataDir::with(0..6).await;
+    let file = dir.snapshot();
+    let whole = std::fs::read(&file).unwrap();
+    std::fs::write(&file, &whole[..whole.len() - 20]).unwrap();
+    let error = dir.open_error().await.unwrap().to_string();
+    assert!(error.starts_with(&format!("the snapshot {} can't", file.display())), "{error}");
 }
