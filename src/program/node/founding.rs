@@ -225,19 +225,6 @@ impl WaitingServer<'_> {
     }
 }
 
-/// For a server with an empty log: warns if it is about to create a cluster, though it has had one.
-pub(super) fn warn_of_lost_log(part: &ServerPart) -> Result<(), NodeError> {
-    let dir = &part.consensus.data_dir;
-    if part.security.is_some() && part.consensus.join.is_empty() && Signer::exists(dir)? {
-        tracing::warn!(
-            "{} has the certificates of a cluster, but no log; creating a new, empty cluster. If \
-             the log was lost, stop this server and put it back, or restore a backup: orch help backup",
-            dir.display()
-        );
-    }
-    Ok(())
-}
-
 /// Passes `--expect` to consensus, with the founders if this server is one.
 pub(super) async fn declare(
     consensus: &Consensus,

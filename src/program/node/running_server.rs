@@ -87,6 +87,9 @@ impl Server {
         // Opens the ports first, so that a server whose ports are in use does not touch the log.
         let listeners = ServerListeners::open(&part, &env).await?;
         let dir = &part.consensus.data_dir;
+        if part.consensus.join.is_empty() || part.consensus.expect == Some(1) {
+            consensus::salvage::check_log_not_lost(dir)?;
+        }
         let new_id = env.clock.random();
         let storage = Storage::open(dir, new_id, metrics.clone()).await?;
         let programs = StagedBinaries::below(dir);
@@ -131,7 +134,6 @@ impl Server {
     ) -> Result<Self, NodeError> {
         let keys = Arc::new(KeyStore::open(&part.keys, &part.consensus.data_dir)?);
         if storage.loaded.entries.is_empty() && storage.loaded.last_purged.is_none() {
-            founding::warn_of_lost_log(&part)?;
             let id = storage.identity.server_id;
             let format = tuning.format;
             let waiting = WaitingServer { part: &part, id, format, keys: &keys, env: &env };

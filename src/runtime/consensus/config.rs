@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::log_store::LogOpenError;
+use crate::env::remedy::{SERVER_MEMBERSHIP, move_aside};
 use crate::fault;
 use crate::model::name::ServerName;
 use crate::state::format::FORMAT;
@@ -140,6 +141,19 @@ pub enum OpenError {
         dir: PathBuf,
         /// The index of the last purged entry.
         purged: u64,
+    },
+    /// A server without others has lost its log, and would create an empty cluster.
+    #[error(
+        "the log in {dir}/raft is missing, although this server has had one; put it back. \
+         Otherwise, if `snapshots` has a file, save that state with `orch server recover \
+         --data-dir {dir} --save FILE`. Then, to start an empty cluster, {}. To restore FILE or a \
+         backup into it, see \"Create the cluster again\" in orch help backup; if the old cluster \
+         has other servers, see \"Replace a server\" there instead",
+        move_aside(SERVER_MEMBERSHIP, Some(dir.as_path()))
+    )]
+    LogMissing {
+        /// The data directory.
+        dir: PathBuf,
     },
     /// The timings contradict each other.
     #[error("invalid Raft timings: {0}")]

@@ -21,11 +21,13 @@ use openraft::storage::RaftStateMachine as _;
 use tokio::sync::{mpsc, watch};
 
 use super::apply_observer::ApplyObserver;
+use super::config::OpenError;
 use super::directory::{Directory as _, LOG_DIR, OsDirectory, SNAPSHOT_DIR};
 use super::handle::View;
 use super::large::OwnReplies;
 use super::log_disk::ServerIdentity;
 use super::log_store::{LogOpenError, SalvagedLog};
+use super::recovery::{READY_DIR, check_switchable};
 use super::snapshot_store::{self, SnapshotStore};
 use super::state_machine::{StateMachine, StateMachineDeps};
 use super::types::{LogId, SnapshotMeta, StoredMembership, Vote};
@@ -219,7 +221,7 @@ fn lock(dir: &Path) -> Result<Vec<File>, SalvageError> {
     let failed = |error: io::Error| SalvageError::Open { dir: dir.to_owned(), error };
     let mut files = vec![File::open(dir).map_err(failed)?];
     let has = |name: &str| dir.join(name).try_exists().map_err(failed);
-    if has(super::recovery::READY_DIR)? {
+    if has(READY_DIR)? {
         return Err(SalvageError::Interrupted(dir.to_owned()));
     }
     if !has(LOG_DIR)? && !has(SNAPSHOT_DIR)? {
@@ -241,6 +243,39 @@ pub(super) fn check_not_held(dir: &Path) -> Result<(), LogOpenError> {
         Ok(Err(TryLockError::WouldBlock)) => Err(LogOpenError::Locked { dir: dir.to_owned() }),
         _ => Ok(()),
     }
+}
+
+/// For a server that can't get its state from others: refuses a data directory that has had a log,
+/// and has none. Call it before the log is opened, which would create one.
+///
+/// # Errors
+/// The log is lost, or the directory can't be read.
+pub fn check_log_not_lost(dir: &Path) -> Result<(), OpenError> {
+    match has_lost_log(dir) {
+        Ok(false) => Ok(()),
+        Ok(true) => Err(OpenError::LogMissing { dir: dir.to_owned() }),
+        Err(error) => Err(LogOpenError::Io { dir: dir.to_owned(), error }.into()),
+    }
+}
+
+/// A first start creates the log before any of the entries that show here that there was one.
+fn has_lost_log(dir: &Path) -> io::Result<bool> {
+    let log = dir.join(LOG_DIR);
+    for path in [log.join("db"), log.join("journal"), dir.join(READY_DIR)] {
+        if path.try_exists()? {
+            return Ok(false);
+        }
+    }
+    let snapshots = dir.join(SNAPSHOT_DIR);
+    if snapshots.try_exists()? {
+        let names = OsDirectory::open(&snapshots)?.list()?;
+        let has_snapshot = names.iter().any(|name| snapshot_store::id_in_name(name).is_some());
+        // An operator may have prepared a link or a mount point for the first start.
+        if has_snapshot || check_switchable(dir).is_ok() {
+            return Ok(true);
+        }
+    }
+    dir.join("signer").try_exists()
 }
 
 /// The newest usable snapshot in `dir`, or an empty state. Damaged ones are recorded in `log`.

@@ -10,7 +10,7 @@ use super::*;
 use crate::consensus::history::entry_digest;
 use crate::consensus::log_store::LogStore;
 use crate::consensus::types::{Batch, Entry, Membership, Payload};
-use crate::consensus::{Config, Consensus, OpenError, RaftLog, Storage, Tuning};
+use crate::consensus::{Config, Consensus, RaftLog, Storage, Tuning};
 use crate::env::Env;
 use crate::limits::LOG_LARGE_ENTRY_BYTES;
 use crate::state::codec::{self, BatchWriter};
@@ -294,4 +294,30 @@ async fn the_error_of_a_start_begins_with_the_damaged_snapshot() {
     std::fs::write(&file, &whole[..whole.len() - 20]).unwrap();
     let error = dir.open_error().await.unwrap().to_string();
     assert!(error.starts_with(&format!("the snapshot {} can't", file.display())), "{error}");
+}
+
+#[tokio::test]
+async fn a_lost_log_differs_from_an_interrupted_first_start() {
+    let dir = DataDir(TempDir::new().unwrap());
+    let is_lost = || has_lost_log(dir.0.path()).unwrap();
+    std::fs::write(dir.path("keyring"), "").unwrap();
+    std::fs::create_dir(dir.path("raft.new")).unwrap();
+    assert!(!is_lost());
+    dir.close(dir.append(0..0).await).await;
+    std::fs::create_dir(dir.path("snapshots")).unwrap();
+    std::fs::write(dir.path("signer"), "").unwrap();
+    assert!(!is_lost());
+
+    std::fs::remove_dir_all(dir.path("raft")).unwrap();
+    std::fs::remove_dir(dir.path("snapshots")).unwrap();
+    assert!(is_lost());
+    std::fs::remove_file(dir.path("signer")).unwrap();
+    std::os::unix::fs::symlink("raft.new", dir.path("snapshots")).unwrap();
+    std::fs::create_dir(dir.path("raft.new")).unwrap();
+    assert!(!is_lost());
+    std::fs::remove_file(dir.path("snapshots")).unwrap();
+    std::fs::create_dir(dir.path("snapshots")).unwrap();
+    assert!(is_lost());
+    std::fs::create_dir(dir.path(READY_DIR)).unwrap();
+    assert!(!is_lost());
 }
