@@ -208,6 +208,38 @@ fn the_remedies_for_damaged_files_work_and_keep_the_volumes() {
 }
 
 #[test]
+fn the_remedies_of_a_single_server_for_its_signer_and_its_lost_log_work() {
+    let mut cluster = Cluster::secure(1);
+    let dir = cluster.member("s1").data_dir.clone();
+    let follow_remedy = |cluster: &mut Cluster, fault: &str| {
+        cluster.spawn("s1");
+        assert!(!cluster.process("s1").wait(LONG).success());
+        cluster.kill("s1");
+        let log = cluster.log("s1");
+        assert!(log.contains(fault), "{log}");
+        let advice = log.rsplit("move aside only ").next().unwrap();
+        for entry in advice.split(" from ").next().unwrap().split(", ") {
+            std::fs::rename(dir.join(entry), cluster.path().join(entry)).unwrap();
+        }
+    };
+    cluster.http("s1").send("PUT", "/v1/variables/v", &[], b"kept".to_vec()).unwrap().ok();
+    let authority = std::fs::read(dir.join("ca.pem")).unwrap();
+    cluster.kill("s1");
+    std::fs::write(dir.join("signer"), "").unwrap();
+    follow_remedy(&mut cluster, "signer is damaged");
+    cluster.start_member("s1");
+    assert_eq!(cluster.http("s1").get("/v1/variables/v").ok().text(), "kept");
+    assert_eq!(std::fs::read(dir.join("ca.pem")).unwrap(), authority);
+
+    cluster.kill("s1");
+    std::fs::remove_dir_all(dir.join("raft")).unwrap();
+    follow_remedy(&mut cluster, "raft is missing");
+    assert!(!dir.join("raft").exists());
+    cluster.start_member("s1");
+    assert_eq!(cluster.http("s1").get("/v1/variables/v").status, 404);
+}
+
+#[test]
 fn a_damaged_directory_is_saved_up_to_its_last_good_entry() {
     const LAST: &str = "the-value-of-the-last-write";
     let mut cluster = Cluster::start(1);

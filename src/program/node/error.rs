@@ -22,6 +22,9 @@ pub enum NodeError {
     /// The log or the snapshots could not be opened.
     #[error(transparent)]
     Open(#[from] consensus::OpenError),
+    /// The state could not be read to restore a lost file.
+    #[error(transparent)]
+    Salvage(#[from] consensus::salvage::SalvageError),
     /// The TLS files for ZooKeeper clients are invalid.
     #[error(transparent)]
     Tls(#[from] crate::zookeeper::tls::TlsError),

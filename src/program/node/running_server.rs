@@ -17,7 +17,7 @@ use super::audit_export::AuditExports;
 use super::error::NodeError;
 use super::founding::{self, WaitingServer};
 use super::security::ServerSecurity;
-use super::{expiries, measurements, recovery};
+use super::{expiries, measurements, recovery, salvage};
 use crate::api::Resources;
 use crate::audit_log::{self, AuditLog};
 use crate::auth::gate::{GateLayer, RefusedCall};
@@ -90,6 +90,7 @@ impl Server {
         if part.consensus.join.is_empty() || part.consensus.expect == Some(1) {
             consensus::salvage::check_log_not_lost(dir)?;
         }
+        salvage::restore_signer(&part)?;
         let new_id = env.clock.random();
         let storage = Storage::open(dir, new_id, metrics.clone()).await?;
         let programs = StagedBinaries::below(dir);

@@ -84,7 +84,19 @@ pub enum JoinError {
         /// The cause.
         error: io::Error,
     },
-    /// A file of the data directory is damaged.
+    /// A server's file with the authorities is damaged.
+    #[error(
+        "{path} is damaged: {why}; {}, and start the server again. If its cluster has other \
+         servers, give it --join and a new join token",
+        move_entry_aside(std::path::Path::new(path))
+    )]
+    DamagedSigner {
+        /// Its path.
+        path: String,
+        /// The cause.
+        why: String,
+    },
+    /// Another file of the data directory is damaged.
     #[error(
         "{path} is damaged: {why}; {}, and join again with a new token",
         move_entry_aside(std::path::Path::new(path))

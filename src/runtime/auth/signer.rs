@@ -131,6 +131,26 @@ impl Signer {
         ServerFiles::new(dir).write_signer_state(&kept)
     }
 
+    /// Stores what the cluster's state has of a lost signer, for [`Signer::open`]. `issue` is the
+    /// lowest admission that is accepted, and `recovery` the number of the last recovery, or 0.
+    ///
+    /// # Errors
+    /// It can't be written.
+    pub fn restore(
+        authorities: Vec<access::Authority>,
+        issue: u64,
+        recovery: u64,
+        config: &Config,
+        dir: &Path,
+    ) -> Result<(), JoinError> {
+        ServerFiles::new(dir).write_signer_state(&SignerState {
+            issue: issue.max(recovery),
+            authorities,
+            joined_with: token_digest(config),
+            recovery: (recovery > 0).then_some(recovery),
+        })
+    }
+
     fn keyring(&self) -> Arc<Keyring> {
         self.keys.keyring()
     }

@@ -147,7 +147,7 @@ impl ServerFiles {
     pub(super) fn read_signer_state(&self) -> Result<Option<SignerState>, JoinError> {
         let path = self.dir.join(SIGNER);
         let Some(bytes) = read(&path)? else { return Ok(None) };
-        rpc::unpack(&bytes).map(Some).map_err(|error| JoinError::Damaged {
+        rpc::unpack(&bytes).map(Some).map_err(|error| JoinError::DamagedSigner {
             path: path.display().to_string(),
             why: error.to_string(),
         })
