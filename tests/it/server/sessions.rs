@@ -6,6 +6,7 @@ use orch::rpc::v1;
 use orch::rpc::v1::session_frame::Frame;
 use orch::rpc::v1::{session_request, to_agent};
 use orch::server::{Config, SessionChannels, SessionError};
+use orch::state::Command;
 use tonic::Code;
 
 use super::fake_agent::{self, FakeAgent, FakeSession, frame, node};
@@ -133,6 +134,23 @@ async fn what_is_wrong_is_said() {
     }
     let gone = within(servers[1].handle.open_session(good)).await.unwrap_err();
     assert_eq!(gone, SessionError::NotConnected { node });
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_session_waits_for_the_agent_of_a_ready_node_to_find_the_leader() {
+    let server = one(config()).await;
+    // As after an election, the node is ready without a stream to this leader.
+    server.propose(Command::RegisterNode { spec: node("n1") }).await;
+    server.state(|state| state.nodes().next().is_some()).await;
+    let kind = Some(session_request::Kind::Volume(v1::VolumeRequest::default()));
+    let request = v1::SessionRequest { node: "n1".into(), kind, ..Default::default() };
+    let connect = async {
+        let mut agent = FakeAgent::attach(&server.addr, &node("n1")).await.unwrap();
+        let there = agent.session().await;
+        (agent, there)
+    };
+    let (session, _agent) = tokio::join!(within(server.handle.open_session(request)), connect);
+    session.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -15,6 +15,7 @@ use super::validate;
 use crate::handle::Inner;
 use crate::limits::{RPC_MESSAGE_BYTES_MAX, SERVER_SESSIONS_MAX, SESSION_QUEUE_MAX};
 use crate::model::name::{AllocId, NodeName};
+use crate::model::node::NodeState;
 use crate::model::server::Server;
 use crate::net::{KeepAlive, MemberClient};
 use crate::rpc::AgentErrorCode;
@@ -31,6 +32,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
 /// Delay before opening a session is retried, if the leader does not change before.
 const RELAY_RETRY_DELAY: Duration = Duration::from_millis(250);
+/// Time for an agent to find a new leader; above its longest delay between two attempts.
+const RECONNECT_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// An open session. Dropping `from` ends it; dropping `to` does not.
 #[derive(Debug)]
@@ -221,6 +224,7 @@ impl Inner {
         let here = self.session_permit()?;
         let stopping = || SessionError::Unavailable("this server is stopping".into());
         let deadline = Instant::now() + self.config.session_open.as_duration();
+        self.wait_for_agent(&node, deadline).await;
         let for_hub = node.clone();
         let request = Box::new(request);
         let ticket = self
@@ -236,6 +240,17 @@ impl Inner {
         let held = (here, ticket.permit, over);
         let from = self.pump(inbound, node, held);
         Ok(SessionChannels { to, from })
+    }
+
+    /// Waits for the agent of a ready node that has not connected to this leader yet, as after an
+    /// election or a restart. One that has connected and left again is not waited for.
+    async fn wait_for_agent(&self, node: &NodeName, deadline: Instant) {
+        let state = self.consensus.views().borrow().state.node(node).map(|known| known.state);
+        if state == Some(NodeState::Ready) {
+            let mut peers = self.peers.clone();
+            let until = deadline.min(Instant::now() + RECONNECT_TIMEOUT);
+            let _ = timeout_at(until, peers.wait_for(|peers| peers.contains_key(node))).await;
+        }
     }
 
     fn session_permit(&self) -> Result<OwnedSemaphorePermit, SessionError> {
