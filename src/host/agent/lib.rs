@@ -69,6 +69,7 @@ mod runs;
 mod store;
 mod view;
 mod volume_check;
+mod volume_handovers;
 pub mod volume_store;
 mod volumes;
 mod runtime_monitor;

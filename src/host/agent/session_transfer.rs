@@ -12,9 +12,10 @@ use tonic::Streaming;
 
 use super::runtime::Runtime;
 use super::sessions::{AgentSession, SessionFailure, disconnected};
+use super::volume_handovers::HandoverStore;
 use super::volume_store::{VolumeLock, VolumePass, VolumeStore};
 use crate::model::validate::is_volume_name;
-use crate::model::volume::VolumeIdentity;
+use crate::model::volume::{VolumeId, VolumeIdentity};
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::{PassStatus, SessionFrame, TransferAction, TransferRequest};
 
@@ -77,6 +78,10 @@ impl AgentSession {
 }
 
 impl VolumeTransfer<'_> {
+    fn volume(&self) -> VolumeId {
+        VolumeId { name: self.request.name.clone(), is_process: self.request.process }
+    }
+
     async fn presence(&self) -> Result<VolumePresence, SessionFailure> {
         let TransferRequest { name, process, identity, .. } = self.request;
         let access = self.session.volume_access().await?;
@@ -158,7 +163,10 @@ impl VolumeTransfer<'_> {
         if !process && let Ok(operation) = self.session.volume_operation(name, project).await {
             operation.remove_containers().await?;
         }
-        Ok(self.store.remove_volume(&self.request.name).await?)
+        let handovers = self.session.handovers().await?;
+        self.store.remove_volume(&self.request.name).await?;
+        handovers.remove(&self.volume()).await;
+        Ok(())
     }
 
     /// A receiver has the lock from the start, a sender from its last pass.
@@ -220,6 +228,11 @@ impl VolumeTransfer<'_> {
                 () = receive => break,
             };
             self.check(lock.is_some()).await?;
+            if is_last && let Some(handover) = &self.request.handover {
+                // The leader can switch as soon as it has the digest.
+                let handovers = HandoverStore::new(&access.data_dir, self.session.offload);
+                handovers.record(&self.volume(), handover).await;
+            }
             self.send_status(Some(digest)).await?;
         }
         Err(disconnected())

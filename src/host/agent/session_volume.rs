@@ -15,11 +15,17 @@ use super::engine_access::{EngineAccess, VolumeAccess};
 use super::event::Event;
 use super::session_permit::ContainerPermit;
 use super::sessions::{AgentSession, SessionFailure, detached, disconnected};
+use super::volume_handovers::HandoverStore;
 use crate::archive::volume;
 use crate::limits::{VOLUME_RESTORE_FREE_BYTES, VOLUME_STALL_MS};
 use crate::model::validate::is_volume_name;
+use crate::model::volume::VolumeId;
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::{EngineVolumes, Opened, SessionFrame, VolumeAction, VolumeRequest};
+
+fn unknown_operation() -> SessionFailure {
+    SessionFailure::refused("unknown volume operation".to_owned())
+}
 
 impl AgentSession {
     pub(super) async fn volume(
@@ -27,17 +33,32 @@ impl AgentSession {
         request: VolumeRequest,
         incoming: &mut Streaming<SessionFrame>,
     ) -> Result<(), SessionFailure> {
-        let unknown = || SessionFailure::refused("unknown volume operation".to_owned());
-        let action = VolumeAction::try_from(request.action).map_err(|_| unknown())?;
+        let action = VolumeAction::try_from(request.action).map_err(|_| unknown_operation())?;
         if !request.name.is_empty() && !is_volume_name(&request.name) {
             return Err(SessionFailure::refused("not a valid name of a volume".to_owned()));
         }
         if action == VolumeAction::List {
             return self.list_volumes(&request).await;
         }
+        let handovers = self.handovers().await?;
+        let volume = VolumeId { name: request.name.clone(), is_process: request.process };
         if request.process {
-            return self.process_volume(action, request, incoming).await;
+            self.process_volume(action, request, incoming).await?;
+        } else {
+            self.container_volume(action, request, incoming).await?;
         }
+        if matches!(action, VolumeAction::Restore | VolumeAction::Remove) {
+            handovers.remove(&volume).await;
+        }
+        Ok(())
+    }
+
+    async fn container_volume(
+        &self,
+        action: VolumeAction,
+        request: VolumeRequest,
+        incoming: &mut Streaming<SessionFrame>,
+    ) -> Result<(), SessionFailure> {
         let EngineAccess { docker, owner, config, tasks, .. } = self.engine().await?;
         let VolumeRequest { name, project, live, .. } = request;
         let output = self.output.clone();
@@ -50,7 +71,7 @@ impl AgentSession {
                 _ = incoming.message() => Err(disconnected()),
             },
             VolumeAction::Restore => self.restore(operation, &config.data_dir, incoming).await,
-            VolumeAction::List => Err(unknown()),
+            VolumeAction::List => Err(unknown_operation()),
         }
     }
 
@@ -61,6 +82,10 @@ impl AgentSession {
         let unavailable =
             || SessionFailure::unreachable("the agent is starting or stopping".to_owned());
         answer.await.ok().flatten().ok_or_else(unavailable)
+    }
+
+    pub(super) async fn handovers(&self) -> Result<HandoverStore, SessionFailure> {
+        Ok(HandoverStore::new(&self.volume_access().await?.data_dir, self.offload))
     }
 
     /// Fails unless the list is complete.
@@ -80,6 +105,10 @@ impl AgentSession {
         for volume in volumes.iter_mut().filter(|volume| volume.process) {
             volume.mounted = access.processes.iter().any(|(_, name)| *name == volume.name);
         }
+        let handovers = HandoverStore::new(&access.data_dir, self.offload);
+        handovers.add_to(&mut volumes).await.map_err(|error| {
+            SessionFailure::failed(format!("can't read the record of a move: {error}"))
+        })?;
         self.send(Frame::Volumes(EngineVolumes { volumes })).await
     }
 

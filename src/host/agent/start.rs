@@ -10,6 +10,7 @@ use super::event::Event;
 use super::images::ImageResolver;
 use super::launch_spec::LaunchSpec;
 use super::runtime::{Runtime, RuntimeError};
+use super::volume_handovers::HandoverStore;
 use crate::model::image::{Image, ImageChoice};
 use crate::model::job::PullPolicy;
 
@@ -22,6 +23,7 @@ pub(super) struct TaskStart {
     pub(super) events: mpsc::Sender<Event>,
     /// Its image has just been fetched for it.
     pub(super) fetched: bool,
+    pub(super) handovers: HandoverStore,
 }
 
 impl TaskStart {
@@ -68,6 +70,14 @@ impl TaskStart {
         };
         let started = self.runtime.start(&self.order, reuse).await;
         drop(permit);
+        if started.is_ok() {
+            let spec = &self.order.spec;
+            for mount in &spec.volumes {
+                if let Some(volume) = spec.volume_of(mount, None) {
+                    self.handovers.remove(&volume).await;
+                }
+            }
+        }
         started
     }
 

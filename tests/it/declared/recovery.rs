@@ -121,6 +121,11 @@ fn a_volume_that_has_moved_to_a_later_node_does_not_start_on_its_old_copy() {
     assert!(Command::new("cp").arg("-a").args([&data, &copy]).status().unwrap().success());
     cluster.start_member("s1");
     cluster.agent("n2", &["--runtime", "process"]);
+    wait_until("n1 to list the volume", LONG, || {
+        let listed = cluster.orch(&["volume", "ls"]);
+        let is_listed = listed.code == 0 && listed.stdout.contains("present");
+        if is_listed { Ok(()) } else { Err(listed.stdout + &listed.stderr) }
+    });
     cluster.orch(&["volume", "move", "v", "--to", "n2"]).ok();
 
     ["s1", "n2"].iter().for_each(|name| cluster.kill(name));
@@ -134,7 +139,7 @@ fn a_volume_that_has_moved_to_a_later_node_does_not_start_on_its_old_copy() {
             if status.contains(wanted) { Ok(()) } else { Err(status) }
         });
     };
-    status_says(&cluster, "to list its volumes");
+    status_says(&cluster, "a move has sent it to n2");
     cluster.start_member("n2");
     status_says(&cluster, "has several copies");
 }

@@ -1,6 +1,7 @@
 //! Replicas follow their volumes, on nodes with disks that can be lost.
 
 mod backups;
+mod handovers;
 mod moves;
 
 use std::collections::BTreeMap;
@@ -9,13 +10,15 @@ use super::scheduler::explain_replica;
 use super::*;
 use crate::model::volume::{VolumeId, VolumeIdentity};
 use crate::state::marathon::MarathonChange;
-use crate::state::volumes::{CopyId, FoundVolume, VolumeChange, VolumeListing};
+use crate::state::volumes::{CopyId, FoundVolume, HandoverTarget, VolumeChange, VolumeListing};
 
 /// A cluster whose agents keep volumes, and check them as real ones do.
 struct Site {
     cluster: Cluster,
     /// The identity of each copy of the volume `data`.
     disks: BTreeMap<CopyId, VolumeIdentity>,
+    /// The copies that an unknown move has sent.
+    sent: BTreeMap<CopyId, HandoverTarget>,
     made: u32,
 }
 
@@ -50,7 +53,12 @@ fn db(node: &str) -> JobSpec {
 
 impl Site {
     fn new(format: u32) -> Self {
-        let mut site = Self { cluster: Cluster::new(0), disks: BTreeMap::new(), made: 0 };
+        let mut site = Self {
+            cluster: Cluster::new(0),
+            disks: BTreeMap::new(),
+            sent: BTreeMap::new(),
+            made: 0,
+        };
         site.cluster.apply(Command::RaiseFormat { format });
         ["n0", "n1", "n2"].into_iter().for_each(|node| site.register(node, 1));
         site
@@ -81,6 +89,7 @@ impl Site {
             identity,
             size: Some(1 << 20),
             has_driver: false,
+            sent_to: self.sent.get(copy).cloned(),
         }
     }
 

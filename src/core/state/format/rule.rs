@@ -329,5 +329,8 @@ rules! {
         TimeGaps,
         /// The state stores the last certificate of each agent and proxy.
         LastCertificates,
+        /// After a recovery or a restore, a copy is used only when its node has listed it, and no
+        /// unknown move has sent it elsewhere.
+        CopyHandovers,
     }
 }

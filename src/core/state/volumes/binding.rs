@@ -55,6 +55,8 @@ pub enum VolumeWait {
     Missing { volume: String, project: ProjectName, node: NodeName, status: CopyCondition },
     /// It has several copies, each in words, and none is the job's.
     Choice { volume: String, copies: Vec<String>, more: usize },
+    /// Its copy was sent to another node, by a move whose outcome is not known.
+    Sent { volume: String, node: NodeName, to: NodeName, was_pinned: bool },
     /// Its volumes are on different nodes.
     Split { volume: String, node: NodeName, other: NodeName },
     /// A job that is about to end still writes to it.
@@ -69,7 +71,7 @@ impl VolumeWait {
         match self {
             Self::Listing { .. } => "volume_unknown",
             Self::Missing { .. } => "volume_missing",
-            Self::Choice { .. } => "volume_ambiguous",
+            Self::Choice { .. } | Self::Sent { .. } => "volume_ambiguous",
             Self::Split { .. } => "volumes_apart",
             Self::InUse { .. } => "volume_in_use",
             Self::Moving { .. } => "volume_moving",
@@ -109,6 +111,22 @@ impl fmt::Display for VolumeWait {
                     "; choose one with placement.require: [\"node.name == NODE\"], or remove the \
                      others: orch volume rm {volume} --node NODE"
                 )
+            }
+            Self::Sent { volume, node, to, was_pinned } => {
+                write!(
+                    f,
+                    "volume {volume} on {node} may be outdated, since a move has sent it to {to}; \
+                     start the agent of {to} and choose its copy, or continue with the data on {node}"
+                )?;
+                if *was_pinned {
+                    write!(
+                        f,
+                        ": orch volume save {volume} FILE --node {node}, then: orch volume restore \
+                         {volume} FILE --node {node}"
+                    )
+                } else {
+                    write!(f, " with placement.require: [\"node.name == {node}\"]")
+                }
             }
             Self::Split { volume, node, other } => write!(
                 f,
@@ -274,7 +292,11 @@ impl State {
         let mut bound: Vec<(VolumeId, &CopyId)> = Vec::new();
         let mut choices = Vec::new();
         for mount in self.volume_uses(replica.spec) {
-            choices.push((self.candidates(replica, &mount)?, mount));
+            let mut copies = self.candidates(replica, &mount)?;
+            if let Some(volume) = self.volumes.get(&mount.id) {
+                volume.add_targets(&mut copies);
+            }
+            choices.push((copies, mount));
         }
         // One volume's node decides between the copies of another.
         choices.sort_by_key(|(copies, _)| copies.len());
@@ -305,6 +327,9 @@ impl State {
                     node: copy.node.clone(),
                     status,
                 });
+            }
+            if let Some(wait) = self.handover_wait(replica.spec, &mount.id, copy) {
+                return Err(wait);
             }
             if let Some(other) = node.filter(|node| **node != copy.node) {
                 // On either node, the replica would lack a part of its data.

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::MoveChange;
 use super::binding::CopyCondition;
+use super::handover::HandoverTarget;
 use super::table::{CopyId, CopyStatus, RecordOrigin, VolumeCopy};
 use crate::model::backup::CopyBackup;
 use crate::model::name::{NodeName, ProjectName};
@@ -55,6 +56,9 @@ pub struct FoundVolume {
     pub identity: VolumeIdentity,
     pub size: Option<u64>,
     pub has_driver: bool,
+    /// The target of a move whose outcome the state may lack.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sent_to: Option<HandoverTarget>,
 }
 
 impl From<VolumeChange> for Command {
@@ -75,7 +79,12 @@ impl Change for VolumeChange {
     }
 
     fn format(&self) -> u32 {
-        Rule::VolumeRecords.format()
+        match self {
+            Self::Listed(listing) if listing.volumes.iter().any(|one| one.sent_to.is_some()) => {
+                Rule::CopyHandovers.format()
+            }
+            _ => Rule::VolumeRecords.format(),
+        }
     }
 
     fn base_work(&self, state: &State) -> u64 {
@@ -187,12 +196,23 @@ impl ApplyContext<'_> {
         };
         let mut found: BTreeMap<_, _> =
             listing.volumes.iter().map(|one| ((one.id.clone(), one.number), one)).collect();
+        let mut was_unlisted = false;
         for (id, copy) in self.state.volumes.copies_on(node) {
+            let known = self.state.volumes.get(&id).and_then(|volume| volume.copies.get(&copy));
+            if known.is_some_and(|known| known.is_unlisted)
+                && let Some(known) = self.state.volumes.copy_mut(&id, &copy)
+            {
+                known.is_unlisted = false;
+                was_unlisted = true;
+            }
             let is_complete =
                 if id.is_process { listing.has_processes } else { listing.has_containers };
             match found.remove(&(id.clone(), copy.number)) {
                 Some(listed) if listed.has_driver => self.record_driver(&id),
-                Some(listed) => self.record_listed(&copy, listed),
+                Some(listed) => {
+                    self.record_listed(&copy, listed);
+                    self.record_handover(&copy, listed);
+                }
                 None if is_complete => self.record_absent(&id, &copy, listing.since),
                 // An incomplete listing does not show that a copy is gone.
                 None => {}
@@ -217,12 +237,12 @@ impl ApplyContext<'_> {
             {
                 self.replace_copy(&listed.id, &lost, &id);
             }
+            self.record_handover(&id, listed);
             self.emit_volume(&listed.id, &id, VolumeEvent::Found);
         }
         self.renew_volume_grants(node);
-        if self.state.volumes.awaited.remove(node).is_some()
-            && self.state.awaited_node(false).is_none()
-        {
+        let was_awaited = self.state.volumes.awaited.remove(node).is_some();
+        if was_unlisted || (was_awaited && self.state.awaited_node(false).is_none()) {
             let change = VolumeEvent::Listed;
             self.emit(Event::VolumeChanged {
                 project: None,
@@ -325,6 +345,7 @@ impl ApplyContext<'_> {
         let replaced = if is_spare { lost.into_iter().min_by_key(rank) } else { None };
         let known = self.put_found(&copy, restored);
         known.is_restored = true;
+        known.settle_handover();
         // No two copies continue one series.
         let continues = saved.is_none() || saved == replaced || saved.as_ref() == Some(&copy);
         known.backup = if continues { from.cloned().map(Into::into) } else { None };
@@ -372,6 +393,9 @@ impl ApplyContext<'_> {
         for copy in same.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
             self.emit_volume(id, &copy, change);
             self.stop_holders(id, &copy);
+            if let Some(volume) = self.state.volumes.get_mut(id) {
+                volume.give_up_target(&copy);
+            }
             self.state.volumes.remove_copy(id, &copy);
         }
     }

@@ -25,11 +25,14 @@ fn may_have_volumes(job: &Job) -> bool {
 
 impl Volume {
     /// Marks a record whose cluster may have used other copies since.
-    fn doubt(&mut self) {
+    fn doubt(&mut self, absent: &BTreeSet<NodeName>) {
         if !self.is_scattered() {
             self.origin = RecordOrigin::Snapshot;
         }
-        self.copies.values_mut().for_each(|copy| copy.seen = 0);
+        for (id, copy) in &mut self.copies {
+            copy.seen = 0;
+            copy.is_unlisted |= absent.contains(&id.node);
+        }
     }
 
     /// Before format 4, a backup of a service's volume could run anywhere, and made an empty copy
@@ -54,6 +57,16 @@ impl State {
         table.former_clusters.extend(clusters);
         table.former_clusters.sort_unstable();
         table.former_clusters.dedup();
+    }
+
+    /// The nodes that are not ready, for which only the replicas with a copy there have to wait.
+    fn absent_nodes(&self) -> BTreeSet<NodeName> {
+        if !self.has(Rule::CopyHandovers) {
+            return BTreeSet::new();
+        }
+        let absent =
+            self.nodes().filter(|one| one.state != NodeState::Ready && one.lists_volumes());
+        absent.map(|node| node.name.clone()).collect()
     }
 
     /// The allocations that may have named volumes, with their specifications, oldest first.
@@ -142,10 +155,11 @@ impl ApplyContext<'_> {
         self.fail_moves(&|_| true, "a snapshot was restored");
         if saved_cluster != before.cluster_id {
             self.state.await_listings(saved.former_clusters.into_iter().chain([saved_cluster]));
+            let absent = self.state.absent_nodes();
             for (id, mut volume) in
                 saved.all.into_iter().filter(|(id, _)| before.volumes.get(id).is_none())
             {
-                Arc::make_mut(&mut volume).doubt();
+                Arc::make_mut(&mut volume).doubt(&absent);
                 self.state.volumes.put_row(VolumeRow::Volume(id, volume));
             }
         }
@@ -163,13 +177,14 @@ impl ApplyContext<'_> {
     pub(crate) fn recover_volumes(&mut self) {
         self.fail_moves(&|_| true, "the cluster was recovered");
         self.state.await_listings([self.state.cluster_id].into_iter());
+        let absent = self.state.absent_nodes();
         let table = &mut self.state.volumes;
         // Inactive copies are deleted, and one of them may have the only data by now. Without a
         // record here, a listing adds it as one more copy.
         table.inactive.clear();
         table.changed = self.stamp.index;
         for id in table.all.clone().keys() {
-            table.get_mut(id).into_iter().for_each(Volume::doubt);
+            table.get_mut(id).into_iter().for_each(|volume| volume.doubt(&absent));
         }
     }
 

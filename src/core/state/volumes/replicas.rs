@@ -188,6 +188,10 @@ impl ApplyContext<'_> {
         }
         let Some(copy) = volume.copies.get_mut(&id) else { return };
         copy.seen = self.stamp.index;
+        // A system job starts on any copy, and so shows no choice.
+        if grant.writes && spec.kind != JobKind::System {
+            copy.settle_handover();
+        }
         if copy.status == CopyStatus::New {
             copy.status = CopyStatus::Present;
             copy.identity = Default::default();

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
+use super::handover::CopyHandover;
 use crate::model::backup::CopyBackup;
 use crate::model::name::{JobId, NodeName, ProjectName};
 use crate::model::time::Timestamp;
@@ -76,6 +77,11 @@ pub struct VolumeCopy {
     pub(super) is_substitute: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<Arc<CopyBackup>>,
+    /// Its node was not ready in the recovered or restored state, and has not listed it since.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_unlisted: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) handover: Option<CopyHandover>,
 }
 
 /// What is known of a copy.

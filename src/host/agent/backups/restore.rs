@@ -10,6 +10,7 @@ use crate::agent::sessions::{AgentSession, SessionFailure};
 use crate::agent::volume_store::blocking;
 use crate::model::backup::BackupItemKind;
 use crate::model::validate::is_volume_name;
+use crate::model::volume::VolumeId;
 use crate::rpc::backup::{WorkerReply, WorkerTask};
 
 #[expect(clippy::disallowed_methods, reason = "the simulation makes no backup")]
@@ -35,6 +36,8 @@ pub(super) async fn run(
         worker.run().await.map(|_| restored).map_err(unchanged)
     };
     let created = failed(format!("volume {name} was created meanwhile; nothing was changed"));
+    let handovers = session.handovers().await?;
+    let volume = VolumeId { name: name.clone(), is_process: item.kind != BackupItemKind::Volume };
     if item.kind == BackupItemKind::Volume {
         let operation = session.volume_operation(name, project).await?;
         if !may_replace && operation.inspect().await?.is_some() {
@@ -60,5 +63,6 @@ pub(super) async fn run(
         local_copy::remove(spare).await;
         restored?;
     }
+    handovers.remove(&volume).await;
     Ok(WorkerReply::default())
 }

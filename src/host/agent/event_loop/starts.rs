@@ -15,6 +15,7 @@ use crate::agent::link::ToLink;
 use crate::agent::runtime::RuntimeError;
 use crate::agent::sandbox::FetchContext;
 use crate::agent::start::TaskStart;
+use crate::agent::volume_handovers::HandoverStore;
 use crate::agent::{converge, service_dns, volume_check};
 use crate::model::allocation::{Assignment, ReportKind};
 use crate::model::image::{ImageLookup, ImageQuery};
@@ -70,6 +71,7 @@ impl EventLoop {
         let takes = |order: &LaunchSpec| !order.spec.options.secrets.is_empty();
         let secrets = order.as_ref().is_some_and(takes).then(|| self.secrets.clone());
         let in_use = order.as_ref().and_then(|order| self.volume_of_deleted(order));
+        let handovers = HandoverStore::new(&self.config.data_dir, self.offload);
         self.spawn(async move {
             let began = Instant::now();
             let checked = match (in_use, &order, &runtime) {
@@ -138,6 +140,7 @@ impl EventLoop {
                         cancel: call,
                         events: events.clone(),
                         fetched,
+                        handovers,
                     };
                     start.run(reuse.as_deref()).await
                 }

@@ -82,6 +82,7 @@ pub(super) const CASES: &[Case] = &[
             identity: VolumeIdentity::assigned("0123456789abcdef"),
             size: None,
             has_driver: false,
+            sent_to: None,
         };
         let listing = VolumeListing {
             node: parsed("disks"),

@@ -81,6 +81,7 @@ fn add_members(cluster: &mut StateBuilder, listed: usize) {
         identity,
         size: None,
         has_driver: false,
+        sent_to: None,
     };
     let listing = VolumeListing {
         node: parsed("n0"),

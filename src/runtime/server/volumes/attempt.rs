@@ -17,7 +17,7 @@ use crate::model::time::Millis;
 use crate::model::volume_move::{MoveOrder, MovePhase, MoveProgress, VolumeMove};
 use crate::planner::NodeImages;
 use crate::planner::volume_moves::{check_fit, check_still_free, is_caught_up};
-use crate::rpc::v1::{TransferAction, TransferRequest};
+use crate::rpc::v1::{TransferAction, TransferRequest, VolumeHandover};
 use crate::state::State;
 use crate::state::volumes::{MoveChange, MoveStep, job_in_words};
 
@@ -167,9 +167,21 @@ impl MoveAttempt<'_> {
     async fn open_sessions(&self) -> Result<Vec<[TransferSession; 2]>, MoveError> {
         let agents = &self.leader.agents;
         let order = &self.one.order;
+        let cluster_id = self.leader.state().cluster_id();
+        let recovery = self.leader.state().recovery_number();
         let mut all = Vec::new();
         for copy in &self.one.copies {
-            let send = request(TransferAction::Send, &copy.source, &copy.source_identity);
+            let handover = VolumeHandover {
+                source_identity: copy.source_identity.0.clone(),
+                target_identity: copy.target_identity.0.clone(),
+                target_node: order.to.to_string(),
+                cluster_id,
+                recovery,
+            };
+            let send = TransferRequest {
+                handover: Some(handover),
+                ..request(TransferAction::Send, &copy.source, &copy.source_identity)
+            };
             let (source, facts) = TransferSession::open(agents, &order.from, send).await?;
             let receive = TransferRequest {
                 labels: facts.labels,

@@ -25,7 +25,8 @@ use crate::model::volume::{VolumeId, VolumeIdentity};
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::session_request::Kind;
 use crate::rpc::v1::{EngineVolume, SessionRequest, VolumeRequest};
-use crate::state::volumes::{CopyId, FoundVolume, VolumeChange, VolumeListing};
+use crate::state::format::Rule;
+use crate::state::volumes::{CopyId, FoundVolume, HandoverTarget, VolumeChange, VolumeListing};
 use crate::state::{AllocChange, Command, Event, State};
 use crate::{AgentCallError, ServerHandle};
 
@@ -131,7 +132,8 @@ impl Controller for VolumeListings {
                 let due: Vec<_> = due.take(NODES_IN_FLIGHT - asked.len()).collect();
                 for (name, _) in due {
                     // Replicas start when the last awaited node has answered. A node that joined in
-                    // the writes that a recovery has undone is not awaited, and has to be first.
+                    // the writes that a recovery has undone is not awaited, and has to be first:
+                    // no other node knows of a volume that was created there.
                     if now < connected_at
                         && state.recovery().is_some()
                         && state.volumes().awaited().contains(&name)
@@ -245,16 +247,33 @@ pub(crate) async fn list(
 /// A named volume of a node as the state records it. `project` is that of a new record.
 pub fn found_volume(volume: EngineVolume, project: ProjectName) -> FoundVolume {
     let (id, number) = VolumeId::of_copy(&volume.name, volume.process);
-    let mut identity = volume.identity;
-    identity.truncate(identity.floor_char_boundary(IDENTITY_BYTES_MAX));
     FoundVolume {
         id,
         number,
         project,
-        identity: VolumeIdentity(identity),
+        identity: bounded_identity(volume.identity),
         size: volume.size,
         has_driver: volume.has_driver,
+        sent_to: None,
     }
+}
+
+fn bounded_identity(mut text: String) -> VolumeIdentity {
+    text.truncate(text.floor_char_boundary(IDENTITY_BYTES_MAX));
+    VolumeIdentity(text)
+}
+
+/// The target of a move whose outcome the state may lack.
+fn unknown_move(state: &State, volume: &EngineVolume) -> Option<HandoverTarget> {
+    let handover = volume.handover.as_ref()?;
+    // The state has the outcome of each move that it has ordered since its last recovery.
+    let is_known =
+        handover.cluster_id == state.cluster_id() && handover.recovery == state.recovery_number();
+    if is_known || !state.has(Rule::CopyHandovers) {
+        return None;
+    }
+    let node = handover.target_node.parse().ok()?;
+    Some(HandoverTarget { node, identity: bounded_identity(handover.target_identity.clone()) })
 }
 
 /// The volumes of a node that are the cluster's: it has made them, or a job names them.
@@ -291,7 +310,37 @@ fn recorded(state: &State, node: &NodeName, volumes: Vec<EngineVolume>) -> Vec<F
         let project = project.or_else(|| claim.map(|claim| claim.owner.clone()));
         let project =
             project.or_else(|| named.get(id.name.as_str()).map(|project| (*project).clone()));
-        Some(found_volume(volume, project.unwrap_or_default()))
+        let sent_to = unknown_move(state, &volume);
+        Some(FoundVolume { sent_to, ..found_volume(volume, project.unwrap_or_default()) })
     });
     each.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::time::Timestamp;
+    use crate::rpc::v1::VolumeHandover;
+    use crate::state::Stamp;
+
+    #[test]
+    fn only_a_move_of_another_cluster_or_from_before_a_recovery_is_unknown() {
+        let is_unknown = |format: u32, cluster_id: u64, recovery: u64| {
+            let mut state = State::default();
+            for command in
+                [Command::FoundCluster { cluster_id: 9 }, Command::RaiseFormat { format }]
+            {
+                let stamp = Stamp { index: state.stamp().index + 1, at: Timestamp(1) };
+                state.apply_to_completion(stamp, &command.into()).reply.unwrap();
+            }
+            let target_node = "n2".to_owned();
+            let handover =
+                VolumeHandover { target_node, cluster_id, recovery, ..Default::default() };
+            let volume = EngineVolume { handover: Some(handover), ..EngineVolume::default() };
+            unknown_move(&state, &volume).is_some()
+        };
+        assert!(!is_unknown(5, 9, 0), "a move that has failed must not block its volume");
+        assert!(is_unknown(5, 8, 0) && is_unknown(5, 9, 1));
+        assert!(!is_unknown(4, 8, 0));
+    }
 }

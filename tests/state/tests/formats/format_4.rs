@@ -73,6 +73,7 @@ fn found(name: &str, identity: &str) -> FoundVolume {
         identity: VolumeIdentity::assigned(identity),
         size: Some(1),
         has_driver: false,
+        sent_to: None,
     }
 }
 

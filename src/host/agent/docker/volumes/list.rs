@@ -165,5 +165,6 @@ fn describe(volume: &Value, owner: &TaskOwner, is_dated: bool) -> Option<EngineV
         has_driver: volume["Driver"] != "local" || has_options,
         mounted: false,
         size: None,
+        handover: None,
     })
 }

@@ -1,0 +1,81 @@
+//! A state that lacks the move of `data` from n0 to another node.
+
+use super::*;
+
+const OUTDATED: &str = "volume data on n0 may be outdated, since a move has sent it to n3";
+
+fn requiring(rule: &str) -> JobSpec {
+    with_data("db", "", &format!("replicas: 1, placement: {{ require: ['{rule}'] }}"))
+}
+
+fn original(spec: JobSpec) -> Site {
+    let mut site = Site::new(5);
+    assert_eq!(site.run(spec), ["n0"]);
+    site.cluster.apply(Command::FoundCluster { cluster_id: 1 });
+    site
+}
+
+/// A new cluster with a snapshot from before a move to `to`. No node has listed its volumes yet.
+fn restored(old: &Site, to: &str) -> Site {
+    let mut site = Site { disks: old.disks.clone(), ..Site::new(5) };
+    site.cluster.apply(Command::FoundCluster { cluster_id: 2 });
+    site.restore(&old.snapshot());
+    site.cluster.silent.clone_from(&old.cluster.silent);
+    let identity = VolumeIdentity::moved(7);
+    site.disks.insert(on(to), identity.clone());
+    site.sent.insert(on("n0"), HandoverTarget { node: on(to).node, identity });
+    site
+}
+
+#[test]
+fn a_copy_that_was_sent_to_an_unknown_node_waits_for_a_choice() {
+    let choices: [fn(&mut Site); 4] = [
+        |site| site.cluster.submit(requiring("node.name == n0")),
+        |site| site.restore_copy("n0"),
+        |site| remove_after_return(site, "n3"),
+        |site| remove_after_return(site, "n0"),
+    ];
+    for (choose, node) in choices.into_iter().zip(["n0", "n0", "n0", "n3"]) {
+        let mut site = restored(&original(db("n0")), "n3");
+        site.settle();
+        site.assert_waits("db", &[OUTDATED, "node.name == n0"]);
+        choose(&mut site);
+        site.settle();
+        assert_eq!(site.nodes("db"), [node]);
+    }
+}
+
+fn remove_after_return(site: &mut Site, removed: &str) {
+    site.register("n3", 1);
+    site.settle();
+    site.assert_waits("db", &["several copies"]);
+    site.disks.remove(&on(removed));
+    site.cluster.apply(VolumeChange::Removed { id: data(), copy: on(removed) }.into());
+}
+
+#[test]
+fn a_constraint_from_before_the_move_is_no_choice() {
+    let mut site = restored(&original(requiring("node.name == n0")), "n3");
+    site.register("n3", 1);
+    site.settle();
+    site.assert_waits("db", &[OUTDATED, "orch volume restore data FILE --node n0"]);
+    assert_eq!(site.run(requiring("node.name == n3")), ["n3"]);
+}
+
+#[test]
+fn a_known_node_that_was_lost_may_be_the_target_or_the_source() {
+    let mut old = original(db("n0"));
+    old.lose("n1");
+    let mut site = restored(&old, "n1");
+    site.settle();
+    site.assert_waits("db", &["a move has sent it to n1"]);
+
+    old.lose("n0");
+    let mut site = restored(&old, "n3");
+    site.settle();
+    site.register("n0", 1);
+    site.work();
+    site.assert_waits("db", &["waiting for n0 to list its volumes"]);
+    site.settle();
+    site.assert_waits("db", &[OUTDATED]);
+}

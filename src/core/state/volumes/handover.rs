@@ -1,0 +1,142 @@
+//! Copies that were sent to another node by a move whose outcome the state lacks, as after a
+//! recovery or the restore of another cluster's snapshot.
+//!
+//! The sender's agent reports the move. Its copy may be outdated, so only an operator can choose it.
+
+use serde::{Deserialize, Serialize};
+
+use super::binding::VolumeWait;
+use super::change::FoundVolume;
+use super::table::{CopyId, Volume, VolumeCopy};
+use crate::model::job::JobSpec;
+use crate::model::name::NodeName;
+use crate::model::node::Node;
+use crate::model::volume::{VolumeId, VolumeIdentity};
+use crate::state::{ApplyContext, State, cost};
+
+/// The copy that a move has written.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HandoverTarget {
+    pub node: NodeName,
+    pub identity: VolumeIdentity,
+}
+
+/// A move that the agent of its source has reported.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct CopyHandover {
+    target: HandoverTarget,
+    status: HandoverStatus,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+enum HandoverStatus {
+    /// A constraint on the node's name chooses the source.
+    Open,
+    /// A job had such a constraint already. It may be older than the move, and so is no choice.
+    Pinned,
+    /// An operator has chosen the source. The record stays, since the agent may still report it.
+    Settled,
+}
+
+impl VolumeCopy {
+    fn open_handover(&self) -> Option<&CopyHandover> {
+        self.handover.as_ref().filter(|handover| handover.status != HandoverStatus::Settled)
+    }
+
+    /// Makes the copy usable again.
+    pub(super) fn settle_handover(&mut self) {
+        if let Some(handover) = &mut self.handover {
+            handover.status = HandoverStatus::Settled;
+        }
+    }
+
+    fn was_sent_to(&self, other: &Self) -> bool {
+        self.open_handover().is_some_and(|handover| handover.target.identity == other.identity)
+    }
+}
+
+impl Volume {
+    /// Adds the known copies to which these were sent.
+    pub(super) fn add_targets<'v>(&'v self, copies: &mut Vec<&'v CopyId>) {
+        let mut next = 0;
+        while let Some(id) = copies.get(next).copied() {
+            next += 1;
+            let Some(source) = self.copies.get(id) else { continue };
+            if source.open_handover().is_none() {
+                continue;
+            }
+            for (other, known) in &self.copies {
+                if source.was_sent_to(known) && !copies.contains(&other) {
+                    copies.push(other);
+                }
+            }
+        }
+    }
+
+    /// An operator gives up a copy, and so chooses the one from which it came.
+    pub(super) fn give_up_target(&mut self, id: &CopyId) {
+        let Some(target) = self.copies.get(id).cloned() else { return };
+        if target.open_handover().is_some() {
+            // The data has moved again, so a third node may have newer data.
+            return;
+        }
+        let sources = self.copies.values_mut().filter(|copy| copy.was_sent_to(&target));
+        sources.for_each(VolumeCopy::settle_handover);
+    }
+}
+
+impl State {
+    /// Whether the constraints of a job allow a node, and would not if it had the other name.
+    fn pins_by_name(&self, spec: &JobSpec, node: &NodeName, other: &NodeName) -> bool {
+        let Some(node) = self.node(node) else { return false };
+        let mut renamed = Node::clone(node);
+        renamed.spec.name = other.clone();
+        let rules = &spec.placement.require;
+        rules.iter().all(|rule| rule.holds(node)) && !rules.iter().all(|rule| rule.holds(&renamed))
+    }
+
+    /// Why a job has to wait, if its copy may be outdated.
+    pub(super) fn handover_wait(
+        &self,
+        spec: &JobSpec,
+        id: &VolumeId,
+        copy: &CopyId,
+    ) -> Option<VolumeWait> {
+        let known = self.volumes.get(id)?.copies.get(copy)?;
+        if known.is_unlisted {
+            // Only its agent knows whether it was sent.
+            return Some(VolumeWait::Listing { volume: id.name.clone(), node: copy.node.clone() });
+        }
+        let CopyHandover { target, status } = known.open_handover()?;
+        let was_pinned = *status == HandoverStatus::Pinned;
+        if !was_pinned && self.pins_by_name(spec, &copy.node, &target.node) {
+            return None;
+        }
+        Some(VolumeWait::Sent {
+            volume: id.copy_name(copy.number),
+            node: copy.node.clone(),
+            to: target.node.clone(),
+            was_pinned,
+        })
+    }
+}
+
+impl ApplyContext<'_> {
+    /// Records the move that a listing reports. A listing without one settles nothing, since the
+    /// agent may have lost its data directory.
+    pub(super) fn record_handover(&mut self, id: &CopyId, listed: &FoundVolume) {
+        let Some(target) = &listed.sent_to else { return };
+        let Some(volume) = self.state.volumes.get(&listed.id) else { return };
+        let Some(copy) = volume.copies.get(id) else { return };
+        if copy.is_gone() || copy.handover.as_ref().is_some_and(|known| known.target == *target) {
+            return;
+        }
+        self.work.add_each(volume.users.len(), cost::JOB);
+        let mut jobs = volume.users.keys().filter_map(|job| self.state.job(job));
+        let is_pinned = jobs.any(|job| self.state.pins_by_name(job.spec(), &id.node, &target.node));
+        let status = if is_pinned { HandoverStatus::Pinned } else { HandoverStatus::Open };
+        if let Some(copy) = self.state.volumes.copy_mut(&listed.id, id) {
+            copy.handover = Some(CopyHandover { target: target.clone(), status });
+        }
+    }
+}
