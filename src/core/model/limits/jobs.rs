@@ -381,7 +381,7 @@ pub const TIME_GAP_MS: u64 = 30 * 60_000;
 pub const EXPIRY_HOLD_MS: u64 = 15 * 60_000;
 /// How long after a start of all servers cluster time jumps forward with their clocks, in
 /// milliseconds.
-pub const STALE_START_MS: u64 = 24 * 60 * 60 * 1000;
+pub const STALE_START_MS: u64 = 60 * 60_000;
 
 // --- allocations and nodes ---
 
