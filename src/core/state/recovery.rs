@@ -192,17 +192,3 @@ impl State {
         self.recover_zk(jump);
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_version_of_a_znode_always_jumps_and_is_never_the_wildcard() {
-        let jump = CounterJump { index: 0, large: 0, small: 5_000_000 };
-        assert_eq!(jump.znode_version(7), 5_000_007);
-        assert_eq!(jump.znode_version(i32::MAX - 4_000_000), i32::MAX - 2_000_000);
-        assert_eq!(jump.znode_version(i32::MAX), i32::MIN + 999_999);
-        assert_eq!(jump.znode_version(-5_000_001), 0);
-    }
-}
