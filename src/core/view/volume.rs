@@ -41,7 +41,7 @@ pub struct VolumeRow {
 }
 
 /// The record of a named volume's copy on one node.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CopyRecord {
     /// The copy's state. It is `new` before its first use, and `unreachable` while its node is not
     /// connected. With `missing`, `replaced` and `node_removed`, its jobs wait for an operator. No
@@ -66,6 +66,89 @@ pub struct CopyRecord {
     /// A warning with what an operator should know or do.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
+    /// Where the copy came from; absent if it is older than format 5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub origin: Option<CopyOriginRow>,
+    /// Whether the copy is back after its jobs have continued without it, and awaits a choice.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub returned: bool,
+    /// The last copies that the volume no longer has, newest first. Only the volume's first row in
+    /// a page has them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub former_copies: Vec<FormerCopyRow>,
+}
+
+/// How and when a copy came to its node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct CopyOriginRow {
+    /// How the copy came to its node.
+    pub kind: VolumeCopyOrigin,
+    /// The node from which the copy was moved, or the backup from which it was restored.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub from: Option<String>,
+    /// The time when the copy came to its node.
+    pub at: Time,
+    /// The origin in words.
+    pub message: String,
+}
+
+/// What was last known of a copy that its volume no longer has.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct FormerCopyRow {
+    /// The copy's name in the engine.
+    pub name: String,
+    /// The copy's node, which may have been removed.
+    pub node: String,
+    /// Why the volume no longer has the copy.
+    pub status: FormerCopyState,
+    /// The time since which the volume no longer has the copy.
+    pub ended_at: Time,
+    /// The size of the copy's files in bytes; absent if they were not measured.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub size: Option<u64>,
+    /// Where the copy came from; absent if it is older than format 5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub origin: Option<CopyOriginRow>,
+    /// The replica that last mounted the copy for writing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_writer: Option<String>,
+    /// The time when the copy was last mounted for writing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_mounted_at: Option<Time>,
+    /// The copy's history in words.
+    pub message: String,
+}
+
+open_enum! {
+    /// How a copy of a volume came to its node.
+    VolumeCopyOrigin {
+        /// It was created empty for a replica.
+        Created = "created",
+        /// It was moved from another node.
+        Moved = "moved",
+        /// It was restored from a file.
+        File = "file",
+        /// It was restored from a backup.
+        Backup = "backup",
+        /// Its node has listed it, and nothing else is known.
+        Found = "found",
+        /// It was lost, and a node has listed it again.
+        Returned = "returned",
+    }
+}
+
+open_enum! {
+    /// Why a volume no longer has a copy.
+    FormerCopyState {
+        /// Its data was moved to another node.
+        Moved = "moved",
+        /// It was lost, and another copy has taken its place.
+        Replaced = "replaced",
+        /// It was lost, and was reset.
+        Reset = "reset",
+        /// It was lost, and its record was removed.
+        Removed = "removed",
+    }
 }
 
 open_enum! {

@@ -38,6 +38,8 @@ pub mod measurements;
 pub mod network_warnings;
 pub mod backup;
 pub mod volume;
+pub mod volume_constraints;
+pub mod volume_history;
 pub mod volume_move;
 pub mod volume_warnings;
 pub mod node;

@@ -63,6 +63,7 @@ pub fn record(
         } else {
             scattered(id, volume).or_else(|| unchecked(state, id, copy))
         },
+        ..CopyRecord::default()
     })
 }
 
@@ -128,10 +129,12 @@ fn uses_of(state: &State, spec: &JobSpec) -> Vec<VolumeUse> {
 pub(crate) fn of_job(state: &State, id: &JobId, job: &Job) -> (Vec<JobVolume>, Vec<String>) {
     let mut rows = Vec::new();
     let mut warnings = Vec::from_iter(volume_move::of_job(state, id));
+    warnings.extend(crate::volume_constraints::of_job(state, id, job.spec()));
     for mount in uses_of(state, job.spec()) {
         let Some(volume) = state.volumes().get(&mount.id) else { continue };
         let own = volume.users.get(id).into_iter().flat_map(|user| user.replicas.values());
         let own: BTreeSet<_> = own.collect();
+        warnings.extend(crate::volume_history::of_volume(state, id, &mount.id, volume));
         warnings.extend(scattered(&mount.id, volume));
         warnings.extend(still_shared(id, &mount, volume));
         warnings.extend(own.iter().find_map(|copy| from_backup(state, &mount.id, copy)));
@@ -191,6 +194,7 @@ fn shared_copy(
         **id != spec.id()
             && user.writes
             && user.is_service
+            && user.replicas.values().any(|copy| !state.excludes_node(spec, &copy.node))
             && state.job(id).is_some_and(|job| job.active())
     });
     let others: Vec<_> = others.collect();
@@ -222,7 +226,7 @@ fn shared_copy(
 
 /// Replicas that shared a copy before their job had `per_replica`, and have not restarted since.
 fn still_shared(id: &JobId, mount: &VolumeUse, volume: &Volume) -> Option<String> {
-    if !mount.is_per_replica {
+    if !mount.is_per_replica || !mount.writes {
         return None;
     }
     let replicas = &volume.users.get(id)?.replicas;

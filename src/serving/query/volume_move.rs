@@ -185,6 +185,7 @@ pub(crate) fn inactive_record(state: &State, node: &NodeName, id: &VolumeId) -> 
         last_mounted_at: None,
         last_backup_at: None,
         warning: Some(warning),
+        ..CopyRecord::default()
     })
 }
 

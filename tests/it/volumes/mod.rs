@@ -1,6 +1,7 @@
 //! `orch volume`: its commands, and the procedures of its page in the manual.
 
 mod commands;
+mod history;
 mod move_faults;
 mod moves;
 mod procedures;

@@ -74,6 +74,24 @@ fn a_task_of_a_framework_only_begins_a_copy_beside_another_task() {
 }
 
 #[test]
+fn a_task_of_a_framework_waits_for_a_node_that_has_not_listed_its_volumes() {
+    for (format, waits) in [(4, false), (5, true)] {
+        let mut state = State::default();
+        let mut spec = crate::model::node::Node::example("n2").spec;
+        spec.version = "0.4.0".into();
+        let register_new = Command::RegisterNode { spec };
+        apply(&mut state, [Command::RaiseFormat { format: 3 }, register("n1"), register_new]);
+        apply(&mut state, [Command::RaiseFormat { format }, frameworks::subscribe(Some("f"))]);
+        let epoch = state.frameworks().find("f").unwrap().epoch;
+        let spec = with_data("job: my-batch");
+        let tasks = vec![TaskLaunch { id: "first".into(), node: "n1".parse().unwrap(), spec }];
+        let launch = FrameworkChange::Launch { job: id("my-batch"), epoch, tasks };
+        let reply = format!("{:?}", apply(&mut state, [launch.into()]));
+        assert_eq!(reply.contains("waiting for n2 to list its volumes"), waits, "{reply}");
+    }
+}
+
+#[test]
 fn a_restore_keeps_what_an_agent_has_said_since() {
     let mut state = cluster();
     let bytes = bytes_of(&state);

@@ -151,6 +151,19 @@
           {@const needsBackup = row.record && !row.record.disposable && !isInactive(row)}
           <td>
             {row.name} <span class="quiet">{row.target}</span>
+            {#if row.record?.origin}
+              <p class="quiet">{localTimes(row.record.origin.message)}</p>
+            {/if}
+            {#if row.record?.last_writer}
+              <p class="quiet">
+                last written by {row.record.last_writer} from {localTimes(
+                  row.record.last_mounted_at,
+                )}
+              </p>
+            {/if}
+            {#each row.record?.former_copies ?? [] as former, at (at)}
+              <p class="quiet">former copy: {localTimes(former.message)}</p>
+            {/each}
             {#if row.record?.warning && !isIncomplete}
               <p class="quiet">{localTimes(row.record.warning)}</p>
             {/if}
@@ -164,6 +177,8 @@
           <td class="wide">
             {#if row.record && (isGone(row) || row.record.status === 'unreachable')}
               <State word="lost" text={row.record.status.replace('_', ' ')} />
+            {:else if row.record?.returned}
+              <State word="lost" text="returned" />
             {:else if row.record && isInactive(row)}
               <State word={row.record.status} />
             {:else if row.used_by_runs}

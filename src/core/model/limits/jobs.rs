@@ -41,6 +41,10 @@ pub const PORT_ADDRESSES_MAX: usize = 8;
 pub const VOLUMES_MAX: usize = 64;
 /// Jobs of which a volume remembers the copies; beyond that, it forgets those that are purged.
 pub const VOLUME_JOBS_KEPT: usize = 64;
+/// Former copies whose history a volume keeps, plus one for each copy that it has.
+pub const FORMER_COPIES_KEPT: usize = 16;
+/// Volumes without any copy whose former copies are remembered, at least.
+pub const FORMER_VOLUMES_KEPT: usize = 1024;
 /// Backups of a project.
 pub const PROJECT_BACKUPS_MAX: usize = 16;
 /// Volumes that a backup names, and its commands.

@@ -1,7 +1,9 @@
 //! Replicas follow their volumes, on nodes with disks that can be lost.
 
 mod backups;
+mod first_copies;
 mod handovers;
+mod history;
 mod moves;
 
 use std::collections::BTreeMap;

@@ -332,5 +332,11 @@ rules! {
         /// After a recovery or a restore, a copy is used only when its node has listed it, and no
         /// unknown move has sent it elsewhere.
         CopyHandovers,
+        /// Copies have a history, by which one that returns is withheld, and an equal identity on
+        /// two nodes is not taken for the same directory.
+        CopyHistory,
+        /// A replica waits where it is not sure to get its data, and a job gets a second copy beside
+        /// one that is pinned to another node.
+        StrictCopyChoice,
     }
 }

@@ -74,6 +74,9 @@ impl ApplyContext<'_> {
         if let Some(block) = state.placement_block(project, state.projects.held(project), wanted) {
             return Err(Unavailable(block.to_string()));
         }
+        if let Some(wait) = state.task_volume_wait(job, &spec, node) {
+            return Err(Unavailable(wait.to_string()));
+        }
         if let Some((volume, other)) = state.volume_elsewhere(job, &spec, node) {
             return Err(Unavailable(format!(
                 "volume {volume} is on {other}; use an offer of that node"

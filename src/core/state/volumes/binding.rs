@@ -4,12 +4,11 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use super::table::{CopyId, CopyStatus, RecordOrigin, Volume};
+use super::table::{CopyId, CopyStatus, RecordOrigin, Volume, VolumeUser};
 use crate::model::allocation::Allocation;
 use crate::model::job::{JobKind, JobSpec, VolumeSource};
 use crate::model::name::{JobId, NodeName, ProjectName};
 use crate::model::node::NodeState;
-use crate::model::resources::ByteSize;
 use crate::model::source::ItemKey;
 use crate::model::volume::{VolumeGrant, VolumeId, VolumeUse, remedies};
 use crate::model::workflow::StepAction;
@@ -63,6 +62,8 @@ pub enum VolumeWait {
     InUse { volume: String, job: String },
     /// A move copies the rest.
     Moving { volume: String, to: NodeName },
+    /// The copy that it would get, here in words, has returned or is outdated.
+    Withheld { volume: String, copy: String, command: String },
 }
 
 impl VolumeWait {
@@ -71,7 +72,7 @@ impl VolumeWait {
         match self {
             Self::Listing { .. } => "volume_unknown",
             Self::Missing { .. } => "volume_missing",
-            Self::Choice { .. } | Self::Sent { .. } => "volume_ambiguous",
+            Self::Choice { .. } | Self::Sent { .. } | Self::Withheld { .. } => "volume_ambiguous",
             Self::Split { .. } => "volumes_apart",
             Self::InUse { .. } => "volume_in_use",
             Self::Moving { .. } => "volume_moving",
@@ -139,6 +140,10 @@ impl fmt::Display for VolumeWait {
             Self::InUse { volume, job } => {
                 write!(f, "waiting for {job} to end, which still writes to volume {volume}")
             }
+            Self::Withheld { volume, copy, command } => write!(
+                f,
+                "volume {volume} {copy} may not have the newest data; to use that copy: {command}"
+            ),
         }
     }
 }
@@ -178,7 +183,7 @@ impl Volume {
 
     /// Whether the copies decide where a job runs. They don't if the data is disposable, nor if
     /// runs have left copies on several nodes before the upgrade, and so never relied on one.
-    fn binds(&self, job: &JobId, spec: &JobSpec, mount: &VolumeUse) -> bool {
+    pub(super) fn binds(&self, job: &JobId, spec: &JobSpec, mount: &VolumeUse) -> bool {
         let is_service = matches!(spec.kind, JobKind::Service { .. });
         !self.is_disposable_for(job, mount) && (is_service || !self.is_scattered())
     }
@@ -294,7 +299,11 @@ impl State {
         for mount in self.volume_uses(replica.spec) {
             let mut copies = self.candidates(replica, &mount)?;
             if let Some(volume) = self.volumes.get(&mount.id) {
+                volume.drop_outdated(&mut copies);
                 volume.add_targets(&mut copies);
+                if self.begins_second_copy(replica, &mount, volume, &copies) {
+                    copies.clear();
+                }
             }
             choices.push((copies, mount));
         }
@@ -328,7 +337,7 @@ impl State {
                     status,
                 });
             }
-            if let Some(wait) = self.handover_wait(replica.spec, &mount.id, copy) {
+            if let Some(wait) = self.copy_wait(replica, &mount.id, copy) {
                 return Err(wait);
             }
             if let Some(other) = node.filter(|node| **node != copy.node) {
@@ -362,6 +371,14 @@ impl State {
         }
     }
 
+    /// Whether the copies of a volume decide where a replica runs, also before it has a record.
+    pub(super) fn is_binding(&self, replica: Replica<'_>, mount: &VolumeUse) -> bool {
+        match self.volumes.get(&mount.id) {
+            Some(volume) => volume.binds(replica.job, replica.spec, mount),
+            None => !mount.is_disposable,
+        }
+    }
+
     /// The copies of a volume of which a replica needs one. If there is none, the volume does not
     /// limit its nodes, and it may begin with an empty copy.
     fn candidates(
@@ -370,11 +387,7 @@ impl State {
         mount: &VolumeUse,
     ) -> Result<Vec<&CopyId>, VolumeWait> {
         let record = self.volumes.get(&mount.id);
-        let is_binding = match record {
-            Some(volume) => volume.binds(replica.job, replica.spec, mount),
-            None => !mount.is_disposable,
-        };
-        if !is_binding {
+        if !self.is_binding(replica, mount) {
             // The data is disposable, or its runs have never shared one copy.
             return Ok(Vec::new());
         }
@@ -383,7 +396,16 @@ impl State {
         let user = record.and_then(|volume| volume.users.get(replica.job));
         let own = user.and_then(|user| user.copy_of(replica.slot, mount.is_per_replica));
         let knows_own = own.is_some() && !is_doubtful;
-        if !knows_own && let Some(node) = self.awaited_node(is_doubtful) {
+        let is_strict = self.has(Rule::StrictCopyChoice);
+        // Until a replica has a copy, a node that is down may have the only one, or the newest.
+        let is_unused =
+            record.is_none_or(|volume| volume.users.values().all(|it| it.replicas.is_empty()));
+        let in_any_state =
+            is_doubtful || (is_strict && is_unused && replica.needs_the_one_copy(mount));
+        if !knows_own
+            && let Some(node) =
+                self.awaited_node(in_any_state).or_else(|| self.returning_node(&mount.id))
+        {
             // That node may have a copy which the record lacks.
             return Err(VolumeWait::Listing { volume: mount.id.name.clone(), node: node.clone() });
         }
@@ -409,10 +431,20 @@ impl State {
         if !replica.needs_the_one_copy(mount) {
             // The job's replicas need not share their data, so a new one has none to lose, unless
             // it continues a replica of a former job.
-            return Ok(Vec::from_iter(self.inherited(replica, mount, volume)));
+            return Ok(self.inherited(replica, mount, volume));
         }
         let of_job: BTreeSet<_> = user.iter().flat_map(|user| user.replicas.values()).collect();
         if !of_job.is_empty() && !is_doubtful {
+            if mount.is_per_replica && is_strict && !mount.writes {
+                // An empty copy is of no use to a reader, so it shares one if no other is left.
+                let unused = volume.kept_copies().map(|(copy, _)| copy).find(|copy| {
+                    !of_job.contains(copy)
+                        && !self.copy_status(volume, copy).is_gone()
+                        && !self.excludes_node(replica.spec, &copy.node)
+                        && self.copy_wait(replica, &mount.id, copy).is_none()
+                });
+                return Ok(Vec::from_iter(unused.or(of_job.first().copied())));
+            }
             if mount.is_per_replica {
                 // Those copies stay with their replicas, which don't share them.
                 return Ok(Vec::new());
@@ -471,33 +503,38 @@ impl State {
     }
 
     /// The copy that the replica with the same number had in a job that is gone or about to be, as
-    /// after a change of its name.
+    /// after a change of its name; several if former services had different ones.
     fn inherited<'v>(
         &self,
         replica: Replica<'_>,
         mount: &VolumeUse,
         volume: &'v Volume,
-    ) -> Option<&'v CopyId> {
+    ) -> Vec<&'v CopyId> {
         let former = volume.users.iter().filter(|(id, user)| {
             *id != replica.job
                 && user.writes
                 && (self.job(id).is_none_or(|job| !job.active()) || self.is_departing(id))
         });
-        let copies: BTreeSet<_> =
-            former.filter_map(|(_, user)| user.replicas.get(&replica.slot)).collect();
+        let former: Vec<_> = former.map(|(_, user)| user).collect();
+        let own = |user: &&'v VolumeUser| user.replicas.get(&replica.slot);
+        let mut copies: BTreeSet<_> = former.iter().filter_map(own).collect();
         if copies.len() > 1 {
-            // Nothing shows which of those jobs this one continues.
-            return None;
+            // Nothing shows which of those jobs this one continues. A service waits for a choice,
+            // whereas batch jobs that have run side by side never relied on each other's data.
+            let is_service = matches!(replica.spec.kind, JobKind::Service { .. });
+            if !is_service || !self.has(Rule::StrictCopyChoice) {
+                return Vec::new();
+            }
+            copies = former.iter().filter(|user| user.is_service).filter_map(own).collect();
         }
-        let copy = *copies.first()?;
         // With `per_replica`, two replicas of a job never get the same copy.
-        let is_taken = mount.is_per_replica
-            && volume.users.get(replica.job).is_some_and(|user| user.has(copy));
-        if is_taken { None } else { Some(copy) }
+        let user = volume.users.get(replica.job);
+        copies.retain(|copy| !(mount.is_per_replica && user.is_some_and(|user| user.has(copy))));
+        copies.into_iter().collect()
     }
 
     /// Whether the commit of a job's source no longer has it, or that is not known yet.
-    fn is_departing(&self, id: &JobId) -> bool {
+    pub(super) fn is_departing(&self, id: &JobId) -> bool {
         let owner = self.sources.owner(&id.project, &ItemKey::Job(id.name.clone()));
         owner.is_some_and(|(source, item)| {
             item.orphaned || self.sources.get(source).is_some_and(|one| one.running().is_some())
@@ -547,6 +584,7 @@ impl State {
     /// The nodes with a copy that no replica of a job has; a node once for each.
     pub fn unused_copies(&self, id: &JobId, spec: &JobSpec) -> Vec<&NodeName> {
         let uses = if spec.kind == JobKind::System { Vec::new() } else { self.volume_uses(spec) };
+        let replica = Replica::new(id, spec, u32::MAX);
         let each = uses.iter().filter_map(|mount| {
             let volume = self.volumes.get(&mount.id).filter(|one| one.binds(id, spec, mount))?;
             let taken: BTreeSet<_> =
@@ -555,6 +593,7 @@ impl State {
                 !known.is_gone()
                     && (mount.is_per_replica || copy.number == 0)
                     && !taken.contains(copy)
+                    && self.copy_wait(replica, &mount.id, copy).is_none()
                     && !self.holders(&mount.id, copy).any(|alloc| alloc.job == *id)
             });
             Some(unused.map(|(copy, _)| &copy.node).collect::<Vec<_>>())
@@ -595,6 +634,7 @@ impl State {
                 (None, Some(volume)) if is_bound && (mount.is_per_replica || is_wiped(volume)) => {
                     self.free_number(replica, &mount, volume, node)
                 }
+                (None, Some(_)) if is_bound => self.usable_number(replica, &mount.id, node),
                 (None, _) => self.volumes.shared_number(&mount.id, node),
             };
             VolumeGrant { id: mount.id, number, writes: mount.writes, expected: None }
@@ -604,7 +644,18 @@ impl State {
         grants
     }
 
-    /// The first copy on a node that no other replica has, and that is neither wiped nor gone.
+    /// The copy that replicas share on a node, or a further one while that is withheld.
+    fn usable_number(&self, replica: Replica<'_>, id: &VolumeId, node: &NodeName) -> u32 {
+        let shared = self.volumes.shared_number(id, node);
+        let is_usable = |number: &u32| {
+            let copy = CopyId { node: node.clone(), number: *number };
+            (*number == shared || self.volumes.inactive_copy(node, &id.copy(*number)).is_none())
+                && self.copy_wait(replica, id, &copy).is_none()
+        };
+        (shared..u32::MAX).find(is_usable).unwrap_or(shared)
+    }
+
+    /// The first copy on a node that no other replica has, and that is not wiped, gone or withheld.
     fn free_number(
         &self,
         replica: Replica<'_>,
@@ -616,13 +667,20 @@ impl State {
         let is_free = |number: &u32| {
             let id = CopyId { node: node.clone(), number: *number };
             self.volumes.inactive_copy(node, &mount.id.copy(*number)).is_none()
+                && self.copy_wait(replica, &mount.id, &id).is_none()
                 && volume.copies.get(&id).is_none_or(|copy| {
                     (is_cache || !(copy.is_disposable || copy.is_gone()))
                         && !volume.users.get(replica.job).is_some_and(|user| user.has(&id))
                         && !self.holders(&mount.id, &id).any(|alloc| alloc.job == *replica.job)
                 })
         };
-        (0..u32::MAX).find(is_free).unwrap_or_default()
+        let free = (0..u32::MAX).find(is_free).unwrap_or_default();
+        let is_empty = !volume.copies.contains_key(&CopyId { node: node.clone(), number: free });
+        if is_empty && !mount.writes && self.has(Rule::StrictCopyChoice) {
+            // A reader that follows another job shares the copy that is there.
+            return self.usable_number(replica, &mount.id, node);
+        }
+        free
     }
 
     /// Sets what the agent has to find before each start.
@@ -636,29 +694,6 @@ impl State {
             grant.expected = copy.map(|copy| copy.identity.clone());
         }
     }
-
-    /// The first volume that a framework's task would miss on a node. Frameworks choose their nodes
-    /// and number no replicas, so that only a task beside another may begin a new copy.
-    pub(crate) fn volume_elsewhere(
-        &self,
-        job: &JobId,
-        spec: &JobSpec,
-        node: &NodeName,
-    ) -> Option<(String, &NodeName)> {
-        self.volume_uses(spec).into_iter().find_map(|mount| {
-            let volume = self.volumes.get(&mount.id).filter(|one| one.binds(job, spec, &mount))?;
-            let has_sibling =
-                mount.writes && self.live_of(job).any(|alloc| alloc.grant_of(&mount.id).is_some());
-            let has_copy = volume.kept_copies().any(|(copy, _)| copy.node == *node);
-            if has_sibling || has_copy {
-                // It is a further writer, or the node has a copy, which its agent checks.
-                return None;
-            }
-            // Without a kept copy, there is no data to miss.
-            let (elsewhere, _) = volume.kept_copies().next()?;
-            Some((mount.id.name, &elsewhere.node))
-        })
-    }
 }
 
 /// A job in a message for a project, which may not see the names of another's.
@@ -671,29 +706,7 @@ pub fn job_in_words(job: &JobId, reader: &ProjectName) -> String {
 }
 
 fn choice(id: &VolumeId, volume: &Volume, copies: &[&CopyId], reader: &ProjectName) -> VolumeWait {
-    let describe = |id: &&CopyId| {
-        let copy = volume.copies.get(id).cloned().unwrap_or_default();
-        let size = match copy.size {
-            _ if copy.is_gone() => "missing".to_owned(),
-            Some(size) => ByteSize(size).to_string(),
-            None => "size unknown".to_owned(),
-        };
-        let used = match copy.last_write {
-            Some(last) => {
-                format!(
-                    "last written by {} from {}",
-                    job_in_words(&last.job, reader),
-                    last.at.to_rfc3339()
-                )
-            }
-            None if copy.is_restored => "restored, not used since".to_owned(),
-            None if volume.origin == RecordOrigin::Snapshot => {
-                "not used before the snapshot, so it may be the newest".to_owned()
-            }
-            None => "last use unknown".to_owned(),
-        };
-        format!("on {} ({size}, {used})", id.node)
-    };
+    let describe = |copy: &&CopyId| volume.describe(copy, reader);
     VolumeWait::Choice {
         volume: id.name.clone(),
         copies: copies.iter().take(COPIES_LISTED).map(describe).collect(),

@@ -7,9 +7,11 @@ use serde::{Deserialize, Serialize};
 use super::MoveChange;
 use super::binding::CopyCondition;
 use super::handover::HandoverTarget;
+use super::history::{CopyEnd, CopyOriginKind};
 use super::table::{CopyId, CopyStatus, RecordOrigin, VolumeCopy};
 use crate::model::backup::CopyBackup;
 use crate::model::name::{NodeName, ProjectName};
+use crate::model::node::NodeState;
 use crate::model::volume::{VolumeEvent, VolumeId, VolumeIdentity};
 use crate::state::format::Rule;
 use crate::state::table::Change;
@@ -113,7 +115,7 @@ impl Change for VolumeChange {
             Self::Move(change) => return context.change_move(change),
             Self::Removed { id, copy } => {
                 context.release_copy(&copy.node, id.copy(copy.number));
-                context.forget_copy(id, copy, VolumeEvent::Removed);
+                context.record_removal(id, copy);
             }
             Self::Reset { id, copies } => {
                 context.state.check_reset(id, copies)?;
@@ -131,6 +133,17 @@ impl State {
         let copies = self.volumes.get(id).into_iter().flat_map(|volume| &volume.copies);
         let lost = copies.filter(|(id, copy)| copy.is_gone() || self.node(&id.node).is_none());
         lost.map(|(id, _)| id.clone()).collect()
+    }
+
+    /// The lost copy whose disk a node has listed as `id`. Only an assigned identity shows that.
+    fn lost_twin(&self, id: &CopyId, listed: &FoundVolume) -> Option<CopyId> {
+        let mut twins = self.volumes.twins(&listed.id, id, &listed.identity);
+        let (first, _) = twins.next()?;
+        if self.has(Rule::CopyHistory) && twins.next().is_some() {
+            // It may be the disk of either, and one of them may be an old duplicate.
+            return None;
+        }
+        self.lost_copies(&listed.id).contains(first).then(|| first.clone())
     }
 
     /// Only what is known to be gone can be given up.
@@ -167,6 +180,7 @@ impl State {
         has_events
             || before != after
             || self.volumes.inactive != copy.volumes.inactive
+            || self.volumes.former != copy.volumes.former
             || self.volumes.awaited.contains(&listing.node)
     }
 }
@@ -196,7 +210,7 @@ impl ApplyContext<'_> {
         };
         let mut found: BTreeMap<_, _> =
             listing.volumes.iter().map(|one| ((one.id.clone(), one.number), one)).collect();
-        let mut was_unlisted = false;
+        let mut was_unlisted = self.confirm_former_copies(node);
         for (id, copy) in self.state.volumes.copies_on(node) {
             let known = self.state.volumes.get(&id).and_then(|volume| volume.copies.get(&copy));
             if known.is_some_and(|known| known.is_unlisted)
@@ -224,21 +238,7 @@ impl ApplyContext<'_> {
                 continue;
             }
             let id = CopyId { node: node.clone(), number: listed.number };
-            let volume = self.state.volumes.record(&listed.id, &listed.project, origin);
-            volume.has_driver = false;
-            let is_cache =
-                !volume.users.is_empty() && volume.users.values().all(|user| user.is_disposable);
-            // Its disk is now that of another node. Only an assigned identity is unique.
-            let same = volume.copies.iter().find(|(_, one)| one.identity == listed.identity);
-            let same =
-                if listed.identity.is_assigned() { same.map(|(id, _)| id.clone()) } else { None };
-            self.put_found(&id, listed).is_disposable = is_cache;
-            if let Some(lost) = same.filter(|one| self.state.lost_copies(&listed.id).contains(one))
-            {
-                self.replace_copy(&listed.id, &lost, &id);
-            }
-            self.record_handover(&id, listed);
-            self.emit_volume(&listed.id, &id, VolumeEvent::Found);
+            self.record_found(&id, listed, origin);
         }
         self.renew_volume_grants(node);
         let was_awaited = self.state.volumes.awaited.remove(node).is_some();
@@ -252,6 +252,31 @@ impl ApplyContext<'_> {
             });
         }
         Ok(Reply::Done)
+    }
+
+    /// Records a listed copy that had no record.
+    fn record_found(&mut self, id: &CopyId, listed: &FoundVolume, origin: RecordOrigin) {
+        let former = self.state.volumes.find_former(id, listed).cloned();
+        let lost = self.state.lost_twin(id, listed);
+        let has_twin = self.state.has(Rule::CopyHistory)
+            && self.state.volumes.twins(&listed.id, id, &listed.identity).next().is_some();
+        // In a shared series, the backup of a duplicate could be restored as that of its original.
+        let series = listed.identity.id().map(|own| format!("{own}-{:x}", self.stamp.index));
+        let found = self.origin_now(CopyOriginKind::Found);
+        let volume = self.state.volumes.record(&listed.id, &listed.project, origin);
+        volume.has_driver = false;
+        let is_cache = volume.is_cache();
+        let copy = self.put_found(id, listed);
+        copy.is_disposable = is_cache;
+        copy.origin = found;
+        copy.own_series = if has_twin { series } else { None };
+        if let Some(former) = former {
+            self.recognize_former(id, listed, former);
+        } else if let Some(lost) = lost {
+            self.recognize_disk(&listed.id, &lost, id);
+        }
+        self.record_handover(id, listed);
+        self.emit_volume(&listed.id, id, VolumeEvent::Found);
     }
 
     /// Records that a copy exists, whatever was known of it.
@@ -279,6 +304,8 @@ impl ApplyContext<'_> {
         let was_used = volume.is_assigned(id) || volume.origin == RecordOrigin::Upgrade;
         let Some(copy) = volume.copies.get_mut(id) else { return };
         let before = copy.status;
+        let is_first = copy.identity.0.is_empty();
+        copy.twin_removed_at = None;
         if copy.is_replaced_by(&listed.identity) {
             copy.status = CopyStatus::Replaced;
         } else if before != CopyStatus::New || was_used {
@@ -297,6 +324,7 @@ impl ApplyContext<'_> {
             }
             _ => {}
         }
+        self.recognize_known(id, listed, is_first);
     }
 
     fn record_absent(&mut self, id: &VolumeId, copy: &CopyId, since: u64) {
@@ -306,7 +334,11 @@ impl ApplyContext<'_> {
             // The copy may have been created after the node made its listing.
             return;
         }
-        if !volume.is_kept(copy, known) || volume.is_scattered() {
+        let ready_since = self.state.node(&copy.node).map(|node| node.state_since);
+        if known.twin_removed_at.is_some() && ready_since <= known.twin_removed_at {
+            // The two agents share an engine. After a reconnect, a lost disk could be the reason.
+            self.remove_record(id, copy, VolumeEvent::Removed);
+        } else if !volume.is_kept(copy, known) || volume.is_scattered() {
             // No job depends on its data. An allocation that has it may still create it.
             if self.state.holders(id, copy).next().is_none() {
                 self.state.volumes.remove_copy(id, copy);
@@ -330,6 +362,14 @@ impl ApplyContext<'_> {
         self.release_copy(node, id.copy(restored.number));
         let copy = CopyId { node: node.clone(), number: restored.number };
         let lost = self.state.lost_copies(id);
+        self.remember_unreachable(id);
+        if lost.contains(&copy) {
+            self.remember_copy(id, &copy, CopyEnd::Replaced { by: node.clone() });
+        }
+        self.state.volumes.forget_former(id, &copy, &restored.identity);
+        let origin = self.origin_now(from.map_or(CopyOriginKind::File, |from| {
+            CopyOriginKind::Backup { backup: from.backup.clone(), saved_at: from.at }
+        }));
         let volume = self.state.volumes.record(id, &restored.project, RecordOrigin::Placement);
         volume.end_upgrade();
         let is_spare = !lost.contains(&copy) && !volume.is_assigned(&copy);
@@ -345,6 +385,10 @@ impl ApplyContext<'_> {
         let replaced = if is_spare { lost.into_iter().min_by_key(rank) } else { None };
         let known = self.put_found(&copy, restored);
         known.is_restored = true;
+        known.origin = origin;
+        known.outdated_at = None;
+        known.twin_removed_at = None;
+        known.settle_return();
         known.settle_handover();
         // No two copies continue one series.
         let continues = saved.is_none() || saved == replaced || saved.as_ref() == Some(&copy);
@@ -360,18 +404,22 @@ impl ApplyContext<'_> {
     /// Accepts the volume that a node has in place of a copy, or else forgets the copy.
     fn reset_copy(&mut self, id: &VolumeId, copy: &CopyId) {
         let has_node = self.state.node(&copy.node).is_some();
+        let origin = self.origin_now(CopyOriginKind::Found);
+        self.remember_copy(id, copy, CopyEnd::Reset);
         match self.state.volumes.copy_mut(id, copy) {
             Some(known) if has_node && known.status == CopyStatus::Replaced => {
-                *known = VolumeCopy { status: CopyStatus::Present, ..VolumeCopy::default() };
+                *known =
+                    VolumeCopy { status: CopyStatus::Present, origin, ..VolumeCopy::default() };
                 self.emit_volume(id, copy, VolumeEvent::Reset);
                 self.renew_volume_grants(&copy.node);
             }
-            _ => self.forget_copy(id, copy, VolumeEvent::Reset),
+            _ => self.remove_record(id, copy, VolumeEvent::Reset),
         }
     }
 
     /// Gives the replicas of a lost copy another.
-    fn replace_copy(&mut self, id: &VolumeId, lost: &CopyId, new: &CopyId) {
+    pub(super) fn replace_copy(&mut self, id: &VolumeId, lost: &CopyId, new: &CopyId) {
+        self.remember_copy(id, lost, CopyEnd::Replaced { by: new.node.clone() });
         if let Some(volume) = self.state.volumes.get_mut(id) {
             volume.reassign(lost, new, |_| true);
             volume.origin = RecordOrigin::Placement;
@@ -380,23 +428,52 @@ impl ApplyContext<'_> {
         self.state.volumes.remove_copy(id, lost);
     }
 
-    fn forget_copy(&mut self, id: &VolumeId, copy: &CopyId, change: VolumeEvent) {
-        let Some(volume) = self.state.volumes.get(id) else { return };
-        let Some(known) = volume.copies.get(copy) else { return };
-        // Several agents may share an engine.
-        let is_same =
-            |other: &VolumeIdentity| known.identity.is_assigned() && known.identity == *other;
-        let same = volume.copies.iter().filter(|(id, other)| {
-            *id == copy
-                || (change == VolumeEvent::Removed && !known.is_gone() && is_same(&other.identity))
-        });
-        for copy in same.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
-            self.emit_volume(id, &copy, change);
-            self.stop_holders(id, &copy);
-            if let Some(volume) = self.state.volumes.get_mut(id) {
-                volume.give_up_target(&copy);
-            }
-            self.state.volumes.remove_copy(id, &copy);
+    fn record_removal(&mut self, id: &VolumeId, copy: &CopyId) {
+        let known = self.state.volumes.get(id).and_then(|volume| volume.copies.get(copy));
+        let Some(known) = known.cloned() else { return };
+        let twins = self.state.volumes.twins(id, copy, &known.identity);
+        let twins: Vec<_> = twins.map(|(twin, _)| twin.clone()).collect();
+        if !self.state.has(Rule::CopyHistory) {
+            // Earlier formats take every twin for the same directory.
+            let mut all = if known.is_gone() { Vec::new() } else { twins };
+            all.push(copy.clone());
+            all.sort();
+            all.iter().for_each(|one| self.remove_record(id, one, VolumeEvent::Removed));
+            return;
         }
+        if self.state.lost_copies(id).contains(copy) {
+            // Only the record is removed, so the data may return.
+            self.remember_copy(id, copy, CopyEnd::Removed);
+        } else {
+            self.state.volumes.forget_former(id, copy, &known.identity);
+            twins.iter().for_each(|twin| self.doubt_twin(id, twin));
+        }
+        self.remove_record(id, copy, VolumeEvent::Removed);
+    }
+
+    /// Lets the next listing of its node show whether a copy was removed together with its twin.
+    fn doubt_twin(&mut self, id: &VolumeId, twin: &CopyId) {
+        let is_ready = self.state.node(&twin.node).is_some_and(|it| it.state == NodeState::Ready);
+        if let Some(known) = self.state.volumes.copy_mut(id, twin)
+            && is_ready
+            && !known.is_gone()
+        {
+            known.twin_removed_at = Some(self.stamp.at);
+            // After the event of the removal, the leader asks the nodes whose sizes it lacks.
+            known.size = None;
+        }
+    }
+
+    fn remove_record(&mut self, id: &VolumeId, copy: &CopyId, change: VolumeEvent) {
+        let table = &self.state.volumes;
+        let Some(known) = table.get(id).and_then(|volume| volume.copies.get(copy)) else { return };
+        let has_twin = table.twins(id, copy, &known.identity).next().is_some();
+        self.emit_volume(id, copy, change);
+        self.stop_holders(id, copy);
+        // While a twin is left, the data that a move has sent is not given up.
+        if !has_twin && let Some(volume) = self.state.volumes.get_mut(id) {
+            volume.give_up_target(copy);
+        }
+        self.state.volumes.remove_copy(id, copy);
     }
 }

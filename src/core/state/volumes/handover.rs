@@ -45,6 +45,7 @@ impl VolumeCopy {
 
     /// Makes the copy usable again.
     pub(super) fn settle_handover(&mut self) {
+        self.outdated_at = None;
         if let Some(handover) = &mut self.handover {
             handover.status = HandoverStatus::Settled;
         }

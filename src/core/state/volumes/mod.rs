@@ -3,20 +3,27 @@
 //! A record outlives jobs and nodes. Agents hold the data; the leader records what they list
 //! (`change`). `binding` decides where a replica may run, `replicas` follows allocations, `moves`
 //! takes copies to other nodes, and `recovery` makes the records after an upgrade or a restore.
-//! `handover` covers the moves that those records lack. Start at `table`.
+//! `handover` covers the moves that those records lack. `history` keeps where copies came from, and
+//! `returns` withholds those that come back. Start at `table`.
 
 mod binding;
 mod change;
+mod frameworks;
 mod handover;
+mod history;
 mod moves;
+mod pinned;
 mod recovery;
 mod replicas;
+mod returns;
 mod table;
 
 pub use self::binding::{CopyCondition, VolumeWait, job_in_words};
 pub use self::change::{FoundVolume, VolumeChange, VolumeListing};
 pub use self::handover::HandoverTarget;
+pub use self::history::{CopyEnd, CopyOrigin, CopyOriginKind, FormerCopy};
 pub use self::moves::{MoveChange, MoveStep};
+pub use self::returns::use_command;
 pub use self::table::{
     CopyId, CopyStatus, Volume, VolumeCopy, VolumeTable, VolumeUser, VolumeWrite,
 };

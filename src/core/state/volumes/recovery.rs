@@ -31,6 +31,7 @@ impl Volume {
         }
         for (id, copy) in &mut self.copies {
             copy.seen = 0;
+            copy.twin_removed_at = None;
             copy.is_unlisted |= absent.contains(&id.node);
         }
     }
@@ -154,6 +155,7 @@ impl ApplyContext<'_> {
         self.state.volumes.changed = self.stamp.index;
         self.fail_moves(&|_| true, "a snapshot was restored");
         if saved_cluster != before.cluster_id {
+            let history = saved.reliable_history();
             self.state.await_listings(saved.former_clusters.into_iter().chain([saved_cluster]));
             let absent = self.state.absent_nodes();
             for (id, mut volume) in
@@ -161,6 +163,11 @@ impl ApplyContext<'_> {
             {
                 Arc::make_mut(&mut volume).doubt(&absent);
                 self.state.volumes.put_row(VolumeRow::Volume(id, volume));
+            }
+            for (id, former) in history {
+                if before.volumes.get(&id).is_none() {
+                    self.put_former(&id, former);
+                }
             }
         }
         let awaited = self.state.volumes.awaited.iter();
@@ -175,12 +182,17 @@ impl ApplyContext<'_> {
 
     /// In a recovery: any volume may have moved since the last entry.
     pub(crate) fn recover_volumes(&mut self) {
+        let history = self.state.volumes.reliable_history();
+        self.state.volumes.former.clear();
+        for (id, former) in history {
+            self.put_former(&id, former);
+        }
         self.fail_moves(&|_| true, "the cluster was recovered");
         self.state.await_listings([self.state.cluster_id].into_iter());
         let absent = self.state.absent_nodes();
         let table = &mut self.state.volumes;
         // Inactive copies are deleted, and one of them may have the only data by now. Without a
-        // record here, a listing adds it as one more copy.
+        // record here, a listing adds it as one more copy, with its history.
         table.inactive.clear();
         table.changed = self.stamp.index;
         for id in table.all.clone().keys() {

@@ -123,6 +123,7 @@ impl ApplyContext<'_> {
             copy.is_disposable = is_disposable;
             copy.is_substitute |= is_substitute;
         }
+        self.record_creation(&grants, node);
         self.state.expect_identities(&mut grants, node);
         grants
     }
@@ -333,6 +334,7 @@ impl ApplyContext<'_> {
             if volume.is_some_and(|one| {
                 one.copies.get(&copy).is_some_and(|known| one.is_kept(&copy, known))
             }) {
+                self.remember_copy(&id, &copy, super::CopyEnd::Unreachable);
                 self.emit_volume(&id, &copy, VolumeEvent::Missing);
             } else {
                 self.state.volumes.remove_copy(&id, &copy);

@@ -7,6 +7,7 @@ use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
 use super::handover::CopyHandover;
+use super::history::{CopyOrigin, FormerCopy};
 use crate::model::backup::CopyBackup;
 use crate::model::name::{JobId, NodeName, ProjectName};
 use crate::model::time::Timestamp;
@@ -68,6 +69,21 @@ pub struct VolumeCopy {
     /// An operator has restored it, and no replica has left it since.
     pub(super) is_restored: bool,
     pub last_write: Option<VolumeWrite>,
+    /// None: it is older than format 5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub origin: Option<CopyOrigin>,
+    /// It is back after its replicas have continued without it, and no operator has chosen since.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_returned: bool,
+    /// When a move left it behind, before a restore or recovery; see [`Volume::outdated_since`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) outdated_at: Option<Timestamp>,
+    /// When a copy with its identity was removed on another node, whose engine may be this one's.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub twin_removed_at: Option<Timestamp>,
+    /// Its series in backups, if another copy had its identity first.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) own_series: Option<String>,
     /// Bytes; only measured if there are several copies.
     pub size: Option<u64>,
     /// The log index at which it was last known to exist without a listing.
@@ -133,7 +149,8 @@ impl VolumeCopy {
     /// The series of its snapshots in backups. It begins with its ID, so that records from before
     /// its first backup know it too.
     pub fn series(&self) -> Option<&str> {
-        self.backup.as_ref().map(|last| &*last.series).or(self.identity.id())
+        let saved = self.backup.as_ref().map(|last| &*last.series);
+        saved.or(self.own_series.as_deref()).or(self.identity.id())
     }
 
     /// Whether its node has reported that it is gone.
@@ -163,6 +180,11 @@ impl Volume {
 
     pub(super) fn is_kept(&self, id: &CopyId, copy: &VolumeCopy) -> bool {
         !copy.is_disposable && (copy.status != CopyStatus::New || self.is_assigned(id))
+    }
+
+    /// Whether all its jobs call it disposable.
+    pub(super) fn is_cache(&self) -> bool {
+        !self.users.is_empty() && self.users.values().all(|user| user.is_disposable)
     }
 
     /// Whether the upgrade has found it on several nodes, and no service uses it.
@@ -215,6 +237,8 @@ pub struct VolumeTable {
     /// The moves that have `stopped_at`.
     pub(super) stopping: OrdSet<u64>,
     pub(super) inactive: OrdMap<(NodeName, VolumeId), InactiveCopy>,
+    /// It also has volumes whose last copy was given up.
+    pub(super) former: OrdMap<VolumeId, Arc<Vec<FormerCopy>>>,
 }
 
 /// A row of a snapshot.
@@ -227,6 +251,7 @@ pub(crate) enum VolumeRow {
     Move(Arc<VolumeMove>),
     LastMove(u64),
     Inactive((NodeName, VolumeId), InactiveCopy),
+    Former(VolumeId, Arc<Vec<FormerCopy>>),
 }
 
 impl VolumeTable {
@@ -240,9 +265,23 @@ impl VolumeTable {
         self.all.iter().map(|(id, volume)| (id, &**volume))
     }
 
-    /// Whether there is no record.
+    /// Whether there is no record, and no copy that may return.
     pub fn is_empty(&self) -> bool {
-        self.all.is_empty()
+        self.all.is_empty() && self.former.is_empty()
+    }
+
+    /// The copies other than `copy` that have an assigned identity. Each is the same directory, if
+    /// agents share an engine or a disk was moved, or else a duplicate that somebody has made.
+    pub(super) fn twins<'t>(
+        &'t self,
+        id: &VolumeId,
+        copy: &'t CopyId,
+        identity: &'t VolumeIdentity,
+    ) -> impl Iterator<Item = (&'t CopyId, &'t VolumeCopy)> + use<'t> {
+        let copies = self.get(id).into_iter().flat_map(|volume| &volume.copies);
+        copies.filter(move |(other, known)| {
+            *other != copy && identity.is_assigned() && known.identity == *identity
+        })
     }
 
     /// Those with a copy on a node.
@@ -378,6 +417,7 @@ impl Table for VolumeTable {
             .chain(
                 self.inactive.iter().map(|(at, one)| VolumeRow::Inactive(at.clone(), one.clone())),
             )
+            .chain(self.former.iter().map(|(id, all)| VolumeRow::Former(id.clone(), all.clone())))
     }
 
     fn put_row(&mut self, row: VolumeRow) {
@@ -393,6 +433,7 @@ impl Table for VolumeTable {
             VolumeRow::Move(one) => self.put_move(one),
             VolumeRow::LastMove(id) => self.last_move = id,
             VolumeRow::Inactive(key, copy) => drop(self.inactive.insert(key, copy)),
+            VolumeRow::Former(id, all) => drop(self.former.insert(id, all)),
         }
     }
 
@@ -408,6 +449,10 @@ impl Table for VolumeTable {
                 shift(since);
                 self.inactive.insert(key, copy);
             }
+        }
+        for (id, mut all) in self.former.clone() {
+            Arc::make_mut(&mut all).iter_mut().for_each(|former| shift(&mut former.ended_at));
+            self.former.insert(id, all);
         }
     }
 

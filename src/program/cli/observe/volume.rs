@@ -172,6 +172,7 @@ async fn list(scope: &VolumeScope, context: &Context) -> Result<(), Failure> {
 fn status_of(volume: &VolumeRow) -> String {
     match &volume.record {
         Some(record) if record.disposable => "disposable".to_owned(),
+        Some(record) if record.returned => "returned".to_owned(),
         Some(record) => record.status.as_str().replace('_', " "),
         None => or_dash(""),
     }
@@ -191,6 +192,8 @@ async fn status(name: &str, scope: &VolumeScope, context: &Context) -> Result<()
         if let Some(record) = &row.record {
             lines.push(format!("  copy of: {}", or_dash(record.replicas.join(", "))));
             lines.push(format!("  {}", last_backup(context.output.now, record.last_backup_at)));
+            lines
+                .extend(record.origin.iter().map(|origin| format!("  origin: {}", origin.message)));
             if let Some((writer, at)) = record.last_writer.as_ref().zip(record.last_mounted_at) {
                 lines.push(format!(
                     "  last mounted for writing: by {writer}, {} ago",
@@ -203,9 +206,11 @@ async fn status(name: &str, scope: &VolumeScope, context: &Context) -> Result<()
         }
         lines.join("\n")
     };
-    context
-        .output
-        .value(&found.items, || Vec::from_iter(found.items.iter().map(describe)).join("\n"))
+    let records = found.items.iter().filter_map(|row| row.record.as_ref());
+    let former = records.flat_map(|record| &record.former_copies);
+    let former = former.map(|copy| format!("former copy {}", copy.message));
+    let text = Vec::from_iter(found.items.iter().map(describe).chain(former)).join("\n");
+    context.output.value(&found.items, || text)
 }
 
 async fn reset(name: &str, scope: &VolumeScope, context: &Context) -> Result<(), Failure> {

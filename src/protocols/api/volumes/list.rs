@@ -8,7 +8,7 @@ use axum::{Extension, Json};
 use futures::{FutureExt as _, StreamExt as _};
 use tokio::sync::Semaphore;
 
-use super::catalog::{VolumeCatalog, base_name};
+use super::catalog::{VolumeCatalog, base_name, copy_of};
 use crate::api::{files, page};
 use crate::control::agents::require_capability;
 use crate::control::{Caller, Context, Problem, blocking};
@@ -16,9 +16,11 @@ use crate::http::extract::{ListScope, Params};
 use crate::http::reply::ProblemResponse;
 use crate::http::routes::{Route, route};
 use crate::limits::NODE_VOLUMES_MAX;
+use crate::model::access::{Kind as AccessKind, Permission, Verb};
 use crate::model::capability::Capability;
-use crate::model::name::{NodeName, ProjectName};
+use crate::model::name::{JobId, NodeName, ProjectName};
 use crate::model::node::{Node, NodeState};
+use crate::query::volume_history::{HistoryReader, add_history, former_copies};
 use crate::rpc::AgentErrorCode;
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::session_request::Kind;
@@ -173,12 +175,22 @@ pub(crate) async fn list_volumes(
     }
     drop((answers, with_data));
     let rows = move || {
+        let state = &*catalog.state;
+        let read = Permission::new(Verb::Read, AccessKind::Job);
+        let visible = |job: &JobId| caller.may(read, Some(&job.project));
+        let mut shown = BTreeSet::new();
         let rows = found.into_iter().filter_map(|(volume, node, is_absent)| {
             let project =
                 catalog.project_of(&volume, &caller).filter(|it| wanted(&volume.name, it))?;
             // An older agent does not list the volumes of processes.
             let is_absent = is_absent
                 && (!volume.process || catalog.state.node(&node)?.can(Capability::ChecksVolumes));
+            let (id, copy) = copy_of(&volume, &node);
+            let known = state.volumes().get(&id).and_then(|one| one.copies.get(&copy));
+            if is_absent && known.is_some_and(|known| known.twin_removed_at.is_some()) {
+                // It was just removed through another agent of the same engine.
+                return None;
+            }
             let mut row = catalog.row(volume, &node, &project, &caller)?;
             match &mut row.record {
                 Some(record)
@@ -190,6 +202,13 @@ pub(crate) async fn list_volumes(
                 // Before the leader has noticed.
                 Some(record) if is_absent => record.status = VolumeCopyState::Missing,
                 _ => {}
+            }
+            if let Some(record) = &mut row.record {
+                let reader = HistoryReader { project: &project, visible: &visible };
+                add_history(record, state, &id, &copy, reader);
+                if shown.insert(id.clone()) {
+                    record.former_copies = former_copies(state, &id, reader);
+                }
             }
             Some(row)
         });

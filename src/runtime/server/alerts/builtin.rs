@@ -12,6 +12,7 @@ mod condition;
 mod evaluator;
 mod jobs;
 mod measured;
+mod returned_copies;
 mod shares;
 mod topics;
 #[cfg(test)]
@@ -123,6 +124,12 @@ pub const RULES: &[BuiltinRule] = {
             0,
             State(jobs::failed_moves),
             "the move of a volume has failed, or makes no progress",
+        ),
+        warning(
+            "VolumeCopyReturned",
+            5,
+            State(returned_copies::unchosen),
+            "a copy of a volume is back after its jobs have continued without it",
         ),
         warning("BackupFailed", 0, State(backups::failed), "the last run of a backup has failed"),
         warning(

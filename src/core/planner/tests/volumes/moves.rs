@@ -1,5 +1,7 @@
 //! Moves, with the leader's steps taken by hand.
 
+mod outdated;
+
 use super::*;
 use crate::model::volume_move::{MoveOrder, MovePhase, MoveSource, VolumeMove};
 use crate::state::volumes::{MoveChange, MoveStep};

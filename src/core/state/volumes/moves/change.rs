@@ -214,6 +214,7 @@ impl ApplyContext<'_> {
             (MoveStep::Switch(progress), MovePhase::Verifying) => {
                 self.require_stopped(&one)?;
                 self.switch_copies(&one)?;
+                self.record_switch(&one);
                 one.progress = *progress;
                 self.enter_phase(one, MovePhase::Switched, None);
             }

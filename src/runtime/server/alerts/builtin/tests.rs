@@ -5,6 +5,7 @@ mod budgets;
 mod cluster;
 mod jobs;
 mod measured;
+mod returned_copies;
 mod shares;
 mod topics;
 

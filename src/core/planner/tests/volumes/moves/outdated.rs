@@ -1,0 +1,105 @@
+//! What a restored or recovered state knows of the copy that a move from n0 to n1 has left.
+
+use super::*;
+use crate::model::capability::Capabilities;
+use crate::model::server::Server;
+use crate::state::recovery::RecoveryRequest;
+use crate::state::volumes::CopyOriginKind;
+
+fn before_move(format: u32) -> Site {
+    let mut site = Site::new(format);
+    assert_eq!(site.run(db("n0")), ["n0"]);
+    site.cluster.apply(Command::FoundCluster { cluster_id: 1 });
+    site
+}
+
+fn moved(mut site: Site) -> Site {
+    site.begin("n0", "n1");
+    site.finish();
+    site
+}
+
+fn restored(old: Site) -> Site {
+    let mut site = Site { disks: old.disks.clone(), ..Site::new(5) };
+    site.cluster.apply(Command::FoundCluster { cluster_id: 2 });
+    site.restore(&old.snapshot());
+    site
+}
+
+fn recovered(mut site: Site) -> Site {
+    let name = "s1".parse().unwrap();
+    let survivor = Server { id: 1, name, rpc_addr: String::new(), api_addr: String::new() };
+    let request =
+        RecoveryRequest { at: site.cluster.now, term: 3, survivor, switched_off: Vec::new() };
+    site.cluster.state = site.cluster.state.recovered(&request).unwrap();
+    site.cluster.view = Default::default();
+    site
+}
+
+const DISASTERS: [fn(Site) -> Site; 2] = [restored, recovered];
+
+/// The node on which `db` may start once all nodes have listed their volumes, or why it waits.
+fn destination(site: &mut Site) -> String {
+    ["n0", "n1", "n2"].into_iter().for_each(|node| site.list(&on(node).node));
+    let spec = db("n0");
+    let found = site.cluster.state.data_node(&spec.id(), &spec, 0);
+    found.map_or_else(|wait| wait.to_string(), |node| node.unwrap().to_string())
+}
+
+fn report_move(site: &mut Site, from: &str, to: &str) {
+    let target = HandoverTarget { node: on(to).node, identity: site.disks[&on(to)].clone() };
+    site.sent.insert(on(from), target);
+}
+
+#[test]
+fn an_outdated_copy_neither_makes_its_job_wait_nor_expires() {
+    for disaster in DISASTERS {
+        for format in [4, 5] {
+            let mut site = disaster(moved(before_move(format)));
+            assert_eq!(destination(&mut site), "n1");
+            site.cluster.now = site.cluster.now + DAY + DAY;
+            let state = &site.cluster.state;
+            assert_eq!(expired_copies(state, site.cluster.now).count(), 0);
+            let volume = state.volumes().get(&data()).unwrap();
+            assert!(volume.outdated_since(&on("n0")).is_some());
+            if format == 5 {
+                let origin = |node| volume.copies[&on(node)].origin.clone().unwrap().kind;
+                assert_eq!(origin("n0"), CopyOriginKind::Created);
+                assert_eq!(origin("n1"), CopyOriginKind::Moved { from: on("n0").node });
+                assert!(volume.copies[&on("n0")].last_write.is_some());
+            }
+        }
+    }
+}
+
+#[test]
+fn a_later_move_back_makes_the_job_wait_for_a_choice() {
+    for disaster in DISASTERS {
+        let mut site = disaster(moved(before_move(5)));
+        report_move(&mut site, "n1", "n0");
+        let why = destination(&mut site);
+        assert!(why.contains("written by a move after the snapshot"), "{why}");
+
+        // The snapshot has only the beginning of that move, and no agent remembers its end.
+        let mut old = moved(before_move(5));
+        old.begin("n1", "n0");
+        let why = destination(&mut disaster(old));
+        assert!(why.contains("several copies"), "{why}");
+    }
+}
+
+#[test]
+fn a_copy_whose_agent_has_started_a_task_on_it_is_no_longer_outdated() {
+    for (is_unused, expected) in [(true, "n1"), (false, "volume data has several copies")] {
+        let mut site = before_move(5);
+        let mut spec = site.cluster.state.node(&on("n0").node).unwrap().spec.clone();
+        spec.capabilities = Some(Capabilities::of_agent());
+        site.cluster.apply(Command::RegisterNode { spec });
+        let mut site = recovered(moved(site));
+        if is_unused {
+            report_move(&mut site, "n0", "n1");
+        }
+        let found = destination(&mut site);
+        assert!(found.starts_with(expected), "{found}");
+    }
+}

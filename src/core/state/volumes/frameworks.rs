@@ -1,0 +1,72 @@
+//! The volumes of frameworks' tasks. Frameworks choose their nodes and number no replicas, so that
+//! only a task beside another may begin a new copy.
+
+use super::binding::{Replica, VolumeWait};
+use super::table::RecordOrigin;
+use crate::model::job::JobSpec;
+use crate::model::name::{JobId, NodeName};
+use crate::model::volume::VolumeUse;
+use crate::state::State;
+use crate::state::format::Rule;
+
+impl State {
+    fn is_further_writer(&self, job: &JobId, mount: &VolumeUse) -> bool {
+        mount.writes && self.live_of(job).any(|alloc| alloc.grant_of(&mount.id).is_some())
+    }
+
+    /// Why a framework's task has to wait before it starts on a node: the copy there may be an older
+    /// one, or a node that has not listed its volumes may have the data.
+    pub(crate) fn task_volume_wait(
+        &self,
+        job: &JobId,
+        spec: &JobSpec,
+        node: &NodeName,
+    ) -> Option<VolumeWait> {
+        if !self.has(Rule::StrictCopyChoice) {
+            return None;
+        }
+        let replica = Replica::new(job, spec, 0);
+        let mut uses = self.volume_uses(spec).into_iter();
+        uses.find_map(|mount| {
+            if !self.is_binding(replica, &mount) {
+                return None;
+            }
+            let record = self.volumes.get(&mount.id);
+            let here = record.and_then(|one| one.kept_copies().find(|(at, _)| at.node == *node));
+            if let Some(wait) = here.and_then(|(copy, _)| self.copy_wait(replica, &mount.id, copy))
+            {
+                return Some(wait);
+            }
+            let is_trusted = record.is_some_and(|one| one.origin != RecordOrigin::Snapshot);
+            if here.is_some() && is_trusted {
+                return None;
+            }
+            let awaited =
+                if self.is_further_writer(job, &mount) { None } else { self.awaited_node(true) };
+            let node = awaited.or_else(|| self.returning_node(&mount.id))?.clone();
+            Some(VolumeWait::Listing { volume: mount.id.name, node })
+        })
+    }
+
+    /// The first volume that a framework's task would miss on a node.
+    pub(crate) fn volume_elsewhere(
+        &self,
+        job: &JobId,
+        spec: &JobSpec,
+        node: &NodeName,
+    ) -> Option<(String, &NodeName)> {
+        self.volume_uses(spec).into_iter().find_map(|mount| {
+            let volume = self.volumes.get(&mount.id).filter(|one| one.binds(job, spec, &mount))?;
+            let has_copy = volume.kept_copies().any(|(copy, _)| copy.node == *node);
+            if has_copy || self.is_further_writer(job, &mount) {
+                // The node's agent checks its copy, and a further writer needs none.
+                return None;
+            }
+            // Without a kept copy, there is no data to miss.
+            let (elsewhere, _) = volume
+                .kept_copies()
+                .min_by_key(|(_, copy)| copy.has_returned || copy.outdated_at.is_some())?;
+            Some((mount.id.name, &elsewhere.node))
+        })
+    }
+}

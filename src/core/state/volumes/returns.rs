@@ -1,0 +1,279 @@
+//! Copies that a node lists again after their replicas have continued without them: those that
+//! return with a host, and the outdated ones of a restored or recovered state.
+//!
+//! They become copies of their volume, so that nothing deletes them. Only an operator's choice gives
+//! one to a replica.
+
+use std::sync::Arc;
+
+use super::binding::{Replica, VolumeWait};
+use super::change::FoundVolume;
+use super::history::{CopyEnd, CopyOriginKind, FormerCopy};
+use super::table::{CopyId, CopyStatus, Volume, VolumeCopy, VolumeTable};
+use crate::model::name::{NodeName, ProjectName};
+use crate::model::node::NodeState;
+use crate::model::time::Timestamp;
+use crate::model::volume::{VolumeEvent, VolumeId};
+use crate::state::format::Rule;
+use crate::state::{ApplyContext, State, cost};
+
+/// The command that chooses a copy. It names the project, since a shell may have another default.
+pub fn use_command(id: &VolumeId, copy: &CopyId, project: &ProjectName) -> String {
+    format!("orch volume use {} --node {} -p {project}", id.copy_name(copy.number), copy.node)
+}
+
+impl VolumeCopy {
+    /// Records that an operator has chosen this copy or another, which ends its alert.
+    pub fn settle_return(&mut self) {
+        self.has_returned = false;
+    }
+
+    /// Whether its agent has reported that no task has started on it since a move sent it.
+    pub fn is_unused_since_move(&self) -> bool {
+        self.handover.is_some()
+    }
+}
+
+impl Volume {
+    /// Since when a copy is outdated, by the history that a restore or recovery has kept; none if a
+    /// replica has it, or an agent reports that a later move has written it.
+    pub fn outdated_since(&self, id: &CopyId) -> Option<Timestamp> {
+        let since = self.copies.get(id)?.outdated_at?;
+        let current = self.copies.iter().filter(|(_, copy)| copy.outdated_at.is_none());
+        let mut current: Vec<_> = current.map(|(other, _)| other).collect();
+        self.add_targets(&mut current);
+        if self.is_assigned(id) || current.contains(&id) { None } else { Some(since) }
+    }
+
+    /// Leaves out the outdated copies, unless there is no other: a replica then has to wait.
+    pub(super) fn drop_outdated(&self, copies: &mut Vec<&CopyId>) {
+        if copies.iter().any(|copy| self.outdated_since(copy).is_none()) {
+            copies.retain(|copy| self.outdated_since(copy).is_none());
+        }
+    }
+
+    /// Whether no replica has a copy, while another copy is in use.
+    fn is_superseded(&self, id: &CopyId) -> bool {
+        !self.is_assigned(id)
+            && self.copies.get(id).is_some_and(|copy| copy.outdated_at.is_none())
+            && self.kept_copies().any(|(other, _)| self.is_assigned(other))
+    }
+}
+
+impl VolumeTable {
+    /// The former copy that a node has listed, also on a disk that was another node's.
+    pub(super) fn find_former(&self, id: &CopyId, listed: &FoundVolume) -> Option<&FormerCopy> {
+        let all = self.former_copies(&listed.id);
+        if let Some(own) = all.iter().find(|former| former.matches(id, &listed.identity)) {
+            return Some(own);
+        }
+        let mut twins = self.twins(&listed.id, id, &listed.identity);
+        if !listed.identity.is_assigned() || twins.next().is_some() {
+            return None;
+        }
+        all.iter().rev().find(|former| former.identity == listed.identity)
+    }
+}
+
+impl State {
+    /// A ready node that may have a copy to withhold, and has not listed its volumes yet.
+    pub(super) fn returning_node(&self, id: &VolumeId) -> Option<&NodeName> {
+        let former = self.volumes.former_copies(id).iter().filter(|former| former.is_unlisted);
+        let known = self.volumes.get(id).into_iter().flat_map(|volume| &volume.copies);
+        let known = known.filter(|(_, copy)| copy.is_unlisted).map(|(copy, _)| &copy.node);
+        former.map(|former| &former.copy.node).chain(known).find(|name| {
+            self.node(name).is_some_and(|it| it.state == NodeState::Ready && it.lists_volumes())
+        })
+    }
+
+    /// Why a replica may not start on a copy that is there.
+    pub(super) fn copy_wait(
+        &self,
+        replica: Replica<'_>,
+        id: &VolumeId,
+        copy: &CopyId,
+    ) -> Option<VolumeWait> {
+        let volume = self.volumes.get(id)?;
+        let known = volume.copies.get(copy).filter(|known| !known.is_disposable)?;
+        let is_withheld = (known.has_returned && !volume.is_assigned(copy))
+            || volume.outdated_since(copy).is_some();
+        if !is_withheld {
+            return self.handover_wait(replica.spec, id, copy);
+        }
+        Some(VolumeWait::Withheld {
+            volume: id.copy_name(copy.number),
+            copy: volume.describe(copy, &replica.job.project),
+            command: use_command(id, copy, &volume.project),
+        })
+    }
+
+    /// The warning for a project about a copy that has returned, and awaits a choice.
+    pub fn return_warning(
+        &self,
+        id: &VolumeId,
+        copy: &CopyId,
+        reader: &ProjectName,
+    ) -> Option<String> {
+        let volume = self.volumes.get(id)?;
+        let known = volume.copies.get(copy)?;
+        if !known.has_returned || known.is_disposable || self.copy_status(volume, copy).is_gone() {
+            return None;
+        }
+        let name = id.copy_name(copy.number);
+        let returned = volume.describe(copy, reader);
+        let command = use_command(id, copy, &volume.project);
+        let replica = |one: &VolumeCopy| one.last_write.as_ref().map(|last| last.index);
+        let others = volume.kept_copies().filter(|(other, _)| *other != copy);
+        // The copy that matters is the one with which the same replica has continued.
+        let other = others.min_by_key(|(other, one)| {
+            (!volume.is_assigned(other), replica(one) != replica(known))
+        });
+        Some(match other {
+            Some((other, _)) => format!(
+                "volume {name} has returned {returned}, and has another copy {}; choose one: \
+                 {command}, or: {}",
+                volume.describe(other, reader),
+                use_command(id, other, &volume.project)
+            ),
+            None => format!("volume {name} has returned {returned}; to use it: {command}"),
+        })
+    }
+}
+
+impl ApplyContext<'_> {
+    /// Notes that a node has listed its volumes, and returns whether a former copy waited for that.
+    pub(super) fn confirm_former_copies(&mut self, node: &NodeName) -> bool {
+        let table = &mut self.state.volumes;
+        let waits = |former: &FormerCopy| former.is_unlisted && former.copy.node == *node;
+        self.work.add_each(table.former.len(), cost::SCAN);
+        let waiting = table.former.iter().filter(|(_, all)| all.iter().any(waits));
+        let ids: Vec<_> = waiting.map(|(id, _)| id.clone()).collect();
+        for id in &ids {
+            let Some(all) = table.former.get_mut(id).map(Arc::make_mut) else { continue };
+            for former in all.iter_mut().filter(|former| former.copy.node == *node) {
+                former.is_unlisted = false;
+            }
+        }
+        !ids.is_empty()
+    }
+
+    /// Before a restore: the replicas of a copy whose node is not ready may change to the new one.
+    pub(super) fn remember_unreachable(&mut self, id: &VolumeId) {
+        let Some(volume) = self.state.volumes.get(id) else { return };
+        let away = volume.copies.keys().filter(|copy| {
+            self.state.node(&copy.node).is_some_and(|node| node.state != NodeState::Ready)
+                && volume.is_assigned(copy)
+        });
+        for copy in away.cloned().collect::<Vec<_>>() {
+            self.remember_copy(id, &copy, CopyEnd::Unreachable);
+        }
+    }
+
+    /// Follows the listing of a copy that has a record. `is_first`: its identity was not known.
+    pub(super) fn recognize_known(&mut self, id: &CopyId, listed: &FoundVolume, is_first: bool) {
+        let former = self.state.volumes.find_former(id, listed).cloned();
+        let Some(copy) = self.state.volumes.copy_mut(&listed.id, id) else { return };
+        if copy.status != CopyStatus::Present {
+            return;
+        }
+        // A replica that is placed before the listing takes the node's volume for a new one.
+        let is_taken_for_new =
+            is_first && copy.origin.as_ref().is_some_and(|it| it.kind == CopyOriginKind::Created);
+        let had_returned = copy.has_returned;
+        let is_identified = !listed.identity.0.is_empty();
+        match former {
+            Some(former) if former.end == CopyEnd::Unreachable => {
+                self.state.volumes.forget_former(&listed.id, &former.copy, &former.identity);
+                self.check_superseded(&listed.id, id);
+            }
+            Some(former)
+                if is_taken_for_new && is_identified && former.identity == listed.identity =>
+            {
+                self.state.volumes.forget_former(&listed.id, &former.copy, &former.identity);
+                self.mark_returned(&listed.id, id);
+            }
+            // An agent assigns an identity to each copy that it creates.
+            _ if is_taken_for_new && is_identified && !listed.identity.is_assigned() => {
+                copy.origin.iter_mut().for_each(|origin| origin.kind = CopyOriginKind::Found);
+            }
+            _ => {}
+        }
+        let known = self.state.volumes.get(&listed.id).and_then(|volume| volume.copies.get(id));
+        if !had_returned && known.is_some_and(|known| known.has_returned) {
+            self.emit_volume(&listed.id, id, VolumeEvent::Found);
+        }
+    }
+
+    /// Gives a listed copy that had no record the history that it had as a former one.
+    pub(super) fn recognize_former(
+        &mut self,
+        id: &CopyId,
+        listed: &FoundVolume,
+        former: FormerCopy,
+    ) {
+        self.state.volumes.forget_former(&listed.id, &former.copy, &former.identity);
+        let agent = self.state.node(&id.node).map(|node| node.agent_id);
+        let Some(copy) = self.state.volumes.copy_mut(&listed.id, id) else { return };
+        match former.end {
+            // The agent has forgotten the move, so a task that the state lacks has used the copy.
+            CopyEnd::Outdated { agent_id, .. } if agent_id == agent && listed.sent_to.is_none() => {
+                self.mark_returned(&listed.id, id);
+            }
+            CopyEnd::Outdated { .. } => {
+                copy.outdated_at = Some(former.ended_at);
+                copy.origin = former.origin;
+                copy.last_write = former.last_write;
+            }
+            CopyEnd::Unreachable | CopyEnd::Replaced { .. } | CopyEnd::Reset | CopyEnd::Removed => {
+                copy.last_write = former.last_write;
+                self.mark_returned(&listed.id, id);
+            }
+        }
+    }
+
+    /// Gives a listed copy the history and the replicas of the lost one whose disk it is on.
+    pub(super) fn recognize_disk(&mut self, id: &VolumeId, lost: &CopyId, new: &CopyId) {
+        let known = self.state.volumes.get(id).and_then(|one| one.copies.get(lost)).cloned();
+        self.replace_copy(id, lost, new);
+        if self.state.has(Rule::CopyHistory) {
+            let origin = self.origin_now(CopyOriginKind::Returned);
+            if let Some(known) = known
+                && let Some(copy) = self.state.volumes.copy_mut(id, new)
+            {
+                copy.origin = origin;
+                copy.last_write = known.last_write;
+                copy.has_returned = known.has_returned;
+                copy.outdated_at = known.outdated_at;
+                copy.own_series = known.own_series;
+            }
+            self.check_superseded(id, new);
+        }
+    }
+
+    fn check_superseded(&mut self, id: &VolumeId, copy: &CopyId) {
+        if self.state.volumes.get(id).is_some_and(|volume| volume.is_superseded(copy)) {
+            self.mark_returned(id, copy);
+        }
+    }
+
+    fn mark_returned(&mut self, id: &VolumeId, copy: &CopyId) {
+        let origin = self.origin_now(CopyOriginKind::Returned);
+        let Some(volume) = self.state.volumes.get_mut(id) else { return };
+        if volume.is_cache() {
+            return;
+        }
+        let Volume { copies, users, .. } = volume;
+        self.work.add_each(copies.len() * users.len(), cost::SCAN);
+        // The operator compares sizes, and the leader has only those measured that it lacks.
+        for (other, known) in copies.iter_mut() {
+            if other == copy || users.values().any(|user| user.has(other)) {
+                known.size = None;
+            }
+        }
+        if let Some(known) = copies.get_mut(copy) {
+            known.has_returned = true;
+            known.is_disposable = false;
+            known.origin = origin;
+        }
+    }
+}
