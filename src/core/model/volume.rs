@@ -132,6 +132,8 @@ pub enum VolumeEvent {
     MoveCancelled,
     /// A move no longer waits for the replicas that it has stopped.
     MoveSettled,
+    /// An operator has chosen the copy.
+    Chosen,
 }
 
 impl Allocation {

@@ -117,6 +117,36 @@ pub struct VolumeMove {
     pub stops: u32,
     /// The time for which the replicas were not ready after their last stop.
     pub pause: Option<Millis>,
+    #[serde(default, skip_serializing_if = "MoveUndo::is_impossible")]
+    pub undo: MoveUndo,
+    /// The services that have not been ready on the new node since the switch; empty below format 5.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub unready: BTreeSet<JobId>,
+}
+
+/// Whether a move goes back to its old copies if a start fails after the switch.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum MoveUndo {
+    /// The move has not switched, or a task may have started on the new copies.
+    #[default]
+    Impossible,
+    /// No task has started on the new copies so far.
+    Possible,
+    /// A start has failed, and the replicas are being stopped on the new node.
+    Stopping,
+    /// The old copies are the current ones again, and the move's phase is `Failed`.
+    Done,
+}
+
+impl MoveUndo {
+    fn is_impossible(&self) -> bool {
+        *self == Self::Impossible
+    }
+
+    /// Whether the move may still go back.
+    pub fn is_open(&self) -> bool {
+        matches!(self, Self::Possible | Self::Stopping)
+    }
 }
 
 impl VolumeMove {

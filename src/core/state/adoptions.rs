@@ -65,7 +65,7 @@ impl State {
             Ok(Some(other)) if other != name && self.has(Rule::VolumeRecords) => {
                 return Some(format!("its data is on {other}"));
             }
-            Err(wait) => return Some(wait.to_string()),
+            Err(wait) => return Some(wait.refusal_text()),
             Ok(_) => {}
         }
         let here = seen.nodes.get(name).copied().unwrap_or(0);

@@ -133,6 +133,7 @@ impl ApplyContext<'_> {
             // It may have started without a report.
             self.record_home(&alloc);
             self.assign_volumes(&alloc);
+            self.record_arrival(&alloc);
         }
         self.state.put_alloc(alloc);
         self.emit_alloc(id, AllocChange::Status, message);

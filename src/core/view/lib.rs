@@ -66,6 +66,7 @@ pub mod usage;
 pub mod variable;
 pub mod backup;
 pub mod volume;
+pub mod volume_choice;
 pub mod volume_move;
 pub mod zk;
 pub mod zk_settings;

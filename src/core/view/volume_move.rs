@@ -82,7 +82,7 @@ pub struct VolumeMoveRow {
     /// The new node.
     pub to: String,
     /// The move's state. `starting` and `done` come after the switch; a move that is `failed` or
-    /// `cancelled` has not switched.
+    /// `cancelled` has not switched, and one that is `undone` has switched back.
     pub status: VolumeMoveState,
     /// The move's progress, or what it waits for, in words.
     pub message: String,
@@ -122,6 +122,8 @@ open_enum! {
         Done = "done",
         Failed = "failed",
         Cancelled = "cancelled",
+        /// No task could start on the new node, and the old copies are the current ones again.
+        Undone = "undone",
     }
 }
 

@@ -75,7 +75,7 @@ fn tone(word: &str) -> Tone {
         "pending" | "starting" | "stopping" | "pulling" | "waiting" | "degraded" | "updating"
         | "draining" | "learner" | "paused" | "moving" | "probation" | "suspect" | "queued"
         | "retrying" | "inactive" | "deleting" => Tone::Busy,
-        "failed" | "lost" | "unhealthy" | "no" | "fails" | "firing" | "err" => Tone::Bad,
+        "failed" | "undone" | "lost" | "unhealthy" | "no" | "fails" | "firing" | "err" => Tone::Bad,
         "synced" | "applied" => Tone::Good,
         "syncing" | "deploying" | "progressing" | "out_of_sync" | "drifted" | "held"
         | "suspended" => Tone::Busy,

@@ -175,6 +175,11 @@ fn replica(
     if let Err(wait @ VolumeWait::Moving { .. }) = home(index_of(found)) {
         return Err(Problem::conflict(format!("{id} is {wait}; try again after that")));
     }
+    if state.awaits_first_start(id) {
+        return Err(Problem::conflict(format!(
+            "{id} has not started since the move of its volumes; try again after that"
+        )));
+    }
     let mut alloc = (**found).clone();
     // The address stays with the replica.
     alloc.grant.address = None;

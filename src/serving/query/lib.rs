@@ -40,6 +40,7 @@ pub mod backup;
 pub mod volume;
 pub mod volume_constraints;
 pub mod volume_history;
+pub mod volume_choice;
 pub mod volume_move;
 pub mod volume_warnings;
 pub mod node;

@@ -7,7 +7,7 @@ use crate::model::job::{JobKind, JobSpec};
 use crate::model::name::JobId;
 use crate::model::volume::{VolumeId, VolumeUse, remedies};
 use crate::model::workflow::StepAction;
-use crate::query::volume_move;
+use crate::query::{volume_choice, volume_move};
 use crate::state::volumes::{CopyCondition, CopyId, Volume, job_in_words};
 use crate::state::{Job, State};
 use crate::view::time::Time;
@@ -61,7 +61,7 @@ pub fn record(
                     + &volume_move::fallback(state, &copy.node, &id.copy(copy.number)),
             )
         } else {
-            scattered(id, volume).or_else(|| unchecked(state, id, copy))
+            scattered(state, id, volume).or_else(|| unchecked(state, id, copy))
         },
         ..CopyRecord::default()
     })
@@ -94,11 +94,13 @@ fn from_backup(state: &State, id: &VolumeId, copy: &CopyId) -> Option<String> {
     Some(format!("volume {name} has a backup of {at}: {command} {name}{node}"))
 }
 
-fn scattered(id: &VolumeId, volume: &Volume) -> Option<String> {
+fn scattered(state: &State, id: &VolumeId, volume: &Volume) -> Option<String> {
     volume.is_scattered().then(|| {
+        let command = state.use_command(id, "NODE");
+        let advice = command.as_deref().unwrap_or("placement.require: [\"node.name == NODE\"]");
         format!(
-            "volume {0} was on several nodes before the upgrade, so that each run may get another \
-             copy; keep one, and remove the others: orch volume rm {0} --node NODE",
+            "volume {} was on several nodes before the upgrade, so that each run may get another \
+             copy; choose one with {advice}",
             id.name
         )
     })
@@ -135,9 +137,11 @@ pub(crate) fn of_job(state: &State, id: &JobId, job: &Job) -> (Vec<JobVolume>, V
         let own = volume.users.get(id).into_iter().flat_map(|user| user.replicas.values());
         let own: BTreeSet<_> = own.collect();
         warnings.extend(crate::volume_history::of_volume(state, id, &mount.id, volume));
-        warnings.extend(scattered(&mount.id, volume));
+        warnings.extend(scattered(state, &mount.id, volume));
         warnings.extend(still_shared(id, &mount, volume));
         warnings.extend(own.iter().find_map(|copy| from_backup(state, &mount.id, copy)));
+        warnings
+            .extend(own.iter().find_map(|copy| volume_choice::fallback(state, &mount.id, copy)));
         warnings.extend(own.iter().find_map(|copy| unchecked(state, &mount.id, copy)));
         rows.extend(own.into_iter().take(SHOWN).map(|copy| JobVolume {
             name: mount.id.copy_name(copy.number),

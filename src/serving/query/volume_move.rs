@@ -6,8 +6,11 @@ use crate::model::node::NodeState;
 use crate::model::resources::ByteSize;
 use crate::model::time::Millis;
 use crate::model::volume::VolumeId;
-use crate::model::volume_move::{InactiveStatus, MoveMembers, MoveOrder, MovePhase, VolumeMove};
+use crate::model::volume_move::{
+    InactiveStatus, MoveMembers, MoveOrder, MovePhase, MoveUndo, VolumeMove,
+};
 use crate::planner::volume_moves::{DrainedVolume, copying_moves};
+use crate::query::volume_choice::{return_advice, way_back};
 use crate::state::State;
 use crate::state::volumes::job_in_words;
 use crate::view::time::Time;
@@ -47,6 +50,7 @@ pub fn row(state: &State, one: &VolumeMove) -> VolumeMoveRow {
             MovePhase::Verifying => VolumeMoveState::Verifying,
             MovePhase::Switched if one.is_active() => VolumeMoveState::Starting,
             MovePhase::Switched => VolumeMoveState::Done,
+            MovePhase::Failed if one.undo == MoveUndo::Done => VolumeMoveState::Undone,
             MovePhase::Failed => VolumeMoveState::Failed,
             MovePhase::Cancelled => VolumeMoveState::Cancelled,
         },
@@ -79,6 +83,12 @@ fn message(state: &State, one: &VolumeMove) -> String {
             format!("volume {name} is stopping its jobs for the last pass to {to}")
         }
         MovePhase::Verifying => format!("volume {name} is verifying on {to}: {sent} sent"),
+        MovePhase::Switched if one.undo == MoveUndo::Stopping => {
+            format!("volume {name} is going back from {to} to {from}")
+        }
+        MovePhase::Failed if one.undo == MoveUndo::Done => {
+            format!("volume {name} is back on {from}, its move to {to} was undone")
+        }
         MovePhase::Switched => format!("volume {name} moved from {from} to {to}: {sent} sent"),
         MovePhase::Failed => format!("volume {name} stays on {from}, its move to {to} failed"),
         MovePhase::Cancelled => {
@@ -97,6 +107,7 @@ fn message(state: &State, one: &VolumeMove) -> String {
     let awaited = match [from, to].into_iter().find(is_down) {
         Some(node) if one.phase.is_open() => Some(format!("node {node} to connect")),
         _ if one.phase.is_paused() || !one.is_active() => None,
+        _ if one.undo == MoveUndo::Stopping => Some(format!("its jobs to stop on {to}")),
         _ if one.stopped_at.is_some() => state.unready_member(one).map(|job| {
             format!("{} to be ready on {}", job_in_words(job, project), one.data_node())
         }),
@@ -108,6 +119,7 @@ fn message(state: &State, one: &VolumeMove) -> String {
         _ => None,
     };
     text.extend(awaited.map(|what| format!("; waiting for {what}")));
+    text.extend(way_back(state, one).map(|advice| format!("; {advice}")));
     text
 }
 
@@ -116,6 +128,7 @@ pub(crate) fn of_job<'s>(state: &'s State, job: &'s JobId) -> impl Iterator<Item
     let all = || state.volumes().moves();
     let own = all().filter(move |one| {
         one.is_active()
+            || (one.unready.contains(job) && state.keeps_old_copy(one))
             || (one.phase == MovePhase::Failed
                 && state.stamp().at.since(one.changed_at) < FAILURE_SHOWN
                 && all().all(|other| other.id <= one.id || other.order.volume != one.order.volume))
@@ -153,15 +166,17 @@ pub(crate) fn fallback(state: &State, lost: &NodeName, id: &VolumeId) -> String 
         state.node(at).is_some() && copy.replica.is_none()
             && matches!(&copy.status, InactiveStatus::Outdated { node, volume, .. } if (node, volume) == (lost, id))
     });
-    found.map_or_else(String::new, |(node, _, copy)| {
-        format!("; {node} has an {} copy, see: orch help volume-moves", copy.status.as_str())
+    found.map_or_else(String::new, |(node, named, copy)| {
+        let advice = return_advice(state, node, named);
+        let advice = advice.as_deref().unwrap_or("orch help volume-moves");
+        format!("; {node} has an {} copy: {advice}", copy.status.as_str())
     })
 }
 
 /// The record of a copy that a move writes, or has left behind.
 pub(crate) fn inactive_record(state: &State, node: &NodeName, id: &VolumeId) -> Option<CopyRecord> {
     let copy = state.volumes().inactive_copy(node, id)?;
-    let warning = match (&copy.status, state.outdated_until(copy)) {
+    let mut warning = match (&copy.status, state.outdated_until(copy)) {
         (InactiveStatus::Incomplete(id), _) => message(state, state.volumes().get_move(*id)?),
         (InactiveStatus::Discarded, _) => {
             "it is removed once no container has it, and nothing is mounted in it".to_owned()
@@ -171,11 +186,16 @@ pub(crate) fn inactive_record(state: &State, node: &NodeName, id: &VolumeId) -> 
             if *is_partial { "only part of the" } else { "the" },
             since.to_rfc3339(),
             until.map_or_else(
-                || format!("it is kept, since the copy on {node} is not known to be there"),
+                || match state.move_keeping(copy) {
+                    Some(_) => format!("it is kept, since a job has not been ready on {node}"),
+                    None =>
+                        format!("it is kept, since the copy on {node} is not known to be there"),
+                },
                 |until| format!("it is removed at {}", until.to_rfc3339())
             )
         ),
     };
+    warning.extend(return_advice(state, node, id).map(|it| format!("; to return to it: {it}")));
     Some(CopyRecord {
         status: VolumeCopyState::from(&copy.status),
         disposable: false,

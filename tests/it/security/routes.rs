@@ -198,6 +198,7 @@ const EXPECTED: &[(&str, &[&str])] = &[
             "POST /v1/volume-moves/{id}/cancel",
             "POST /v1/volumes/{name}/move",
             "POST /v1/volumes/{name}/reset",
+            "POST /v1/volumes/{name}/use",
             "POST /v1/config/rollback/{path}",
             "POST /v1/jobs",
             "POST /v1/jobs/{name}/adopt",

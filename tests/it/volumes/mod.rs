@@ -1,5 +1,6 @@
 //! `orch volume`: its commands, and the procedures of its page in the manual.
 
+mod choices;
 mod commands;
 mod history;
 mod move_faults;

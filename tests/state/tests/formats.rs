@@ -135,6 +135,15 @@ pub(super) fn later_commands() -> Vec<Command> {
             issue: 1,
             certificate: IssuedCertificate { key: Digest([1; 32]), expires_at: Timestamp(1) },
         })),
+        VolumeChange::Chosen(crate::state::volumes::CopyChoice {
+            project: Default::default(),
+            node: name(),
+            copies: vec![crate::model::volume::VolumeId { name: "data".into(), is_process: false }],
+            jobs: Default::default(),
+        })
+        .into(),
+        MoveChange::Step { id: 1, epoch: 1, step: MoveStep::Undo("no program".into()) }.into(),
+        MoveChange::Step { id: 1, epoch: 1, step: MoveStep::SwitchBack }.into(),
     ]
 }
 

@@ -220,6 +220,11 @@ impl Site {
         is_done
     }
 
+    fn choose(&mut self, node: &str) {
+        let choice = self.cluster.state.plan_choice(&data(), &on(node).node, &Default::default());
+        self.cluster.apply(VolumeChange::Chosen(choice.unwrap()).into());
+    }
+
     /// As the manual says.
     fn move_db(&mut self, to: &str) {
         self.cluster.apply(Command::StopJob { job: "db".parse().unwrap(), purge: false });

@@ -1,19 +1,18 @@
 //! The steps of moves that follow from the state alone.
 
 use super::drain::drained_volumes;
+use super::undo::{has_given_up, undo_step};
 use crate::limits::{MOVE_PASSES_MAX, MOVE_READY_TIMEOUT_MS, NODE_MOVES_MAX, RUNNING_MOVES_MAX};
 use crate::model::name::NodeName;
 use crate::model::node::NodeState;
 use crate::model::time::{Millis, Timestamp};
 use crate::model::volume::VolumeId;
-use crate::model::volume_move::{MovePhase, VolumeMove};
+use crate::model::volume_move::{MovePhase, MoveUndo, VolumeMove};
 use crate::state::State;
-use crate::state::volumes::{MoveChange, MoveStep};
+use crate::state::volumes::{MoveChange, MoveStep, STABLE_MIN};
 
 /// After a pass as short as this, another would not shorten the pause.
 const SHORT_PASS: Millis = Millis(500);
-/// Without a check, even a task that exits at once is ready for a moment.
-const STABLE_MIN: Millis = Millis::from_secs(1);
 
 fn is_ready(state: &State, node: &NodeName) -> bool {
     state.node(node).is_some_and(|node| node.state == NodeState::Ready)
@@ -31,6 +30,10 @@ pub fn plan_moves(state: &State, now: Timestamp, is_full: bool) -> Vec<MoveChang
     if !is_full {
         return changes;
     }
+    // A service may become ready after its move has ended, and the old copies expire only then.
+    let ended = state.volumes().moves().filter(|one| !one.is_active());
+    let recovered = ended.filter(|one| !state.recovered_jobs(one, now).is_empty());
+    changes.extend(recovered.map(|one| MoveStep::Settle.of(one)));
     for node in state.draining_nodes().filter(|node| node.state == NodeState::Ready) {
         let is_held_up = |one: &VolumeMove| match one.stopped_at {
             Some(_) => !is_ready(state, one.data_node()),
@@ -76,14 +79,17 @@ fn next_change(state: &State, one: &VolumeMove, now: Timestamp) -> Option<MoveCh
         return Some(MoveStep::Interrupt(format!("node {lost} was lost")).of(one));
     }
     one.stopped_at?;
+    if let Some(step) = undo_step(state, one) {
+        return Some(step.of(one));
+    }
     let is_late = state.node(one.data_node()).is_none_or(|node| {
         let waited = now.since(state.postponed(one.changed_at.max(node.state_since), now));
         node.state == NodeState::Ready && waited >= Millis(MOVE_READY_TIMEOUT_MS)
     });
     let is_stable =
         state.ready_members(one).into_iter().all(|(since, min)| since + min.max(STABLE_MIN) <= now);
-    (is_late || (is_stable && state.unready_member(one).is_none()))
-        .then(|| MoveStep::Settle.of(one))
+    let is_decided = (is_stable && state.unready_member(one).is_none()) || has_given_up(state, one);
+    (is_late || (is_decided && one.undo != MoveUndo::Stopping)).then(|| MoveStep::Settle.of(one))
 }
 
 /// The open moves whose turn it is, oldest first. A project has half of the turns of a node and of

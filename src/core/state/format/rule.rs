@@ -338,5 +338,10 @@ rules! {
         /// A replica waits where it is not sure to get its data, and a job gets a second copy beside
         /// one that is pinned to another node.
         StrictCopyChoice,
+        /// An operator can choose among the copies of a volume, and refusals name that command.
+        ChosenCopies,
+        /// A move is undone if no task can start on its new node, and keeps its old copies until its
+        /// services have been ready.
+        UndoneMoves,
     }
 }

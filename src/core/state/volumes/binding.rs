@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
+use super::advice::use_command;
 use super::table::{CopyId, CopyStatus, RecordOrigin, Volume, VolumeUser};
 use crate::model::allocation::Allocation;
 use crate::model::job::{JobKind, JobSpec, VolumeSource};
@@ -53,9 +54,9 @@ pub enum VolumeWait {
     /// Its copy is gone.
     Missing { volume: String, project: ProjectName, node: NodeName, status: CopyCondition },
     /// It has several copies, each in words, and none is the job's.
-    Choice { volume: String, copies: Vec<String>, more: usize },
+    Choice { volume: String, copies: Vec<String>, more: usize, command: Option<String> },
     /// Its copy was sent to another node, by a move whose outcome is not known.
-    Sent { volume: String, node: NodeName, to: NodeName, was_pinned: bool },
+    Sent { volume: String, node: NodeName, to: NodeName, project: ProjectName },
     /// Its volumes are on different nodes.
     Split { volume: String, node: NodeName, other: NodeName },
     /// A job that is about to end still writes to it.
@@ -102,33 +103,25 @@ impl fmt::Display for VolumeWait {
                 }?;
                 write!(f, "; {remedies}")
             }
-            Self::Choice { volume, copies, more } => {
+            Self::Choice { volume, copies, more, command } => {
                 write!(f, "volume {volume} has several copies: {}", copies.join("; "))?;
                 if *more > 0 {
                     write!(f, "; and {more} more")?;
                 }
-                write!(
-                    f,
-                    "; choose one with placement.require: [\"node.name == NODE\"], or remove the \
-                     others: orch volume rm {volume} --node NODE"
-                )
-            }
-            Self::Sent { volume, node, to, was_pinned } => {
-                write!(
-                    f,
-                    "volume {volume} on {node} may be outdated, since a move has sent it to {to}; \
-                     start the agent of {to} and choose its copy, or continue with the data on {node}"
-                )?;
-                if *was_pinned {
-                    write!(
-                        f,
-                        ": orch volume save {volume} FILE --node {node}, then: orch volume restore \
-                         {volume} FILE --node {node}"
-                    )
-                } else {
-                    write!(f, " with placement.require: [\"node.name == {node}\"]")
+                match command {
+                    Some(command) => write!(f, "; choose one: {command}"),
+                    None => {
+                        write!(f, "; choose one with placement.require: [\"node.name == NODE\"]")
+                    }
                 }
             }
+            Self::Sent { volume, node, to, project } => write!(
+                f,
+                "volume {volume} on {node} may be outdated, since a move has sent it to {to}; start \
+                 the agent of {to}, then: {}; or continue with the data on {node}: {}",
+                use_command(volume, to.as_str(), project),
+                use_command(volume, node.as_str(), project)
+            ),
             Self::Split { volume, node, other } => write!(
                 f,
                 "volume {volume} is on {node}, and its other data on {other}; bring them together: \
@@ -323,7 +316,10 @@ impl State {
                 // The copies have different data, so only an operator can choose.
                 _ => self
                     .chosen(replica.spec, &copies)
-                    .ok_or_else(|| choice(&mount.id, volume, &copies, &replica.job.project))?,
+                    .or_else(|| volume.chosen_among(&copies))
+                    .ok_or_else(|| {
+                        choice(self, &mount.id, volume, &copies, &replica.job.project)
+                    })?,
             };
             let name = mount.id.copy_name(copy.number);
             let status = self.copy_status(volume, copy);
@@ -705,11 +701,18 @@ pub fn job_in_words(job: &JobId, reader: &ProjectName) -> String {
     }
 }
 
-fn choice(id: &VolumeId, volume: &Volume, copies: &[&CopyId], reader: &ProjectName) -> VolumeWait {
+fn choice(
+    state: &State,
+    id: &VolumeId,
+    volume: &Volume,
+    copies: &[&CopyId],
+    reader: &ProjectName,
+) -> VolumeWait {
     let describe = |copy: &&CopyId| volume.describe(copy, reader);
     VolumeWait::Choice {
         volume: id.name.clone(),
         copies: copies.iter().take(COPIES_LISTED).map(describe).collect(),
         more: copies.len().saturating_sub(COPIES_LISTED),
+        command: state.use_command(id, "NODE"),
     }
 }

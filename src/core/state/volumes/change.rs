@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::MoveChange;
 use super::binding::CopyCondition;
 use super::handover::HandoverTarget;
 use super::history::{CopyEnd, CopyOriginKind};
 use super::table::{CopyId, CopyStatus, RecordOrigin, VolumeCopy};
+use super::{CopyChoice, MoveChange};
 use crate::model::backup::CopyBackup;
 use crate::model::name::{NodeName, ProjectName};
 use crate::model::node::NodeState;
@@ -32,6 +32,8 @@ pub enum VolumeChange {
     Move(MoveChange),
     /// Like `Restored`, in place of the copy that the backup was made of.
     RestoredFrom { node: NodeName, volume: FoundVolume, backup: CopyBackup },
+    /// An operator has chosen the copies on a node.
+    Chosen(CopyChoice),
 }
 
 /// The volumes of a node at one moment.
@@ -77,6 +79,7 @@ impl Change for VolumeChange {
             Self::Removed { .. } => "remove_volume",
             Self::Reset { .. } => "reset_volume",
             Self::Move(_) => "move_volume",
+            Self::Chosen(_) => "use_volume",
         }
     }
 
@@ -85,6 +88,8 @@ impl Change for VolumeChange {
             Self::Listed(listing) if listing.volumes.iter().any(|one| one.sent_to.is_some()) => {
                 Rule::CopyHandovers.format()
             }
+            Self::Chosen(_) => Rule::ChosenCopies.format(),
+            Self::Move(change) => change.rule().format(),
             _ => Rule::VolumeRecords.format(),
         }
     }
@@ -102,6 +107,7 @@ impl Change for VolumeChange {
             | Self::Removed { id, .. } => work(id),
             Self::Reset { id, copies } => work(id) * copies.len() as u64,
             Self::Move(_) => cost::ALLOCATION,
+            Self::Chosen(choice) => choice.by_volume().keys().map(work).sum(),
         }
     }
 
@@ -113,6 +119,7 @@ impl Change for VolumeChange {
                 context.record_restore(node, volume, Some(backup))
             }
             Self::Move(change) => return context.change_move(change),
+            Self::Chosen(choice) => context.choose_copies(choice)?,
             Self::Removed { id, copy } => {
                 context.release_copy(&copy.node, id.copy(copy.number));
                 context.record_removal(id, copy);

@@ -43,6 +43,11 @@ impl VolumeCopy {
         self.handover.as_ref().filter(|handover| handover.status != HandoverStatus::Settled)
     }
 
+    /// Whether a move whose outcome is not known has sent it to another node.
+    pub fn may_be_outdated(&self) -> bool {
+        self.open_handover().is_some()
+    }
+
     /// Makes the copy usable again.
     pub(super) fn settle_handover(&mut self) {
         self.outdated_at = None;
@@ -109,15 +114,14 @@ impl State {
             return Some(VolumeWait::Listing { volume: id.name.clone(), node: copy.node.clone() });
         }
         let CopyHandover { target, status } = known.open_handover()?;
-        let was_pinned = *status == HandoverStatus::Pinned;
-        if !was_pinned && self.pins_by_name(spec, &copy.node, &target.node) {
+        if *status != HandoverStatus::Pinned && self.pins_by_name(spec, &copy.node, &target.node) {
             return None;
         }
         Some(VolumeWait::Sent {
             volume: id.copy_name(copy.number),
             node: copy.node.clone(),
             to: target.node.clone(),
-            was_pinned,
+            project: self.volume_project(id),
         })
     }
 }

@@ -4,11 +4,14 @@
 //! (`change`). `binding` decides where a replica may run, `replicas` follows allocations, `moves`
 //! takes copies to other nodes, and `recovery` makes the records after an upgrade or a restore.
 //! `handover` covers the moves that those records lack. `history` keeps where copies came from, and
-//! `returns` withholds those that come back. Start at `table`.
+//! `returns` withholds those that come back. An operator decides among several copies with `choice`,
+//! to which `advice` leads. Start at `table`.
 
+mod advice;
 mod binding;
 mod change;
 mod frameworks;
+mod choice;
 mod handover;
 mod history;
 mod moves;
@@ -20,9 +23,10 @@ mod table;
 
 pub use self::binding::{CopyCondition, VolumeWait, job_in_words};
 pub use self::change::{FoundVolume, VolumeChange, VolumeListing};
+pub use self::choice::{CopyChoice, CopyChoiceError};
 pub use self::handover::HandoverTarget;
 pub use self::history::{CopyEnd, CopyOrigin, CopyOriginKind, FormerCopy};
-pub use self::moves::{MoveChange, MoveStep};
+pub use self::moves::{MoveChange, MoveStep, STABLE_MIN};
 pub use self::returns::use_command;
 pub use self::table::{
     CopyId, CopyStatus, Volume, VolumeCopy, VolumeTable, VolumeUser, VolumeWrite,

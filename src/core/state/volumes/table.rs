@@ -98,6 +98,9 @@ pub struct VolumeCopy {
     pub(super) is_unlisted: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) handover: Option<CopyHandover>,
+    /// An operator has chosen it, also for jobs that have had no copy yet.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_chosen: bool,
 }
 
 /// What is known of a copy.

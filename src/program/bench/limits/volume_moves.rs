@@ -30,13 +30,19 @@ pub(super) const CASES: &[Case] = &[
     }),
     case("prepare such a move", |cluster| vec![prepare(cluster)]),
     case("stop the jobs of such a move", |cluster| vec![stop(cluster)]),
-    case("switch such a move", |cluster| {
-        let stop = stop(cluster);
-        let jobs = 0..cluster.size(MOVE_REPLICAS_MAX);
-        let allocs: Vec<_> = jobs.flat_map(|number| cluster.live(&format!("j{number}"))).collect();
-        cluster.apply([stop, report(parsed("n0"), &allocs, AllocStatus::Stopped)]);
-        cluster.apply([step(cluster, MoveStep::Verify)]);
-        vec![step(cluster, MoveStep::Switch(MoveProgress::default()))]
+    case("switch such a move", |cluster| vec![switch(cluster)]),
+    case("undo such a move", |cluster| vec![undo(cluster)]),
+    case("switch such a move back", |cluster| {
+        let undo = undo(cluster);
+        cluster.apply([undo, report_stopped(cluster, "n1")]);
+        vec![step(cluster, MoveStep::SwitchBack)]
+    }),
+    case("choose other copies of 64 volumes that 128 running jobs share", |cluster| {
+        full_node(cluster);
+        let count = cluster.size(MOVE_VOLUMES_MAX);
+        cluster.apply([listing(cluster, "n1", count)]);
+        let choice = cluster.state.plan_choice(&volume(0).0, &parsed("n1"), &parsed(PROJECT));
+        vec![VolumeChange::Chosen(choice.expect("n1 has all volumes")).into()]
     }),
     case("record the backup of 64 volumes that 128 jobs share", |cluster| {
         add_members(cluster, MOVE_VOLUMES_MAX);
@@ -74,24 +80,7 @@ fn volume(number: usize) -> (VolumeId, VolumeIdentity) {
 fn add_members(cluster: &mut StateBuilder, listed: usize) {
     let current = |number| NodeSpec { version: env!("CARGO_PKG_VERSION").into(), ..node(number) };
     cluster.apply([0, 1].map(|number| Command::RegisterNode { spec: current(number) }));
-    let found = |(id, identity)| FoundVolume {
-        id,
-        number: 0,
-        project: parsed(PROJECT),
-        identity,
-        size: None,
-        has_driver: false,
-        sent_to: None,
-    };
-    let listing = VolumeListing {
-        node: parsed("n0"),
-        agent_id: 1,
-        since: cluster.state.stamp().index,
-        has_containers: false,
-        has_processes: false,
-        volumes: (0..cluster.size(listed)).map(volume).map(found).collect(),
-    };
-    cluster.apply([VolumeChange::Listed(listing).into()]);
+    cluster.apply([listing(cluster, "n0", cluster.size(listed))]);
     let mounts = joined(cluster.size(MOVE_VOLUMES_MAX), ", ", |n| format!("'v{n}:/v{n}'"));
     let member = spec(&format!(
         "{{ job: a, image: a, replicas: 1, placement: {{ together: app }}, \
@@ -104,6 +93,27 @@ fn add_members(cluster: &mut StateBuilder, listed: usize) {
         assert_eq!(allocs.len(), 1, "{name} is placed");
         cluster.apply([report(parsed("n0"), &allocs, AllocStatus::Running)]);
     }
+}
+
+fn listing(cluster: &StateBuilder, node: &str, count: usize) -> Command {
+    let found = |(id, identity)| FoundVolume {
+        id,
+        number: 0,
+        project: parsed(PROJECT),
+        identity,
+        size: None,
+        has_driver: false,
+        sent_to: None,
+    };
+    let listing = VolumeListing {
+        node: parsed(node),
+        agent_id: 1,
+        since: cluster.state.stamp().index,
+        has_containers: false,
+        has_processes: false,
+        volumes: (0..count).map(volume).map(found).collect(),
+    };
+    VolumeChange::Listed(listing).into()
 }
 
 fn full_node(cluster: &mut StateBuilder) {
@@ -138,4 +148,26 @@ fn stop(cluster: &mut StateBuilder) -> Command {
     let prepare = prepare(cluster);
     cluster.apply([prepare]);
     step(cluster, MoveStep::Stop)
+}
+
+fn report_stopped(cluster: &StateBuilder, node: &str) -> Command {
+    let jobs = 0..cluster.size(MOVE_REPLICAS_MAX);
+    let allocs: Vec<_> = jobs.flat_map(|number| cluster.live(&format!("j{number}"))).collect();
+    report(parsed(node), &allocs, AllocStatus::Stopped)
+}
+
+fn switch(cluster: &mut StateBuilder) -> Command {
+    let stop = stop(cluster);
+    cluster.apply([stop, report_stopped(cluster, "n0")]);
+    cluster.apply([step(cluster, MoveStep::Verify)]);
+    step(cluster, MoveStep::Switch(MoveProgress::default()))
+}
+
+fn undo(cluster: &mut StateBuilder) -> Command {
+    let switch = switch(cluster);
+    cluster.apply([switch]);
+    for number in 0..cluster.size(MOVE_REPLICAS_MAX) {
+        cluster.apply(place(&format!("j{number}"), [(0, 1, None)].into_iter()));
+    }
+    step(cluster, MoveStep::Undo("a job can't start".to_owned()))
 }

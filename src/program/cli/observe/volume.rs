@@ -1,5 +1,6 @@
-//! `orch volume`: lists, moves, saves, restores, resets and removes the volumes on nodes.
+//! `orch volume`: lists, moves, chooses, saves, restores, resets and removes the volumes on nodes.
 
+mod choice;
 mod lookup;
 pub(crate) mod moves;
 mod restore;
@@ -30,6 +31,7 @@ use crate::view::volume::{
 #[command(after_help = "Examples:
   orch volume ls
   orch volume move shop_data --to n2           with its jobs, which run during the copy
+  orch volume use shop_data --node n1          choose among its copies; deletes nothing
   orch volume save data data.tar.gz -p shop    shop_data, by its name in the Compose file
   orch volume save --all /srv/backup -p shop
   orch volume restore shop_data data.tar.gz --node n2
@@ -63,6 +65,8 @@ enum VolumeVerb {
         #[command(flatten)]
         project: ProjectFlag,
     },
+    /// Choose the copy that the jobs of a volume get; the others stay
+    Use(choice::UseArgs),
     /// Save a volume to a file; its tasks are paused meanwhile
     Save {
         /// The volume
@@ -122,6 +126,7 @@ pub(crate) async fn run(args: VolumeArgs, context: &Context) -> Outcome {
     match args.verb {
         VolumeVerb::Ls { scope } => list(&scope, context).await?,
         VolumeVerb::Move(args) => moves::run(args, context).await?,
+        VolumeVerb::Use(args) => choice::run(args, context).await?,
         VolumeVerb::Moves { project } => moves::list(project.name(), context).await?,
         VolumeVerb::Save { all: Some(directory), live, scope, .. } => {
             save::all(&directory, live, &scope, context).await?;

@@ -2,9 +2,10 @@
 //! which are all that is known while a node is down. Start at `catalog` for the ownership of volumes.
 
 pub(super) mod catalog;
+mod choice;
 pub(super) mod list;
 mod moves;
 pub(super) mod single;
 
 pub(crate) const RESOURCES: crate::http::routes::Resources =
-    &[list::ROUTES, moves::ROUTES, single::ROUTES];
+    &[choice::ROUTES, list::ROUTES, moves::ROUTES, single::ROUTES];

@@ -165,12 +165,19 @@ impl VolumeTarget {
     /// A restore moves no replica that still has its data.
     fn placement_warning(&self) -> Option<String> {
         let state = &self.catalog.state;
-        let (id, _) = copy_of(&self.volume, &self.node.name);
+        let (id, copy) = copy_of(&self.volume, &self.node.name);
         let nodes = self.catalog.nodes_with(|name, _| name == self.volume.name);
         let other = nodes.iter().find(|other| ***other != self.node.name)?;
         let is_used = !self.catalog.users(&self.volume, &self.node.name).is_empty();
         if is_used || !state.lost_copies(&id).is_empty() {
             return None;
+        }
+        if let Some(command) = state.use_command(&id.copy(copy.number), self.node.name.as_str()) {
+            return Some(format!(
+                "the jobs of volume {} stay with their data on {other}; to give them this copy: \
+                 {command}",
+                self.volume.name
+            ));
         }
         let until = if state.has(Rule::VolumeRecords) {
             "their constraints say otherwise"
@@ -393,12 +400,12 @@ pub(crate) async fn reset_volume(
         .map(|(copy, _)| copy)
         .find(|copy| !copies.contains(copy) && !waiting.clone().any(|user| user.has(copy)));
     if let (Some(spare), None) = (spare, &only) {
+        let command = state.use_command(&id.copy(spare.number), spare.node.as_str());
+        let advice = command.unwrap_or_else(|| format!("add --node {}", copies[0].node));
         return Err(Problem::conflict(format!(
-            "volume {name} has another copy on {0}, which its jobs would get; to use that, add --node {1}; \
-             to start empty, first: orch volume rm {2} --node {0}",
-            spare.node,
-            copies[0].node,
-            id.copy_name(spare.number)
+            "volume {name} has another copy on {}, so that its jobs would not start empty; to \
+             continue with that: {advice}",
+            spare.node
         ))
         .into());
     }

@@ -43,6 +43,11 @@ impl AuditDetails for VolumeChange {
             Self::Reset { id, copies } => {
                 json!({ "volume": id.name, "nodes": Vec::from_iter(copies.iter().map(|copy| &copy.node)) })
             }
+            Self::Chosen(choice) => {
+                let volumes = Vec::from_iter(choice.copies.iter().map(|copy| &copy.name));
+                let jobs = Vec::from_iter(choice.jobs.iter().map(ToString::to_string));
+                json!({ "node": choice.node, "volumes": volumes, "jobs": jobs })
+            }
             Self::Move(MoveChange::Drain { node, deadline }) => {
                 json!({ "node": node, "deadline": deadline.map(|it| it.to_string()), "move_volumes": true })
             }

@@ -29,16 +29,22 @@ fn restored(old: &Site, to: &str) -> Site {
 
 #[test]
 fn a_copy_that_was_sent_to_an_unknown_node_waits_for_a_choice() {
-    let choices: [fn(&mut Site); 4] = [
+    let choices: [fn(&mut Site); 6] = [
+        |site| site.choose("n0"),
+        |site| {
+            site.register("n3", 1);
+            site.settle();
+            site.choose("n3");
+        },
         |site| site.cluster.submit(requiring("node.name == n0")),
         |site| site.restore_copy("n0"),
         |site| remove_after_return(site, "n3"),
         |site| remove_after_return(site, "n0"),
     ];
-    for (choose, node) in choices.into_iter().zip(["n0", "n0", "n0", "n3"]) {
+    for (choose, node) in choices.into_iter().zip(["n0", "n3", "n0", "n0", "n0", "n3"]) {
         let mut site = restored(&original(db("n0")), "n3");
         site.settle();
-        site.assert_waits("db", &[OUTDATED, "node.name == n0"]);
+        site.assert_waits("db", &[OUTDATED, "orch volume use data --node n0 -p default"]);
         choose(&mut site);
         site.settle();
         assert_eq!(site.nodes("db"), [node]);
@@ -58,7 +64,7 @@ fn a_constraint_from_before_the_move_is_no_choice() {
     let mut site = restored(&original(requiring("node.name == n0")), "n3");
     site.register("n3", 1);
     site.settle();
-    site.assert_waits("db", &[OUTDATED, "orch volume restore data FILE --node n0"]);
+    site.assert_waits("db", &[OUTDATED, "orch volume use data --node n0"]);
     assert_eq!(site.run(requiring("node.name == n3")), ["n3"]);
 }
 

@@ -2,6 +2,9 @@
 
 mod outdated;
 
+mod choices;
+mod undo;
+
 use super::*;
 use crate::model::volume_move::{MoveOrder, MovePhase, MoveSource, VolumeMove};
 use crate::state::volumes::{MoveChange, MoveStep};

@@ -10,10 +10,11 @@ use crate::model::reason::Reason;
 use crate::model::time::Millis;
 use crate::model::volume::{VolumeEvent, VolumeId, VolumeIdentity};
 use crate::model::volume_move::{
-    InactiveStatus, MoveOrder, MovePhase, MoveProgress, MoveSource, VolumeMove,
+    InactiveStatus, MoveOrder, MovePhase, MoveProgress, MoveSource, MoveUndo, VolumeMove,
 };
 use crate::state::allocations::truncate;
-use crate::state::volumes::{VolumeChange, job_in_words};
+use crate::state::format::Rule;
+use crate::state::volumes::{CopyChoice, CopyId, VolumeChange, job_in_words};
 use crate::state::{ApplyContext, Command, Event, Rejected, RejectedCode, Reply, cost};
 
 const CHANGED: &str = "its jobs or their volumes have changed";
@@ -64,6 +65,20 @@ pub enum MoveStep {
     Fail(String),
     /// The replicas are ready again, or their time for that is over.
     Settle,
+    /// A start on the new node has failed for this reason, so that the replicas stop there.
+    Undo(String),
+    /// Those have ended without a start, and the old copies become the current ones again.
+    SwitchBack,
+}
+
+impl MoveChange {
+    /// The rule that a server needs to apply it.
+    pub(in crate::volumes) fn rule(&self) -> Rule {
+        match self {
+            Self::Step { step: MoveStep::Undo(_) | MoveStep::SwitchBack, .. } => Rule::UndoneMoves,
+            _ => Rule::VolumeRecords,
+        }
+    }
 }
 
 impl MoveStep {
@@ -155,6 +170,7 @@ impl ApplyContext<'_> {
         let ended = self.state.volumes.moves().filter(|one| {
             one.order.project == order.project
                 && !one.is_active()
+                && !self.state.keeps_old_copy(one)
                 && (one.phase == MovePhase::Switched
                     || !one.order.is_for_drain
                     || !self.state.draining.contains(&one.order.from))
@@ -178,6 +194,8 @@ impl ApplyContext<'_> {
             stopped_at: None,
             stops: 0,
             pause: None,
+            undo: MoveUndo::Impossible,
+            unready: Default::default(),
         };
         self.count_members(&one);
         self.enter_phase(one, MovePhase::Copying, None);
@@ -216,6 +234,7 @@ impl ApplyContext<'_> {
                 self.switch_copies(&one)?;
                 self.record_switch(&one);
                 one.progress = *progress;
+                self.state.await_services(&mut one);
                 self.enter_phase(one, MovePhase::Switched, None);
             }
             (MoveStep::Interrupt(why), phase) if phase.is_open() => self.interrupt_move(one, why),
@@ -223,6 +242,14 @@ impl ApplyContext<'_> {
                 self.enter_phase(one, MovePhase::Failed, Some(why));
             }
             (MoveStep::Settle, phase) if !phase.is_paused() => self.settle_move(one),
+            (MoveStep::Undo(why), MovePhase::Switched)
+                if one.undo == MoveUndo::Possible && self.state.can_undo(&one) =>
+            {
+                self.begin_undo(one, why);
+            }
+            (MoveStep::SwitchBack, MovePhase::Switched) if self.state.is_undo_due(&one) => {
+                self.end_undo(one);
+            }
             _ => return Err("the move is in another phase".to_owned()),
         }
         Ok(())
@@ -282,7 +309,15 @@ impl ApplyContext<'_> {
     }
 
     fn settle_move(&mut self, mut one: VolumeMove) {
-        let Some(since) = one.stopped_at.take() else { return };
+        let recovered = self.state.recovered_jobs(&one, self.stamp.at);
+        one.unready.retain(|job| !recovered.contains(job));
+        if one.undo.is_open() {
+            one.undo = MoveUndo::Impossible;
+        }
+        let Some(since) = one.stopped_at.take() else {
+            // The move has ended already, and only keeps its old copies for the other services.
+            return self.state.volumes.put_move(one);
+        };
         let unready =
             self.state.unready_member(&one).map(|id| job_in_words(id, &one.order.project));
         let last =
@@ -293,7 +328,26 @@ impl ApplyContext<'_> {
         self.announce_move(one, VolumeEvent::MoveSettled);
     }
 
-    fn enter_phase(&mut self, mut one: VolumeMove, phase: MovePhase, error: Option<&str>) {
+    /// A move that waits for its replicas would keep them from the node that an operator has chosen.
+    pub(in crate::volumes) fn settle_moves_for(&mut self, choice: &CopyChoice) {
+        let chosen = choice.by_volume();
+        let waiting = self.state.stopping_moves().filter(|one| {
+            let mut volumes = one.members.volumes.iter();
+            !one.phase.is_open()
+                && *one.data_node() != choice.node
+                && volumes.any(|named| chosen.contains_key(&CopyId::parse(named, &choice.node).0))
+        });
+        for one in Vec::from_iter(waiting.cloned()) {
+            self.settle_move(one);
+        }
+    }
+
+    pub(super) fn enter_phase(
+        &mut self,
+        mut one: VolumeMove,
+        phase: MovePhase,
+        error: Option<&str>,
+    ) {
         (one.phase, one.changed_at) = (phase, self.stamp.at);
         one.error = error.map(|why| truncate(why, MESSAGE_BYTES_MAX));
         if !phase.is_open() {
@@ -311,7 +365,7 @@ impl ApplyContext<'_> {
         self.announce_move(one, change);
     }
 
-    fn announce_move(&mut self, one: VolumeMove, change: VolumeEvent) {
+    pub(super) fn announce_move(&mut self, one: VolumeMove, change: VolumeEvent) {
         let MoveOrder { project, volume, to: node, .. } = one.order.clone();
         self.emit(Event::VolumeChanged { project: Some(project), name: volume.name, node, change });
         self.state.volumes.put_move(one);
@@ -331,6 +385,8 @@ impl ApplyContext<'_> {
         why: &str,
     ) {
         self.work.add_each(self.state.volumes.moves.len(), cost::SCAN);
+        // After a restore or a recovery, the allocations no longer show whether a task has started.
+        self.rule_out_undos(which);
         let open = self.state.volumes.moves().filter(|one| one.phase.is_open() && which(one));
         for one in Vec::from_iter(open.cloned()) {
             self.enter_phase(one, MovePhase::Failed, Some(why));
@@ -341,6 +397,9 @@ impl ApplyContext<'_> {
     pub(in crate::volumes) fn release_copy(&mut self, node: &NodeName, copy: VolumeId) {
         let why = format!("volume {} was restored or removed on {node}", copy.name);
         self.fail_moves(&|one| one.reads(node, &copy), &why);
+        self.rule_out_undos(&|one| {
+            one.order.to == *node && one.copies.iter().any(|moved| moved.target == copy)
+        });
         self.state.volumes.inactive.remove(&(node.clone(), copy));
     }
 }

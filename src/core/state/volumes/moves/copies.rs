@@ -104,13 +104,10 @@ impl State {
         let mut mounts = jobs.flat_map(|job| self.mounts_of(job.spec(), &id)).flatten();
         let is_numbered = number > 0 || (!is_free(&0) && mounts.any(|how| how.per_replica));
         let mut numbers = 0..if is_numbered { u32::MAX } else { 1 };
-        numbers.find(is_free).map(|number| id.copy(number)).ok_or_else(|| {
-            format!(
-                "{node} has another copy of volume {0}; choose another node, or delete its data: \
-                 orch volume rm {0} --node {node}",
-                id.name
-            )
-        })
+        numbers
+            .find(is_free)
+            .map(|number| id.copy(number))
+            .ok_or_else(|| self.other_copy_refusal(&id, node))
     }
 
     /// When an outdated copy is removed; none while the copy that replaced it is not known to be there.
@@ -132,6 +129,10 @@ impl State {
         if *is_partial {
             // No replica has used it, and its source is still there.
             return Some(*since);
+        }
+        if self.move_keeping(copy).is_some() {
+            // The jobs may yet have to go back to it.
+            return None;
         }
         // A node that has just returned may not have reported the loss of its copy yet.
         Some((*since + Millis(OUTDATED_COPY_KEPT_MS)).max(ready.state_since + LISTING_TIME))

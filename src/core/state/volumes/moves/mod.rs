@@ -4,12 +4,14 @@
 //! is an inactive copy, which nothing that places replicas can choose. A switch needs the epoch in
 //! which the replicas were stopped, and whatever lets one run again ends that epoch.
 //!
-//! `members` finds what moves together, `placement` says where its replicas may run meanwhile, and
-//! `copies` keeps the inactive copies. Start at `change`.
+//! `members` finds what moves together, `placement` says where its replicas may run meanwhile,
+//! `copies` keeps the inactive copies, and `undo` goes back after a failed start. Start at `change`.
 
 mod change;
 mod copies;
 mod members;
 mod placement;
+mod undo;
 
 pub use self::change::{MoveChange, MoveStep};
+pub use self::undo::STABLE_MIN;

@@ -5,7 +5,7 @@ use crate::model::name::{JobId, NodeName};
 use crate::model::node::{Node, NodeState};
 use crate::model::resources::Resources;
 use crate::model::volume::VolumeId;
-use crate::model::volume_move::VolumeMove;
+use crate::model::volume_move::{MoveUndo, VolumeMove};
 use crate::state::State;
 use crate::state::volumes::VolumeWait;
 use crate::state::volumes::binding::Replica;
@@ -32,7 +32,7 @@ impl State {
             let mounted = Vec::from_iter(self.named_mounts(replica.spec).map(|(id, _)| id));
             let shared = one.members.volumes.iter().find(|copy| {
                 let (id, _) = VolumeId::of_copy(&copy.name, copy.is_process);
-                bound.is_none_or(|node| *node == one.order.from) && mounted.contains(&id)
+                bound.is_none_or(|node| node == one.data_node()) && mounted.contains(&id)
             });
             let is_in_group = replica.spec.placement.together.iter().any(|name| {
                 let mut group = self.group(&replica.job.project, name);
@@ -45,6 +45,11 @@ impl State {
                 let volume = shared.unwrap_or(&one.order.volume).name.clone();
                 let to = one.order.to.clone();
                 return Err(VolumeWait::Moving { volume, to });
+            }
+            if is_affected && one.undo == MoveUndo::Stopping {
+                // A start could write to a copy that is about to be left.
+                let volume = shared.unwrap_or(&one.order.volume).name.clone();
+                return Err(VolumeWait::Moving { volume, to: one.order.from.clone() });
             }
             if is_member && bound.is_none() {
                 // A member without a recorded copy has to run beside the other members.
@@ -71,7 +76,9 @@ impl State {
     pub fn kept_for_moves(&self, node: &NodeName, job: Option<&JobId>) -> Option<Resources> {
         let here = || {
             self.stopping_moves().filter(|one| {
-                one.data_node() == node || (one.phase.is_paused() && one.order.to == *node)
+                one.data_node() == node
+                    || (one.phase.is_paused() && one.order.to == *node)
+                    || (one.undo.is_open() && one.order.from == *node)
             })
         };
         if self.volumes.stopping.is_empty()

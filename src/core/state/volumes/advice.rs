@@ -1,0 +1,73 @@
+//! The words that lead an operator to `orch volume use`. None of them names the removal of a copy,
+//! since the operator may not know yet which one has the data.
+
+use super::binding::VolumeWait;
+use super::table::CopyId;
+use crate::model::name::{NodeName, ProjectName};
+use crate::model::ownership::{ClusterName, NameKind};
+use crate::model::volume::VolumeId;
+use crate::state::State;
+use crate::state::format::Rule;
+
+/// The command always names the project, since the shell may have another as its default.
+pub(super) fn use_command(name: &str, node: &str, project: &ProjectName) -> String {
+    format!("orch volume use {name} --node {node} -p {project}")
+}
+
+impl VolumeWait {
+    /// The text in a refusal of `apply`, which has to stay as it was released below format 5.
+    pub(crate) fn refusal_text(&self) -> String {
+        match self {
+            Self::Choice { volume, command: None, .. } => {
+                format!("{self}, or remove the others: orch volume rm {volume} --node NODE")
+            }
+            _ => self.to_string(),
+        }
+    }
+}
+
+impl State {
+    /// The project that commands need for a copy: the owner of its name, or else the project of its
+    /// first job.
+    pub fn volume_project(&self, named: &VolumeId) -> ProjectName {
+        let (id, _) = VolumeId::of_copy(&named.name, named.is_process);
+        let claim = self.ownership().get(&ClusterName::new(NameKind::Volume, &id.name));
+        let moved = || self.volumes.moves().rfind(|one| one.members.volumes.contains(named));
+        claim
+            .map(|claim| claim.owner.clone())
+            .or_else(|| self.volumes.get(&id).map(|volume| volume.project.clone()))
+            .or_else(|| moved().map(|one| one.order.project.clone()))
+            .unwrap_or_default()
+    }
+
+    /// The command that chooses a copy; none while the cluster's format lacks it. `node` may be a
+    /// placeholder.
+    pub fn use_command(&self, named: &VolumeId, node: &str) -> Option<String> {
+        self.has(Rule::ChosenCopies)
+            .then(|| use_command(&named.name, node, &self.volume_project(named)))
+    }
+
+    /// Why a move can't go to a node that has another copy of its volume.
+    pub(super) fn other_copy_refusal(&self, id: &VolumeId, node: &NodeName) -> String {
+        let name = &id.name;
+        let Some(command) = self.use_command(id, node.as_str()) else {
+            // `apply` returns this text, so that it has to stay as it was released.
+            return format!(
+                "{node} has another copy of volume {name}; choose another node, or delete its data: \
+                 orch volume rm {name} --node {node}"
+            );
+        };
+        let copy = CopyId { node: node.clone(), number: 0 };
+        let is_used = self.volumes.get(id).is_some_and(|volume| volume.is_assigned(&copy))
+            || self.holders(id, &copy).next().is_some();
+        if is_used {
+            return format!(
+                "{node} has another copy of volume {name}, which a job uses; choose another node"
+            );
+        }
+        format!(
+            "{node} has another copy of volume {name}, which a move does not overwrite; choose \
+             another node, or continue with that copy instead: {command}"
+        )
+    }
+}

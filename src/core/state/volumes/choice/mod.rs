@@ -1,0 +1,12 @@
+//! An operator's choice among the copies of a volume. It deletes nothing: the other copies keep
+//! their records, so that they never expire, and can be chosen again.
+//!
+//! `members` finds what has to be chosen together, which needs all jobs and so is not done in
+//! `apply`. The undo of a move shares `current` with it. Start at `change`.
+
+mod change;
+mod current;
+mod members;
+
+pub use self::change::CopyChoice;
+pub use self::members::CopyChoiceError;

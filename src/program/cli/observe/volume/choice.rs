@@ -1,0 +1,93 @@
+//! `orch volume use`.
+
+use std::io::IsTerminal as _;
+
+use clap::Args;
+use reqwest::Method;
+
+use super::lookup::VolumeScope;
+use super::volume_name;
+use crate::client::ApiCall;
+use crate::confirm::confirm;
+use crate::context::Context;
+use crate::failure::Failure;
+use crate::model::name::NodeName;
+use crate::output::format::printable;
+use crate::output::{note, warn};
+use crate::target::ProjectFlag;
+use crate::view::volume_choice::{UseVolume, VolumeChoice};
+use crate::view::volume_move::MoveProject;
+
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  orch volume status db-data                    compare the copies
+  orch volume use db-data --node n1 --dry-run   show what would restart, and what is left
+  orch volume use db-data --node n1
+Nothing is deleted: the other copies stay until you remove them, and can be chosen again. The other
+volumes of the same jobs are chosen on that node too.")]
+pub(super) struct UseArgs {
+    /// The volume
+    #[arg(value_name = "NAME", value_parser = volume_name)]
+    name: String,
+    /// The node of the copy
+    #[arg(long, value_name = "NODE")]
+    node: NodeName,
+    /// Start the jobs even without the anonymous volumes and host directories of their old node
+    #[arg(long)]
+    allow_empty: bool,
+    /// Only check it, and show what would change
+    #[arg(long)]
+    dry_run: bool,
+    /// Don't ask on a terminal if newer writes are left behind
+    #[arg(long, short)]
+    yes: bool,
+    #[command(flatten)]
+    project: ProjectFlag,
+}
+
+pub(super) async fn run(args: UseArgs, context: &Context) -> Result<(), Failure> {
+    let scope = VolumeScope { project: args.project, node: Some(args.node) };
+    let volume = scope.existing(&args.name, context).await?;
+    scope.check_explicit(&args.name, &volume)?;
+    let query = MoveProject { project: Some(volume.project.clone()) };
+    let allow_empty = args.allow_empty;
+    let call = |dry_run: bool| {
+        let node = volume.node.clone();
+        let request = UseVolume { node, process: volume.process, allow_empty, dry_run };
+        ApiCall::new(Method::POST, ["volumes", &volume.name, "use"]).query(&query).json(&request)
+    };
+    let mut shown = Vec::new();
+    if !args.dry_run && !args.yes && std::io::stdin().is_terminal() {
+        let plan: VolumeChoice = context.client.json(call(true)?.without_timeout()).await?;
+        if plan.leaves_newer_writes {
+            note(&describe(&plan, true));
+            plan.warnings.iter().for_each(|text| warn(text));
+            confirm(false, "The jobs continue without those writes.")?;
+            shown = plan.warnings;
+        }
+    }
+    let choice: VolumeChoice = context.client.json(call(args.dry_run)?.without_timeout()).await?;
+    choice.warnings.iter().filter(|text| !shown.contains(*text)).for_each(|text| warn(text));
+    context.output.value(&choice, || describe(&choice, args.dry_run))
+}
+
+fn describe(choice: &VolumeChoice, is_plan: bool) -> String {
+    let node = &choice.node;
+    let mut lines = vec![format!("{} on {node}:", if is_plan { "would use" } else { "using" })];
+    lines.extend(choice.chosen.iter().map(|one| format!("  volume {}: {}", one.name, one.data)));
+    lines.push(match &choice.jobs[..] {
+        [] => "no job restarts".to_owned(),
+        jobs if is_plan => format!("would restart on {node}: {}", jobs.join(", ")),
+        jobs => format!("restarting on {node}: {}", jobs.join(", ")),
+    });
+    if !choice.left.is_empty() {
+        lines.push("kept until you remove them:".to_owned());
+    }
+    for one in &choice.left {
+        lines.push(format!("  volume {} on {}: {}", one.name, one.node, one.data));
+    }
+    if choice.leaves_newer_writes {
+        lines.push(format!("the data on {node} may lack newer writes to another copy"));
+    }
+    Vec::from_iter(lines.iter().map(|line| printable(line))).join("\n")
+}
