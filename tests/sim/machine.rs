@@ -19,7 +19,9 @@ use orch::model::job::TaskSpec;
 use orch::model::name::JobId;
 use orch::model::time::Timestamp;
 use orch::model::volume::VolumeIdentity;
-use orch::rpc::v1::{EngineVolume, FileInfo, FoundContainer, TransferRequest, VolumeFacts};
+use orch::rpc::v1::{
+    EngineVolume, FileInfo, FoundContainer, StagedCopy, TransferRequest, VolumeFacts,
+};
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 
@@ -52,12 +54,28 @@ struct MachineState {
     handles: u64,
     /// The volumes of containers.
     volumes: BTreeMap<String, SimVolume>,
+    staged: Vec<SimStagedCopy>,
     /// Ports that something else on the machine has for a while.
     held: BTreeMap<u16, Duration>,
     /// No more random failures.
     is_calm: bool,
     failed: u64,
     pipeline: Pipeline,
+}
+
+/// What a move back has written beside a volume.
+#[derive(Debug, Clone)]
+struct SimStagedCopy {
+    volume: String,
+    listed: StagedCopy,
+    /// The batch of the last pass that has ended.
+    batch: Vec<u8>,
+}
+
+impl SimStagedCopy {
+    fn is(&self, volume: &str, staged: StagedCopy) -> bool {
+        self.volume == volume && self.listed == StagedCopy { sealed: self.listed.sealed, ..staged }
+    }
 }
 
 /// A task that was started.
@@ -135,6 +153,7 @@ impl SimMachine {
         if disk {
             tasks.known.clear();
             tasks.volumes.clear();
+            tasks.staged.clear();
         }
         let now = with_context(|scene| scene.now);
         for task in tasks.known.values_mut() {
@@ -157,6 +176,10 @@ impl SimMachine {
 }
 
 impl MachineState {
+    fn staged_mut(&mut self, name: &str, staged: StagedCopy) -> Option<&mut SimStagedCopy> {
+        self.staged.iter_mut().find(|one| one.is(name, staged))
+    }
+
     /// A port of the task that could be reassigned, and that something else holds.
     fn held(&mut self, order: &LaunchSpec) -> Option<u16> {
         let now = with_context(|scene| scene.now);
@@ -240,6 +263,14 @@ fn refused<'a, T: Send + 'a>() -> RuntimeFuture<'a, T> {
     Box::pin(async { Err(RuntimeError::Refused("nobody asks for that here".to_owned())) })
 }
 
+async fn end_pass() -> Result<u128, RuntimeError> {
+    sleep(up_to(700)).await;
+    if clock::random().is_multiple_of(30) {
+        return Err(RuntimeError::Failed("not enough free disk space".to_owned()));
+    }
+    Ok(0)
+}
+
 /// Without locks, and no volume is listed as mounted: only the cluster keeps a move safe.
 impl VolumeStore for SimEngine {
     fn directory<'a>(&'a self, _: Option<&'a str>) -> RuntimeFuture<'a, VolumeDirectory> {
@@ -259,6 +290,43 @@ impl VolumeStore for SimEngine {
 
     fn remove_volume<'a>(&'a self, name: &'a str) -> RuntimeFuture<'a, ()> {
         self.machine.lock().volumes.remove(name).inspect(SimVolume::check_removal);
+        self.machine.lock().staged.retain(|one| one.volume != name);
+        Box::pin(async { Ok(()) })
+    }
+
+    fn create_staged<'a>(&'a self, name: &'a str, staged: StagedCopy) -> RuntimeFuture<'a, ()> {
+        let mut machine = self.machine.lock();
+        if machine.staged_mut(name, staged).is_none() {
+            let new = SimStagedCopy { volume: name.to_owned(), listed: staged, batch: Vec::new() };
+            machine.staged.push(new);
+        }
+        Box::pin(async { Ok(()) })
+    }
+
+    fn exchange_staged<'a>(
+        &'a self,
+        name: &'a str,
+        staged: StagedCopy,
+        _: VolumeLock,
+    ) -> RuntimeFuture<'a, ()> {
+        let mut machine = self.machine.lock();
+        if let Some(copy) = machine.staged_mut(name, staged)
+            && copy.listed.sealed
+        {
+            copy.listed.sealed = false;
+            let batch = std::mem::take(&mut copy.batch);
+            machine.volumes.get_mut(name).expect("a staged copy has a volume").receive(&batch);
+        }
+        Box::pin(async { Ok(()) })
+    }
+
+    fn remove_staged<'a>(
+        &'a self,
+        name: &'a str,
+        staged: StagedCopy,
+        _: VolumeLock,
+    ) -> RuntimeFuture<'a, ()> {
+        self.machine.lock().staged.retain(|one| !one.is(name, staged));
         Box::pin(async { Ok(()) })
     }
 
@@ -273,6 +341,15 @@ impl VolumeStore for SimEngine {
     fn run_pass<'a>(&'a self, name: &'a str, mut pass: VolumePass) -> RuntimeFuture<'a, u128> {
         Box::pin(async move {
             let batch = if pass.is_sender { None } else { pass.input.recv().await };
+            if let Some(staged) = pass.staged {
+                // The session has ended if there is no batch.
+                let batch = batch.ok_or(RuntimeError::Cancelled)?;
+                if let Some(copy) = self.machine.lock().staged_mut(name, staged) {
+                    copy.batch = batch.to_vec();
+                    copy.listed.sealed = pass.is_last;
+                }
+                return end_pass().await;
+            }
             let is_written =
                 self.machine.running().iter().any(|(_, task)| task.volume.as_deref() == Some(name));
             if let Some(volume) = self.machine.lock().volumes.get_mut(name) {
@@ -283,11 +360,7 @@ impl VolumeStore for SimEngine {
                     let _ = pass.output.try_send(serde_json::to_vec(&contents).unwrap().into());
                 }
             }
-            sleep(up_to(700)).await;
-            if clock::random().is_multiple_of(30) {
-                return Err(RuntimeError::Failed("not enough free disk space".to_owned()));
-            }
-            Ok(0)
+            end_pass().await
         })
     }
 }
@@ -363,9 +436,15 @@ impl Runtime for SimEngine {
         Box::pin(async move {
             let mut all = self.machine.lock().volumes.clone();
             all.retain(|other, _| self.name == "docker" && (name.is_empty() || name == other));
+            let staged = self.machine.lock().staged.clone();
             // The answer is older than the state when it arrives.
             sleep(up_to(500)).await;
-            let row = |(name, SimVolume { identity, .. })| EngineVolume {
+            let row = |(name, SimVolume { identity, .. }): (String, _)| EngineVolume {
+                staged: staged
+                    .iter()
+                    .filter(|one| one.volume == name)
+                    .map(|one| one.listed)
+                    .collect(),
                 name,
                 identity: identity.0,
                 of_cluster: true,

@@ -53,6 +53,8 @@ pub enum Capability {
     LabelsCanaries,
     /// The proxy applies the rules of routes, and serves the ports that need them.
     RouteRules,
+    /// The agent receives a move back beside the outdated copy.
+    StagesCopies,
 }
 
 impl Capability {
@@ -62,6 +64,7 @@ impl Capability {
     pub(super) fn is_derived(self, version: &str, attributes: &BTreeMap<String, String>) -> bool {
         let is_none_of = |releases: &[&str]| !releases.iter().any(|one| version.starts_with(one));
         match self {
+            Self::StagesCopies => false,
             // Release 0.2.0 may report the version 0.1.0.
             Self::TaskOptions => attributes.contains_key(NodeSpec::OPTIONS),
             Self::ExtendedTaskOptions

@@ -19,6 +19,9 @@ pub struct MoveOrder {
     /// The bandwidth limit in bytes a second.
     pub bandwidth: Option<u64>,
     pub is_for_drain: bool,
+    /// Whether the move writes into the outdated copies on `to`, which needs no space beside them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub overwrite: bool,
 }
 
 /// The volumes and replicas that have to stay together in a move.
@@ -54,6 +57,36 @@ pub struct MovedVolume {
     pub target_identity: VolumeIdentity,
     /// The replica that the volume belongs to, if it is anonymous.
     pub replica: Option<(JobId, u32)>,
+    /// Whether the target is an outdated copy that stays as it is until the switch. The move writes
+    /// a staged copy beside it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_staged: bool,
+}
+
+/// What a move does to a whole, outdated copy on its new node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum OutdatedTarget {
+    /// The copy stays whole until the switch.
+    Kept,
+    /// The move overwrites the copy, since its order says so.
+    GivenUp,
+    /// The move overwrites the copy, since the cluster's format has no staged copies.
+    OldFormat,
+    /// The move overwrites the copy, since the node's agent can't make a staged copy.
+    OldAgent,
+}
+
+/// What has become of the move that has written a staged copy.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum StagedOutcome {
+    /// The move may still need the staged copy.
+    Open,
+    /// The staged copy has to replace the contents of its volume.
+    Switched,
+    /// The volume keeps its contents.
+    Abandoned,
+    /// The state has no record of the move, and replicas may get the volume.
+    Unknown,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, strum::IntoStaticStr)]
@@ -167,6 +200,16 @@ impl VolumeMove {
             return copy;
         }
         self.copies.iter().find(|other| other.source == self.order.volume).unwrap_or(copy)
+    }
+
+    /// Whether it has made a staged copy of this volume of its new node.
+    pub fn has_staged(&self, volume: &VolumeId) -> bool {
+        self.copies.iter().any(|copy| copy.is_staged && copy.target == *volume)
+    }
+
+    /// Whether it is open, and its switch replaces the contents of this outdated copy.
+    pub fn replaces(&self, node: &NodeName, volume: &VolumeId) -> bool {
+        self.phase.is_open() && self.order.to == *node && self.has_staged(volume)
     }
 
     /// Whether it is open, and reads this volume of a node.

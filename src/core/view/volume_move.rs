@@ -21,6 +21,10 @@ pub struct MoveRequest {
     /// The bandwidth limit in bytes a second, for example `20Mi` [default: no limit].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bandwidth: Option<String>,
+    /// Whether to write into the outdated copies on the new node. That needs no space beside them,
+    /// but they are lost if the move fails.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub overwrite: bool,
     /// Whether to only check the move, measure the volumes and estimate the pause.
     #[serde(default)]
     pub dry_run: bool,

@@ -70,6 +70,7 @@ mod store;
 mod view;
 mod volume_check;
 mod volume_handovers;
+mod volume_staging;
 pub mod volume_store;
 mod volumes;
 mod runtime_monitor;

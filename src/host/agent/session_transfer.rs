@@ -17,7 +17,7 @@ use super::volume_store::{VolumeLock, VolumePass, VolumeStore};
 use crate::model::validate::is_volume_name;
 use crate::model::volume::{VolumeId, VolumeIdentity};
 use crate::rpc::v1::session_frame::Frame;
-use crate::rpc::v1::{PassStatus, SessionFrame, TransferAction, TransferRequest};
+use crate::rpc::v1::{PassStatus, SessionFrame, StagedCopy, TransferAction, TransferRequest};
 
 const STATUS_INTERVAL: Duration = Duration::from_secs(1);
 const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
@@ -39,6 +39,10 @@ enum VolumePresence {
     Other,
     Mounted,
     Unused,
+}
+
+fn is_same_move(one: StagedCopy, other: StagedCopy) -> bool {
+    one.cluster_id == other.cluster_id && one.move_id == other.move_id
 }
 
 fn refused(why: &str) -> SessionFailure {
@@ -68,11 +72,20 @@ impl AgentSession {
             request,
             compared: Arc::default(),
         };
-        match action {
-            TransferAction::Inspect => transfer.with_status(transfer.inspect()).await,
-            TransferAction::Discard => transfer.with_status(transfer.discard()).await,
-            TransferAction::Send => transfer.copy(true, incoming).await,
-            TransferAction::Receive => transfer.copy(false, incoming).await,
+        match (action, request.staged) {
+            (TransferAction::Inspect, None) => transfer.with_status(transfer.inspect()).await,
+            (TransferAction::Discard, None) => transfer.with_status(transfer.discard()).await,
+            (TransferAction::Send, None) => transfer.copy(true, incoming).await,
+            (TransferAction::Receive, None) | (TransferAction::Stage, Some(_)) => {
+                transfer.copy(false, incoming).await
+            }
+            (TransferAction::Exchange, Some(staged)) => {
+                transfer.with_status(transfer.exchange(staged)).await
+            }
+            (TransferAction::Unstage, Some(staged)) => {
+                transfer.with_status(transfer.unstage(staged)).await
+            }
+            _ => Err(refused("invalid request for a volume")),
         }
     }
 }
@@ -108,9 +121,36 @@ impl VolumeTransfer<'_> {
         }
     }
 
-    async fn lock(&self) -> Result<VolumeLock, SessionFailure> {
+    async fn sealed_copies(&self) -> Result<Vec<StagedCopy>, SessionFailure> {
+        let owner = self.session.volume_access().await?.owner;
+        let found = self.runtime.volumes(&owner, &self.request.name, false).await?.pop();
+        let mut staged = found.map(|volume| volume.staged).unwrap_or_default();
+        staged.retain(|one| one.sealed);
+        Ok(staged)
+    }
+
+    /// Refuses a volume whose contents another move may still have to replace.
+    async fn check_exchanged(&self) -> Result<(), SessionFailure> {
+        let own = self.request.staged;
+        let sealed = self.sealed_copies().await?;
+        if sealed.into_iter().all(|one| own.is_some_and(|own| is_same_move(own, one))) {
+            return Ok(());
+        }
+        Err(SessionFailure::unreachable("an earlier move has yet to put its data there".into()))
+    }
+
+    async fn lock_name(&self, name: &str) -> Result<VolumeLock, SessionFailure> {
         let busy = |_| SessionFailure::unreachable("another operation on it has not ended".into());
-        timeout(LOCK_TIMEOUT, self.store.lock_volume(&self.request.name)).await.map_err(busy)
+        timeout(LOCK_TIMEOUT, self.store.lock_volume(name)).await.map_err(busy)
+    }
+
+    async fn lock(&self) -> Result<VolumeLock, SessionFailure> {
+        self.lock_name(&self.request.name).await
+    }
+
+    /// Staged copies have a lock of their own, so that the volume can be saved meanwhile.
+    async fn lock_staged(&self) -> Result<VolumeLock, SessionFailure> {
+        self.lock_name(&format!("{}/staged", self.request.name)).await
     }
 
     async fn send_status(&self, digest: Option<u128>) -> Result<(), SessionFailure> {
@@ -169,7 +209,25 @@ impl VolumeTransfer<'_> {
         Ok(())
     }
 
-    /// A receiver has the lock from the start, a sender from its last pass.
+    /// Can be repeated: without a seal, the staged copy only remains to be removed.
+    async fn exchange(&self, staged: StagedCopy) -> Result<(), SessionFailure> {
+        let name = &self.request.name;
+        let lock = self.lock_staged().await?;
+        if self.sealed_copies().await?.into_iter().any(|one| is_same_move(one, staged)) {
+            let both: VolumeLock = Arc::new([lock.clone(), self.lock().await?]);
+            self.check(true).await?;
+            self.store.exchange_staged(name, staged, both).await?;
+        }
+        Ok(self.store.remove_staged(name, staged, lock).await?)
+    }
+
+    async fn unstage(&self, staged: StagedCopy) -> Result<(), SessionFailure> {
+        let lock = self.lock_staged().await?;
+        Ok(self.store.remove_staged(&self.request.name, staged, lock).await?)
+    }
+
+    /// A receiver has the lock of what it writes from the start, a sender that of the volume from its
+    /// last pass.
     async fn copy(
         &self,
         is_sender: bool,
@@ -178,7 +236,10 @@ impl VolumeTransfer<'_> {
         let access = self.session.volume_access().await?;
         let mut lock = None;
         let copier = Arc::default();
-        if !is_sender {
+        let staged = self.request.staged;
+        if staged.is_some() {
+            lock = Some(self.lock_staged().await?);
+        } else if !is_sender {
             lock = Some(self.lock().await?);
             let has_id = VolumeIdentity(self.request.identity.clone()).is_assigned();
             if has_id && self.presence().await? == VolumePresence::Absent {
@@ -186,6 +247,10 @@ impl VolumeTransfer<'_> {
             }
         }
         self.check(!is_sender).await?;
+        self.check_exchanged().await?;
+        if let Some(staged) = staged {
+            self.store.create_staged(&self.request.name, staged).await?;
+        }
         self.with_status(self.inspect()).await?;
         while let Ok(Some(SessionFrame { frame: Some(Frame::LastPass(is_last)) })) =
             incoming.message().await
@@ -200,6 +265,7 @@ impl VolumeTransfer<'_> {
             let pass = VolumePass {
                 is_sender,
                 is_last,
+                staged,
                 input,
                 output,
                 compared: self.compared.clone(),
@@ -207,7 +273,14 @@ impl VolumeTransfer<'_> {
                 scratch: access.data_dir.clone(),
                 _lock: lock.clone(),
             };
-            let run = async { Ok(self.store.run_pass(&self.request.name, pass).await?) };
+            let run = async {
+                let digest = self.store.run_pass(&self.request.name, pass).await?;
+                if staged.is_some() && !is_last {
+                    // The exchange would wait for a save of the outdated copy, with the jobs stopped.
+                    drop(self.store.lock_volume(&self.request.name).await);
+                }
+                Ok(digest)
+            };
             let send = async {
                 while let Some(batch) = from_copier.recv().await {
                     self.session.send(Frame::Stdout(batch)).await?;

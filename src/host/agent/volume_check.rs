@@ -2,6 +2,7 @@
 
 use super::launch_spec::LaunchSpec;
 use super::runtime::{Runtime, RuntimeError};
+use super::volume_staging::exchanged_volume;
 use crate::model::allocation::ReportKind;
 use crate::model::volume::{VolumeIdentity, remedies};
 
@@ -13,7 +14,7 @@ pub(super) async fn check(runtime: &dyn Runtime, order: &LaunchSpec) -> Result<(
     // The other volumes are new, disposable or without a record, and may be created.
     for (name, expected) in &order.expected_volumes {
         // An error refuses the start too, since the volume may be gone.
-        let Some(found) = runtime.volumes(&order.owner, name, false).await?.pop() else {
+        let Some(found) = exchanged_volume(runtime, &order.owner, name).await? else {
             // The task would start on an empty volume.
             return Err(missing(order, name));
         };

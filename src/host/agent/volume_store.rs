@@ -18,7 +18,8 @@ use tokio::sync::mpsc;
 use super::launch_spec::TaskOwner;
 use super::locks::{self, LockKey};
 use super::runtime::{RuntimeError, RuntimeFuture};
-use crate::rpc::v1::{TransferRequest, VolumeFacts};
+use super::volume_staging::{StagingDirectory, staged_bytes};
+use crate::rpc::v1::{StagedCopy, TransferRequest, VolumeFacts};
 
 /// Keeps tasks from starting on a volume, until its last clone is dropped.
 pub type VolumeLock = Arc<dyn Send + Sync>;
@@ -27,6 +28,9 @@ pub type VolumeLock = Arc<dyn Send + Sync>;
 pub struct VolumePass {
     pub is_sender: bool,
     pub is_last: bool,
+    /// The staged copy into which a receiver writes, in place of the volume. The first pass fills it
+    /// from the volume, the last one seals it, and any other removes the seal.
+    pub staged: Option<StagedCopy>,
     pub input: mpsc::Receiver<Bytes>,
     pub output: mpsc::Sender<Bytes>,
     pub(super) compared: Arc<AtomicU64>,
@@ -88,12 +92,14 @@ pub trait VolumeStore: Send + Sync {
             let sizes = sizes && name.is_some();
             blocking(move || {
                 let usage = sizes.then(|| measure(&path)).transpose()?.unwrap_or_default();
+                let staged_bytes = if sizes { staged_bytes(&path, usage.bytes)? } else { 0 };
                 Ok(VolumeFacts {
                     files: usage.files,
                     bytes: usage.bytes,
                     active_bytes: usage.active_bytes,
                     free_bytes: usable_bytes(&File::open(path)?)?,
                     labels,
+                    staged_bytes,
                 })
             })
             .await
@@ -109,11 +115,71 @@ pub trait VolumeStore: Send + Sync {
             blocking(move || {
                 let (sender, receiver) = &mut *copier.lock();
                 if pass.is_sender {
-                    sender.pass(&root, pass.is_last, &mut pass)
-                } else {
-                    check_removable(&root)?;
-                    receiver.pass(&root, &scratch, &mut pass)
+                    return sender.pass(&root, pass.is_last, &mut pass);
                 }
+                check_removable(&root)?;
+                match pass.staged {
+                    None => receiver.pass(&root, &scratch, &mut pass),
+                    Some(staged) => {
+                        let staging = StagingDirectory::new(&root, staged);
+                        staging.receive(receiver, &scratch, pass.is_last, &mut pass)
+                    }
+                }
+            })
+            .await
+        })
+    }
+
+    /// Adds an empty staged copy to a volume, unless it has that one.
+    fn create_staged<'a>(&'a self, name: &'a str, staged: StagedCopy) -> RuntimeFuture<'a, ()> {
+        Box::pin(async move {
+            let root = self.directory(Some(name)).await?.path;
+            blocking(move || {
+                check_removable(&root)?;
+                StagingDirectory::new(&root, staged).create()
+            })
+            .await
+        })
+    }
+
+    /// Exchanges the contents of a volume with those of its sealed copy, which ends the seal.
+    fn exchange_staged<'a>(
+        &'a self,
+        name: &'a str,
+        staged: StagedCopy,
+        lock: VolumeLock,
+    ) -> RuntimeFuture<'a, ()> {
+        Box::pin(async move {
+            let root = self.directory(Some(name)).await?.path;
+            let staging = StagingDirectory::new(&root, staged);
+            self.accept_directory(name, staging.contents()).await?;
+            blocking(move || {
+                let _lock = lock;
+                check_removable(&root)?;
+                staging.exchange()
+            })
+            .await
+        })
+    }
+
+    /// Makes sure that a volume counts as the same when `_new` has replaced its directory, even if
+    /// that is empty.
+    fn accept_directory<'a>(&'a self, _name: &'a str, _new: PathBuf) -> RuntimeFuture<'a, ()> {
+        Box::pin(async { Ok(()) })
+    }
+
+    /// Removes a staged copy, if the volume has it.
+    fn remove_staged<'a>(
+        &'a self,
+        name: &'a str,
+        staged: StagedCopy,
+        lock: VolumeLock,
+    ) -> RuntimeFuture<'a, ()> {
+        Box::pin(async move {
+            let root = self.directory(Some(name)).await?.path;
+            blocking(move || {
+                let _lock = lock;
+                StagingDirectory::new(&root, staged).remove()
             })
             .await
         })

@@ -8,6 +8,7 @@
 //! The sender writes nothing, since its disk may be full. Neither side follows a link, or keeps the
 //! tree in memory. Everything blocks. Start at `scan`.
 
+mod clone;
 mod local;
 mod metadata;
 mod read;
@@ -22,6 +23,7 @@ mod tests;
 
 pub use bytes::Bytes;
 
+pub use self::clone::{clone_tree, has_reflinks};
 pub use self::local::LocalCopy;
 pub use self::read::{TreeFile, read_tree};
 pub use self::receive::{TreeReceiver, usable_bytes};

@@ -35,7 +35,7 @@ pub fn usable_bytes(file: &File) -> io::Result<u64> {
     Ok(free.saturating_sub(RESERVED_BYTES.min(size / 20)))
 }
 
-fn require_space(file: &File, bytes: u64) -> io::Result<()> {
+pub(crate) fn require_space(file: &File, bytes: u64) -> io::Result<()> {
     if usable_bytes(file)? > bytes {
         return Ok(());
     }
@@ -73,7 +73,7 @@ impl TreeReceiver {
 
     fn apply(&mut self, root: &File, channel: &mut dyn CopyChannel) -> io::Result<()> {
         self.index.iter_mut().try_for_each(File::rewind)?;
-        let mut tree = TreeWriter { root, open: Vec::new(), written_back: 0 };
+        let mut tree = TreeWriter::new(root);
         loop {
             let mut batch = channel.receive()?;
             channel.advance(0)?;
@@ -166,7 +166,7 @@ impl ScanSink for IndexWriter<'_> {
     }
 }
 
-struct TreeWriter<'r> {
+pub(crate) struct TreeWriter<'r> {
     root: &'r File,
     /// The last entry, and the directories above it. Each gets its metadata when it is closed.
     open: Vec<(File, PutEntry)>,
@@ -184,8 +184,17 @@ fn split(path: &[u8]) -> io::Result<(&[u8], &[u8])> {
     Ok((&path[..last], &path[last + 1..]))
 }
 
-impl TreeWriter<'_> {
-    fn close_until(&mut self, parent: Option<&[u8]>) -> io::Result<()> {
+impl<'r> TreeWriter<'r> {
+    pub(crate) fn new(root: &'r File) -> Self {
+        Self { root, open: Vec::new(), written_back: 0 }
+    }
+
+    /// The last entry, which has to be a regular file.
+    pub(crate) fn last_file(&self) -> io::Result<&File> {
+        Ok(&self.last(FileType::RegularFile)?.0)
+    }
+
+    pub(crate) fn close_until(&mut self, parent: Option<&[u8]>) -> io::Result<()> {
         while let Some((file, put)) = self.open.pop_if(|(_, put)| Some(&*put.entry.path) != parent)
         {
             close(&file, &put).map_err(at(&put.entry.path))?;
@@ -206,7 +215,7 @@ impl TreeWriter<'_> {
         self.open.last().filter(|(_, put)| put.entry.kind() == kind).ok_or_else(unexpected)
     }
 
-    fn put(&mut self, put: PutEntry) -> io::Result<()> {
+    pub(crate) fn put(&mut self, put: PutEntry) -> io::Result<()> {
         let root = self.root;
         let path = &put.entry.path;
         let file = if path.is_empty() && self.open.is_empty() {
@@ -223,7 +232,7 @@ impl TreeWriter<'_> {
         Ok(())
     }
 
-    fn write(&mut self, FileData { offset, bytes }: &FileData) -> io::Result<()> {
+    pub(crate) fn write(&mut self, FileData { offset, bytes }: &FileData) -> io::Result<()> {
         let (file, put) = self.last(FileType::RegularFile)?;
         file.write_all_at(bytes, *offset).map_err(at(&put.entry.path))?;
         let pending = offset.saturating_sub(self.written_back);

@@ -12,7 +12,7 @@ use tempfile::TempDir;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::record::{FileData, PutEntry, TreeEntry, TreeRecord};
-use crate::{CopyChannel, TreeReceiver, TreeSender};
+use crate::{CopyChannel, TreeReceiver, TreeSender, clone_tree};
 
 struct TestChannel<'t> {
     to: mpsc::Sender<Bytes>,
@@ -136,6 +136,27 @@ fn every_kind_of_file_and_metadata_survives() {
     pair.run("rm dir link; mkdir dir; echo 5 | tee link dir/f");
     pair.copy();
     assert_eq!(pair.outside(), outside);
+}
+
+#[test]
+fn a_clone_is_equal_and_a_pass_into_it_leaves_the_original_as_it_is() {
+    let mut pair = TestPair::new();
+    pair.run(
+        "mkdir -p d/e; head -c 2500K /dev/urandom > d/big; ln d/big hard; ln -s ../outside/f link
+        mkfifo pipe; touch empty; truncate -s 5M sparse; echo 3 >> sparse; truncate -s 9M sparse
+        chown -h 70:71 . link hard; chmod 0 d/e; chmod 1750 .",
+    );
+    let [original, clone] = ["a", "b"].map(|name| pair.top.path().join(name));
+    clone_tree(&original, &clone, &mut || Ok(())).unwrap();
+    let compare = "rsync -aHAXni --checksum --delete -@-1";
+    assert_eq!(pair.run(&format!("{compare} ./ ../b")), "");
+    assert!(clone.join("sparse").metadata().unwrap().blocks() < 100);
+
+    // The original is the outdated copy, and `a` has the newer data.
+    pair.run("cd ..; mv a old; cp -a old a; cp -a old before");
+    pair.run("echo new | dd of=hard bs=8K seek=7 conv=notrunc");
+    assert!(pair.copy() < 10_000);
+    assert_eq!(pair.run(&format!("{compare} ../before/ ../old")), "");
 }
 
 #[test]

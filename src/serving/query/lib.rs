@@ -42,6 +42,7 @@ pub mod volume_constraints;
 pub mod volume_history;
 pub mod volume_choice;
 pub mod volume_move;
+pub mod volume_staging;
 pub mod volume_warnings;
 pub mod node;
 pub mod ownership;

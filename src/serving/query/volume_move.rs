@@ -181,6 +181,15 @@ pub(crate) fn inactive_record(state: &State, node: &NodeName, id: &VolumeId) -> 
         (InactiveStatus::Discarded, _) => {
             "it is removed once no container has it, and nothing is mounted in it".to_owned()
         }
+        (InactiveStatus::Outdated { since, .. }, _)
+            if state.volumes().moves().any(|one| one.replaces(node, id)) =>
+        {
+            format!(
+                "it has the data of {}, and no job gets it; it is kept until the switch of the move \
+                 back",
+                since.to_rfc3339()
+            )
+        }
         (InactiveStatus::Outdated { since, node, is_partial, .. }, until) => format!(
             "it has {} data of {}, and no job gets it; {}",
             if *is_partial { "only part of the" } else { "the" },

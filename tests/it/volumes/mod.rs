@@ -3,6 +3,7 @@
 mod choices;
 mod commands;
 mod history;
+mod move_back;
 mod move_faults;
 mod moves;
 mod procedures;

@@ -85,9 +85,12 @@ impl MovingDatabase {
              orch node eligible {to}; orch volume move db-data --to {to} -d --bandwidth {bandwidth}"
         );
         self.shell.run(&begin).ok();
-        self.shell.wait(&format!("[ -s {new}/first ]"));
+        // A move back writes beside the volume.
+        let staged = self.volumes(to) + "/...staged-*/*/contents";
+        self.shell.wait(&format!("[ -s {new}/first ] || [ -s {staged}/first ]"));
         self.wait_for(phase);
         if phase == "starting" {
+            self.shell.wait(&format!("[ -s {new}/first ]"));
             let compare = format!("rsync -aHAXni --checksum --delete {old}/ {new}");
             assert_eq!(self.shell.run(&compare).ok().stdout, "");
         }

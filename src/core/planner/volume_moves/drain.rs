@@ -122,6 +122,7 @@ fn choose_node(
             to: node.name.clone(),
             bandwidth: None,
             is_for_drain: true,
+            overwrite: false,
         };
         let suitable = check_suitable(state, &order, members).map_err(|error| error.to_string());
         let checked = suitable.and_then(|()| {

@@ -343,5 +343,8 @@ rules! {
         /// A move is undone if no task can start on its new node, and keeps its old copies until its
         /// services have been ready.
         UndoneMoves,
+        /// An outdated copy stays whole until the switch of a move back, unless that is asked to
+        /// overwrite it.
+        StagedCopies,
     }
 }

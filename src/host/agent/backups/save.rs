@@ -13,6 +13,7 @@ use crate::agent::docker::ContainerPause;
 use crate::agent::locks::{self, LockKey};
 use crate::agent::probe::Suspension;
 use crate::agent::sessions::{AgentSession, SessionFailure};
+use crate::agent::volume_staging::exchanged_volume;
 use crate::agent::volume_store::blocking;
 use crate::model::backup::BackupItemKind;
 use crate::model::time::Millis;
@@ -79,7 +80,7 @@ impl VolumeGroup<'_> {
             both.ok_or_else(|| failed(format!("its {kind} runtime is not available")))?;
         let mut directories = Vec::new();
         for (name, expected) in self.names.iter().zip(&self.identities) {
-            let found = runtime.volumes(&access.owner, name, false).await?.pop();
+            let found = exchanged_volume(&**runtime, &access.owner, name).await?;
             if found.is_none_or(|it| {
                 it.has_driver || expected.differs_from(&VolumeIdentity(it.identity))
             }) {

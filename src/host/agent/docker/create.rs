@@ -25,6 +25,7 @@ use super::networks::{self, SharedNetworks};
 use super::options::{self, HostAccess};
 use super::owners;
 use super::subpaths;
+use super::volumes::wait_for_exchanges;
 use crate::agent::host_ports;
 use crate::agent::launch_spec::{LaunchSpec, StepInputs, VolumeScope, check_addresses};
 use crate::agent::runtime::RuntimeError;
@@ -60,6 +61,7 @@ pub(super) async fn start(
     body.working_dir = images::working_dir(engine, order, &reference).await?;
     body.image = Some(reference);
     anonymous.attach(engine, order, &image.config.volumes, &mut body).await?;
+    wait_for_exchanges(engine, &body).await?;
     let with_volumes = order.volumes_of == VolumeScope::Container;
     let kept = config.write(order).await?;
     let (mut joined, turn) = networks.prepare(engine, order, member).await?;

@@ -11,6 +11,7 @@ use tokio::sync::mpsc;
 use super::engine::{Docker, error};
 use super::exec::{self, Input, Output};
 use super::temporary::{CleanupActions, TemporaryContainer};
+use super::volumes::wait_for_exchanges;
 use super::{config_files, create, networks, owners, subpaths};
 use crate::agent::images::ImageResolver;
 use crate::agent::launch_spec::LaunchSpec;
@@ -80,6 +81,7 @@ impl Docker {
         let engine = &self.engine;
         let mut body = create::checked_body(engine, order, &self.settings.allowed).await?;
         owners::prepare_volumes(engine, order).await?;
+        wait_for_exchanges(engine, &body).await?;
         subpaths::apply(engine, order, &self.settings.allowed, &mut body.host_config).await?;
         body.image = image.or(body.image);
         let image = body.image.as_deref().unwrap_or_default();

@@ -14,6 +14,7 @@ use super::{remove_tree, size_of};
 use crate::agent::launch_spec::TaskOwner;
 use crate::agent::runtime::RuntimeFuture;
 use crate::agent::sandbox::create_dir;
+use crate::agent::volume_staging;
 use crate::agent::volume_store::{VolumeDirectory, VolumeStore, blocking, check_removable};
 use crate::archive::volume_directory;
 use crate::env::disk::{replace, sync_directory};
@@ -134,6 +135,7 @@ impl ProcessVolumes {
                 size: sizes.then(|| size_of(&self.path(&name))),
                 of_cluster: true,
                 process: true,
+                staged: volume_staging::staged_copies(&self.path(&name))?,
                 name,
                 ..EngineVolume::default()
             });
@@ -180,6 +182,7 @@ impl ProcessVolumes {
         let spare = self.spare(name)?;
         fs::rename(self.path(name), &spare)?;
         fs::remove_file(self.identity_file(name))?;
+        volume_staging::remove_all(&self.path(name))?;
         remove_tree(&spare)
     }
 }
@@ -212,6 +215,21 @@ impl VolumeStore for ProcessVolumes {
             let _guard = IDENTITIES.lock();
             this.write_identities(&name, &format!("{} {id} {project}\n", directory_key(&new)?))?;
             fs::rename(new, this.path(&name))
+        }))
+    }
+
+    fn accept_directory<'a>(&'a self, name: &'a str, new: PathBuf) -> RuntimeFuture<'a, ()> {
+        let this = self.clone();
+        let name = name.to_owned();
+        Box::pin(blocking(move || {
+            let _guard = IDENTITIES.lock();
+            let (id, project) = this.identity(&name, "")?;
+            let known = fs::read_to_string(this.identity_file(&name))?;
+            let line = format!("{} {id} {project}\n", directory_key(&new)?);
+            if known.ends_with(&line) {
+                return Ok(());
+            }
+            this.write_identities(&name, &format!("{known}{line}"))
         }))
     }
 

@@ -127,8 +127,15 @@ fn start() -> Command {
     let project = parsed(PROJECT);
     let from = parsed("n0");
     let to = parsed("n1");
-    let order =
-        MoveOrder { project, volume: volume(0).0, from, to, bandwidth: None, is_for_drain: false };
+    let order = MoveOrder {
+        project,
+        volume: volume(0).0,
+        from,
+        to,
+        bandwidth: None,
+        is_for_drain: false,
+        overwrite: false,
+    };
     MoveChange::Start(order).into()
 }
 

@@ -18,6 +18,7 @@ use crate::model::volume::VolumeId;
 use crate::model::volume_move::{MoveMembers, MoveOrder, VolumeMove};
 use crate::planner::volume_moves::{check_fit, drained_volumes};
 use crate::query::volume_move as query;
+use crate::query::volume_staging::overwrite_warnings;
 use crate::server::{MoveInspection, inspect_move};
 use crate::state::format::Rule;
 use crate::state::volumes::MoveChange;
@@ -83,7 +84,11 @@ fn plan_of(
             let bytes = all.iter().map(|one| one.facts.active_bytes).sum();
             query::estimate_pause(state, (order, members), files, bytes).0
         }),
-        warnings: query::warnings(state, order, members),
+        warnings: [
+            query::warnings(state, order, members),
+            overwrite_warnings(state, order, members),
+        ]
+        .concat(),
     }
 }
 
@@ -115,11 +120,14 @@ pub(crate) async fn move_volume(
     let own = own.find(|one| one.process || !request.process);
     let own = own.ok_or_else(|| Problem::not_found("named volume", format!("{name} on {from}")))?;
     let volume = VolumeId { name, is_process: own.process };
-    let order = MoveOrder { project, volume, from, to, bandwidth, is_for_drain: false };
+    // In an older format, each move overwrites.
+    let overwrite = request.overwrite && state.has(Rule::StagedCopies);
+    let order = MoveOrder { project, volume, from, to, bandwidth, is_for_drain: false, overwrite };
     let same = state.volumes().moves().find(|one| {
         one.reads(&order.from, &order.volume)
             && (&one.order.project, &one.order.to) == (&order.project, &order.to)
             && (bandwidth.is_none() || bandwidth == one.order.bandwidth)
+            && (!overwrite || one.order.overwrite)
     });
     if let Some(one) = same
         && !request.dry_run

@@ -20,7 +20,7 @@ use crate::model::node::Node;
 use crate::model::ownership::{ClusterName, NameKind};
 use crate::model::project::ProjectState;
 use crate::model::volume::{VolumeId, remedies};
-use crate::model::volume_move::InactiveStatus;
+use crate::model::volume_move::{InactiveStatus, StagedOutcome};
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::{EngineVolume, VolumeAction, VolumeRequest};
 use crate::server::found_volume;
@@ -118,6 +118,24 @@ impl VolumeTarget {
         }
     }
 
+    /// Refuses a volume that may still have the contents from before the switch of a move back.
+    fn check_exchanged(&self) -> Result<(), Problem> {
+        let node = &self.node.name;
+        let named = VolumeId { name: self.volume.name.clone(), is_process: self.volume.process };
+        let is_old = self.volume.staged.iter().any(|one| {
+            let outcome =
+                self.catalog.state.staged_outcome(node, &named, one.cluster_id, one.move_id);
+            one.sealed && matches!(outcome, StagedOutcome::Switched | StagedOutcome::Unknown)
+        });
+        if !is_old {
+            return Ok(());
+        }
+        Err(Problem::conflict(format!(
+            "volume {} on {node} does not have the data of its move yet; see: orch volume moves",
+            named.name
+        )))
+    }
+
     /// The agent knows the containers that exist, and the state those that will.
     fn check_changeable(&self) -> Result<(), Problem> {
         let name = &self.volume.name;
@@ -130,7 +148,13 @@ impl VolumeTarget {
             )));
         }
         let named = VolumeId { name: name.clone(), is_process: self.volume.process };
-        if self.catalog.state.volumes().moves().any(|one| one.reads(node, &named)) {
+        if self
+            .catalog
+            .state
+            .volumes()
+            .moves()
+            .any(|one| one.reads(node, &named) || one.replaces(node, &named))
+        {
             return Err(Problem::conflict(format!(
                 "volume {name} is being moved; wait, or: orch volume move {name} --cancel"
             )));
@@ -437,13 +461,16 @@ pub(crate) async fn save_volume(
     let named = (name, query.project, query.node, query.process);
     let target = VolumeTarget::find(&context, &caller, named, false).await?.existing()?;
     target.check_whole()?;
+    target.check_exchanged()?;
     if target.catalog.is_replaced(&target.volume, &target.node.name) {
         let name = &target.volume.name;
         let node = &target.node.name;
         let detail = format!("volume {name} on {node} is not the one with its data");
         return Err(Problem::conflict(format!("{detail}; see: orch volume status {name}")).into());
     }
-    let request = VolumeRequest { live: query.live, ..target.request(VolumeAction::Save) };
+    // An outdated copy has no task to pause, and a move back must not replace it during the save.
+    let live = query.live && target.inactive_status().is_none();
+    let request = VolumeRequest { live, ..target.request(VolumeAction::Save) };
     match open(&context, &target.node, request).await? {
         (session, Frame::Stdout(first)) => {
             Ok(files::stream("application/gzip", first, session, slot))

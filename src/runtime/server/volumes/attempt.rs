@@ -11,10 +11,11 @@ use tokio::time::{Instant, sleep};
 
 use super::inspection::{id_of, inspect_move, is_anonymous_member, volumes_on};
 use super::moves::VolumeMoves;
+use super::staging::{end_staged, ending_requests, exchange_staged, staged_by};
 use super::transfer::{MoveError, TransferCounts, TransferSession, request, run_pass};
 use crate::limits::MOVE_STALL_MS;
 use crate::model::time::Millis;
-use crate::model::volume_move::{MoveOrder, MovePhase, MoveProgress, VolumeMove};
+use crate::model::volume_move::{MoveOrder, MovePhase, MoveProgress, OutdatedTarget, VolumeMove};
 use crate::planner::NodeImages;
 use crate::planner::volume_moves::{check_fit, check_still_free, is_caught_up};
 use crate::rpc::v1::{TransferAction, TransferRequest, VolumeHandover};
@@ -46,14 +47,21 @@ pub(super) async fn run(leader: &VolumeMoves, one: &mut VolumeMove) -> Result<()
     }
     let state = leader.state();
     let members = state.check_move(&one.order, Some(one.id)).map_err(MoveError::Failed)?;
+    let to = one.order.to.clone();
+    let listed = volumes_on(&leader.agents, &state, &to).await?;
+    // This frees the space of earlier moves. A receiver refuses a volume for which it has failed.
+    let _ = end_staged(&leader.agents, &to, ending_requests(&state, &to, &listed)).await;
     let found =
         inspect_move(&leader.agents, &state, (&one.order, &members, Some(one.id)), true).await?;
-    // An outdated copy that somebody has removed can't be made again with its creation time.
-    let listed = volumes_on(&leader.agents, &state, &one.order.to).await?;
+    let mut kept = state.outdated_targets(&one.order, &members);
+    kept.retain(|(_, how)| *how == OutdatedTarget::Kept);
+    // An outdated copy that somebody has removed can't be kept, or made again with its creation time.
     for (node, volume, copy) in Vec::from_iter(state.volumes().inactive_copies()) {
         let is_gone = || listed.iter().all(|found| id_of(found) != *volume);
-        let is_listed = *node == one.order.to && state.node(node).is_some_and(|it| it.has_engine());
-        if is_listed && !copy.identity.is_assigned() && is_gone() {
+        let is_listed = *node == to
+            && (volume.is_process || state.node(node).is_some_and(|it| it.has_engine()));
+        let is_needed = !copy.identity.is_assigned() || kept.iter().any(|(id, _)| id == volume);
+        if is_listed && is_needed && is_gone() {
             let node = node.clone();
             let volume = volume.clone();
             let identity = copy.identity.clone();
@@ -70,9 +78,12 @@ pub(super) async fn run(leader: &VolumeMoves, one: &mut VolumeMove) -> Result<()
     let attempt = MoveAttempt { leader, one: one.clone(), size, pass, counts: Default::default() };
     tokio::select! {
         biased;
-        done = attempt.copy_and_switch() => done,
-        failed = attempt.report() => failed,
+        done = attempt.copy_and_switch() => done?,
+        failed = attempt.report() => return failed,
     }
+    let staged = staged_by(&leader.state(), one);
+    exchange_staged(&leader.agents, one, staged).await;
+    Ok(())
 }
 
 impl MoveAttempt<'_> {
@@ -169,6 +180,7 @@ impl MoveAttempt<'_> {
         let order = &self.one.order;
         let cluster_id = self.leader.state().cluster_id();
         let recovery = self.leader.state().recovery_number();
+        let staged = staged_by(&self.leader.state(), &self.one);
         let mut all = Vec::new();
         for copy in &self.one.copies {
             let handover = VolumeHandover {
@@ -183,10 +195,13 @@ impl MoveAttempt<'_> {
                 ..request(TransferAction::Send, &copy.source, &copy.source_identity)
             };
             let (source, facts) = TransferSession::open(agents, &order.from, send).await?;
+            let action =
+                if copy.is_staged { TransferAction::Stage } else { TransferAction::Receive };
             let receive = TransferRequest {
+                staged: copy.is_staged.then_some(staged),
                 labels: facts.labels,
                 project: order.project.to_string(),
-                ..request(TransferAction::Receive, &copy.target, &copy.target_identity)
+                ..request(action, &copy.target, &copy.target_identity)
             };
             all.push([source, TransferSession::open(agents, &order.to, receive).await?.0]);
         }

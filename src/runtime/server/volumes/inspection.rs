@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use super::listings::{found_volume, list};
+use super::staging::MoveSpace;
 use super::transfer::{MoveError, SessionOpener, TransferSession, request};
 use crate::model::job::VolumeSource;
 use crate::model::name::{JobId, NodeName};
-use crate::model::resources::ByteSize;
 use crate::model::volume::{VolumeId, VolumeIdentity};
 use crate::model::volume_move::{MoveMembers, MoveOrder, MoveSource};
 use crate::rpc::v1::{EngineVolume, TransferAction, TransferRequest, VolumeFacts, VolumeRequest};
@@ -70,7 +70,7 @@ pub async fn inspect_move(
         TransferSession::open(agents, node, request).await.map(|(_, facts)| facts)
     };
     let mut all = Vec::new();
-    let mut needed = 0u64;
+    let mut space = MoveSpace::default();
     for source in sources {
         let volume = id_of(&source);
         let target = state.move_target(&volume, order, own, &[]).map_err(MoveError::Failed)?;
@@ -86,15 +86,7 @@ pub async fn inspect_move(
         }
         let facts = inspect(from, &volume, Vec::new()).await?;
         let there = inspect(to, &target, host_paths(state, members)).await?;
-        needed = needed.saturating_add(facts.bytes.saturating_sub(there.bytes));
-        if needed > there.free_bytes {
-            return Err(MoveError::Failed(format!(
-                "not enough free disk space on {to}: the copy needs {}, and can have {}; free some, \
-                 or choose another node",
-                ByteSize(needed),
-                ByteSize(there.free_bytes)
-            )));
-        }
+        space.add(state, order, &target, [&facts, &there])?;
         let replica = source.job.parse().ok().zip(source.replica);
         let identity = found_volume(source, order.project.clone()).identity;
         all.push(MoveInspection { source: MoveSource { volume, identity, replica }, facts });

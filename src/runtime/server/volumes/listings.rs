@@ -12,7 +12,8 @@ use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::SessionOpener;
+use super::staging::{end_staged, ending_requests};
+use super::{MoveError, SessionOpener};
 use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope};
 use crate::consensus::{Consensus, ProposeError};
 use crate::model::allocation::ReportKind;
@@ -21,7 +22,7 @@ use crate::model::name::{NodeName, ProjectName};
 use crate::model::node::{Node, NodeState};
 use crate::model::ownership::{ClusterName, NameKind};
 use crate::model::validate::is_volume_name;
-use crate::model::volume::{VolumeId, VolumeIdentity};
+use crate::model::volume::{VolumeEvent, VolumeId, VolumeIdentity};
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::session_request::Kind;
 use crate::rpc::v1::{EngineVolume, SessionRequest, VolumeRequest};
@@ -48,6 +49,8 @@ enum VolumeListingError {
     Agent(#[from] AgentCallError),
     #[error(transparent)]
     Propose(#[from] ProposeError),
+    #[error(transparent)]
+    Staged(#[from] MoveError),
 }
 
 /// The leader's loop.
@@ -97,7 +100,14 @@ impl ListingSchedule {
                     }
                 }
                 // A second copy makes the sizes of all worth knowing.
-                Event::VolumeChanged { name, .. } => {
+                Event::VolumeChanged { name, node, change, .. } => {
+                    if matches!(
+                        change,
+                        VolumeEvent::Moved | VolumeEvent::MoveFailed | VolumeEvent::MoveCancelled
+                    ) {
+                        // The new node of the move may have staged copies.
+                        self.add(node, BATCH_DELAY);
+                    }
                     let ids = [false, true].map(|is_process| VolumeId::of_copy(name, is_process).0);
                     let copies =
                         ids.iter().filter_map(|id| table.get(id)).flat_map(|one| &one.copies);
@@ -209,6 +219,7 @@ impl VolumeListings {
             volumes = list(&self.agents, &node.name, request).await?;
         }
         let state = self.state();
+        let ending = ending_requests(&state, &node.name, &volumes);
         let volumes = recorded(&state, &node.name, volumes);
         let listing = VolumeListing {
             node: node.name.clone(),
@@ -222,6 +233,7 @@ impl VolumeListings {
             let command = Command::from(VolumeChange::Listed(listing));
             self.consensus.propose(command.into()).await?;
         }
+        end_staged(&self.agents, &node.name, ending).await?;
         let state = self.state();
         let copies = state.volumes().on(&node.name).flat_map(|(_, volume)| volume.on(&node.name));
         Ok(copies.map(|(_, copy)| if copy.is_gone() { MISSING_INTERVAL } else { INTERVAL }).min())

@@ -1,10 +1,12 @@
 //! The leader's work on volumes: `listings` keeps their records current, and `moves` runs an
 //! `attempt` for each move, which begins with an `inspection` and relays the data in `transfer`.
+//! `staging` ends the staged copies of moves back.
 
 mod attempt;
 mod inspection;
 mod listings;
 mod moves;
+mod staging;
 mod transfer;
 
 pub use self::inspection::{MoveInspection, inspect_move};

@@ -20,7 +20,7 @@ use crate::model::name::NodeName;
 use crate::model::node::NodeState;
 use crate::model::time::Timestamp;
 use crate::model::volume::{VolumeId, VolumeIdentity};
-use crate::model::volume_move::InactiveStatus;
+use crate::model::volume_move::{InactiveStatus, MovePhase};
 use crate::planner::volume_moves::{copying_moves, expired_copies, plan_moves};
 use crate::rpc::v1::TransferAction;
 use crate::state::volumes::{MoveChange, MoveStep};
@@ -44,6 +44,14 @@ enum MoveTask {
     Expire(NodeName, VolumeId),
     /// With the copy's identity.
     Discard(NodeName, VolumeId, String),
+}
+
+impl MoveTask {
+    /// Whether it is an attempt that has switched, and may still have staged copies to exchange.
+    fn has_switched(&self, state: &State) -> bool {
+        let Self::Copy(id) = self else { return false };
+        state.volumes().get_move(*id).is_some_and(|one| one.phase == MovePhase::Switched)
+    }
 }
 
 fn wanted_tasks(state: &State, now: Timestamp) -> BTreeSet<MoveTask> {
@@ -74,12 +82,14 @@ impl Controller for VolumeMoves {
     fn run<'a>(&'a mut self, _: &'a RunContext) -> BoxFuture<'a, ControllerResult> {
         Box::pin(async move {
             let mut views = self.consensus.event_views();
-            let mut tasks = BTreeMap::<_, AbortOnDropHandle<()>>::new();
+            let mut tasks = BTreeMap::<MoveTask, AbortOnDropHandle<()>>::new();
             let mut full_at = Instant::now();
             loop {
                 let state = self.state();
                 let wanted = wanted_tasks(&state, self.consensus.state_time());
-                tasks.retain(|task, handle| wanted.contains(task) && !handle.is_finished());
+                tasks.retain(|task, handle| {
+                    (wanted.contains(task) || task.has_switched(&state)) && !handle.is_finished()
+                });
                 for task in wanted {
                     tasks.entry(task.clone()).or_insert_with(|| {
                         AbortOnDropHandle::new(tokio::spawn(self.clone().repeat(task)))
@@ -160,7 +170,13 @@ impl VolumeMoves {
             return Ok(());
         };
         let listed = volumes_on(&self.agents, &state, new).await?;
-        if !listed.iter().any(|found| found.name == named.name && found.identity == current.0) {
+        // A copy only has the data of its move once its sealed copy is exchanged.
+        let has_data = listed.iter().any(|found| {
+            found.name == named.name
+                && found.identity == current.0
+                && found.staged.iter().all(|staged| !staged.sealed)
+        });
+        if !has_data {
             return Err(MoveError::Interrupted(format!(
                 "volume {} is missing on {new}",
                 named.name

@@ -78,14 +78,17 @@ pub(super) fn request(
 }
 
 impl TransferSession {
-    /// Returns when the agent has described the volume, or has discarded it.
+    /// Returns when the agent has described the volume, or has done what needs no passes.
     pub(super) async fn open(
         agents: &dyn SessionOpener,
         node: &NodeName,
         request: TransferRequest,
     ) -> Result<(Self, VolumeFacts), MoveError> {
         let subject = format!("volume {} on {node}", request.name);
-        let is_discard = request.action() == TransferAction::Discard;
+        let ends_by_itself = matches!(
+            request.action(),
+            TransferAction::Discard | TransferAction::Exchange | TransferAction::Unstage
+        );
         let kind = Some(Kind::Transfer(request));
         let request = SessionRequest { node: node.to_string(), kind, ..SessionRequest::default() };
         let opened = agents.open(request).await;
@@ -94,7 +97,7 @@ impl TransferSession {
         loop {
             match session.next().await? {
                 Frame::Facts(facts) => return Ok((session, facts)),
-                Frame::Exit(_) if is_discard => return Ok((session, VolumeFacts::default())),
+                Frame::Exit(_) if ends_by_itself => return Ok((session, VolumeFacts::default())),
                 _ => {}
             }
         }

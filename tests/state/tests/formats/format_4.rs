@@ -165,6 +165,7 @@ fn start_move(log: &mut Log, from: &str, to: &str, is_for_drain: bool) {
         to: parsed(to),
         bandwidth: Some(1 << 20),
         is_for_drain,
+        overwrite: false,
     }));
     prepare(log);
 }

@@ -5,6 +5,8 @@ mod outdated;
 mod choices;
 mod undo;
 
+mod staging;
+
 use super::*;
 use crate::model::volume_move::{MoveOrder, MovePhase, MoveSource, VolumeMove};
 use crate::state::volumes::{MoveChange, MoveStep};
@@ -19,7 +21,15 @@ fn order(from: &str, to: &str) -> MoveOrder {
     let from = on(from).node;
     let to = on(to).node;
     let project = Default::default();
-    MoveOrder { project, volume: data(), from, to, bandwidth: None, is_for_drain: false }
+    MoveOrder {
+        project,
+        volume: data(),
+        from,
+        to,
+        bandwidth: None,
+        is_for_drain: false,
+        overwrite: false,
+    }
 }
 
 fn plain(name: &str, more: &str) -> JobSpec {

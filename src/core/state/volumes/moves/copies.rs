@@ -1,17 +1,23 @@
 //! The copies of a move: their names on the new node, the switch, and the inactive ones.
+//!
+//! A move back leaves the record of an outdated copy as it is until the switch, since the agent
+//! receives into a staged copy beside that one. An end without a switch thus has nothing to undo.
 
 use std::sync::Arc;
 
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::limits::OUTDATED_COPY_KEPT_MS;
+use crate::model::capability::Capability;
 use crate::model::name::{AllocId, JobId, NodeName};
 use crate::model::node::NodeState;
 use crate::model::time::{Millis, Timestamp};
 use crate::model::volume::{VolumeId, VolumeIdentity};
 use crate::model::volume_move::{
-    InactiveCopy, InactiveStatus, MoveOrder, MoveSource, MovedVolume, VolumeMove,
+    InactiveCopy, InactiveStatus, MoveMembers, MoveOrder, MovePhase, MoveSource, MovedVolume,
+    OutdatedTarget, StagedOutcome, VolumeMove,
 };
+use crate::state::format::Rule;
 use crate::state::volumes::{CopyId, FoundVolume, VolumeCopy, VolumeTable};
 use crate::state::{ApplyContext, State, cost};
 
@@ -73,14 +79,16 @@ impl State {
     /// The name that a copy gets on the new node, in the move `own`, which has `taken` others.
     ///
     /// # Errors
-    /// The node has another copy, and its replicas would share that.
+    /// The node has another copy, and its replicas would share that; or a drain would have to
+    /// overwrite an outdated copy.
     pub fn move_target(
         &self,
         source: &VolumeId,
-        MoveOrder { from, to: node, .. }: &MoveOrder,
+        order: &MoveOrder,
         own: Option<u64>,
         taken: &[MovedVolume],
     ) -> Result<VolumeId, String> {
+        let MoveOrder { from, to: node, .. } = order;
         let (id, number) = VolumeId::of_copy(&source.name, source.is_process);
         let volume = self.volumes.get(&id);
         let known = volume.and_then(|one| one.copies.get(&CopyId { node: from.clone(), number }));
@@ -104,13 +112,92 @@ impl State {
         let mut mounts = jobs.flat_map(|job| self.mounts_of(job.spec(), &id)).flatten();
         let is_numbered = number > 0 || (!is_free(&0) && mounts.any(|how| how.per_replica));
         let mut numbers = 0..if is_numbered { u32::MAX } else { 1 };
-        numbers
-            .find(is_free)
-            .map(|number| id.copy(number))
-            .ok_or_else(|| self.other_copy_refusal(&id, node))
+        let target = numbers.find(is_free).map(|number| id.copy(number));
+        let target = target.ok_or_else(|| self.other_copy_refusal(&id, node))?;
+        if order.is_for_drain
+            && self.outdated_target(order, &target) == Some(OutdatedTarget::OldAgent)
+        {
+            return Err(format!(
+                "the agent of {node} would overwrite its outdated copy of volume {0}; upgrade it, \
+                 or give up that copy: orch volume move {1} --to {node} --overwrite",
+                target.name, order.volume.name
+            ));
+        }
+        Ok(target)
     }
 
-    /// When an outdated copy is removed; none while the copy that replaced it is not known to be there.
+    /// What a move does to the copy of this name on its new node, if that is outdated and whole.
+    pub fn outdated_target(&self, order: &MoveOrder, target: &VolumeId) -> Option<OutdatedTarget> {
+        let known = self.volumes.inactive_copy(&order.to, target)?;
+        if !matches!(known.status, InactiveStatus::Outdated { is_partial: false, .. }) {
+            return None;
+        }
+        Some(if !self.has(Rule::StagedCopies) {
+            OutdatedTarget::OldFormat
+        } else if order.overwrite {
+            OutdatedTarget::GivenUp
+        } else if self.node(&order.to).is_some_and(|node| node.can(Capability::StagesCopies)) {
+            OutdatedTarget::Kept
+        } else {
+            OutdatedTarget::OldAgent
+        })
+    }
+
+    /// The outdated copies that a move would continue, including anonymous ones.
+    pub fn outdated_targets(
+        &self,
+        order: &MoveOrder,
+        members: &MoveMembers,
+    ) -> Vec<(VolumeId, OutdatedTarget)> {
+        let named = members.volumes.iter();
+        let named: Vec<_> =
+            named.filter_map(|source| self.move_target(source, order, None, &[]).ok()).collect();
+        let mut all = Vec::new();
+        for (id, copy) in self.volumes.inactive_on(&order.to) {
+            let is_anonymous_member =
+                copy.replica.as_ref().is_some_and(|(own, _)| members.replicas.contains(own));
+            if (is_anonymous_member || named.contains(id))
+                && let Some(target) = self.outdated_target(order, id)
+            {
+                all.push((id.clone(), target));
+            }
+        }
+        all
+    }
+
+    /// What has become of the move for which a node has a staged copy of a volume.
+    pub fn staged_outcome(
+        &self,
+        node: &NodeName,
+        volume: &VolumeId,
+        cluster_id: u64,
+        move_id: u64,
+    ) -> StagedOutcome {
+        let is_own = cluster_id == self.cluster_id;
+        if is_own && move_id > self.volumes.last_move {
+            // This state is older than the move.
+            return StagedOutcome::Open;
+        }
+        let known = if is_own { self.volumes.get_move(move_id) } else { None };
+        let Some(one) = known else {
+            // No replica gets an inactive copy, so no start depends on the outcome.
+            let is_inactive = self.volumes.inactive_copy(node, volume).is_some();
+            return if is_inactive { StagedOutcome::Abandoned } else { StagedOutcome::Unknown };
+        };
+        // Several agents may share an engine, and their locks don't exclude each other. The disk of
+        // a removed node may return under another name.
+        let is_of_other_node = one.order.to != *node && self.node(&one.order.to).is_some();
+        if one.phase.is_open() || is_of_other_node {
+            StagedOutcome::Open
+        } else if one.phase == MovePhase::Switched && one.has_staged(volume) {
+            StagedOutcome::Switched
+        } else {
+            StagedOutcome::Abandoned
+        }
+    }
+
+    /// When an outdated copy is removed; none while the copy that replaced it is not known to be
+    /// there, and during a move back.
     pub fn outdated_until(&self, copy: &InactiveCopy) -> Option<Timestamp> {
         let InactiveStatus::Outdated { since, node, volume: named, current, is_partial } =
             &copy.status
@@ -132,6 +219,13 @@ impl State {
         }
         if self.move_keeping(copy).is_some() {
             // The jobs may yet have to go back to it.
+            return None;
+        }
+        let open =
+            self.volumes.moves().filter(|one| one.phase.is_open() && one.order.from == *node);
+        let mut moved = open.flat_map(|one| &one.copies);
+        if moved.any(|it| it.is_staged && it.target_identity == copy.identity) {
+            // The switch needs the volume, whose contents it replaces.
             return None;
         }
         // A node that has just returned may not have reported the loss of its copy yet.
@@ -166,11 +260,23 @@ impl ApplyContext<'_> {
                 Some(known) => known.identity.clone(),
                 None => VolumeIdentity::moved(xxh3_64(seed.as_bytes())),
             };
-            copies.push(MovedVolume { source, source_identity, target, target_identity, replica });
+            // A move that has begun to keep a copy never overwrites it, whichever agent has it now.
+            let is_staged = self
+                .state
+                .outdated_target(&one.order, &target)
+                .is_some_and(|how| how == OutdatedTarget::Kept || one.has_staged(&target));
+            copies.push(MovedVolume {
+                source,
+                source_identity,
+                target,
+                target_identity,
+                replica,
+                is_staged,
+            });
         }
         self.state.volumes.discard_targets(one, &copies);
-        for MovedVolume { target, target_identity: identity, replica, .. } in copies.iter().cloned()
-        {
+        let written = copies.iter().filter(|copy| !copy.is_staged);
+        for MovedVolume { target, target_identity: identity, replica, .. } in written.cloned() {
             let replica = replica.zip(Some(AllocId(self.state.next_alloc)));
             let copy =
                 InactiveCopy { identity, status: InactiveStatus::Incomplete(one.id), replica };
@@ -187,11 +293,17 @@ impl ApplyContext<'_> {
         let table = &mut self.state.volumes;
         // All are checked before any is changed, so that a refusal changes nothing.
         for copy in &one.copies {
-            let status = table.inactive_copy(to, &copy.target).map(|known| &known.status);
             let (id, old) = CopyId::parse(&copy.source, from);
             let known = table.get(&id).and_then(|volume| volume.copies.get(&old));
             let is_same = known.is_some_and(|it| !it.is_replaced_by(&copy.source_identity));
-            let has_target = status == Some(&InactiveStatus::Incomplete(one.id));
+            let has_target = table.inactive_copy(to, &copy.target).is_some_and(|target| {
+                if copy.is_staged {
+                    matches!(target.status, InactiveStatus::Outdated { .. })
+                        && target.identity == copy.target_identity
+                } else {
+                    target.status == InactiveStatus::Incomplete(one.id)
+                }
+            });
             // Anonymous volumes are no members, and have no record to compare with.
             let has_source = is_same || !one.members.volumes.contains(&copy.source);
             if !has_target || !has_source {

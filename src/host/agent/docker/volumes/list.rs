@@ -9,6 +9,7 @@ use futures::future::{BoxFuture, Shared};
 use serde_json::Value;
 use tokio::sync::Mutex;
 
+use super::store::staged_of;
 use crate::agent::docker::anonymous::{LABEL_REPLICA, LABEL_TARGET, is_generated};
 use crate::agent::docker::client::Client as Engine;
 use crate::agent::docker::engine::{Docker, LABEL_CLUSTER, LABEL_JOB, LABEL_NODE};
@@ -117,7 +118,9 @@ impl Docker {
         let is_dated = !found.is_empty() && has_creation_times(engine).await?;
         let mut volumes = Vec::new();
         for one in found {
-            volumes.extend(describe(&self.anonymous.with_labels(one).await, owner, is_dated));
+            let staged = staged_of(&one).await?;
+            let volume = describe(&self.anonymous.with_labels(one).await, owner, is_dated);
+            volumes.extend(volume.map(|volume| EngineVolume { staged, ..volume }));
         }
         if volumes.len() > NODE_VOLUMES_MAX {
             return Err(RuntimeError::Refused(format!(
@@ -166,5 +169,6 @@ fn describe(volume: &Value, owner: &TaskOwner, is_dated: bool) -> Option<EngineV
         mounted: false,
         size: None,
         handover: None,
+        staged: Vec::new(),
     })
 }

@@ -17,3 +17,4 @@ mod store;
 pub(crate) use self::operation::VolumeOperation;
 pub(crate) use self::pause::ContainerPause;
 pub(crate) use self::save::ChannelWriter;
+pub(super) use self::store::wait_for_exchanges;

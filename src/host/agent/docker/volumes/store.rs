@@ -4,19 +4,58 @@ use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use bollard::models::VolumeCreateRequest;
+use bollard::models::{ContainerCreateBody, MountType, VolumeCreateRequest};
 use http::Method;
 use serde_json::Value;
+use tokio::time::Instant;
 
+use crate::agent::docker::client::Client as Engine;
 use crate::agent::docker::engine::{Docker, LABEL_CLUSTER, LABEL_NODE, error};
 use crate::agent::docker::owners::{LABEL_CREATOR, LABEL_IDENTITY};
 use crate::agent::launch_spec::TaskOwner;
 use crate::agent::runtime::{RuntimeError, RuntimeFuture};
+use crate::agent::volume_staging::{staged_copies, wait_for_exchange};
 use crate::agent::volume_store::{
     VolumeDirectory, VolumeStore, blocking, check_removable, no_access,
 };
 use crate::model::volume::VolumeIdentity;
-use crate::rpc::v1::TransferRequest;
+use crate::rpc::v1::{StagedCopy, TransferRequest};
+
+/// The staged copies of a volume that the engine has described.
+pub(super) async fn staged_of(volume: &Value) -> Result<Vec<StagedCopy>, RuntimeError> {
+    match volume["Mountpoint"].as_str() {
+        // The directory of a plugin may be on a file system that does not answer.
+        Some(path) if volume["Driver"] == "local" => {
+            let path = PathBuf::from(path);
+            blocking(move || staged_copies(&path)).await
+        }
+        _ => Ok(Vec::new()),
+    }
+}
+
+/// Waits until no move may still have to replace the contents of a new container's volumes. This
+/// covers the anonymous ones, whose names are only known now.
+pub(in crate::docker) async fn wait_for_exchanges(
+    engine: &Engine,
+    body: &ContainerCreateBody,
+) -> Result<(), RuntimeError> {
+    let since = Instant::now();
+    let mounts = body.host_config.as_ref().and_then(|host| host.mounts.as_deref());
+    for mount in mounts.unwrap_or_default() {
+        if mount.typ == Some(MountType::VOLUME)
+            && let Some(name) = &mount.source
+        {
+            let found: Value = match engine.get(&format!("/volumes/{name}")).await {
+                Err(RuntimeError::NotFound(_)) => continue,
+                found => found?,
+            };
+            while staged_of(&found).await?.iter().any(|staged| staged.sealed) {
+                wait_for_exchange(name, since).await?;
+            }
+        }
+    }
+    Ok(())
+}
 
 impl Docker {
     /// The engine's directory. An agent in a container, or with the socket of another host, may have

@@ -42,6 +42,10 @@ pub(super) struct MoveArgs {
     /// Send at most so many bytes a second, for example 20Mi
     #[arg(long, value_name = "SIZE")]
     bandwidth: Option<ByteSize>,
+    /// Write into the outdated copy on the new node, which needs less space; that copy is lost if
+    /// the move fails
+    #[arg(long)]
+    overwrite: bool,
     /// Only check it, show the sizes and estimate the pause
     #[arg(long)]
     dry_run: bool,
@@ -49,7 +53,7 @@ pub(super) struct MoveArgs {
     #[arg(long, short, conflicts_with = "dry_run")]
     detach: bool,
     /// Cancel its move; its jobs run on the old node
-    #[arg(long, conflicts_with_all = ["to", "bandwidth", "dry_run", "detach"])]
+    #[arg(long, conflicts_with_all = ["to", "bandwidth", "overwrite", "dry_run", "detach"])]
     cancel: bool,
     #[command(flatten)]
     scope: VolumeScope,
@@ -88,6 +92,7 @@ pub(super) async fn run(args: MoveArgs, context: &Context) -> Result<(), Failure
         to: to.to_string(),
         process: volume.process,
         bandwidth: args.bandwidth.map(|limit| limit.0.to_string()),
+        overwrite: args.overwrite,
         dry_run: args.dry_run,
     };
     let query = MoveProject { project: Some(volume.project) };
