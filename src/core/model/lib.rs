@@ -83,5 +83,6 @@ pub mod url;
 pub mod variable;
 pub mod volume;
 pub mod volume_move;
+pub mod volume_survey;
 pub mod work;
 pub mod workflow;

@@ -11,6 +11,7 @@ use super::name::NodeName;
 use super::reason::Reason;
 use super::resources::Resources;
 use super::time::{Millis, Timestamp};
+use super::volume_survey::VolumeSurvey;
 
 /// An agent's description of its host, sent when it connects.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -227,6 +228,9 @@ pub struct Drain {
     /// Whether all volumes are moved, not only those with `move: auto`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub moves_volumes: bool,
+    /// The node's anonymous volumes, if all volumes are moved; never taken below format 5.
+    #[serde(default, skip_serializing_if = "VolumeSurvey::is_pending")]
+    pub survey: VolumeSurvey,
 }
 
 impl Node {

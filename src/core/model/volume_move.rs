@@ -22,6 +22,9 @@ pub struct MoveOrder {
     /// Whether the move writes into the outdated copies on `to`, which needs no space beside them.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub overwrite: bool,
+    /// The replica that the volume belongs to, if it is anonymous.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replica: Option<(JobId, u32)>,
 }
 
 /// The volumes and replicas that have to stay together in a move.
@@ -217,6 +220,7 @@ impl VolumeMove {
         self.phase.is_open()
             && self.order.from == *node
             && (self.members.volumes.contains(volume)
+                || self.order.volume == *volume
                 || self.copies.iter().any(|copy| copy.source == *volume))
     }
 }
@@ -236,8 +240,8 @@ pub enum InactiveStatus {
     /// The move with this ID writes the copy.
     Incomplete(u64),
     /// A move has left the copy behind. `node`, `volume` and `current` identify the copy that has
-    /// the data now; for an anonymous volume, which has no record, the named one that it has moved
-    /// with.
+    /// the data now; for an anonymous volume, which has no record, the one whose move has taken
+    /// it along.
     Outdated {
         since: Timestamp,
         node: NodeName,

@@ -423,6 +423,7 @@ impl<'s> ServicePass<'_, 's> {
         // Its data is on that node: it stays there, or until the drain's deadline.
         let state = self.pass.state;
         if state.stays_with_data(self.id, self.job.spec())
+            || state.stays_with_anonymous(alloc)
             || state.node(&alloc.node).is_some_and(|node| state.resumes_on(self.id, index, node))
         {
             return;

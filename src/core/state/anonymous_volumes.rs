@@ -4,7 +4,8 @@
 //! have expired, or an older snapshot may have been restored.
 //!
 //! A replica prefers the node that has its anonymous volumes, but is not bound to it: many images
-//! declare one for a cache, and their services have to survive the loss of a node.
+//! declare one for a cache, and their services have to survive the loss of a node. Only a drain that
+//! moves volumes binds it (`volumes/moves/anonymous`).
 
 use std::sync::Arc;
 
@@ -63,6 +64,7 @@ impl ApplyContext<'_> {
             return;
         }
         self.work.add(cost::JOB);
+        self.discard_anonymous(id);
         (job.volume_nodes, job.volumes_left_on) = Default::default();
         self.state.put_job(id.clone(), Arc::new(job));
         let purges = &mut self.state.purges;

@@ -17,6 +17,7 @@ use crate::model::name::{JobId, NodeName};
 use crate::model::node::{Drain, Node, NodeFault, NodeSpec, NodeState};
 use crate::model::reason::Reason;
 use crate::model::time::{Millis, Timestamp};
+use crate::model::volume_survey::VolumeSurvey;
 
 impl State {
     /// A node's description as this cluster proposes and stores it.
@@ -343,7 +344,28 @@ impl ApplyContext<'_> {
         // A new deadline counts from this request.
         let same = node.drain.filter(|drain| drain.deadline == deadline);
         let since = same.map_or(self.stamp.at, |drain| drain.since);
-        node.drain = Some(Drain { since, deadline, moves_volumes });
+        // The operator may have removed what an earlier survey has found.
+        let survey = VolumeSurvey::default();
+        node.drain = Some(Drain { since, deadline, moves_volumes, survey });
+        self.put_node(node, NodeChange::Draining);
+        Ok(Reply::Done)
+    }
+
+    /// Stores the survey of a drain. Its event has the replicas that wait for it planned again.
+    pub(super) fn record_survey(
+        &mut self,
+        name: &NodeName,
+        since: Timestamp,
+        survey: &VolumeSurvey,
+    ) -> Result<Reply, Rejected> {
+        let mut node = self.require_node(name)?;
+        let Some(drain) = node.drain.as_mut().filter(|it| it.moves_volumes && it.since == since)
+        else {
+            let message = format!("the drain of node {name} has changed");
+            return Err(Rejected::new(RejectedCode::Conflict, message));
+        };
+        self.work.add_each(survey.volumes.len(), cost::LOOKUP);
+        drain.survey = survey.clone();
         self.put_node(node, NodeChange::Draining);
         Ok(Reply::Done)
     }

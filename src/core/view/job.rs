@@ -145,6 +145,9 @@ pub struct JobStatus {
     /// Warnings about what may not work as expected, for example a volume that is not kept.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
+    /// Those of the warnings that are only known once a replica has started.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub start_warnings: Vec<String>,
     /// The job that keeps this one from starting until an operator acts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub blocked_by: Option<BlockingJob>,

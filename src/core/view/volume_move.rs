@@ -48,10 +48,13 @@ pub struct MovePlan {
     pub from: String,
     /// The new node.
     pub to: String,
-    /// The named volumes; in a dry run, also the anonymous ones.
+    /// The requested volume and the named ones; in a dry run, also all anonymous ones.
     pub volumes: Vec<PlannedVolume>,
     /// The jobs that are stopped for the last pass, and run on the new node afterwards.
     pub jobs: Vec<String>,
+    /// Why each named volume and job but the requested one has to move.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub reasons: Vec<String>,
     /// A rough estimate of the milliseconds for which the jobs don't run; only in a dry run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub estimated_pause_ms: Option<u64>,
@@ -77,7 +80,7 @@ pub struct VolumeMoveRow {
     pub id: u64,
     /// The move's project.
     pub project: String,
-    /// The named volumes; the first one was requested.
+    /// The requested volume, and then the other named ones.
     pub volumes: Vec<String>,
     /// The jobs that move with the volumes.
     pub jobs: Vec<String>,
@@ -134,11 +137,12 @@ open_enum! {
 /// A volume that follows a drain.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DrainVolume {
-    /// The volume's name in the engine.
+    /// The volume's name in the engine; `REPLICA:PATH` for one that ends with its container, and
+    /// `(anonymous)` for all that have not been checked.
     pub name: String,
     /// The volume's project.
     pub project: String,
-    /// The volume's new node; absent if it can't move.
+    /// The volume's new node, or the draining one while it is checked; absent if it can't move.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to: Option<String>,
     /// The volume's progress, or why it can't move.

@@ -285,6 +285,11 @@ pub trait Runtime: std::any::Any + Send + Sync + std::fmt::Debug {
         Box::pin(async { Ok(None) })
     }
 
+    /// What the operator should know of a task that has just started; it is returned once.
+    fn take_start_warning(&self, _: &LaunchSpec) -> Option<String> {
+        None
+    }
+
     /// The volume with this name, if it exists; all if that is empty. Sizes can take seconds.
     fn volumes<'a>(
         &'a self,

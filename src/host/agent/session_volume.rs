@@ -109,7 +109,18 @@ impl AgentSession {
         handovers.add_to(&mut volumes).await.map_err(|error| {
             SessionFailure::failed(format!("can't read the record of a move: {error}"))
         })?;
-        self.send(Frame::Volumes(EngineVolumes { volumes })).await
+        let mut anonymous = None;
+        if let Some(query) = &request.anonymous {
+            let EngineAccess { docker, tasks, .. } = self.engine().await?;
+            let asked = tasks.into_iter().filter(|task| {
+                query.allocations.contains(&task.key.alloc.0)
+                    && task.runtime.as_ref().is_none_or(|runtime| runtime.name() == "docker")
+            });
+            let containers = asked.filter_map(|task| Some((task.key.alloc.0, task.handle?)));
+            let containers = Vec::from_iter(containers);
+            anonymous = Some(docker.anonymous_contents(&volumes, containers).await?);
+        }
+        self.send(Frame::Volumes(EngineVolumes { volumes, anonymous })).await
     }
 
     async fn save(&self, operation: VolumeOperation, live: bool) -> Result<(), SessionFailure> {

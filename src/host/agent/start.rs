@@ -71,6 +71,10 @@ impl TaskStart {
         let started = self.runtime.start(&self.order, reuse).await;
         drop(permit);
         if started.is_ok() {
+            if let Some(text) = self.runtime.take_start_warning(&self.order) {
+                let warning = converge::Event::Warning { key: self.order.key.clone(), text };
+                let _ = self.events.send(Event::Reconcile(warning)).await;
+            }
             let spec = &self.order.spec;
             for mount in &spec.volumes {
                 if let Some(volume) = spec.volume_of(mount, None) {

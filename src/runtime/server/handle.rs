@@ -31,7 +31,7 @@ use crate::policies::scans::ImageScans;
 use crate::rpc::v1;
 use crate::rpc::v1::agents_server::AgentsServer;
 use crate::topics::Broker;
-use crate::volumes::{VolumeListings, VolumeMoves};
+use crate::volumes::{DrainSurveys, VolumeListings, VolumeMoves};
 
 /// The handle of this module; clones refer to the same one.
 #[derive(Debug, Clone)]
@@ -141,6 +141,8 @@ pub fn start(
         handle.supervisor().spawn(Rebalancer { inner, interval });
     }
     handle.supervisor().spawn(VolumeMoves { consensus: consensus.clone(), agents: handle.clone() });
+    let agents = handle.clone();
+    handle.supervisor().spawn(DrainSurveys { consensus: consensus.clone(), agents });
     handle.supervisor().spawn(VolumeListings { consensus, agents: handle.clone() });
     (handle, service)
 }

@@ -7,7 +7,7 @@ use crate::model::time::Timestamp;
 use crate::planner::scheduler::{NodeRefusal, explain_replica};
 use crate::planner::volume_moves::{DrainedVolume, drained_volumes};
 use crate::query::unplaced::volumes;
-use crate::query::volume_move::drain_volume;
+use crate::query::volume_move::{drain_volume, unmoved_volumes};
 use crate::state::{Job, State};
 use crate::view::node::{DrainLeft, DrainRow};
 use crate::view::reason::Render;
@@ -24,12 +24,17 @@ pub(crate) fn row(state: &State, now: Timestamp, node: &Node, drain: &Drain) -> 
     let mut left: Vec<_> =
         on_it.map(|alloc| remaining_row(state, (node, drain), &volumes, alloc)).collect();
     left.sort_by_key(|left| left.moves);
+    let mut rows: Vec<_> = volumes.iter().map(|one| drain_volume(state, &node.name, one)).collect();
+    if let Some(survey) = state.drain_survey(&node.name) {
+        rows.extend(unmoved_volumes(state, node, survey));
+    }
+    rows.truncate(VOLUMES_SHOWN);
     DrainRow {
         since: drain.since.into(),
         deadline: deadline.map(Into::into),
         overdue: deadline.is_some_and(|deadline| deadline <= now),
         left,
-        volumes: volumes.iter().map(|one| drain_volume(state, one)).collect(),
+        volumes: rows,
     }
 }
 
@@ -80,6 +85,9 @@ fn of_service(state: &State, node: &Node, job: &Job, alloc: &Allocation) -> (boo
     let spec = job.spec_of(alloc.version);
     if state.stays_with_data(&alloc.job, spec) {
         return (false, format!("stays: its data ({}) is on {}", volumes(spec), node.name));
+    }
+    if state.stays_with_anonymous(alloc) {
+        return (false, "stays while it may have files in an anonymous volume".to_owned());
     }
     let replacement = state.allocs_of(&alloc.job).find(|other| {
         other.index == alloc.index

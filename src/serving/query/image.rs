@@ -6,11 +6,14 @@ use crate::model::capability::Capability;
 use crate::model::dependency::DependencyCondition;
 use crate::model::image::ImageConfig;
 use crate::model::job::{JobKind, JobSpec, TaskSpec, UpdateOrder};
+use crate::model::reason::Reason;
 use crate::state::{Job, State};
 use crate::view::job::PinnedImage;
 
 /// IDs of local images that are shown for one name.
 const IDS_SHOWN: usize = 5;
+/// Replicas whose own warnings are shown.
+const REPLICAS_SHOWN: usize = 5;
 
 /// The images that the names in a version resolve to.
 pub fn pinned(job: &Job, version: u64) -> Vec<PinnedImage> {
@@ -31,6 +34,15 @@ pub fn pinned(job: &Job, version: u64) -> Vec<PinnedImage> {
 
 /// The warnings for the status of a job.
 pub fn warnings(state: &State, job: &Job) -> Vec<String> {
+    let mut warnings = start_warnings(state, job);
+    warnings.extend(unchecked_dependencies(state, job.spec()));
+    warnings.extend(old_agents(state, job.spec()));
+    warnings
+}
+
+/// Those that are only known once a replica has started: of what its images declare, and of the
+/// anonymous volumes that it lacks.
+pub fn start_warnings(state: &State, job: &Job) -> Vec<String> {
     let spec = job.spec();
     let of_task = |task: &TaskSpec| Some(of_config(spec, task, &job.pin(task.image()?.0)?.config));
     let mut warnings: Vec<_> = spec.tasks.iter().filter_map(of_task).flatten().collect();
@@ -40,8 +52,18 @@ pub fn warnings(state: &State, job: &Job) -> Vec<String> {
              see: orch help volumes"
         )
     }));
-    warnings.extend(unchecked_dependencies(state, spec));
-    warnings.extend(old_agents(state, spec));
+    if spec.is_compose() {
+        // A message without a kind of a replica that is ready is a warning of its agent.
+        let id = spec.id();
+        let ready = state.live_of(&id).filter(|alloc| alloc.available());
+        let warned = ready.filter_map(|alloc| match &*alloc.message {
+            Reason::Text(text) if !text.is_empty() => {
+                Some(format!("{}.{}: {text}", alloc.job, alloc.index))
+            }
+            _ => None,
+        });
+        warnings.extend(warned.take(REPLICAS_SHOWN));
+    }
     warnings
 }
 

@@ -375,6 +375,7 @@ pub fn status(state: &State, now: Timestamp, id: &JobId, job: &Job) -> JobStatus
             .chain(outdated_nodes(state, job))
             .chain(incident::scrape_warning(state, id))
             .collect(),
+        start_warnings: image::start_warnings(state, job),
         framework: framework::status(state, id, job),
         blocked_by: blocking_job(state, job),
         restarts_jobs: state

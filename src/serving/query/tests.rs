@@ -19,6 +19,7 @@ use crate::state::{Command, Stamp, State};
 use crate::view::allocation::AllocationState;
 use crate::view::job::JobState;
 
+mod anonymous_volumes;
 mod incidents;
 
 struct Cluster {

@@ -1,5 +1,10 @@
 //! Moves of volumes as the API shows them.
 
+mod anonymous;
+
+pub(crate) use self::anonymous::drain_warnings;
+use self::anonymous::drain_without;
+pub use self::anonymous::unmoved_volumes;
 use crate::model::job::{JobKind, VolumeSource};
 use crate::model::name::{JobId, NodeName, ProjectName};
 use crate::model::node::NodeState;
@@ -143,7 +148,7 @@ pub(crate) fn of_job<'s>(state: &'s State, job: &'s JobId) -> impl Iterator<Item
     })
 }
 
-pub fn drain_volume(state: &State, one: &DrainedVolume<'_>) -> DrainVolume {
+pub fn drain_volume(state: &State, node: &NodeName, one: &DrainedVolume<'_>) -> DrainVolume {
     let name = one.volume.name.clone();
     DrainVolume {
         message: match (one.current, &one.order) {
@@ -151,7 +156,13 @@ pub fn drain_volume(state: &State, one: &DrainedVolume<'_>) -> DrainVolume {
             (None, Ok(order)) => {
                 format!("volume {name} waits for its turn to move to {}", order.to)
             }
-            (None, Err(why)) => format!("volume {name} can't move: {why}"),
+            (None, Err(why)) => match &one.replica {
+                Some((job, index)) => format!(
+                    "anonymous volume {name} of {job}.{index} can't move: {why}{}",
+                    drain_without(node)
+                ),
+                None => format!("volume {name} can't move: {why}"),
+            },
         },
         name,
         project: one.project.to_string(),
@@ -218,7 +229,8 @@ pub(crate) fn inactive_record(state: &State, node: &NodeName, id: &VolumeId) -> 
     })
 }
 
-/// The directories of the host to which the jobs of a move may write, and the runs that delay it.
+/// The directories of the host to which the jobs of a move may write, the runs that delay it, and
+/// the volumes that have ended with a container.
 pub fn warnings(state: &State, order: &MoveOrder, members: &MoveMembers) -> Vec<String> {
     let jobs = members.jobs().into_iter().filter_map(|id| Some((id, state.job(id)?)));
     let each = jobs.flat_map(|(id, job)| {
@@ -236,10 +248,33 @@ pub fn warnings(state: &State, order: &MoveOrder, members: &MoveMembers) -> Vec<
         state.job(id).is_some_and(|job| !matches!(job.spec().kind, JobKind::Service { .. }))
             && state.live_of(id).any(|alloc| alloc.node == order.from)
     });
-    each.chain(runs.map(|id| {
+    let runs = runs.map(|id| {
         format!("the move waits until the run of {} has ended", job_in_words(id, &order.project))
-    }))
-    .collect()
+    });
+    let ended = members.jobs().into_iter().flat_map(|id| ended_volumes(state, id, &order.project));
+    each.chain(runs).chain(ended).collect()
+}
+
+/// The anonymous volumes of a stopped service that is not Compose's, which its next start lacks on
+/// any node.
+fn ended_volumes(state: &State, id: &JobId, reader: &ProjectName) -> Vec<String> {
+    let Some(job) = state.job(id) else { return Vec::new() };
+    let spec = job.spec();
+    if job.active() || spec.is_compose() || !matches!(spec.kind, JobKind::Service { .. }) {
+        return Vec::new();
+    }
+    let paths = spec.tasks.iter().flat_map(|task| {
+        let pin = task.image().and_then(|(name, _)| job.last_pin(name));
+        task.anonymous_volumes(pin.map_or(&[][..], |pin| &pin.config.volumes))
+    });
+    let name = job_in_words(id, reader);
+    let warning = |path: &str| {
+        format!(
+            "{name} is stopped, and starts on any node without the files that it had at {path}; to \
+             keep such files, mount a named volume there"
+        )
+    };
+    paths.map(warning).collect()
 }
 
 /// `active_bytes` are those of the files that the last pass has to read.

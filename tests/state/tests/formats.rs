@@ -130,6 +130,7 @@ pub(super) fn later_commands() -> Vec<Command> {
         Command::SetNodeCapabilities { node: name(), version: "0.5.0".into(), capabilities },
         ProxyChange::SetCapabilities(name(), Some(Capabilities::of_proxy())).into(),
         Command::MarkTime { confirms: Some(Timestamp(1)), started_at: None },
+        MoveChange::Survey { node: name(), since: Timestamp(1), survey: Default::default() }.into(),
         Command::ChangeAccess(Box::new(AccessChange::RecordCertificate {
             member: MemberId { role: MemberRole::Agent, name: "n1".to_owned() },
             issue: 1,

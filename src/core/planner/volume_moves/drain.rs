@@ -5,10 +5,11 @@ use std::collections::BTreeSet;
 
 use super::fit::{check_fit, check_suitable};
 use crate::limits::DRAIN_MOVE_ATTEMPTS_MAX;
-use crate::model::name::ProjectName;
+use crate::model::name::{JobId, ProjectName};
 use crate::model::node::Node;
 use crate::model::volume::VolumeId;
 use crate::model::volume_move::{MoveMembers, MoveOrder, MovePhase, VolumeMove};
+use crate::model::volume_survey::{SurveyedVolume, VolumeContents, VolumeLifetime};
 use crate::state::State;
 
 /// Suitable nodes on which the replicas are placed on trial. Internal.
@@ -18,6 +19,8 @@ const TRIALS_MAX: usize = 16;
 #[derive(Debug)]
 pub struct DrainedVolume<'s> {
     pub volume: VolumeId,
+    /// The replica that the volume belongs to, if it is anonymous.
+    pub replica: Option<(JobId, u32)>,
     pub project: &'s ProjectName,
     pub members: MoveMembers,
     /// Its move, if that has begun.
@@ -32,6 +35,17 @@ pub fn drained_volumes<'s>(
     node: &'s Node,
     all: bool,
 ) -> impl Iterator<Item = DrainedVolume<'s>> {
+    let surveyed = state.drain_survey(&node.name).map_or(&[][..], |survey| &survey.volumes);
+    surveyed_volumes(state, node, all, surveyed)
+}
+
+/// The same with the anonymous volumes of a survey that need not be in the state.
+pub fn surveyed_volumes<'s>(
+    state: &'s State,
+    node: &'s Node,
+    all: bool,
+    surveyed: &'s [SurveyedVolume],
+) -> impl Iterator<Item = DrainedVolume<'s>> {
     let moving = state.volumes().moves().filter(|one| {
         let is_down = || {
             node.drain.as_ref().is_some_and(|drain| drain.since <= one.started_at)
@@ -44,6 +58,7 @@ pub fn drained_volumes<'s>(
     });
     let moving = Vec::from_iter(moving.map(|one| DrainedVolume {
         volume: one.order.volume.clone(),
+        replica: one.order.replica.clone(),
         project: &one.order.project,
         members: one.members.clone(),
         current: Some(one),
@@ -53,6 +68,8 @@ pub fn drained_volumes<'s>(
         },
     }));
     let mut seen: BTreeSet<_> = moving.iter().flat_map(|one| one.members.volumes.clone()).collect();
+    let mut seen_replicas: BTreeSet<_> =
+        moving.iter().flat_map(|one| one.members.replicas.clone()).collect();
     let following = state.volumes().on(&node.name).filter(move |(id, volume)| {
         let jobs = volume.users.keys().filter_map(|job| state.job(job));
         all || jobs
@@ -63,19 +80,34 @@ pub fn drained_volumes<'s>(
     let copies = following.flat_map(|(id, volume)| {
         let here =
             volume.kept_copies().filter(|(at, copy)| at.node == node.name && !copy.is_gone());
-        here.map(move |(copy, _)| (id.copy(copy.number), &volume.project))
+        here.map(move |(copy, _)| (id.copy(copy.number), None::<(JobId, u32)>, &volume.project))
     });
-    moving.into_iter().chain(copies.filter_map(move |(volume, project)| {
-        if seen.contains(&volume) {
+    // These come last, since most of them move as members of a named one's move.
+    let anonymous = surveyed.iter().filter_map(move |one| {
+        let VolumeLifetime::Replica { name } = &one.lifetime else { return None };
+        let volume = VolumeId { name: name.clone(), is_process: false };
+        let has_to_move = one.contents != VolumeContents::Empty
+            && state.has_anonymous_on(&one.job, one.index, &node.name)
+            && state.volumes().inactive_copy(&node.name, &volume).is_none();
+        has_to_move.then(|| (volume, Some((one.job.clone(), one.index)), &one.job.project))
+    });
+    let waiting = copies.chain(anonymous).filter_map(move |(volume, replica, project)| {
+        if seen.contains(&volume) || replica.as_ref().is_some_and(|it| seen_replicas.contains(it)) {
             return None;
         }
-        let (order, members) = match state.move_members(&volume, &node.name, project) {
-            Ok(members) => (choose_node(state, node, &volume, project, &members), members),
-            Err(why) => (Err(why), MoveMembers::default()),
-        };
+        let (order, members) =
+            match state.move_members(&volume, replica.as_ref(), &node.name, project) {
+                Ok(members) => (
+                    choose_node(state, node, &volume, replica.as_ref(), project, &members),
+                    members,
+                ),
+                Err(why) => (Err(why), MoveMembers::default()),
+            };
         seen.extend(members.volumes.clone());
-        Some(DrainedVolume { volume, project, members, current: None, order })
-    }))
+        seen_replicas.extend(members.replicas.clone());
+        Some(DrainedVolume { volume, replica, project, members, current: None, order })
+    });
+    moving.into_iter().chain(waiting)
 }
 
 /// The state does not know how full disks are, so that a failed move is followed by another node.
@@ -83,13 +115,14 @@ fn choose_node(
     state: &State,
     from: &Node,
     volume: &VolumeId,
+    replica: Option<&(JobId, u32)>,
     project: &ProjectName,
     members: &MoveMembers,
 ) -> Result<MoveOrder, String> {
     let ended = state.volumes().moves().filter(|one| {
         one.order.from == from.name
             && one.order.is_for_drain
-            && one.members.volumes.contains(volume)
+            && (one.members.volumes.contains(volume) || one.order.volume == *volume)
             && from.drain.as_ref().is_some_and(|drain| drain.since <= one.started_at)
     });
     let ended: Vec<_> = ended.collect();
@@ -123,12 +156,16 @@ fn choose_node(
             bandwidth: None,
             is_for_drain: true,
             overwrite: false,
+            replica: replica.cloned(),
         };
-        let suitable = check_suitable(state, &order, members).map_err(|error| error.to_string());
-        let checked = suitable.and_then(|()| {
-            state.check_move(&order, None)?;
+        if let Err(error) = check_suitable(state, &order, members) {
+            // Only the first reason is shown, and its links take a further search.
+            why = why.or_else(|| Some(error.explained(state, &order)));
+            continue;
+        }
+        let checked = state.check_move(&order, None).and_then(|_| {
             trials += 1;
-            check_fit(state, &order, members).map_err(|error| error.to_string())
+            check_fit(state, &order, members).map_err(|error| error.explained(state, &order))
         });
         match checked {
             Ok(()) => return Ok(order),

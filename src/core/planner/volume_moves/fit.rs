@@ -14,14 +14,28 @@ pub enum MoveFitError {
     NotEligible { to: NodeName },
     /// `job` is its name as the project of the move may see it.
     #[error("{job} can't run on {to} ({why}); change that, or choose another node")]
-    Refused { job: String, to: NodeName, why: Box<NodeRefusal> },
+    Refused { id: Box<JobId>, job: String, to: NodeName, why: Box<NodeRefusal> },
     #[error("another job has taken port {port} on {to}; choose another node")]
     PortTaken { port: u16, to: NodeName },
 }
 
-fn refused(order: &MoveOrder, job: &JobId, why: &NodeRefusal) -> MoveFitError {
-    let job = job_in_words(job, &order.project);
-    MoveFitError::Refused { job, to: order.to.clone(), why: Box::new(why.clone()) }
+impl MoveFitError {
+    /// The sentence, with the links that make its job a member of the move.
+    pub fn explained(&self, state: &State, order: &MoveOrder) -> String {
+        match self {
+            Self::Refused { id, .. } => format!("{self}{}", state.why_job_moves(order, id)),
+            Self::NotEligible { .. } | Self::PortTaken { .. } => self.to_string(),
+        }
+    }
+}
+
+fn refused(order: &MoveOrder, id: &JobId, why: &NodeRefusal) -> MoveFitError {
+    MoveFitError::Refused {
+        id: Box::new(id.clone()),
+        job: job_in_words(id, &order.project),
+        to: order.to.clone(),
+        why: Box::new(why.clone()),
+    }
 }
 
 /// Checks the new node as if it were empty, also for jobs that don't run now.

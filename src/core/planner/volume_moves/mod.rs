@@ -7,7 +7,7 @@ mod fit;
 mod steps;
 mod undo;
 
-pub use self::drain::{DrainedVolume, drained_volumes};
+pub use self::drain::{DrainedVolume, drained_volumes, surveyed_volumes};
 pub use self::fit::{MoveFitError, check_fit, check_still_free};
 pub use self::steps::{copying_moves, expired_copies, is_caught_up, plan_moves};
 pub use self::undo::has_failed_attempt;

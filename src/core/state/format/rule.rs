@@ -346,5 +346,11 @@ rules! {
         /// An outdated copy stays whole until the switch of a move back, unless that is asked to
         /// overwrite it.
         StagedCopies,
+        /// A move can be for an anonymous volume, and a drain that moves volumes evicts no replica
+        /// that may have files in one.
+        AnonymousMoves,
+        /// A purged job ties no volume of another job into a move, and the refusal of a move names
+        /// the links to its cause.
+        MoveTies,
     }
 }

@@ -2,13 +2,17 @@
 //!
 //! The agent makes them itself, with labels that name the replica and the path, so that they outlast
 //! containers and the data directory. Those that the engine has made for a container of release
-//! 0.2.0 can't get labels, and are listed in a file.
+//! 0.2.0 can't get labels, and are listed in a file. Another file has all that the agent has seen, so
+//! that it can warn when it has to make one again.
+
+mod contents;
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
 use bollard::models::{ContainerCreateBody, Mount, MountType, VolumeCreateRequest};
 use bollard::query_parameters::{ListVolumesOptionsBuilder, RemoveVolumeOptions};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::sync::OnceCell;
@@ -23,11 +27,14 @@ use super::records::RecordFile;
 use crate::agent::launch_spec::{LaunchSpec, TaskOwner, VolumeScope};
 use crate::agent::runtime::RuntimeError;
 use crate::model::container::COMPOSE_SERVICE_LABEL;
-use crate::model::name::{AllocId, JobId};
+use crate::model::name::{AllocId, JobId, TaskName};
 use crate::rpc::v1::AnonymousVolume;
 
 pub(super) const LABEL_REPLICA: &str = "orch.replica";
 pub(super) const LABEL_TARGET: &str = "orch.target";
+
+/// A task of a replica, in any of its allocations.
+type ReplicaTask = (JobId, u32, TaskName);
 
 /// A volume with the labels that it has, or would have.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -41,6 +48,10 @@ impl VolumeRecord {
         self.labels.get(*key) == Some(value)
     }
 
+    fn is_of(&self, owner: &TaskOwner) -> bool {
+        labels_of(owner).iter().all(|label| self.has(label))
+    }
+
     /// The allocation for which it was made.
     fn alloc(&self) -> Option<AllocId> {
         self.labels.get(LABEL_ALLOC)?.parse().ok()
@@ -51,6 +62,10 @@ impl VolumeRecord {
 #[derive(Debug)]
 pub(super) struct AnonymousVolumes {
     unlabelled: RecordFile<VolumeRecord>,
+    /// Those that have existed, until a purge or a move removes them, or a start misses them.
+    seen: RecordFile<VolumeRecord>,
+    /// The paths whose volumes a task of a replica has missed, until it has started.
+    missed: Mutex<BTreeMap<ReplicaTask, Vec<String>>>,
     /// Set when the existing containers were searched for unlabelled volumes.
     searched: OnceCell<()>,
 }
@@ -58,7 +73,8 @@ pub(super) struct AnonymousVolumes {
 impl AnonymousVolumes {
     pub(super) fn open(data_dir: &Path) -> Self {
         let unlabelled = RecordFile::open(data_dir.join("anonymous-volumes.json"));
-        Self { unlabelled, searched: OnceCell::new() }
+        let seen = RecordFile::open(data_dir.join("seen-anonymous-volumes.json"));
+        Self { unlabelled, seen, missed: Mutex::default(), searched: OnceCell::new() }
     }
 
     /// Mounts the replica's volumes in a new container, and makes those that it lacks. `declared` are
@@ -74,11 +90,8 @@ impl AnonymousVolumes {
         if order.volumes_of == VolumeScope::Container || targets.is_empty() {
             return Ok(());
         }
-        let mut known = self.all(engine, &order.owner).await?;
-        known.retain(|volume| volume.alloc() > order.purged_up_to);
-        if order.volumes_of == VolumeScope::Replica {
-            known.retain(|volume| volume.has(&(LABEL_REPLICA, order.index.to_string())));
-        }
+        let existing = self.all(engine, &order.owner).await?;
+        let seen = self.seen_by(&order.owner).await;
         let mounts = body.host_config.get_or_insert_default().mounts.get_or_insert_default();
         for (number, target) in targets.into_iter().enumerate() {
             let is_there = |mount: &Mount| {
@@ -99,16 +112,36 @@ impl AnonymousVolumes {
                 (LABEL_TASK, order.key.task.to_string()),
                 (LABEL_TARGET, target.to_owned()),
             ];
-            let own = known.iter().filter(|volume| identity.iter().all(|label| volume.has(label)));
-            mount.source = Some(match own.max_by_key(|volume| volume.alloc()) {
+            let current = newest_of(&existing, order, &identity);
+            if let Some(last) = newest_of(&seen, order, &identity)
+                && !existing.contains(last)
+            {
+                self.missed.lock().entry(replica_task(order)).or_default().push(target.to_owned());
+                self.forget(&last.name).await;
+            }
+            mount.source = Some(match current {
                 Some(volume) => volume.name.clone(),
-                None => create(engine, order, number, identity).await?,
+                None => {
+                    let created = create(engine, order, number, identity).await?;
+                    self.remember(std::slice::from_ref(&created)).await;
+                    created.name
+                }
             });
         }
         Ok(())
     }
 
-    /// The volumes, in the form in which they are sent to a server.
+    /// The warning for a task that has started without volumes which it had on this node.
+    pub(super) fn take_warning(&self, order: &LaunchSpec) -> Option<String> {
+        let paths = self.missed.lock().remove(&replica_task(order))?.join(", ");
+        Some(format!(
+            "started without the files of its anonymous volume at {paths}, which was deleted; to \
+             restore them, see: orch help volumes"
+        ))
+    }
+
+    /// The volumes, in the form in which they are sent to a server. Deleted ones are included, so
+    /// that a purge ends their records too.
     pub(super) async fn list(
         &self,
         engine: &Engine,
@@ -119,7 +152,8 @@ impl AnonymousVolumes {
             let alloc = volume.alloc()?.0;
             Some(AnonymousVolume { name: volume.name, job, alloc })
         };
-        Ok(self.all(engine, owner).await?.into_iter().filter_map(row).collect())
+        self.all(engine, owner).await?;
+        Ok(self.seen_by(owner).await.into_iter().filter_map(row).collect())
     }
 
     /// Removes a volume, unless a container still has it.
@@ -133,11 +167,31 @@ impl AnonymousVolumes {
         }
     }
 
-    /// Forgets the labels of a volume that was removed.
+    /// Forgets a volume that was removed.
     pub(super) async fn forget(&self, name: &str) {
         self.unlabelled.update(|all| all.retain(|volume| volume.name != name)).await;
+        self.seen.update(|all| all.retain(|volume| volume.name != name)).await;
     }
 
+    async fn remember(&self, volumes: &[VolumeRecord]) {
+        let add = |all: &mut Vec<VolumeRecord>| {
+            for volume in volumes {
+                match all.binary_search_by(|known| known.name.cmp(&volume.name)) {
+                    Ok(at) => all[at].clone_from(volume),
+                    Err(at) => all.insert(at, volume.clone()),
+                }
+            }
+        };
+        self.seen.update(add).await;
+    }
+
+    async fn seen_by(&self, owner: &TaskOwner) -> Vec<VolumeRecord> {
+        let mut all = self.seen.read(<[_]>::to_vec).await;
+        all.retain(|volume| volume.is_of(owner));
+        all
+    }
+
+    /// The owner's volumes that exist. It remembers them as seen.
     async fn all(
         &self,
         engine: &Engine,
@@ -146,12 +200,23 @@ impl AnonymousVolumes {
         let filters = [("label", vec![LABEL_TARGET])].into_iter().collect();
         let options = ListVolumesOptionsBuilder::new().filters(&filters).build();
         let listed = engine.list_volumes(Some(options)).await.map_err(error)?.volumes;
-        let mut all = self.unlabelled.read(<[_]>::to_vec).await;
-        all.extend(listed.into_iter().flatten().map(|volume| VolumeRecord {
+        let mut all = Vec::from_iter(listed.into_iter().flatten().map(|volume| VolumeRecord {
             name: volume.name,
             labels: volume.labels.into_iter().collect(),
         }));
-        all.retain(|volume| labels_of(owner).iter().all(|label| volume.has(label)));
+        all.retain(|volume| volume.is_of(owner));
+        self.remember(&all).await;
+        let mut unlabelled = self.unlabelled.read(<[_]>::to_vec).await;
+        unlabelled.retain(|volume| volume.is_of(owner));
+        self.remember(&unlabelled).await;
+        for volume in unlabelled {
+            match engine.get::<Value>(&format!("/volumes/{}", volume.name)).await {
+                Ok(_) => all.push(volume),
+                // A container that mounted it by name would get an empty one.
+                Err(RuntimeError::NotFound(_)) => {}
+                Err(failed) => return Err(failed),
+            }
+        }
         Ok(all)
     }
 
@@ -216,12 +281,31 @@ fn labels_of(owner: &TaskOwner) -> [(&'static str, String); 2] {
     [(LABEL_CLUSTER, owner.cluster_label()), (LABEL_NODE, owner.node.to_string())]
 }
 
+fn replica_task(order: &LaunchSpec) -> ReplicaTask {
+    (order.job.clone(), order.index, order.key.task.clone())
+}
+
+/// The volume with these labels that a task gets.
+fn newest_of<'v>(
+    volumes: &'v [VolumeRecord],
+    order: &LaunchSpec,
+    identity: &[(&str, String)],
+) -> Option<&'v VolumeRecord> {
+    let replica = (LABEL_REPLICA, order.index.to_string());
+    let own = volumes.iter().filter(|volume| {
+        volume.alloc() > order.purged_up_to
+            && (order.volumes_of != VolumeScope::Replica || volume.has(&replica))
+            && identity.iter().all(|label| volume.has(label))
+    });
+    own.max_by_key(|volume| volume.alloc())
+}
+
 async fn create(
     engine: &Engine,
     order: &LaunchSpec,
     number: usize,
     identity: [(&str, String); 3],
-) -> Result<String, RuntimeError> {
+) -> Result<VolumeRecord, RuntimeError> {
     let name = format!("{}-{number}", order.container_name());
     let origin = [
         (LABEL_REPLICA, order.index.to_string()),
@@ -240,7 +324,7 @@ async fn create(
     // The engine returns a volume that has the name already.
     let created = engine.create_volume(request).await.map_err(error)?;
     if labels.iter().all(|(key, value)| created.labels.get(*key) == Some(value)) {
-        Ok(name)
+        Ok(VolumeRecord { name, labels: created.labels.into_iter().collect() })
     } else {
         Err(RuntimeError::Failed(format!("volume {name} exists, and belongs to another task")))
     }
@@ -258,15 +342,16 @@ fn mounts(part: &Value) -> impl Iterator<Item = &Value> {
     part["Mounts"].as_array().into_iter().flatten()
 }
 
-/// The volumes of a container that have one of the engine's random names, and that it did not
-/// request by that name.
+/// Whether a volume of a container has one of the engine's random names, and was not requested by it.
+fn is_unnamed(container: &Value, name: &str) -> bool {
+    is_generated(name) && mounts(&container["HostConfig"]).all(|asked| asked["Source"] != name)
+}
+
+/// The volumes of a container that the engine has made for it.
 fn made_by_engine(container: &Value) -> Vec<VolumeRecord> {
     let config = &container["Config"];
     let record = |mount: &Value| {
-        let name = mount["Name"].as_str().filter(|name| {
-            is_generated(name)
-                && mounts(&container["HostConfig"]).all(|asked| asked["Source"] != *name)
-        })?;
+        let name = mount["Name"].as_str().filter(|name| is_unnamed(container, name))?;
         let replica = texts(&config["Env"]).find_map(|line| line.strip_prefix("ORCH_INDEX="));
         let job = config["Labels"][LABEL_JOB].as_str()?.parse::<JobId>().ok()?;
         let own = [

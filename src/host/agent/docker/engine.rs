@@ -375,6 +375,10 @@ impl Runtime for Docker {
         images::health_check(&self.engine, handle).boxed()
     }
 
+    fn take_start_warning(&self, order: &LaunchSpec) -> Option<String> {
+        self.anonymous.take_warning(order)
+    }
+
     fn cleanup_candidates<'a>(
         &'a self,
         owner: &'a TaskOwner,

@@ -1,5 +1,6 @@
 //! `orch node drain`: drains a node and shows what is left on it and why.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use reqwest::Method;
@@ -45,6 +46,7 @@ pub(crate) async fn run(
         };
     }
     let status = fetch(node, context).await?;
+    status.drain_warnings.iter().for_each(|text| warn(text));
     context.output.value(&row, || format_started(node, &status))?;
     Ok(Exit::DONE)
 }
@@ -90,10 +92,13 @@ pub(super) async fn dry_run(
         .flat_map(|one| &one.plan)
         .flat_map(|plan| &plan.warnings)
         .for_each(|it| warn(it));
+    if !move_volumes {
+        fetch(node, context).await?.drain_warnings.iter().for_each(|text| warn(text));
+    }
     let describe =
         |one: &DrainVolume| one.plan.as_ref().map_or(printable(&one.message), describe_plan);
     context.output.value(&volumes, || match &volumes[..] {
-        [] if move_volumes => format!("{node} has no named volume with data to keep"),
+        [] if move_volumes => format!("{node} has no volume with data to keep"),
         [] => format!("{node} has no volume with move: auto; for all, add --move-volumes"),
         all => Vec::from_iter(all.iter().map(describe)).join("\n"),
     })?;
@@ -126,11 +131,17 @@ async fn wait_until_empty(node: &NodeName, context: &Context) -> Outcome {
     // Replicas without a replacement at the last request, and those that the deadline stopped.
     let mut unmoved: Vec<String> = Vec::new();
     let mut stopped: Vec<String> = Vec::new();
+    let mut warned = BTreeSet::new();
     loop {
         let status = fetch(node, context).await?;
         let Some(drain) = &status.drain else {
             return Err(Failure::failed(format!("the drain of {node} was cancelled")));
         };
+        for text in &status.drain_warnings {
+            if warned.insert(text.clone()) {
+                warn(text);
+            }
+        }
         if drain.overdue && stopped.is_empty() {
             stopped.append(&mut unmoved);
         }

@@ -73,7 +73,7 @@ should move can't.")]
         /// Wait until the node is empty
         #[arg(long)]
         wait: bool,
-        /// Move all named volumes with their jobs, not only those with move: auto
+        /// Move all volumes that have data with their jobs, not only those with move: auto
         #[arg(long)]
         move_volumes: bool,
         /// Only show the volumes that would move, with their sizes and pauses
@@ -277,6 +277,9 @@ fn describe(status: &NodeStatus, output: &Output) -> String {
             text.push_str(&format!("  {}\n", printable(&left.message)));
         }
         text.push_str(&drain::volume_lines(&drain.volumes));
+        for warning in &status.drain_warnings {
+            text.push_str(&format!("  warning: {}\n", printable(warning)));
+        }
     }
     if !status.placed.is_empty() {
         text.push('\n');

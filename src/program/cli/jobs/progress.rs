@@ -15,7 +15,7 @@ use crate::model::time::Millis;
 use crate::observe::logs::last_lines;
 use crate::observe::status::{fetch, output_of};
 use crate::output::escapes::filtered;
-use crate::output::note;
+use crate::output::{note, warn};
 use crate::view::deployment::DeploymentState;
 use crate::view::job::JobStatus;
 use crate::view::query::EventsQuery;
@@ -112,6 +112,7 @@ pub(crate) async fn wait(
     let mut verdicts: Vec<JobVerdict> =
         goals.iter().map(|_| JobVerdict::Waiting(String::new())).collect();
     let mut changes = watch(&goals, context);
+    let mut warnings: Vec<String> = Vec::new();
     let ended = async {
         loop {
             for (i, (goal, verdict)) in goals.iter_mut().zip(&mut verdicts).enumerate() {
@@ -126,6 +127,10 @@ pub(crate) async fn wait(
                         why.push_str(&output_of(last.iter().map(String::as_str)));
                     }
                     board.show(i, goal, verdict);
+                    if verdict.is_final() {
+                        let own = status.start_warnings.iter();
+                        warnings.extend(own.map(|text| format!("job {}: {text}", goal.id)));
+                    }
                 }
             }
             if verdicts.iter().all(JobVerdict::is_final) {
@@ -150,6 +155,7 @@ pub(crate) async fn wait(
         _ = tokio::signal::ctrl_c() => Some(WaitEnd::Interrupt),
     };
     board.clear();
+    warnings.iter().for_each(|text| warn(text));
     if let Some(end) = interrupted {
         let why = match end {
             WaitEnd::Timeout => "timed out",

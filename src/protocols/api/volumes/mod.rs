@@ -4,7 +4,7 @@
 pub(super) mod catalog;
 mod choice;
 pub(super) mod list;
-mod moves;
+pub(super) mod moves;
 pub(super) mod single;
 
 pub(crate) const RESOURCES: crate::http::routes::Resources =

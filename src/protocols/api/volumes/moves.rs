@@ -4,7 +4,7 @@ use axum::extract::State;
 use axum::{Extension, Json};
 
 use super::catalog::VolumeCatalog;
-use super::list::node_named;
+use super::list::{node_named, on_node};
 use super::single::own_records;
 use crate::api::view::Page;
 use crate::control::{Caller, Context, Problem, blocking};
@@ -12,14 +12,17 @@ use crate::http::extract::{IdempotencyKey, JsonBody, ListScope, Params, PathPara
 use crate::http::reply::{Indexed, ProblemResponse};
 use crate::http::routes::{Route, route};
 use crate::model::access::{Kind, Permission, Verb};
-use crate::model::name::ProjectName;
+use crate::model::name::{JobId, NodeName, ProjectName};
+use crate::model::node::Node;
 use crate::model::resources::ByteSize;
+use crate::model::validate::is_volume_name;
 use crate::model::volume::VolumeId;
 use crate::model::volume_move::{MoveMembers, MoveOrder, VolumeMove};
-use crate::planner::volume_moves::{check_fit, drained_volumes};
+use crate::model::volume_survey::VolumeSurvey;
+use crate::planner::volume_moves::{check_fit, surveyed_volumes};
 use crate::query::volume_move as query;
 use crate::query::volume_staging::overwrite_warnings;
-use crate::server::{MoveInspection, inspect_move};
+use crate::server::{MoveInspection, inspect_move, survey_node};
 use crate::state::format::Rule;
 use crate::state::volumes::MoveChange;
 use crate::state::{Reply, State as ClusterState};
@@ -76,9 +79,13 @@ fn plan_of(
         to: order.to.to_string(),
         volumes: match measured {
             Some(all) => all.iter().map(sized).collect(),
-            None => members.volumes.iter().map(named).collect(),
+            None => {
+                let anonymous = order.replica.iter().map(|_| &order.volume);
+                anonymous.chain(&members.volumes).map(named).collect()
+            }
         },
         jobs: query::jobs(state, members, &order.project),
+        reasons: state.move_reasons(order),
         estimated_pause_ms: measured.map(|all| {
             let files = all.iter().map(|one| one.facts.files).sum();
             let bytes = all.iter().map(|one| one.facts.active_bytes).sum();
@@ -90,6 +97,24 @@ fn plan_of(
         ]
         .concat(),
     }
+}
+
+/// The replica of an anonymous volume of a project; none if the node has no such volume.
+async fn anonymous_replica(
+    context: &Context,
+    state: &ClusterState,
+    project: &ProjectName,
+    node: &Node,
+    name: &str,
+) -> Result<Option<(JobId, u32)>, Problem> {
+    let has_any = state.anonymous_jobs(&node.name, None).iter().any(|id| id.project == *project);
+    if !has_any || !is_volume_name(name) {
+        return Ok(None);
+    }
+    let listed = on_node(context, node, name, false).await?;
+    let own = listed.iter().find(|one| one.of_cluster && one.node == node.name.as_str());
+    let replica = own.and_then(|one| one.job.parse::<JobId>().ok().zip(one.replica));
+    Ok(replica.filter(|(job, _)| job.project == *project))
 }
 
 /// Moves a volume to another node, with the jobs and volumes that have to stay with it. Needs
@@ -116,13 +141,20 @@ pub(crate) async fn move_volume(
     require_records(state)?;
     let from = node_named(state, &request.from)?.name.clone();
     let to = node_named(state, &request.to)?.name.clone();
-    let mut own = own_records(&catalog, &caller, &project, &from, &name);
-    let own = own.find(|one| one.process || !request.process);
-    let own = own.ok_or_else(|| Problem::not_found("named volume", format!("{name} on {from}")))?;
-    let volume = VolumeId { name, is_process: own.process };
+    let is_process = own_records(&catalog, &caller, &project, &from, &name)
+        .find(|one| one.process || !request.process)
+        .map(|one| one.process);
+    let mut replica = None;
+    if is_process.is_none() {
+        let node = node_named(state, &request.from)?;
+        let found = anonymous_replica(&context, state, &project, node, &name).await?;
+        let missing = || Problem::not_found("named volume", format!("{name} on {from}"));
+        replica = Some(found.ok_or_else(missing)?);
+    }
+    let volume = VolumeId { name, is_process: is_process == Some(true) };
     // In an older format, each move overwrites.
     let overwrite = request.overwrite && state.has(Rule::StagedCopies);
-    let order = MoveOrder { project, volume, from, to, bandwidth, is_for_drain: false, overwrite };
+    let order = MoveOrder { project, volume, from, to, bandwidth, is_for_drain: false, overwrite, replica };
     let same = state.volumes().moves().find(|one| {
         one.reads(&order.from, &order.volume)
             && (&one.order.project, &one.order.to) == (&order.project, &order.to)
@@ -146,7 +178,7 @@ pub(crate) async fn move_volume(
     let trial = (state.clone(), order.clone(), members.clone());
     blocking(&context, move || check_fit(&trial.0, &trial.1, &trial.2))
         .await?
-        .map_err(|error| Problem::conflict(error.to_string()))?;
+        .map_err(|error| Problem::conflict(error.explained(state, &order)))?;
     let _slot = context.stream_slot(&caller)?;
     let found = inspect_move(&context, state, (&order, &members, None), request.dry_run).await;
     let found = found.map_err(|error| Problem::conflict(error.to_string()))?;
@@ -221,9 +253,11 @@ pub(crate) async fn plan_drain(
     let _slot = context.stream_slot(&caller)?;
     let state = context.newest().await?.state;
     require_records(&state)?;
+    let node = node_named(&state, &name)?;
+    let survey = if move_volumes { Some(survey_now(&context, &state, node).await?) } else { None };
+    let surveyed = survey.as_ref().map_or(&[][..], |survey| &survey.volumes);
     let mut rows = Vec::new();
-    for mut one in Vec::from_iter(drained_volumes(&state, node_named(&state, &name)?, move_volumes))
-    {
+    for mut one in Vec::from_iter(surveyed_volumes(&state, node, move_volumes, surveyed)) {
         let mut plan = None;
         if let (None, Ok(order)) = (one.current, &one.order) {
             match inspect_move(&context, &state, (order, &one.members, None), true).await {
@@ -231,7 +265,43 @@ pub(crate) async fn plan_drain(
                 Err(error) => one.order = Err(error.to_string()),
             }
         }
-        rows.push(DrainVolume { plan, ..query::drain_volume(&state, &one) });
+        rows.push(DrainVolume { plan, ..query::drain_volume(&state, &node.name, &one) });
+    }
+    if let Some(survey) = &survey {
+        rows.extend(query::unmoved_volumes(&state, node, survey));
     }
     Ok(Json(rows))
+}
+
+/// The anonymous volumes of a node as they are now. Asks no agent that can't have any.
+async fn survey_now(
+    context: &Context,
+    state: &ClusterState,
+    node: &Node,
+) -> Result<VolumeSurvey, Problem> {
+    let since = node.drain.as_ref().map(|drain| drain.since);
+    if state.anonymous_jobs(&node.name, since).is_empty() {
+        return Ok(VolumeSurvey { volumes: Vec::new(), is_complete: true });
+    }
+    let survey = survey_node(context, state, &node.name, since).await;
+    survey
+        .map_err(|error| Problem::conflict(format!("{error}; see: orch node status {}", node.name)))
+}
+
+/// Refuses a drain that moves volumes if it would leave anonymous ones behind, in a cluster whose
+/// format can't keep their replicas on the node.
+pub(crate) async fn check_drain(context: &Context, name: &NodeName) -> Result<(), Problem> {
+    let state = context.newest().await?.state;
+    let is_needed = state.has(Rule::VolumeRecords) && !state.has(Rule::AnonymousMoves);
+    let node = match state.node(name) {
+        Some(node) if is_needed => node,
+        _ => return Ok(()),
+    };
+    let survey = survey_now(context, &state, node).await?;
+    let anonymous = surveyed_volumes(&state, node, true, &survey.volumes)
+        .filter(|one| one.replica.is_some())
+        .map(|one| query::drain_volume(&state, name, &one));
+    let mut rows = anonymous.chain(query::unmoved_volumes(&state, node, &survey));
+    let refusal = rows.find(|row| row.to.is_none());
+    refusal.map_or(Ok(()), |row| Err(Problem::conflict(row.message)))
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use super::inspection::{id_of, inspect_move, is_anonymous_member, volumes_on};
+use super::inspection::{check_containers, id_of, inspect_move, is_anonymous_member, volumes_on};
 use super::moves::VolumeMoves;
 use super::staging::{end_staged, ending_requests, exchange_staged, staged_by};
 use super::transfer::{MoveError, TransferCounts, TransferSession, request, run_pass};
@@ -105,9 +105,10 @@ impl MoveAttempt<'_> {
                 passes.clear();
             }
         }
+        check_containers(&self.leader.agents, &self.leader.state(), order, members, None).await?;
         self.require_target()?;
         check_fit(&self.leader.state(), order, members)
-            .map_err(|error| MoveError::Failed(error.to_string()))?;
+            .map_err(|error| MoveError::Failed(error.explained(&self.leader.state(), order)))?;
         self.step(MoveStep::Stop).await?;
         self.wait_for(|state, one| state.move_holders(one).next().is_none()).await?;
         self.step(MoveStep::Verify).await?;
@@ -221,9 +222,12 @@ impl MoveAttempt<'_> {
         Ok(())
     }
 
-    /// A new image may have brought a further anonymous volume.
+    /// A new image may have brought a further anonymous volume, and a task may have written its
+    /// files only when it stopped.
     async fn check_anonymous(&self) -> Result<(), MoveError> {
         let state = self.leader.state();
+        let VolumeMove { order, members, stopped_at, .. } = self.current(&state)?;
+        check_containers(&self.leader.agents, &state, order, members, *stopped_at).await?;
         let from = &self.one.order.from;
         let listed = volumes_on(&self.leader.agents, &state, from).await?;
         let new = listed.iter().find(|volume| {

@@ -4,14 +4,16 @@ use std::collections::BTreeSet;
 
 use super::listings::{found_volume, list};
 use super::staging::MoveSpace;
+use super::survey::{container_volumes, list_with_contents};
 use super::transfer::{MoveError, SessionOpener, TransferSession, request};
 use crate::model::job::VolumeSource;
 use crate::model::name::{JobId, NodeName};
+use crate::model::time::Timestamp;
 use crate::model::volume::{VolumeId, VolumeIdentity};
 use crate::model::volume_move::{MoveMembers, MoveOrder, MoveSource};
 use crate::rpc::v1::{EngineVolume, TransferAction, TransferRequest, VolumeFacts, VolumeRequest};
 use crate::state::State;
-use crate::state::volumes::CopyId;
+use crate::state::volumes::{CopyId, job_in_words};
 
 /// A volume on the old node.
 #[derive(Debug)]
@@ -48,6 +50,37 @@ pub(super) fn is_anonymous_member(
         && state.volumes().inactive_copy(node, &id_of(volume)).is_none()
 }
 
+/// Refuses a move that would replace a container with files in an anonymous volume of its own.
+/// Containers that were stopped `since` count too.
+pub(super) async fn check_containers(
+    agents: &dyn SessionOpener,
+    state: &State,
+    order: &MoveOrder,
+    members: &MoveMembers,
+    since: Option<Timestamp>,
+) -> Result<(), MoveError> {
+    let MoveOrder { project, from, .. } = order;
+    let mut allocs = state.container_volume_allocs(from, since);
+    allocs.retain(|alloc| members.replicas.contains(&(alloc.job.clone(), alloc.index)));
+    if allocs.is_empty() {
+        return Ok(());
+    }
+    let listed = list_with_contents(agents, from, &allocs).await?;
+    let mut refusals = Vec::new();
+    for volume in container_volumes(state, &allocs, &listed) {
+        let Some(refusal) = volume.refusal(from) else { continue };
+        refusals.push(if volume.job.project == *project {
+            refusal
+        } else {
+            let job = job_in_words(&volume.job, project);
+            format!(
+                "{job} may have files in an anonymous volume, which can't move; give that a name"
+            )
+        });
+    }
+    if refusals.is_empty() { Ok(()) } else { Err(MoveError::Failed(refusals.join("; "))) }
+}
+
 /// The named and anonymous volumes of a move; `own` is its ID, if it has begun. With `sizes`, it
 /// walks their directories, and checks that they fit.
 pub async fn inspect_move(
@@ -62,7 +95,8 @@ pub async fn inspect_move(
         members.volumes.contains(&id_of(one)) || is_anonymous_member(state, members, from, one)
     });
     sources.sort_by_key(id_of);
-    check_sources(state, from, members, &sources)?;
+    check_sources(state, order, members, &sources)?;
+    check_containers(agents, state, order, members, None).await?;
     let existing = volumes_on(agents, state, to).await?;
     let inspect = async |node: &NodeName, id: &VolumeId, host_paths: Vec<String>| {
         let request = request(TransferAction::Inspect, id, &VolumeIdentity::default());
@@ -81,7 +115,8 @@ pub async fn inspect_move(
         if let Some(EngineVolume { name, .. }) = in_the_way {
             return Err(MoveError::Failed(format!(
                 "{to} has its own volume {name}, or shares the engine of {from}; choose another node, \
-                 or see what it is: orch volume status {name}"
+                 or see what it is: orch volume status {name}{}",
+                state.why_volume_moves(order, &volume)
             )));
         }
         let facts = inspect(from, &volume, Vec::new()).await?;
@@ -96,10 +131,17 @@ pub async fn inspect_move(
 
 fn check_sources(
     state: &State,
-    node: &NodeName,
+    order: &MoveOrder,
     members: &MoveMembers,
     sources: &[EngineVolume],
 ) -> Result<(), MoveError> {
+    let node = &order.from;
+    if order.replica.is_some() && sources.iter().all(|found| id_of(found) != order.volume) {
+        return Err(MoveError::Failed(format!(
+            "volume {} is no longer on {node}; see: orch volume ls",
+            order.volume.name
+        )));
+    }
     let max = crate::limits::MOVE_VOLUMES_MAX;
     if sources.len() > max {
         return Err(MoveError::Failed(format!(
@@ -114,9 +156,11 @@ fn check_sources(
             known.is_replaced_by(&VolumeIdentity(found.identity.clone()))
         })
     });
-    lost.map_or(Ok(()), |VolumeId { name, .. }| {
+    lost.map_or(Ok(()), |lost| {
         Err(MoveError::Failed(format!(
-            "volume {name} on {node} has lost its data; see: orch volume status {name}"
+            "volume {0} on {node} has lost its data; see: orch volume status {0}{1}",
+            lost.name,
+            state.why_volume_moves(order, lost)
         )))
     })
 }

@@ -1,16 +1,20 @@
 //! The leader's work on volumes: `listings` keeps their records current, and `moves` runs an
 //! `attempt` for each move, which begins with an `inspection` and relays the data in `transfer`.
-//! `staging` ends the staged copies of moves back.
+//! `staging` ends the staged copies of moves back, and `survey` finds the anonymous volumes that have
+//! files.
 
 mod attempt;
 mod inspection;
 mod listings;
 mod moves;
 mod staging;
+mod survey;
 mod transfer;
 
 pub use self::inspection::{MoveInspection, inspect_move};
 pub use self::listings::found_volume;
 pub(crate) use self::listings::{VolumeListings, list};
 pub(crate) use self::moves::VolumeMoves;
+pub(crate) use self::survey::DrainSurveys;
+pub use self::survey::survey_node;
 pub use self::transfer::{MoveError, SessionOpener};

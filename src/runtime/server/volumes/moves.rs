@@ -73,6 +73,10 @@ fn has_work(state: &State) -> bool {
     table.moves().any(|one| one.is_active())
         || table.inactive_copies().any(|(node, ..)| state.node(node).is_some())
         || state.draining_nodes().any(|node| table.on(&node.name).next().is_some())
+        || state
+            .draining_nodes()
+            .flat_map(|node| &node.drain)
+            .any(|it| !it.survey.volumes.is_empty())
 }
 
 impl Controller for VolumeMoves {

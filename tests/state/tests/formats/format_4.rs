@@ -166,6 +166,7 @@ fn start_move(log: &mut Log, from: &str, to: &str, is_for_drain: bool) {
         bandwidth: Some(1 << 20),
         is_for_drain,
         overwrite: false,
+        replica: None,
     }));
     prepare(log);
 }

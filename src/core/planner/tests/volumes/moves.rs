@@ -7,6 +7,8 @@ mod undo;
 
 mod staging;
 
+mod members;
+
 use super::*;
 use crate::model::volume_move::{MoveOrder, MovePhase, MoveSource, VolumeMove};
 use crate::state::volumes::{MoveChange, MoveStep};
@@ -29,6 +31,7 @@ fn order(from: &str, to: &str) -> MoveOrder {
         bandwidth: None,
         is_for_drain: false,
         overwrite: false,
+ replica: None,
     }
 }
 

@@ -7,11 +7,12 @@ use crate::model::allocation::StopReason;
 use crate::model::name::NodeName;
 use crate::model::node::NodeState;
 use crate::model::reason::Reason;
-use crate::model::time::Millis;
+use crate::model::time::{Millis, Timestamp};
 use crate::model::volume::{VolumeEvent, VolumeId, VolumeIdentity};
 use crate::model::volume_move::{
     InactiveStatus, MoveOrder, MovePhase, MoveProgress, MoveSource, MoveUndo, VolumeMove,
 };
+use crate::model::volume_survey::VolumeSurvey;
 use crate::state::allocations::truncate;
 use crate::state::format::Rule;
 use crate::state::volumes::{CopyChoice, CopyId, VolumeChange, job_in_words};
@@ -46,6 +47,12 @@ pub enum MoveChange {
         node: NodeName,
         volume: VolumeId,
         identity: VolumeIdentity,
+    },
+    /// What an agent has found during the drain that began at `since`.
+    Survey {
+        node: NodeName,
+        since: Timestamp,
+        survey: VolumeSurvey,
     },
 }
 
@@ -128,6 +135,9 @@ impl ApplyContext<'_> {
                 self.advance_move(one, step).map_err(conflict)?;
             }
             MoveChange::Drain { node, deadline } => return self.drain_node(node, *deadline, true),
+            MoveChange::Survey { node, since, survey } => {
+                return self.record_survey(node, *since, survey);
+            }
             MoveChange::Expire { node, volume } => {
                 let known = self.state.volumes.inactive_copy(node, volume);
                 // This is checked again, since the new copy may have been lost after the proposal.

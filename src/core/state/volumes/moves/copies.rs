@@ -209,6 +209,8 @@ impl State {
         let volume = self.volumes.get(&VolumeId::of_copy(&named.name, named.is_process).0);
         let mut copies = volume.into_iter().flat_map(|volume| volume.on(node));
         let has_current = copies.any(|(_, one)| !one.is_gone() && one.identity == *current);
+        // The move of an anonymous volume has left no record of a copy.
+        let has_current = has_current || (volume.is_none() && self.is_replica_on(copy, node));
         if !has_current {
             // The current copy is lost, so an operator may need this one.
             return None;

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::ties::{MoveMember, MoveTies, TieCause};
 use crate::limits::{MOVE_REPLICAS_MAX, MOVE_VOLUMES_MAX, PROJECT_MOVES_MAX};
 use crate::model::allocation::Allocation;
 use crate::model::capability::Capability;
@@ -12,6 +13,7 @@ use crate::model::time::{Millis, Timestamp};
 use crate::model::volume::VolumeId;
 use crate::model::volume_move::{MoveMembers, MoveOrder, VolumeMove};
 use crate::state::State;
+use crate::state::format::Rule;
 use crate::state::volumes::binding::Replica;
 use crate::state::volumes::{CopyCondition, CopyId, job_in_words};
 
@@ -32,6 +34,14 @@ impl<'s> NodeLinks<'s> {
         self.replicas.entry(volume.clone()).or_default().push(replica);
         self.volumes.entry(replica).or_default().push(volume);
     }
+}
+
+/// The search for the members of a move, up to the first that can't leave the node.
+#[derive(Default)]
+struct MemberSearch {
+    members: MoveMembers,
+    ties: MoveTies,
+    refusal: Option<String>,
 }
 
 impl State {
@@ -60,7 +70,7 @@ impl State {
             };
             return Err(format!("node {name} {why}"));
         }
-        let members = self.move_members(volume, from, project)?;
+        let members = self.move_members(volume, order.replica.as_ref(), from, project)?;
         // Its caller's permissions were checked for the projects that it had.
         let begun =
             if order.is_for_drain { None } else { own.and_then(|id| self.volumes.get_move(id)) };
@@ -78,13 +88,26 @@ impl State {
         }
         let others =
             || self.volumes.moves().filter(|one| one.phase.is_open() && Some(one.id) != own);
+        if order.replica.is_some() && own.is_none() {
+            // Until an earlier move has settled, it decides where its replicas run.
+            let mut active = self.volumes.moves().filter(|one| one.is_active());
+            if let Some(other) =
+                active.find(|one| !one.members.replicas.is_disjoint(&members.replicas))
+            {
+                return Err(format!(
+                    "the jobs of volume {} are in a move to {}; wait for it, see: orch volume moves",
+                    volume.name, other.order.to
+                ));
+            }
+        }
         for member in &members.volumes {
+            let explained = |why: String| why + &self.why_volume_moves(order, member);
             if let Some(other) = others().find(|other| other.reads(from, member)) {
                 // Two moves would each make their own copy the current one.
-                return Err(format!(
+                return Err(explained(format!(
                     "volume {0} is being moved to {1}; wait, or: orch volume move {0} --cancel",
                     member.name, other.order.to
-                ));
+                )));
             }
             let has_runtime = self.node(to).is_some_and(|node| {
                 if member.is_process {
@@ -94,12 +117,12 @@ impl State {
                 }
             });
             if !has_runtime && own.is_none() {
-                return Err(format!(
+                return Err(explained(format!(
                     "{to} lacks the runtime of volume {}; choose another node",
                     member.name
-                ));
+                )));
             }
-            self.move_target(member, order, own, &[])?;
+            self.move_target(member, order, own, &[]).map_err(explained)?;
         }
         if others().filter(|other| other.order.project == *project).count() >= PROJECT_MOVES_MAX {
             return Err(format!(
@@ -110,63 +133,131 @@ impl State {
     }
 
     /// All that shares a copy, a replica, a group or `placement.with` with a volume on a node.
+    /// `replica` is that of an anonymous volume.
     ///
     /// # Errors
     /// Why some of it can't leave the node, in words for the project `reader`.
     pub fn move_members(
         &self,
         volume: &VolumeId,
+        replica: Option<&(JobId, u32)>,
         node: &NodeName,
         reader: &ProjectName,
     ) -> Result<MoveMembers, String> {
-        let links = self.links_on(node);
-        let mut members = MoveMembers::default();
-        let mut jobs = BTreeSet::new();
-        let mut groups = BTreeSet::new();
-        let mut volumes = vec![volume];
-        let mut replicas = Vec::new();
-        while !volumes.is_empty() || !replicas.is_empty() {
-            if let Some(next) = volumes.pop()
-                && members.volumes.insert(next.clone())
-            {
-                self.check_source(next, node)?;
-                replicas.extend(links.replicas.get(next).into_iter().flatten());
+        if let Some((id, index)) = replica {
+            let name = &volume.name;
+            if !self.has(Rule::AnonymousMoves) {
+                return Err(format!(
+                    "anonymous volume {name} only moves with a named one before format {}; upgrade \
+                     all servers, see: orch help upgrade",
+                    Rule::AnonymousMoves.format()
+                ));
             }
-            let next: Option<ReplicaKey<'_>> = replicas.pop();
-            if let Some((id, slot)) = next
-                && members.replicas.insert((id.clone(), slot))
-            {
-                volumes.extend(links.volumes.get(&(id, slot)).into_iter().flatten());
-                if let Some(job) = self.job(id)
-                    && jobs.insert(id)
-                {
-                    self.check_movable(id, node, reader)?;
-                    let placement = &job.spec().placement;
-                    replicas.extend(
-                        placement.with.iter().filter_map(|it| links.running.get(it)).flatten(),
-                    );
-                    replicas.extend(links.followers.get(id).into_iter().flatten());
-                    let group = placement.together.clone().map(|name| (id.project.clone(), name));
-                    let group = group.filter(|group| groups.insert(group.clone()));
-                    let others =
-                        group.and_then(|group| self.groups.get(&group)).into_iter().flatten();
-                    replicas.extend(
-                        others
-                            .take(MOVE_REPLICAS_MAX + 1)
-                            .flat_map(|it| self.group_replicas(it, node)),
-                    );
-                }
-            }
-            if members.volumes.len() > MOVE_VOLUMES_MAX
-                || members.replicas.len() > MOVE_REPLICAS_MAX
+            if !self.has_anonymous_on(id, *index, node)
+                || self.volumes.inactive_copy(node, volume).is_some()
             {
                 return Err(format!(
-                    "more than {MOVE_VOLUMES_MAX} volumes or {MOVE_REPLICAS_MAX} replicas would have \
-                     to move together; use orch volume save and restore"
+                    "volume {name} on {node} is not the current one of {id}.{index}; see: orch volume ls"
                 ));
             }
         }
-        Ok(members)
+        let search = self.search_members(volume, replica, node, reader);
+        search.refusal.map_or(Ok(search.members), Err)
+    }
+
+    /// Why each volume and job of a move but the requested one has to move, in words.
+    pub fn move_reasons(&self, order: &MoveOrder) -> Vec<String> {
+        self.ties_of(order).into_sentences()
+    }
+
+    /// The end of a refusal that is about a job of a move: the links that make it a member.
+    pub fn why_job_moves(&self, order: &MoveOrder, job: &JobId) -> String {
+        self.explain_member(&self.ties_of(order), &MoveMember::Job(job.clone()))
+    }
+
+    /// The same for a named volume.
+    pub fn why_volume_moves(&self, order: &MoveOrder, volume: &VolumeId) -> String {
+        self.explain_member(&self.ties_of(order), &MoveMember::Volume(volume.clone()))
+    }
+
+    fn ties_of(&self, order: &MoveOrder) -> MoveTies {
+        self.search_members(&order.volume, order.replica.as_ref(), &order.from, &order.project).ties
+    }
+
+    fn explain_member(&self, ties: &MoveTies, member: &MoveMember) -> String {
+        if self.has(Rule::MoveTies) { ties.explain(member) } else { String::new() }
+    }
+
+    fn search_members(
+        &self,
+        volume: &VolumeId,
+        replica: Option<&(JobId, u32)>,
+        node: &NodeName,
+        reader: &ProjectName,
+    ) -> MemberSearch {
+        let links = self.links_on(node);
+        let mut search = MemberSearch::default();
+        let mut jobs = BTreeSet::new();
+        let mut groups = BTreeSet::new();
+        let mut volumes: Vec<(&VolumeId, TieCause<'_>)> = Vec::new();
+        let mut replicas: Vec<(ReplicaKey<'_>, TieCause<'_>)> = Vec::new();
+        match replica {
+            Some((id, index)) => replicas.push(((id, *index), TieCause::Requested)),
+            None => volumes.push((volume, TieCause::Requested)),
+        }
+        while !volumes.is_empty() || !replicas.is_empty() {
+            if let Some((next, cause)) = volumes.pop()
+                && search.members.volumes.insert(next.clone())
+            {
+                search.ties.add(self, MoveMember::Volume(next.clone()), cause, reader);
+                if let Err(why) = self.check_source(next, node) {
+                    let member = MoveMember::Volume(next.clone());
+                    search.refusal = Some(why + &self.explain_member(&search.ties, &member));
+                    break;
+                }
+                let users = links.replicas.get(next).into_iter().flatten();
+                replicas.extend(users.map(|user| (*user, TieCause::Volume(next))));
+            }
+            if let Some(((id, slot), cause)) = replicas.pop()
+                && search.members.replicas.insert((id.clone(), slot))
+            {
+                let mounted = links.volumes.get(&(id, slot)).into_iter().flatten();
+                volumes.extend(mounted.map(|volume| (volume, TieCause::Mount(id))));
+                if jobs.insert(id) {
+                    search.ties.add(self, MoveMember::Job(id.clone()), cause, reader);
+                    if let Err(why) = self.check_movable(id, node, reader) {
+                        let member = MoveMember::Job(id.clone());
+                        search.refusal = Some(why + &self.explain_member(&search.ties, &member));
+                        break;
+                    }
+                    let placement = self.job(id).map(|job| &job.spec().placement);
+                    let with = placement.into_iter().flat_map(|placement| &placement.with);
+                    let with = with.filter_map(|other| links.running.get(other));
+                    let followers = placement.and(links.followers.get(id));
+                    let with = with.chain(followers).flatten();
+                    replicas.extend(with.map(|other| (*other, TieCause::With(id))));
+                    let group = placement.and_then(|placement| placement.together.clone());
+                    let group = group.map(|name| (id.project.clone(), name));
+                    let group = group.filter(|group| groups.insert(group.clone()));
+                    let others =
+                        group.and_then(|group| self.groups.get(&group)).into_iter().flatten();
+                    let others = others
+                        .take(MOVE_REPLICAS_MAX + 1)
+                        .flat_map(|other| self.group_replicas(other, node));
+                    replicas.extend(others.map(|other| (other, TieCause::Group(id))));
+                }
+            }
+            if search.members.volumes.len() > MOVE_VOLUMES_MAX
+                || search.members.replicas.len() > MOVE_REPLICAS_MAX
+            {
+                search.refusal = Some(format!(
+                    "more than {MOVE_VOLUMES_MAX} volumes or {MOVE_REPLICAS_MAX} replicas would have \
+                     to move together; use orch volume save and restore"
+                ));
+                break;
+            }
+        }
+        search
     }
 
     fn check_movable(
@@ -232,6 +323,7 @@ impl State {
     fn links_on(&self, node: &NodeName) -> NodeLinks<'_> {
         let mut links = NodeLinks::default();
         let mut mounted = BTreeMap::new();
+        let mut of_purged = Vec::new();
         for (id, volume) in self.volumes.on(node) {
             for (job, user) in &volume.users {
                 let mounted: &Option<BTreeSet<_>> = mounted.entry(job).or_insert_with(|| {
@@ -239,10 +331,13 @@ impl State {
                 });
                 for (slot, copy) in user.replicas.iter().filter(|(_, copy)| copy.node == *node) {
                     let known = volume.copies.get(copy).filter(|known| !known.is_disposable);
-                    // A purged job may return, with the volumes that it had.
-                    if known.is_some_and(|it| {
+                    let is_linked = known.is_some_and(|it| {
                         mounted.as_ref().map_or(!it.is_gone(), |all| all.contains(id))
-                    }) {
+                    });
+                    let is_purged = self.job(job).is_none_or(|known| known.purged);
+                    if is_linked && is_purged && self.has(Rule::MoveTies) {
+                        of_purged.push((id.copy(copy.number), (job, *slot)));
+                    } else if is_linked {
                         links.add(id.copy(copy.number), (job, *slot));
                     }
                 }
@@ -266,6 +361,11 @@ impl State {
                     links.followers.entry(other).or_default().push(replica);
                 }
             }
+        }
+        // A purged job may return, with those of its volumes that no other job uses.
+        of_purged.retain(|(volume, _)| !links.replicas.contains_key(volume));
+        for (volume, replica) in of_purged {
+            links.add(volume, replica);
         }
         links
     }

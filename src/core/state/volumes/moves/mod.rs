@@ -4,14 +4,17 @@
 //! is an inactive copy, which nothing that places replicas can choose. A switch needs the epoch in
 //! which the replicas were stopped, and whatever lets one run again ends that epoch.
 //!
-//! `members` finds what moves together, `placement` says where its replicas may run meanwhile,
-//! `copies` keeps the inactive copies, and `undo` goes back after a failed start. Start at `change`.
+//! `members` finds what moves together, and `ties` says why. `placement` says where its replicas may
+//! run meanwhile, `copies` keeps the inactive copies, `undo` goes back after a failed start, and
+//! `anonymous` keeps replicas with their anonymous volumes during a drain. Start at `change`.
 
+mod anonymous;
 mod change;
 mod copies;
 mod members;
 mod placement;
 mod undo;
+mod ties;
 
 pub use self::change::{MoveChange, MoveStep};
 pub use self::undo::STABLE_MIN;

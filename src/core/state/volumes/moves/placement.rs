@@ -56,7 +56,7 @@ impl State {
                 bound = Some(one.data_node());
             }
         }
-        Ok(bound)
+        Ok(bound.or_else(|| self.anonymous_home(replica.job, replica.slot)))
     }
 
     /// Whether a move has stopped a replica that starts on this node now, even if that gets no new

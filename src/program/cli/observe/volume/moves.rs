@@ -83,10 +83,6 @@ pub(super) async fn run(args: MoveArgs, context: &Context) -> Result<(), Failure
     let Some(to) = &args.to else { return cancel(&args, context).await };
     let volume = args.scope.existing(&args.name, context).await?;
     args.scope.check_explicit(&args.name, &volume)?;
-    if volume.record.is_none() && volume.target.is_some() {
-        let why = "an anonymous volume only moves with a named one of its application; move that";
-        return Err(Failure::usage(why).hint("orch volume ls"));
-    }
     let request = MoveRequest {
         from: volume.node,
         to: to.to_string(),
@@ -128,6 +124,9 @@ pub(crate) fn describe_plan(plan: &MovePlan) -> String {
     }
     if !plan.jobs.is_empty() {
         text += &format!("\n  jobs: {}", plan.jobs.join(", "));
+    }
+    for reason in &plan.reasons {
+        text += &format!("\n  because {}", printable(reason));
     }
     if let Some(pause) = plan.estimated_pause_ms.filter(|pause| *pause > 0) {
         text += &format!("\n  pause: about {}", Millis(pause));

@@ -1,0 +1,176 @@
+//! Anonymous volumes in moves, and in drains that move volumes.
+//!
+//! Such a drain keeps a replica on its node until the survey shows that its anonymous volumes are
+//! empty, or a move has taken them along. A plain drain and the loss of a node keep none.
+
+use crate::model::allocation::{AllocStatus, Allocation, Desired, StopReason};
+use crate::model::job::{JobKind, TaskSpec};
+use crate::model::name::{JobId, NodeName};
+use crate::model::node::NodeState;
+use crate::model::time::Timestamp;
+use crate::model::volume_move::{InactiveCopy, InactiveStatus};
+use crate::model::volume_survey::{VolumeContents, VolumeSurvey};
+use crate::state::format::Rule;
+use crate::state::{ApplyContext, State, cost};
+
+impl State {
+    /// The paths of the anonymous volumes of a task that has started; none if its agent was never
+    /// asked what its image declares.
+    pub fn anonymous_paths<'s>(
+        &'s self,
+        alloc: &'s Allocation,
+        task: &'s TaskSpec,
+    ) -> Option<Vec<&'s str>> {
+        let Some((name, _)) = task.image() else { return Some(Vec::new()) };
+        let reported = alloc.tasks.get(&task.name).and_then(|state| state.image.as_deref());
+        let pinned = || Some(&self.job(&alloc.job)?.pins_of(alloc.version)?.get(name)?.config);
+        let declared: &[String] = match reported.map(|image| &image.config).or_else(pinned) {
+            Some(config) => &config.volumes,
+            None if alloc.grant.images.contains_key(&task.name) => &[],
+            None => return None,
+        };
+        Some(task.anonymous_volumes(declared).collect())
+    }
+
+    /// Whether an allocation may have anonymous volumes that matter after it. Those of other runs
+    /// than Compose's end with the run, and a system job does not leave its node.
+    pub fn may_have_anonymous(&self, alloc: &Allocation) -> bool {
+        let Some(spec) = self.spec_of(alloc) else { return false };
+        let is_replica = match spec.kind {
+            JobKind::Service { .. } => true,
+            JobKind::Batch { .. } => spec.is_compose(),
+            _ => false,
+        };
+        let has_paths =
+            |task| self.anonymous_paths(alloc, task).is_none_or(|paths| !paths.is_empty());
+        is_replica && alloc.began_at.is_some() && spec.tasks.iter().any(has_paths)
+    }
+
+    /// The allocations of a node whose anonymous volumes end with their containers, and that run.
+    /// Also those that a drain, a move or the loss of the node has ended `since`.
+    pub fn container_volume_allocs(
+        &self,
+        node: &NodeName,
+        since: Option<Timestamp>,
+    ) -> Vec<&Allocation> {
+        let all = self.allocs_on(node).map(|alloc| &**alloc).filter(|alloc| {
+            let is_evicted = alloc.status == AllocStatus::Lost
+                || matches!(alloc.desired, Desired::Stop(StopReason::Drained | StopReason::Moved));
+            let is_recent = since.is_some_and(|since| !alloc.ended() || alloc.changed_at >= since);
+            (alloc.is_active() || (is_evicted && is_recent))
+                && self.spec_of(alloc).is_some_and(|spec| !spec.is_compose())
+                && self.may_have_anonymous(alloc)
+        });
+        all.collect()
+    }
+
+    /// Whether the anonymous volumes that a replica of a Compose service has on a node are its
+    /// current ones.
+    pub fn has_anonymous_on(&self, id: &JobId, index: u32, node: &NodeName) -> bool {
+        let Some(job) = self.job(id) else { return false };
+        let is_there = job.volume_nodes.get(&index) == Some(node)
+            || self.live_in(id, index).any(|alloc| alloc.node == *node);
+        is_there
+            && !job.purged
+            && job.spec().is_compose()
+            && job.spec().kind != JobKind::System
+            && self.live_in(id, index).all(|alloc| !alloc.is_active() || alloc.node == *node)
+    }
+
+    /// Whether a replica runs on a node, has anonymous volumes there, or has had to leave them.
+    pub fn concerns_survey(&self, id: &JobId, index: u32, node: &NodeName) -> bool {
+        let Some(job) = self.job(id) else { return false };
+        let live = || self.live_in(id, index);
+        // One that has started elsewhere without a new record no longer has any.
+        let is_recorded = job.volume_nodes.get(&index) == Some(node)
+            && live().all(|alloc| alloc.began_at.is_none());
+        !job.purged
+            && job.spec().kind != JobKind::System
+            && (is_recorded
+                || job.volumes_left_on.as_ref() == Some(node)
+                || live().any(|alloc| alloc.node == *node))
+    }
+
+    /// The jobs that may have anonymous volumes on a node, sorted. `since` is the start of its drain.
+    pub fn anonymous_jobs(&self, node: &NodeName, since: Option<Timestamp>) -> Vec<&JobId> {
+        let recorded = self.jobs().filter(|(_, job)| {
+            job.volume_nodes.values().chain(&job.volumes_left_on).any(|own| own == node)
+        });
+        let live = self.allocs_on(node).map(|alloc| &**alloc);
+        let live = live.filter(|alloc| alloc.is_active() && self.may_have_anonymous(alloc));
+        let allocs = live.chain(self.container_volume_allocs(node, since));
+        let mut all: Vec<_> =
+            recorded.map(|(id, _)| id).chain(allocs.map(|alloc| &alloc.job)).collect();
+        all.sort();
+        all.dedup();
+        all
+    }
+
+    /// The survey of a node whose drain moves volumes.
+    pub fn drain_survey(&self, node: &NodeName) -> Option<&VolumeSurvey> {
+        let drain = self.node(node)?.drain.as_ref()?;
+        (drain.moves_volumes && self.has(Rule::AnonymousMoves)).then_some(&drain.survey)
+    }
+
+    /// What the drain of a node knows of a replica's anonymous volumes, while that node is ready.
+    fn drained_contents(&self, id: &JobId, index: u32, node: &NodeName) -> Option<VolumeContents> {
+        self.node(node).filter(|node| node.state == NodeState::Ready)?;
+        self.drain_survey(node)?.contents_of(id, index)
+    }
+
+    /// Whether a drain leaves an allocation running, since it may have files in anonymous volumes.
+    pub fn stays_with_anonymous(&self, alloc: &Allocation) -> bool {
+        let contents = self.drained_contents(&alloc.job, alloc.index, &alloc.node);
+        contents.is_some_and(|contents| contents != VolumeContents::Empty)
+            && self.may_have_anonymous(alloc)
+    }
+
+    /// The draining node that a replica may not leave without its anonymous volumes.
+    pub(super) fn anonymous_home(&self, id: &JobId, index: u32) -> Option<&NodeName> {
+        if self.draining.is_empty() {
+            return None;
+        }
+        let job = self.job(id)?;
+        let active = || self.live_in(id, index).filter(|alloc| alloc.is_active());
+        // A new version is not bound by the volumes of a container, which it would not get anyway.
+        let kept = active()
+            .find(|alloc| job.runs_current(alloc.version) && self.stays_with_anonymous(alloc));
+        if let Some(alloc) = kept {
+            return Some(&alloc.node);
+        }
+        let node = job.volume_nodes.get(&index)?;
+        let contents = self.drained_contents(id, index, node)?;
+        // A task may write its files when it stops, so its replacement waits for the next survey.
+        let may_have_files = contents != VolumeContents::Empty || active().next().is_none();
+        (may_have_files && self.has_anonymous_on(id, index, node)).then_some(node)
+    }
+
+    /// Whether the replica of an inactive anonymous volume has its current ones on a node.
+    pub(super) fn is_replica_on(&self, copy: &InactiveCopy, node: &NodeName) -> bool {
+        self.has(Rule::AnonymousMoves)
+            && copy.replica.as_ref().is_some_and(|((id, index), _)| {
+                self.job(id).is_some_and(|job| job.volume_nodes.get(index) == Some(node))
+            })
+    }
+}
+
+impl ApplyContext<'_> {
+    /// Discards the outdated anonymous volumes of a purged job. Their current copies are removed,
+    /// so that they would never expire.
+    pub(crate) fn discard_anonymous(&mut self, id: &JobId) {
+        if !self.state.has(Rule::AnonymousMoves) {
+            return;
+        }
+        let all = &mut self.state.volumes.inactive;
+        self.work.add_each(all.len(), cost::SCAN);
+        let own = all.iter().filter(|(_, copy)| {
+            matches!(copy.status, InactiveStatus::Outdated { .. })
+                && copy.replica.as_ref().is_some_and(|((job, _), _)| job == id)
+        });
+        for key in Vec::from_iter(own.map(|(key, _)| key.clone())) {
+            if let Some(copy) = all.get_mut(&key) {
+                copy.status = InactiveStatus::Discarded;
+            }
+        }
+    }
+}

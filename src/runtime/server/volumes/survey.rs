@@ -1,0 +1,237 @@
+//! Asks an agent which anonymous volumes of its node have files, and keeps the answer current in
+//! each drain that moves volumes. Without such a drain, the loop waits for a change of the state.
+
+use std::time::Duration;
+
+use futures::future::{BoxFuture, join_all};
+use tokio::time::{sleep, timeout};
+
+use super::transfer::{MoveError, SessionOpener};
+use crate::consensus::Consensus;
+use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope};
+use crate::limits::IMAGE_VOLUME_BYTES_MAX;
+use crate::model::allocation::Allocation;
+use crate::model::image::short;
+use crate::model::name::{JobId, NodeName};
+use crate::model::node::{Node, NodeState};
+use crate::model::time::Timestamp;
+use crate::model::validate::is_volume_name;
+use crate::model::volume::VolumeId;
+use crate::model::volume_survey::{SurveyedVolume, VolumeContents, VolumeLifetime, VolumeSurvey};
+use crate::rpc::v1::session_frame::Frame;
+use crate::rpc::v1::session_request::Kind;
+use crate::rpc::v1::{AnonymousQuery, EngineVolumes, SessionRequest, VolumeRequest};
+use crate::state::volumes::MoveChange;
+use crate::state::{Command, State};
+use crate::{AgentCallError, ServerHandle};
+
+/// Time between two surveys of a node.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// Changes within this time cause one round.
+const BATCH_DELAY: Duration = Duration::from_millis(100);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
+/// Volumes in one survey; further replicas wait until earlier ones have left. Internal.
+const SURVEYED_MAX: usize = 512;
+
+/// The leader's loop.
+pub(crate) struct DrainSurveys {
+    pub(crate) consensus: Consensus,
+    pub(crate) agents: ServerHandle,
+}
+
+impl Controller for DrainSurveys {
+    const NAME: &'static str = "drain-surveys";
+    const SCOPE: Scope = Scope::Leader;
+
+    fn run<'a>(&'a mut self, _: &'a RunContext) -> BoxFuture<'a, ControllerResult> {
+        Box::pin(async move {
+            let mut views = self.consensus.views();
+            loop {
+                let state = views.borrow_and_update().state.clone();
+                let mut surveys = Vec::new();
+                for node in state.draining_nodes() {
+                    if needs_survey(&state, node) {
+                        surveys.push(self.record(&state, node));
+                    }
+                }
+                let is_idle = surveys.is_empty();
+                join_all(surveys).await;
+                drop(state);
+                if is_idle && views.changed().await.is_err() {
+                    return Ok(());
+                }
+                sleep(if is_idle { BATCH_DELAY } else { INTERVAL }).await;
+            }
+        })
+    }
+}
+
+impl DrainSurveys {
+    fn record<'a>(&'a self, state: &'a State, node: &'a Node) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let Some(drain) = &node.drain else { return };
+            let name = &node.name;
+            let since = drain.since;
+            let survey = match survey_node(&self.agents, state, name, Some(since)).await {
+                Ok(survey) if survey != drain.survey => survey,
+                Ok(_) => return,
+                Err(error) => {
+                    tracing::debug!(%error, "a survey of volumes has failed");
+                    return;
+                }
+            };
+            let command = Command::from(MoveChange::Survey { node: name.clone(), since, survey });
+            if let Err(error) = self.consensus.propose(command.into()).await {
+                tracing::debug!(%error, "a survey of volumes was not recorded");
+            }
+        })
+    }
+}
+
+/// Whether the node has not answered yet, or its answer may change.
+fn needs_survey(state: &State, node: &Node) -> bool {
+    let name = &node.name;
+    let Some(survey) = state.drain_survey(name) else { return false };
+    if node.state != NodeState::Ready {
+        return false;
+    }
+    if survey.is_pending() {
+        return !state.anonymous_jobs(name, node.drain.as_ref().map(|it| it.since)).is_empty();
+    }
+    !survey.volumes.is_empty()
+        || state.allocs_on(name).any(|alloc| !alloc.ended() && state.may_have_anonymous(alloc))
+}
+
+/// The anonymous volumes of a node. `since` is the start of the drain or pause whose evicted
+/// containers count too. The state has to be older than the agent's answer.
+pub async fn survey_node(
+    agents: &dyn SessionOpener,
+    state: &State,
+    node: &NodeName,
+    since: Option<Timestamp>,
+) -> Result<VolumeSurvey, MoveError> {
+    let allocs = state.container_volume_allocs(node, since);
+    let listed = list_with_contents(agents, node, &allocs).await?;
+    let mut volumes = replica_volumes(state, node, &listed);
+    volumes.extend(container_volumes(state, &allocs, &listed));
+    Ok(bounded(volumes))
+}
+
+fn bounded(mut volumes: Vec<SurveyedVolume>) -> VolumeSurvey {
+    volumes.sort();
+    let Some(cut) = volumes.get(SURVEYED_MAX).cloned() else {
+        return VolumeSurvey { volumes, is_complete: true };
+    };
+    // A replica is listed with all its volumes, or with none.
+    volumes.retain(|one| (&one.job, one.index) < (&cut.job, cut.index));
+    VolumeSurvey { volumes, is_complete: false }
+}
+
+fn bounded_path(path: &str) -> String {
+    path[..path.floor_char_boundary(IMAGE_VOLUME_BYTES_MAX)].to_owned()
+}
+
+pub(super) async fn list_with_contents(
+    agents: &dyn SessionOpener,
+    node: &NodeName,
+    allocs: &[&Allocation],
+) -> Result<EngineVolumes, MoveError> {
+    let failed = |why: AgentCallError| {
+        MoveError::Interrupted(format!("can't check the anonymous volumes of {node}: {why}"))
+    };
+    let allocations = allocs.iter().map(|alloc| alloc.id.0).collect();
+    let anonymous = Some(AnonymousQuery { allocations });
+    let kind = Some(Kind::Volume(VolumeRequest { anonymous, ..VolumeRequest::default() }));
+    let request = SessionRequest { node: node.to_string(), kind, ..SessionRequest::default() };
+    let mut session = agents.open(request).await.map_err(|error| failed(error.into()))?;
+    let first = timeout(RESPONSE_TIMEOUT, session.from.recv()).await;
+    match first.ok().flatten().and_then(|frame| frame.frame) {
+        Some(Frame::Volumes(listed)) => Ok(listed),
+        Some(Frame::Error(error)) => Err(failed(AgentCallError::Reported(error.message))),
+        _ => Err(failed(AgentCallError::NoResponse)),
+    }
+}
+
+/// Those of Compose services.
+fn replica_volumes(state: &State, node: &NodeName, listed: &EngineVolumes) -> Vec<SurveyedVolume> {
+    let mut all = Vec::new();
+    for volume in &listed.volumes {
+        let Some((job, index)) = volume.job.parse::<JobId>().ok().zip(volume.replica) else {
+            continue;
+        };
+        let id = VolumeId { name: volume.name.clone(), is_process: false };
+        let mut checked = listed.anonymous.iter().flat_map(|checked| &checked.volumes);
+        let has_files = checked.find(|one| one.name == volume.name).and_then(|one| one.has_files);
+        let contents = VolumeContents::from(has_files);
+        let runs = state.live_in(&job, index).any(|alloc| alloc.node == *node);
+        if volume.of_cluster
+            && volume.node == node.as_str()
+            && is_volume_name(&volume.name)
+            && state.volumes().inactive_copy(node, &id).is_none()
+            && state.concerns_survey(&job, index, node)
+            && (runs || contents != VolumeContents::Empty)
+        {
+            let path = bounded_path(&volume.target);
+            let lifetime = VolumeLifetime::Replica { name: id.name };
+            all.push(SurveyedVolume { job, index, path, lifetime, contents });
+        }
+    }
+    all
+}
+
+/// Those that end with the containers of these allocations.
+pub(super) fn container_volumes(
+    state: &State,
+    allocs: &[&Allocation],
+    listed: &EngineVolumes,
+) -> Vec<SurveyedVolume> {
+    let mut all = Vec::new();
+    for alloc in allocs {
+        let mut add = |path: &str, container: &str, contents: VolumeContents| {
+            all.push(SurveyedVolume {
+                job: alloc.job.clone(),
+                index: alloc.index,
+                path: bounded_path(path),
+                lifetime: VolumeLifetime::Container { id: short(container).to_owned() },
+                contents,
+            });
+        };
+        if let Some(checked) = &listed.anonymous {
+            for one in checked.volumes.iter().filter(|one| one.allocation == alloc.id.0) {
+                if one.has_files != Some(false) || !alloc.ended() {
+                    add(&one.target, &one.container, one.has_files.into());
+                }
+            }
+            continue;
+        }
+        // The agent, or a server that has relayed the request, is too old to know the query.
+        for task in state.spec_of(alloc).into_iter().flat_map(|spec| &spec.tasks) {
+            for path in state.anonymous_paths(alloc, task).unwrap_or_else(|| vec![""]) {
+                add(path, "", VolumeContents::Unknown);
+            }
+        }
+    }
+    all
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_replica_that_does_not_fit_into_a_survey_is_unknown() {
+        let job: JobId = "db".parse().unwrap();
+        let volume = |number: usize| SurveyedVolume {
+            job: job.clone(),
+            index: number as u32 / 3,
+            path: format!("/{number}"),
+            lifetime: VolumeLifetime::Container { id: String::new() },
+            contents: VolumeContents::Empty,
+        };
+        let last = SURVEYED_MAX as u32 / 3;
+        let survey = bounded((0..=SURVEYED_MAX).map(volume).collect());
+        assert_eq!(survey.contents_of(&job, last - 1), Some(VolumeContents::Empty));
+        assert_eq!(survey.contents_of(&job, last), Some(VolumeContents::Unknown));
+        assert_eq!(bounded(vec![volume(0)]).contents_of(&job, last), None);
+    }
+}

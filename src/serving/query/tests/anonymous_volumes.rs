@@ -1,0 +1,77 @@
+//! What the status of a node and of a job says about anonymous volumes.
+
+use crate::model::volume_survey::{SurveyedVolume, VolumeContents, VolumeLifetime, VolumeSurvey};
+use crate::query::tests::*;
+use crate::query::volume_move::drain_warnings;
+use crate::state::volumes::MoveChange;
+use crate::view::volume_move::DrainVolume;
+
+/// A service on n0 with an anonymous volume at `/d`.
+fn running(more: &str) -> (Cluster, JobId) {
+    let mut cluster = Cluster::new(0);
+    cluster.apply(Command::RaiseFormat { format: 5 });
+    let mut spec = Node::example("n0").spec;
+    spec.version = "0.4.0".into();
+    spec.attributes.insert(crate::model::node::NodeSpec::OPTIONS.into(), "yes".into());
+    cluster.apply(Command::RegisterNode { spec });
+    let volumes = "volumes: [{ type: volume, target: /d }]";
+    let id = cluster.submit(&format!("job: db\nreplicas: 1\nimage: db:1\n{volumes}\n{more}"));
+    cluster.plan();
+    cluster.report(AllocStatus::Running, Health::Healthy, "");
+    (cluster, id)
+}
+
+fn n0() -> NodeName {
+    "n0".parse().unwrap()
+}
+
+fn drained(cluster: &Cluster) -> Vec<DrainVolume> {
+    let node = cluster.state.node(&n0()).unwrap();
+    let drain = node.drain.as_ref().unwrap();
+    crate::query::drain::row(&cluster.state, cluster.now, node, drain).volumes
+}
+
+#[test]
+fn a_drain_waits_for_the_survey_and_names_the_files_that_can_not_move() {
+    let (mut cluster, job) = running("");
+    cluster.apply(MoveChange::Drain { node: n0(), deadline: None }.into());
+    let waiting = drained(&cluster).remove(0);
+    assert!(waiting.to.is_some() && waiting.message.starts_with("waiting for the agent of n0"));
+    for (contents, words) in [
+        (VolumeContents::Files, Some("docker cp c1:/d saved")),
+        (VolumeContents::Unknown, Some("db.0 may have files")),
+        (VolumeContents::Empty, None),
+    ] {
+        let lifetime = VolumeLifetime::Container { id: "c1".into() };
+        let volume =
+            SurveyedVolume { job: job.clone(), index: 0, path: "/d".into(), lifetime, contents };
+        let survey = VolumeSurvey { volumes: vec![volume], is_complete: true };
+        cluster.apply(MoveChange::Survey { node: n0(), since: cluster.now, survey }.into());
+        let rows = drained(&cluster);
+        assert_eq!(rows.len(), usize::from(words.is_some()), "{rows:?}");
+        for (row, words) in rows.iter().zip(words) {
+            assert!(row.to.is_none() && row.message.contains(words), "{row:?}");
+        }
+    }
+}
+
+#[test]
+fn a_plain_drain_warns_before_it_begins() {
+    for (more, words) in [
+        ("", "db loses the files at /d"),
+        ("legacy_environment: compose", "db starts on another node with empty anonymous volumes"),
+    ] {
+        let (cluster, _) = running(more);
+        let warnings = drain_warnings(&cluster.state, cluster.state.node(&n0()).unwrap());
+        assert!(warnings.len() == 1 && warnings[0].starts_with(words), "{warnings:?}");
+    }
+}
+
+#[test]
+fn the_status_has_the_warning_of_an_agent_that_made_a_volume_again() {
+    let (mut cluster, id) = running("legacy_environment: compose");
+    cluster.report(AllocStatus::Running, Health::Healthy, "its volume was deleted");
+    let status = job::status(&cluster.state, cluster.now, &id, cluster.state.job(&id).unwrap());
+    let expected = "db.0: its volume was deleted".to_owned();
+    assert!(status.start_warnings.contains(&expected) && status.warnings.contains(&expected));
+}
