@@ -17,7 +17,7 @@ use crate::model::marathon::{LABEL_ID, LABEL_SERVICE_PORTS, instance_id, task_id
 use crate::model::name::ProjectName;
 use crate::model::name::{AllocId, JobId, NodeName, PortName, TaskName};
 use crate::model::ownership::ClusterName;
-use crate::model::volume::VolumeIdentity;
+use crate::model::volume::{VolumeId, VolumeIdentity, VolumeUse};
 
 /// The owner of tasks: an agent only touches its own.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -268,6 +268,31 @@ impl LaunchSpec {
         Some(order)
     }
 
+    /// Expects the volumes on which a task of the allocation has started. The cluster does so only
+    /// once it has the report of that start, and has listed the node's volumes.
+    pub(super) fn expect_mounted_volumes(
+        &mut self,
+        assignment: &Assignment,
+        has_started: impl Fn(&TaskName) -> bool,
+    ) {
+        // The copies of a system job are disposable.
+        if assignment.spec.kind == JobKind::System {
+            return;
+        }
+        let mounts = |task: &TaskSpec, id: &VolumeId| {
+            task.volumes.iter().any(|mount| task.volume_of(mount, None).as_ref() == Some(id))
+        };
+        for VolumeUse { id, is_disposable, .. } in assignment.spec.volume_uses(false) {
+            let has_record =
+                assignment.grant.volumes.iter().any(|grant| grant.id.copy(grant.number) == id);
+            let was_mounted =
+                assignment.spec.tasks.iter().any(|it| has_started(&it.name) && mounts(it, &id));
+            if has_record && was_mounted && !is_disposable && mounts(&self.spec, &id) {
+                self.expected_volumes.entry(id.name).or_default();
+            }
+        }
+    }
+
     /// Sets the Mesos task ID, for the start after that many restarts.
     pub(super) fn set_mesos_task_id(&mut self, assignment: &Assignment, restarts: u32) {
         let id = mesos_task_id(&self.key, assignment, restarts);
@@ -457,6 +482,37 @@ mod tests {
     use super::*;
     use crate::jobfile::{Format, read};
     use crate::model::allocation::Grant;
+    use crate::model::volume::VolumeGrant;
+
+    #[test]
+    fn a_restart_expects_the_volumes_of_the_first_start_before_the_cluster_does() {
+        let file = "job: db\nreplicas: 1\nimage: a:1\n\
+                    volumes: ['data:/d', 'untracked:/u', { source: cache, target: /c, disposable: true }]";
+        let spec = read(file, Format::Yaml).unwrap().remove(0);
+        let volumes = ["data", "cache"].map(|name| VolumeGrant {
+            id: VolumeId { name: name.to_owned(), is_process: false },
+            number: 0,
+            writes: true,
+            expected: None,
+        });
+        let assignment = Assignment {
+            id: AllocId(7),
+            version: 1,
+            index: 0,
+            grant: Grant { volumes: volumes.to_vec().into(), ..Grant::default() },
+            spec: spec.into(),
+            owners: Vec::new(),
+            is_canary: false,
+        };
+        let owner = TaskOwner { cluster_id: 1, node: "n1".parse().unwrap() };
+        let task = "db".parse().unwrap();
+        let bind = Ipv4Addr::LOCALHOST.into();
+        let mut order = LaunchSpec::new(&assignment, &task, &owner, "10.0.0.1", bind).unwrap();
+        order.expect_mounted_volumes(&assignment, |_| false);
+        assert!(order.expected_volumes.is_empty());
+        order.expect_mounted_volumes(&assignment, |_| true);
+        assert_eq!(Vec::from_iter(order.expected_volumes.into_keys()), ["data"]);
+    }
 
     #[test]
     fn a_task_of_a_framework_has_its_id_and_no_port_variables() {

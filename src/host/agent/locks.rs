@@ -2,6 +2,7 @@
 //! removed. They belong to the process, since they outlive a connection to the engine.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
@@ -18,6 +19,8 @@ pub(super) enum LockKey {
     Job(String),
     /// The pause of a container.
     Container(String),
+    /// The file that records the directories of a volume.
+    Record(PathBuf),
 }
 
 static LOCKS: Mutex<BTreeMap<LockKey, Weak<RwLock<()>>>> = Mutex::new(BTreeMap::new());

@@ -72,6 +72,9 @@ impl AgentSession {
             request,
             compared: Arc::default(),
         };
+        if matches!(action, TransferAction::Discard | TransferAction::Receive | TransferAction::Stage) {
+            self.accept_emptied(&*runtime, &transfer.volume(), &request.identity).await?;
+        }
         match (action, request.staged) {
             (TransferAction::Inspect, None) => transfer.with_status(transfer.inspect()).await,
             (TransferAction::Discard, None) => transfer.with_status(transfer.discard()).await,
@@ -204,7 +207,9 @@ impl VolumeTransfer<'_> {
             operation.remove_containers().await?;
         }
         let handovers = self.session.handovers().await?;
+        let records = self.session.directory_records().await?;
         self.store.remove_volume(&self.request.name).await?;
+        records.remove(&self.volume()).await;
         handovers.remove(&self.volume()).await;
         Ok(())
     }

@@ -13,8 +13,10 @@ use tonic::Streaming;
 use super::docker::VolumeOperation;
 use super::engine_access::{EngineAccess, VolumeAccess};
 use super::event::Event;
+use super::runtime::Runtime;
 use super::session_permit::ContainerPermit;
 use super::sessions::{AgentSession, SessionFailure, detached, disconnected};
+use super::volume_check::DirectoryRecords;
 use super::volume_handovers::HandoverStore;
 use crate::archive::volume;
 use crate::limits::{VOLUME_RESTORE_FREE_BYTES, VOLUME_STALL_MS};
@@ -41,15 +43,19 @@ impl AgentSession {
             return self.list_volumes(&request).await;
         }
         let handovers = self.handovers().await?;
+        let records = self.directory_records().await?;
         let volume = VolumeId { name: request.name.clone(), is_process: request.process };
         if request.process {
             self.process_volume(action, request, incoming).await?;
         } else {
             self.container_volume(action, request, incoming).await?;
         }
-        if matches!(action, VolumeAction::Restore | VolumeAction::Remove) {
-            handovers.remove(&volume).await;
+        match action {
+            VolumeAction::Restore => records.accept_replacement(&volume).await,
+            VolumeAction::Remove => records.remove(&volume).await,
+            VolumeAction::List | VolumeAction::Save => return Ok(()),
         }
+        handovers.remove(&volume).await;
         Ok(())
     }
 
@@ -88,6 +94,25 @@ impl AgentSession {
         Ok(HandoverStore::new(&self.volume_access().await?.data_dir, self.offload))
     }
 
+    pub(super) async fn directory_records(&self) -> Result<DirectoryRecords, SessionFailure> {
+        Ok(DirectoryRecords::new(&self.volume_access().await?.data_dir, self.offload))
+    }
+
+    /// Lets a move overwrite or remove an outdated copy whose disk is no longer mounted.
+    pub(super) async fn accept_emptied(
+        &self,
+        runtime: &dyn Runtime,
+        volume: &VolumeId,
+        identity: &str,
+    ) -> Result<(), SessionFailure> {
+        let access = self.volume_access().await?;
+        let found = runtime.volumes(&access.owner, &volume.name, false).await?.pop();
+        if found.is_some_and(|found| found.emptied_from == identity) {
+            DirectoryRecords::new(&access.data_dir, self.offload).give_up_missing(volume).await;
+        }
+        Ok(())
+    }
+
     /// Fails unless the list is complete.
     async fn list_volumes(&self, request: &VolumeRequest) -> Result<(), SessionFailure> {
         let access = self.volume_access().await?;
@@ -104,6 +129,14 @@ impl AgentSession {
         }
         for volume in volumes.iter_mut().filter(|volume| volume.process) {
             volume.mounted = access.processes.iter().any(|(_, name)| *name == volume.name);
+        }
+        let records = DirectoryRecords::new(&access.data_dir, self.offload);
+        for volume in &volumes {
+            // A volume without an identity was not scanned.
+            if !volume.identity.is_empty() {
+                let id = VolumeId { name: volume.name.clone(), is_process: volume.process };
+                records.set_in_use(&id, volume.mounted).await;
+            }
         }
         let handovers = HandoverStore::new(&access.data_dir, self.offload);
         handovers.add_to(&mut volumes).await.map_err(|error| {
@@ -161,6 +194,7 @@ impl AgentSession {
         let permit = ContainerPermit::acquire(&operation.project)?;
         operation.check_engine().await?;
         operation.check_unused().await?;
+        operation.check_unmounted().await?;
         let file = self.receive_volume(directory, incoming).await?;
         let cancel = CancellationToken::new();
         let _cancel = cancel.clone().drop_guard();

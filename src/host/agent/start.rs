@@ -10,6 +10,7 @@ use super::event::Event;
 use super::images::ImageResolver;
 use super::launch_spec::LaunchSpec;
 use super::runtime::{Runtime, RuntimeError};
+use super::volume_check::{self, DirectoryRecords};
 use super::volume_handovers::HandoverStore;
 use crate::model::image::{Image, ImageChoice};
 use crate::model::job::PullPolicy;
@@ -24,6 +25,7 @@ pub(super) struct TaskStart {
     /// Its image has just been fetched for it.
     pub(super) fetched: bool,
     pub(super) handovers: HandoverStore,
+    pub(super) directories: DirectoryRecords,
 }
 
 impl TaskStart {
@@ -68,9 +70,12 @@ impl TaskStart {
             permit = self.starts.acquire() => permit,
             () = self.cancel.cancelled() => return Err(RuntimeError::Cancelled),
         };
+        // A pull, and the waits above, can take minutes since the first check.
+        volume_check::check(&*self.runtime, &self.order).await?;
         let started = self.runtime.start(&self.order, reuse).await;
         drop(permit);
         if started.is_ok() {
+            volume_check::record_start(&*self.runtime, &self.order, &self.directories).await;
             if let Some(text) = self.runtime.take_start_warning(&self.order) {
                 let warning = converge::Event::Warning { key: self.order.key.clone(), text };
                 let _ = self.events.send(Event::Reconcile(warning)).await;

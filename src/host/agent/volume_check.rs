@@ -1,5 +1,14 @@
 //! Keeps a task from starting on an empty volume in place of the one with its data.
+//!
+//! The runtimes list each volume with an identity, which `records` changes if the directory with the
+//! files is not there, as when its disk is not mounted.
 
+mod history;
+mod records;
+mod scan;
+
+pub(crate) use self::records::DirectoryRecords;
+pub(crate) use self::scan::{directory_key, mounts_in};
 use super::launch_spec::LaunchSpec;
 use super::runtime::{Runtime, RuntimeError};
 use super::volume_staging::exchanged_volume;
@@ -27,9 +36,27 @@ pub(super) async fn check(runtime: &dyn Runtime, order: &LaunchSpec) -> Result<(
             ));
         }
     }
-    // The agent does not create one that is removed after this check. Docker's engine does, but only
-    // between a second check and the creation of the container.
+    // The agent does not create one that is removed after this check. Docker's engine does, which
+    // `docker/volumes/expected` undoes.
     Ok(())
+}
+
+/// Records that a task has started, and so may write files before its volumes are listed again.
+pub(super) async fn record_start(
+    runtime: &dyn Runtime,
+    order: &LaunchSpec,
+    records: &DirectoryRecords,
+) {
+    for mount in &order.spec.volumes {
+        let Some(volume) = order.spec.volume_of(mount, None) else { continue };
+        // A listing records the directory, and `check` has listed only the expected ones.
+        if !order.expected_volumes.contains_key(&volume.name)
+            && let Err(error) = runtime.volumes(&order.owner, &volume.name, false).await
+        {
+            tracing::warn!(volume = volume.name, %error, "can't record the directory of a volume");
+        }
+        records.set_in_use(&volume, true).await;
+    }
 }
 
 /// The error for a volume that must not be created.
@@ -41,6 +68,6 @@ fn refusal(order: &LaunchSpec, name: &str, why: &str) -> RuntimeError {
     let remedies = remedies(name, &order.owner.node, &order.job.project, true);
     RuntimeError::VolumeNotReady(
         ReportKind::VolumeMissing,
-        format!("volume {name} {why}; {remedies}"),
+        format!("volume {name} {why}; its disk may not be mounted: mount it, or {remedies}"),
     )
 }

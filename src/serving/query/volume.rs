@@ -94,6 +94,18 @@ fn from_backup(state: &State, id: &VolumeId, copy: &CopyId) -> Option<String> {
     Some(format!("volume {name} has a backup of {at}: {command} {name}{node}"))
 }
 
+/// The first thing to check if a node no longer has a copy.
+fn unmounted(state: &State, id: &VolumeId, copy: &CopyId) -> Option<String> {
+    let known = state.volumes().get(id)?.copies.get(copy)?;
+    (known.is_gone() && state.node(&copy.node).is_some()).then(|| {
+        format!(
+            "the disk of volume {} may not be mounted on {}; mount it, and its jobs continue",
+            id.copy_name(copy.number),
+            copy.node
+        )
+    })
+}
+
 fn scattered(state: &State, id: &VolumeId, volume: &Volume) -> Option<String> {
     volume.is_scattered().then(|| {
         let command = state.use_command(id, "NODE");
@@ -139,6 +151,7 @@ pub(crate) fn of_job(state: &State, id: &JobId, job: &Job) -> (Vec<JobVolume>, V
         warnings.extend(crate::volume_history::of_volume(state, id, &mount.id, volume));
         warnings.extend(scattered(state, &mount.id, volume));
         warnings.extend(still_shared(id, &mount, volume));
+        warnings.extend(own.iter().find_map(|copy| unmounted(state, &mount.id, copy)));
         warnings.extend(own.iter().find_map(|copy| from_backup(state, &mount.id, copy)));
         warnings
             .extend(own.iter().find_map(|copy| volume_choice::fallback(state, &mount.id, copy)));

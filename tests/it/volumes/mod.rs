@@ -4,6 +4,7 @@ mod choices;
 mod commands;
 mod history;
 mod move_back;
+mod disks;
 mod move_faults;
 mod moves;
 mod procedures;

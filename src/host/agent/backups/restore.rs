@@ -37,6 +37,7 @@ pub(super) async fn run(
     };
     let created = failed(format!("volume {name} was created meanwhile; nothing was changed"));
     let handovers = session.handovers().await?;
+    let records = session.directory_records().await?;
     let volume = VolumeId { name: name.clone(), is_process: item.kind != BackupItemKind::Volume };
     if item.kind == BackupItemKind::Volume {
         let operation = session.volume_operation(name, project).await?;
@@ -44,6 +45,7 @@ pub(super) async fn run(
             return Err(created);
         }
         operation.check_unused().await?;
+        operation.check_unmounted().await?;
         operation.replace_directory(download).await?;
     } else {
         let access = session.volume_access().await?;
@@ -63,6 +65,7 @@ pub(super) async fn run(
         local_copy::remove(spare).await;
         restored?;
     }
+    records.accept_replacement(&volume).await;
     handovers.remove(&volume).await;
     Ok(WorkerReply::default())
 }

@@ -158,6 +158,10 @@ impl AnonymousVolumes {
 
     /// Removes a volume, unless a container still has it.
     pub(super) async fn remove(&self, engine: &Engine, name: &str) {
+        if let Err(error) = super::volumes::check_unmounted(engine, name).await {
+            tracing::warn!(name, %error, "can't remove an anonymous volume yet");
+            return;
+        }
         match engine.remove_volume(name, None::<RemoveVolumeOptions>).await.map_err(error) {
             Ok(()) | Err(RuntimeError::NotFound(_)) => {
                 tracing::info!(name, "removed an anonymous volume of a purged job");

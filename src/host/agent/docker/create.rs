@@ -26,6 +26,7 @@ use super::options::{self, HostAccess};
 use super::owners;
 use super::subpaths;
 use super::volumes::wait_for_exchanges;
+use super::volumes::{ExpectedVolumes, check_own_unmounted};
 use crate::agent::host_ports;
 use crate::agent::launch_spec::{LaunchSpec, StepInputs, VolumeScope, check_addresses};
 use crate::agent::runtime::RuntimeError;
@@ -57,6 +58,7 @@ pub(super) async fn start(
     let mut body = checked_body(engine, order, allowed).await?;
     owners::prepare_volumes(engine, order).await?;
     subpaths::apply(engine, order, allowed, &mut body.host_config).await?;
+    let expected = ExpectedVolumes::mark(engine, order, &mut body).await?;
     let (reference, image) = images::for_container(engine, order).await?;
     body.working_dir = images::working_dir(engine, order, &reference).await?;
     body.image = Some(reference);
@@ -90,6 +92,7 @@ pub(super) async fn start(
         tracing::warn!(task = %order.key, warning, "the Docker engine warns about a new container");
     }
     let id = created.id;
+    expected.verify(engine, order, &id, with_volumes).await?;
     if let Err(failed) = images::check_container(engine, &id, &image.reference.id).await {
         let _ = remove(engine, &id, with_volumes).await;
         return Err(failed);
@@ -176,6 +179,7 @@ pub(super) async fn remove(
     volumes: bool,
 ) -> Result<(), RuntimeError> {
     engine.clear_abandoned_check(container);
+    let volumes = volumes && check_own_unmounted(engine, container).await.is_ok();
     let options = RemoveContainerOptionsBuilder::new().force(true).v(volumes).build();
     match engine.remove_container(container, Some(options)).await {
         // It is already being removed.

@@ -91,7 +91,7 @@ pub(crate) struct DockerSettings {
     credentials: NodeCredentials,
     dns: Option<Dns>,
     pub(super) network: ClusterNetwork,
-    data_dir: PathBuf,
+    pub(super) data_dir: PathBuf,
     image_gc_threshold: u8,
 }
 

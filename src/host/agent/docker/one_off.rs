@@ -12,11 +12,12 @@ use super::engine::{Docker, error};
 use super::exec::{self, Input, Output};
 use super::temporary::{CleanupActions, TemporaryContainer};
 use super::volumes::wait_for_exchanges;
+use super::volumes::ExpectedVolumes;
 use super::{config_files, create, networks, owners, subpaths};
 use crate::agent::images::ImageResolver;
 use crate::agent::launch_spec::LaunchSpec;
-use crate::agent::locks;
 use crate::agent::runtime::{ExecInput, ExecOutput, ExecSpec, RuntimeError};
+use crate::agent::{locks, volume_check};
 
 /// Interval of inspections between the end of the output and the exit.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -80,9 +81,11 @@ impl Docker {
     ) -> Result<(), RuntimeError> {
         let engine = &self.engine;
         let mut body = create::checked_body(engine, order, &self.settings.allowed).await?;
+        volume_check::check(self, order).await?;
         owners::prepare_volumes(engine, order).await?;
         wait_for_exchanges(engine, &body).await?;
         subpaths::apply(engine, order, &self.settings.allowed, &mut body.host_config).await?;
+        let expected = ExpectedVolumes::mark(engine, order, &mut body).await?;
         body.image = image.or(body.image);
         let image = body.image.as_deref().unwrap_or_default();
         body.working_dir = super::images::working_dir(engine, order, image).await?;
@@ -107,6 +110,7 @@ impl Docker {
             self.publish_networks().await;
         }
         container.create(engine, &order.owner, body).await?;
+        expected.verify(engine, order, &container.name, true).await?;
         for network in joined {
             networks::connect(engine, &container.name, network).await?;
         }

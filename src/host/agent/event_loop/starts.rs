@@ -15,6 +15,7 @@ use crate::agent::link::ToLink;
 use crate::agent::runtime::RuntimeError;
 use crate::agent::sandbox::FetchContext;
 use crate::agent::start::TaskStart;
+use crate::agent::volume_check::DirectoryRecords;
 use crate::agent::volume_handovers::HandoverStore;
 use crate::agent::{converge, service_dns, volume_check};
 use crate::model::allocation::{Assignment, ReportKind};
@@ -39,6 +40,11 @@ impl EventLoop {
             owner.and_then(|owner| LaunchSpec::new(assignment, &key.task, &owner, address, bind));
         if let Some(order) = &mut order {
             order.resolver = service_dns::resolver(self.dns.as_ref(), order);
+            let known = self.converge.allocs().get(&key.alloc);
+            order.expect_mounted_volumes(assignment, |name| {
+                let task = known.and_then(|alloc| alloc.tasks.get(name));
+                task.is_some_and(|task| task.started_at().is_some())
+            });
             if order.spec.expects_mesos() {
                 let alloc = self.converge.allocs().get(&key.alloc);
                 let task = alloc.and_then(|alloc| alloc.tasks.get(&key.task));
@@ -72,6 +78,7 @@ impl EventLoop {
         let secrets = order.as_ref().is_some_and(takes).then(|| self.secrets.clone());
         let in_use = order.as_ref().and_then(|order| self.volume_of_deleted(order));
         let handovers = HandoverStore::new(&self.config.data_dir, self.offload);
+        let directories = DirectoryRecords::new(&self.config.data_dir, self.offload);
         self.spawn(async move {
             let began = Instant::now();
             let checked = match (in_use, &order, &runtime) {
@@ -141,6 +148,7 @@ impl EventLoop {
                         events: events.clone(),
                         fetched,
                         handovers,
+                        directories,
                     };
                     start.run(reuse.as_deref()).await
                 }

@@ -3,9 +3,7 @@
 
 use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::time::UNIX_EPOCH;
 
 use parking_lot::Mutex;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
@@ -15,8 +13,10 @@ use crate::agent::launch_spec::TaskOwner;
 use crate::agent::runtime::RuntimeFuture;
 use crate::agent::sandbox::create_dir;
 use crate::agent::volume_staging;
+use crate::agent::volume_check::{DirectoryRecords, directory_key};
 use crate::agent::volume_store::{VolumeDirectory, VolumeStore, blocking, check_removable};
 use crate::archive::volume_directory;
+use crate::env::Offload;
 use crate::env::disk::{replace, sync_directory};
 use crate::model::name::ProjectName;
 use crate::model::validate::is_volume_name;
@@ -28,13 +28,6 @@ static IDENTITIES: Mutex<()> = Mutex::new(());
 
 #[derive(Debug, Clone)]
 pub(crate) struct ProcessVolumes(PathBuf);
-
-/// Distinguishes a directory from others that have had its name.
-fn directory_key(path: &Path) -> io::Result<String> {
-    let facts = path.metadata()?;
-    let born = facts.created().ok().and_then(|at| at.duration_since(UNIX_EPOCH).ok());
-    Ok(format!("{}-{}", facts.ino(), born.unwrap_or_default().as_nanos()))
-}
 
 impl ProcessVolumes {
     pub(crate) fn new(data_dir: &Path) -> Self {
@@ -110,7 +103,13 @@ impl ProcessVolumes {
     pub(super) async fn list(&self, name: &str, sizes: bool) -> io::Result<Vec<EngineVolume>> {
         let volumes = self.clone();
         let name = name.to_owned();
-        tokio::task::spawn_blocking(move || volumes.read(&name, sizes)).await?
+        let mut listed = tokio::task::spawn_blocking(move || volumes.read(&name, sizes)).await??;
+        let records = DirectoryRecords::new(self.0.parent().unwrap_or(&self.0), Offload::Threads);
+        for volume in &mut listed {
+            let directory = self.path(&volume.name);
+            records.identify(volume, directory, true).await?;
+        }
+        Ok(listed)
     }
 
     fn read(&self, name: &str, sizes: bool) -> io::Result<Vec<EngineVolume>> {
@@ -157,6 +156,8 @@ impl ProcessVolumes {
     pub(crate) fn replace(&self, name: &str, project: &str, new: &Path) -> io::Result<()> {
         let _guard = IDENTITIES.lock();
         if self.path(name).try_exists()? {
+            // A disk may have been mounted since the restore began.
+            check_removable(&self.path(name))?;
             renameat_with(CWD, new, CWD, self.path(name), RenameFlags::EXCHANGE)?;
         } else {
             fs::rename(new, self.path(name))?;

@@ -128,7 +128,10 @@ impl VolumeCatalog {
     pub(super) fn is_replaced(&self, volume: &EngineVolume, node: &NodeName) -> bool {
         let (id, copy) = copy_of(volume, node);
         let known = self.state.volumes().get(&id).and_then(|one| one.copies.get(&copy));
-        known.is_some_and(|known| known.is_replaced_by(&VolumeIdentity(volume.identity.clone())))
+        let inactive = self.state.volumes().inactive_copy(node, &id.copy(copy.number));
+        let found = VolumeIdentity(volume.identity.clone());
+        known.is_some_and(|known| known.is_replaced_by(&found))
+            || inactive.is_some_and(|known| known.identity.differs_from(&found))
     }
 
     /// Whether a job of the project has the name, or the project has claimed it.

@@ -16,6 +16,7 @@ use super::staging::{end_staged, ending_requests};
 use super::{MoveError, SessionOpener};
 use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope};
 use crate::consensus::{Consensus, ProposeError};
+use crate::env::fault;
 use crate::model::allocation::ReportKind;
 use crate::model::capability::Capability;
 use crate::model::name::{NodeName, ProjectName};
@@ -33,7 +34,7 @@ use crate::{AgentCallError, ServerHandle};
 
 /// Time between two listings of a node with copies, and of one that misses a copy.
 const INTERVAL: Duration = Duration::from_secs(300);
-const MISSING_INTERVAL: Duration = Duration::from_secs(15);
+const MISSING_INTERVAL_MS: u64 = 15_000;
 /// Events within this time cause one listing.
 const BATCH_DELAY: Duration = Duration::from_millis(200);
 const RETRY_DELAY: Duration = Duration::from_secs(2);
@@ -236,7 +237,9 @@ impl VolumeListings {
         end_staged(&self.agents, &node.name, ending).await?;
         let state = self.state();
         let copies = state.volumes().on(&node.name).flat_map(|(_, volume)| volume.on(&node.name));
-        Ok(copies.map(|(_, copy)| if copy.is_gone() { MISSING_INTERVAL } else { INTERVAL }).min())
+        let missing =
+            Duration::from_millis(fault::number("MISSING_VOLUME_MS", MISSING_INTERVAL_MS));
+        Ok(copies.map(|(_, copy)| if copy.is_gone() { missing } else { INTERVAL }).min())
     }
 }
 
@@ -301,8 +304,15 @@ fn recorded(state: &State, node: &NodeName, volumes: Vec<EngineVolume>) -> Vec<F
         }
         named
     });
-    let each = volumes.into_iter().filter_map(|volume| {
+    let each = volumes.into_iter().filter_map(|mut volume| {
         let (id, number) = VolumeId::of_copy(&volume.name, volume.process);
+        // An outdated copy whose disk is unmounted, so that it can expire, is not a further copy.
+        if let Some(inactive) = table.inactive_copy(node, &id.copy(number))
+            && !volume.emptied_from.is_empty()
+            && inactive.identity.0 == volume.emptied_from
+        {
+            volume.identity = std::mem::take(&mut volume.emptied_from);
+        }
         let record = table.get(&id);
         let is_known = record
             .is_some_and(|one| one.copies.contains_key(&CopyId { node: node.clone(), number }));

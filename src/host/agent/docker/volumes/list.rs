@@ -1,6 +1,7 @@
 //! Lists volumes with their labels, sizes and use. The server decides whose they are.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,12 +17,16 @@ use crate::agent::docker::engine::{Docker, LABEL_CLUSTER, LABEL_JOB, LABEL_NODE}
 use crate::agent::docker::owners::{LABEL_CREATOR, LABEL_IDENTITY, LABEL_PROJECT};
 use crate::agent::launch_spec::TaskOwner;
 use crate::agent::runtime::RuntimeError;
+use crate::agent::volume_check::DirectoryRecords;
+use crate::env::Offload;
 use crate::limits::NODE_VOLUMES_MAX;
 use crate::model::volume::VolumeIdentity;
 use crate::rpc::v1::EngineVolume;
 
 /// How long a listing waits for sizes. The measurement continues for the next listing.
 const SIZES_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a listing of all volumes waits for the directory of one.
+const DIRECTORY_TIMEOUT: Duration = Duration::from_secs(2);
 /// Older engines refuse a measurement during that of another client.
 const SIZES_ATTEMPTS: u32 = 10;
 const RETRY_DELAY: Duration = Duration::from_millis(200);
@@ -31,8 +36,13 @@ const NAMES_PER_FILTER: usize = 64;
 type Sizes = Arc<BTreeMap<String, u64>>;
 type Measurement = Shared<BoxFuture<'static, Sizes>>;
 
-fn items(list: &Value) -> impl Iterator<Item = &Value> {
+pub(super) fn items(list: &Value) -> impl Iterator<Item = &Value> {
     list.as_array().into_iter().flatten()
+}
+
+/// Whether the engine describes a volume whose data may be elsewhere than in its directory.
+pub(super) fn has_driver(volume: &Value) -> bool {
+    volume["Driver"] != "local" || volume["Options"].as_object().is_some_and(|all| !all.is_empty())
 }
 
 async fn measure(engine: Engine) -> Sizes {
@@ -117,7 +127,13 @@ impl Docker {
         };
         let is_dated = !found.is_empty() && has_creation_times(engine).await?;
         let mut volumes = Vec::new();
+        let mut directories = BTreeMap::new();
         for one in found {
+            if let Some(name) = one["Name"].as_str()
+                && let Some(path) = one["Mountpoint"].as_str()
+            {
+                directories.insert(name.to_owned(), PathBuf::from(path));
+            }
             let staged = staged_of(&one).await?;
             let volume = describe(&self.anonymous.with_labels(one).await, owner, is_dated);
             volumes.extend(volume.map(|volume| EngineVolume { staged, ..volume }));
@@ -135,14 +151,43 @@ impl Docker {
         for volume in &mut volumes {
             volume.mounted = mounted.contains(&volume.name);
             volume.size = sizes.get(&volume.name).copied();
+            if !volume.has_driver
+                && volume.job.is_empty()
+                && let Some(directory) = directories.remove(&volume.name)
+            {
+                self.identify(volume, directory, !name.is_empty()).await?;
+            }
         }
         Ok(volumes)
+    }
+
+    /// Gives a named volume the identity of its directory. `is_requested`: it is listed by its name.
+    async fn identify(
+        &self,
+        volume: &mut EngineVolume,
+        directory: PathBuf,
+        is_requested: bool,
+    ) -> Result<(), RuntimeError> {
+        let records = DirectoryRecords::new(&self.settings.data_dir, Offload::Threads);
+        // Volumes of other programs need no record. Those of early releases have no labels.
+        let may_record = is_requested || volume.cluster_id != 0 || volume.mounted;
+        let identified = if is_requested {
+            Ok(records.identify(volume, directory, may_record).await)
+        } else {
+            let identify = records.identify(volume, directory, may_record);
+            tokio::time::timeout(DIRECTORY_TIMEOUT, identify).await
+        };
+        let Ok(identified) = identified else {
+            // A file system that does not answer must not hide the other volumes.
+            volume.identity = VolumeIdentity::default().0;
+            return Ok(());
+        };
+        identified.map_err(|error| RuntimeError::Failed(error.to_string()))
     }
 }
 
 fn describe(volume: &Value, owner: &TaskOwner, is_dated: bool) -> Option<EngineVolume> {
     let label = |key: &str| volume["Labels"][key].as_str().unwrap_or_default().to_owned();
-    let has_options = volume["Options"].as_object().is_some_and(|all| !all.is_empty());
     let created = volume["CreatedAt"].as_str().and_then(|at| at.parse::<jiff::Timestamp>().ok());
     let identity = match label(LABEL_IDENTITY).as_str() {
         "" if is_dated => VolumeIdentity::created(created.map(|at| at.as_second())),
@@ -165,10 +210,11 @@ fn describe(volume: &Value, owner: &TaskOwner, is_dated: bool) -> Option<EngineV
         job: if label(LABEL_TARGET).is_empty() { String::new() } else { label(LABEL_JOB) },
         replica: label(LABEL_REPLICA).parse().ok(),
         target: label(LABEL_TARGET),
-        has_driver: volume["Driver"] != "local" || has_options,
+        has_driver: has_driver(volume),
         mounted: false,
         size: None,
         handover: None,
         staged: Vec::new(),
+        emptied_from: String::new(),
     })
 }

@@ -1,19 +1,22 @@
 //! Lists, saves, restores and removes the engine's volumes for `orch volume`.
 //!
-//! Only moves and backups (`store`) open a volume's directory, which an agent in a container or
-//! without root can't reach.
-//! Otherwise the engine copies files from and to a container that mounts the volume,
-//! and is never started.
+//! Only moves and backups (`store`) need a volume's directory, which an agent in a container or
+//! without root can't reach; a listing reads it if it can. For saves and restores, the engine copies
+//! files from and to a container that mounts the volume, and is never started.
 //!
 //! Start at [`VolumeOperation`].
 
+mod expected;
 mod list;
+mod mounts;
 mod operation;
 mod pause;
 mod restore;
 mod save;
 mod store;
 
+pub(super) use self::expected::ExpectedVolumes;
+pub(super) use self::mounts::{check_own_unmounted, check_unmounted};
 pub(crate) use self::operation::VolumeOperation;
 pub(crate) use self::pause::ContainerPause;
 pub(crate) use self::save::ChannelWriter;

@@ -99,6 +99,11 @@ impl VolumeOperation {
         self.containers(true).await?.iter().map(ended).collect()
     }
 
+    /// Refuses a volume whose removal would delete the files of another file system.
+    pub(crate) async fn check_unmounted(&self) -> Result<(), RuntimeError> {
+        super::check_unmounted(self.engine(), &self.name).await
+    }
+
     /// Removes the volume, unless it is in use.
     pub(crate) async fn remove(&self) -> Result<(), RuntimeError> {
         let _lock = self.lock().await?;
@@ -106,6 +111,7 @@ impl VolumeOperation {
     }
 
     pub(super) async fn remove_locked(&self) -> Result<(), RuntimeError> {
+        self.check_unmounted().await?;
         self.remove_containers().await?;
         self.engine().call(Method::DELETE, &format!("/volumes/{}", self.name), String::new()).await
     }

@@ -423,7 +423,8 @@ pub(super) fn missing_volumes(input: &RuleInput) -> Vec<Condition> {
         let wait = waits.find(|wait| matches!(wait, VolumeWait::Missing { .. }))?;
         Some(Condition::of_job(id).describe(
             &format!("{id}: {wait}"),
-            "Restore the volume from a backup, or reset it to start without its data",
+            "Mount the disk of the volume if it is not mounted, restore the volume from a backup, \
+             or reset it to start without its data",
             &format!("orch status {}", full_name(id)),
         ))
     })

@@ -1,0 +1,258 @@
+//! Decides from the directories that a volume has had which identity it has now.
+//!
+//! Labels and identity files are beside the data, and stay when its disk is not mounted. So an empty
+//! directory in place of one with files gets an identity of its own. It keeps that when it gets
+//! files, since those may be a part of a copy, or the new data after a reset. Any other new
+//! directory continues the identity, since an operator has moved the files there.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use super::scan::{DirectoryMap, TOP};
+use crate::model::volume::VolumeIdentity;
+
+const VERSIONS_KEPT: usize = 16;
+
+/// The directories that have one identity.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct DirectoryVersion {
+    /// The identity that the runtime has for the volume.
+    label: VolumeIdentity,
+    /// The identity that is reported in place of that.
+    pub(super) identity: Option<VolumeIdentity>,
+    /// The identity whose files it lacks, until it has its own.
+    pub(super) emptied_from: Option<VolumeIdentity>,
+    /// A task may have written files since the last scan.
+    is_in_use: bool,
+    /// In these, `has_files` stays true when a directory is emptied.
+    directories: DirectoryMap,
+}
+
+impl DirectoryVersion {
+    fn is_shown_by(&self, found: &DirectoryMap) -> bool {
+        let mut all = self.directories.iter();
+        all.all(|(path, known)| found.get(path).is_some_and(|now| now.key == known.key))
+    }
+
+    /// Whether a directory that had files is now another one, and empty.
+    fn is_emptied_in(&self, found: &DirectoryMap) -> bool {
+        let had_files = |path: &str| {
+            self.directories.get(path).is_some_and(|known| known.has_files || self.is_in_use)
+        };
+        let is_all_empty = found.values().all(|now| !now.has_files);
+        let mut empty = found.iter().filter(|(_, now)| !now.has_files);
+        empty.any(|(path, now)| match self.directories.get(path) {
+            Some(known) => {
+                known.key != now.key && (known.is_root || now.is_root) && had_files(path.as_str())
+            }
+            // A new disk hides the subdirectory with all files.
+            None => {
+                now.is_root
+                    && is_all_empty
+                    && self.directories.get(TOP).is_some_and(|top| top.has_files)
+            }
+        })
+    }
+
+    /// Those of the directories that are disks now, or that this version has.
+    fn own_directories(&self, mut found: DirectoryMap) -> DirectoryMap {
+        found.retain(|path, now| now.is_root || self.directories.contains_key(path));
+        found
+    }
+
+    /// The version of the empty directories that have taken the place of this one's.
+    fn emptied(&self, label: &VolumeIdentity, found: DirectoryMap) -> Self {
+        let id = format!("{:016x}", crate::clock::random());
+        Self {
+            label: label.clone(),
+            identity: Some(VolumeIdentity::assigned(&id)),
+            emptied_from: Some(self.identity.as_ref().unwrap_or(label).clone()),
+            is_in_use: false,
+            directories: self.own_directories(found),
+        }
+    }
+
+    fn updated(mut self, found: DirectoryMap) -> Self {
+        let mut found = self.own_directories(found);
+        for (path, now) in &mut found {
+            let known = self.directories.get(path);
+            let had_files = known.is_some_and(|known| known.key == now.key && known.has_files);
+            if now.has_files && !had_files {
+                self.emptied_from = None;
+            }
+            now.has_files |= had_files;
+        }
+        Self { directories: found, ..self }
+    }
+}
+
+/// The versions of a volume. The last one is that of the last scan.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct DirectoryHistory {
+    versions: Vec<DirectoryVersion>,
+}
+
+impl DirectoryHistory {
+    pub(super) fn is_empty(&self) -> bool {
+        self.versions.is_empty()
+    }
+
+    /// The directories that a scan has to include.
+    pub(super) fn paths(&self) -> BTreeSet<String> {
+        self.versions.iter().flat_map(|version| version.directories.keys()).cloned().collect()
+    }
+
+    /// The version that was seen last of the volume with this label.
+    pub(super) fn current(&self, label: &VolumeIdentity) -> Option<&DirectoryVersion> {
+        self.versions.iter().rfind(|version| !version.label.differs_from(label))
+    }
+
+    /// Records a scan.
+    pub(super) fn observe(&mut self, label: &VolumeIdentity, found: DirectoryMap) {
+        let is_own = |version: &DirectoryVersion| !version.label.differs_from(label);
+        let same = self.versions.iter().rposition(|one| is_own(one) && one.is_shown_by(&found));
+        let with_data =
+            self.versions.iter().rposition(|it| is_own(it) && it.emptied_from.is_none());
+        let current = match same.or(with_data) {
+            Some(index) if self.versions[index].is_emptied_in(&found) => {
+                self.versions[index].emptied(label, found)
+            }
+            Some(index) => self.versions.remove(index).updated(found),
+            None => DirectoryVersion { label: label.clone(), ..Default::default() }.updated(found),
+        };
+        if self.versions.len() >= VERSIONS_KEPT {
+            let empty = self.versions.iter().position(|one| one.emptied_from.is_some());
+            self.versions.remove(empty.unwrap_or_default());
+        }
+        self.versions.push(current);
+    }
+
+    pub(super) fn set_in_use(&mut self, is_in_use: bool) {
+        if let Some(current) = self.versions.last_mut() {
+            current.is_in_use = is_in_use;
+        }
+    }
+
+    /// Lets the next directory continue the current identity, even if it is empty.
+    pub(super) fn accept_next(&mut self) {
+        if let Some(current) = self.versions.last_mut() {
+            current.emptied_from = None;
+            current.directories.clear();
+        }
+    }
+
+    /// Gives an emptied directory the identity of the one that it has replaced. That one gets the
+    /// other identity, so that its disk is not taken for the data when it returns.
+    pub(super) fn give_up_missing(&mut self) {
+        let Some((current, earlier)) = self.versions.split_last_mut() else { return };
+        let Some(missing) = current.emptied_from.take() else { return };
+        let former = earlier
+            .iter_mut()
+            .rfind(|one| !one.identity.as_ref().unwrap_or(&one.label).differs_from(&missing));
+        if let Some(former) = former {
+            std::mem::swap(&mut current.identity, &mut former.identity);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::scan::DirectoryFacts;
+    use super::*;
+
+    /// The identity after a scan. Each word is `PATH=KEY`, with `+` if that has files; a key in
+    /// capitals is that of a plain subdirectory.
+    fn observe(history: &mut DirectoryHistory, words: &str) -> String {
+        let found = words.split(' ').map(|word| {
+            let (path, rest) = word.split_once('=').unwrap();
+            let key = rest.trim_end_matches('+').to_owned();
+            let is_root = key == key.to_lowercase();
+            (path.to_owned(), DirectoryFacts { key, is_root, has_files: rest.ends_with('+') })
+        });
+        let label = VolumeIdentity::assigned("data");
+        history.observe(&label, found.collect());
+        history.current(&label).unwrap().identity.clone().unwrap_or(label).0
+    }
+
+    /// For each scan a letter: `a` for the first identity, `b` for the second, and so on.
+    fn identities(scans: &[&str]) -> String {
+        let mut history = DirectoryHistory::default();
+        let mut seen = Vec::new();
+        let mut letters = String::new();
+        for words in scans {
+            let identity = observe(&mut history, words);
+            if !seen.contains(&identity) {
+                seen.push(identity.clone());
+            }
+            let number = seen.iter().position(|one| *one == identity).unwrap();
+            letters.push(char::from(b'a' + number as u8));
+        }
+        letters
+    }
+
+    #[test]
+    fn an_empty_directory_in_place_of_one_with_files_is_another_volume() {
+        // The files move to a disk, which is not mounted, and then is again.
+        assert_eq!(identities(&["=old+", "=disk+", "=old", "=old", "=disk+"]), "aabba");
+        // A new file system, and then a copy of the disk.
+        assert_eq!(identities(&["=disk+", "=new", "=copy+"]), "aba");
+        // The empty one gets files, and both keep their identities.
+        assert_eq!(identities(&["=disk+", "=old", "=old+", "=disk+", "=old+"]), "abbab");
+        assert_eq!(identities(&["=disk+", "=old", "=old+", "=next+", "=old"]), "abbbc");
+    }
+
+    #[test]
+    fn a_volume_that_its_program_empties_or_never_fills_stays_the_same() {
+        assert_eq!(identities(&["=old+", "=old", "=old+"]), "aaa");
+        assert_eq!(identities(&["=old", "=disk", "=disk+"]), "aaa");
+        // The program makes a former mount point again.
+        assert_eq!(identities(&["=top+ pg=disk+", "=top+ pg=A+", "=top pg=B"]), "aaa");
+    }
+
+    #[test]
+    fn a_disk_at_a_subdirectory_counts_too() {
+        let mounted = "=top+ pg=disk+";
+        assert_eq!(identities(&["=top+", mounted, "=top+ pg=A", "=top+ pg=A", mounted]), "aabba");
+        // Its mount point is removed, which no reboot does.
+        assert_eq!(identities(&[mounted, "=top+ pg=A", "=top+"]), "aba");
+        assert_eq!(identities(&["=top+", "=top pg=new", "=top+ pg=A+"]), "aba");
+        assert_eq!(identities(&["=top+", "=top+ share=new", "=top+ share=A"]), "aaa");
+    }
+
+    #[test]
+    fn a_directory_in_use_may_have_files_that_no_scan_has_seen() {
+        for is_in_use in [true, false] {
+            let mut history = DirectoryHistory::default();
+            let first = observe(&mut history, "=disk");
+            history.set_in_use(is_in_use);
+            assert_eq!(observe(&mut history, "=old") != first, is_in_use);
+        }
+    }
+
+    #[test]
+    fn a_disk_that_returns_does_not_hide_what_was_restored_or_moved_meanwhile() {
+        let mut history = DirectoryHistory::default();
+        let first = observe(&mut history, "=disk+");
+        let emptied = observe(&mut history, "=old");
+        let mut moved = history.clone();
+        history.accept_next();
+        assert_eq!(observe(&mut history, "=restored"), emptied);
+        assert_eq!(observe(&mut history, "=disk+"), first);
+
+        moved.give_up_missing();
+        assert_eq!(observe(&mut moved, "=old+"), first);
+        assert_eq!(observe(&mut moved, "=disk+"), emptied);
+    }
+
+    #[test]
+    fn many_empty_directories_do_not_displace_the_one_with_files() {
+        let mut history = DirectoryHistory::default();
+        let first = observe(&mut history, "=disk+");
+        for number in 0..2 * VERSIONS_KEPT {
+            assert_ne!(observe(&mut history, &format!("=new{number}")), first);
+        }
+        assert_eq!(history.versions.len(), VERSIONS_KEPT);
+        assert_eq!(observe(&mut history, "=disk+"), first);
+    }
+}

@@ -1,0 +1,201 @@
+//! Keeps the history of each volume's directories, in a file in `volume-directories` in the data
+//! directory.
+
+#![expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
+
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use xxhash_rust::xxh3::xxh3_128;
+
+use super::history::DirectoryHistory;
+use super::scan::scan;
+use crate::agent::locks::{self, LockKey};
+use crate::env::Offload;
+use crate::env::disk::{replace, sync_directory};
+use crate::model::volume::{VolumeId, VolumeIdentity};
+use crate::rpc::v1::EngineVolume;
+
+/// The records of a node.
+#[derive(Debug, Clone)]
+pub(crate) struct DirectoryRecords {
+    data_dir: PathBuf,
+    offload: Offload,
+}
+
+impl DirectoryRecords {
+    pub(crate) fn new(data_dir: &Path, offload: Offload) -> Self {
+        Self { data_dir: data_dir.to_owned(), offload }
+    }
+
+    fn directory(&self) -> PathBuf {
+        self.data_dir.join("volume-directories")
+    }
+
+    /// The file's name is a hash, since that of a volume may leave no space for a suffix.
+    fn path(&self, volume: &VolumeId) -> PathBuf {
+        let runtime = if volume.is_process { "process" } else { "docker" };
+        self.directory().join(format!("{runtime}-{:032x}", xxh3_128(volume.name.as_bytes())))
+    }
+
+    fn write(&self, path: &Path, history: &DirectoryHistory) -> io::Result<()> {
+        if history.is_empty() {
+            return fs::remove_file(path);
+        }
+        fs::create_dir_all(self.directory())?;
+        sync_directory(&self.data_dir)?;
+        replace(path, &serde_json::to_vec(history)?)
+    }
+
+    /// Changes a history, and returns it. A failed write is only logged: a full disk must not keep
+    /// volumes from being listed, moved or removed.
+    async fn change(
+        &self,
+        volume: &VolumeId,
+        change: impl FnOnce(&mut DirectoryHistory) + Send + 'static,
+    ) -> io::Result<DirectoryHistory> {
+        let this = self.clone();
+        let path = self.path(volume);
+        // The thread has the lock, so that a file system that does not answer blocks only one.
+        let lock = locks::exclusive(LockKey::Record(path.clone())).await;
+        let work = move || -> io::Result<DirectoryHistory> {
+            let _lock = lock;
+            let before = read(&path)?;
+            let mut history = before.clone();
+            change(&mut history);
+            if history != before
+                && let Err(error) = this.write(&path, &history)
+            {
+                tracing::warn!(%error, "can't write {}", path.display());
+            }
+            Ok(history)
+        };
+        self.offload.run(work).await?
+    }
+
+    /// An error is only logged, since the next listing of the volume fails with it.
+    async fn update(
+        &self,
+        volume: &VolumeId,
+        change: impl FnOnce(&mut DirectoryHistory) + Send + 'static,
+    ) {
+        if let Err(error) = self.change(volume, change).await {
+            tracing::warn!(volume = volume.name, %error, "can't change the record of a volume");
+        }
+    }
+
+    /// Gives a listed volume the identity of its directory, or the last one if that is out of reach.
+    /// Only with `may_record` does a volume get its first record.
+    ///
+    /// # Errors
+    /// Its record can't be read, so that an emptied directory could pass for the data.
+    pub(crate) async fn identify(
+        &self,
+        volume: &mut EngineVolume,
+        directory: PathBuf,
+        may_record: bool,
+    ) -> io::Result<()> {
+        let id = VolumeId { name: volume.name.clone(), is_process: volume.process };
+        let label = VolumeIdentity(volume.identity.clone());
+        let scanned_label = label.clone();
+        let observe = move |history: &mut DirectoryHistory| {
+            if (may_record || !history.is_empty())
+                && let Ok(found) = scan(&directory, history.paths())
+            {
+                history.observe(&scanned_label, found);
+            }
+        };
+        let history = self.change(&id, observe).await?;
+        if let Some(current) = history.current(&label) {
+            volume.emptied_from = current.emptied_from.clone().unwrap_or_default().0;
+            volume.identity = current.identity.clone().unwrap_or(label).0;
+        }
+        Ok(())
+    }
+
+    /// Records whether a task can write to a volume that was just listed.
+    pub(crate) async fn set_in_use(&self, volume: &VolumeId, is_in_use: bool) {
+        self.update(volume, move |history| history.set_in_use(is_in_use)).await;
+    }
+
+    /// Records that the agent itself has put another directory in place, which may be empty.
+    pub(crate) async fn accept_replacement(&self, volume: &VolumeId) {
+        self.update(volume, DirectoryHistory::accept_next).await;
+    }
+
+    /// Lets the emptied directory of a volume that was just listed stand for the copy that it lacks.
+    pub(crate) async fn give_up_missing(&self, volume: &VolumeId) {
+        self.update(volume, DirectoryHistory::give_up_missing).await;
+    }
+
+    /// Removes the record of a volume that was removed.
+    pub(crate) async fn remove(&self, volume: &VolumeId) {
+        self.update(volume, |history| *history = DirectoryHistory::default()).await;
+    }
+}
+
+fn read(path: &Path) -> io::Result<DirectoryHistory> {
+    let history = match fs::read(path) {
+        Ok(bytes) => serde_json::from_slice(&bytes).map_err(io::Error::other),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(DirectoryHistory::default()),
+        Err(error) => Err(error),
+    };
+    history.map_err(|error| {
+        io::Error::other(format!(
+            "can't read {}: {error}; check that the disks of volumes are mounted, then remove that \
+             file",
+            path.display()
+        ))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LABEL: &str = "id:a";
+
+    /// Each call opens the records again, as a restarted agent does.
+    async fn listed(dir: &Path, may_record: bool) -> io::Result<EngineVolume> {
+        let mut volume =
+            EngineVolume { name: "db".into(), identity: LABEL.into(), ..EngineVolume::default() };
+        let records = DirectoryRecords::new(dir, Offload::Inline);
+        records.identify(&mut volume, dir.join("db/_data"), may_record).await.map(|()| volume)
+    }
+
+    #[tokio::test]
+    async fn a_directory_without_files_does_not_pass_for_the_one_that_had_them() {
+        let dir = tempfile::tempdir().unwrap();
+        let dir = dir.path();
+        let data = dir.join("db/_data");
+        fs::create_dir_all(data.join("pg")).unwrap();
+        fs::write(data.join("pg/rows"), "1").unwrap();
+        listed(dir, false).await.unwrap();
+        assert!(!dir.join("volume-directories").exists(), "another program's volume has no record");
+        assert_eq!(listed(dir, true).await.unwrap().identity, LABEL);
+
+        fs::rename(&data, dir.join("disk")).unwrap();
+        assert_ne!(listed(dir, false).await.unwrap().identity, LABEL);
+        fs::create_dir_all(data.join("pg")).unwrap();
+        fs::create_dir(data.join("lost+found")).unwrap();
+        fs::write(data.join("lost+found/#12"), "1").unwrap();
+        let emptied = listed(dir, false).await.unwrap();
+        assert_ne!(emptied.identity, LABEL);
+        assert_eq!(emptied.emptied_from, LABEL);
+
+        // Nothing is known of a directory that is out of reach.
+        fs::rename(dir.join("db"), dir.join("hidden")).unwrap();
+        assert_eq!(listed(dir, true).await.unwrap(), emptied);
+        fs::create_dir(dir.join("db")).unwrap();
+        fs::rename(dir.join("disk"), &data).unwrap();
+        fs::remove_file(data.join("pg/rows")).unwrap();
+        assert_eq!(listed(dir, true).await.unwrap().identity, LABEL);
+        fs::remove_dir_all(dir.join("db")).unwrap();
+        assert_eq!(listed(dir, true).await.unwrap().identity, LABEL);
+
+        let volume = VolumeId { name: "db".into(), is_process: false };
+        fs::write(DirectoryRecords::new(dir, Offload::Inline).path(&volume), "{").unwrap();
+        assert!(listed(dir, true).await.is_err());
+    }
+}

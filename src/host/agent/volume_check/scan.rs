@@ -1,0 +1,129 @@
+//! Reads which directories a volume consists of, and whether they have files. Everything blocks.
+
+#![expect(clippy::disallowed_methods, reason = "the simulation has its own runtimes")]
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::io;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::time::UNIX_EPOCH;
+
+use serde::{Deserialize, Serialize};
+
+/// The relative path of a volume's own directory.
+pub(super) const TOP: &str = "";
+/// A tree with more directories counts as one with files.
+const DIRECTORIES_SEARCHED: usize = 4096;
+/// The types of file systems that programs mount for their own run, by the part before a dot.
+const TRANSIENT_TYPES: [&str; 7] =
+    ["overlay", "fuse", "squashfs", "proc", "sysfs", "devtmpfs", "devpts"];
+
+/// A volume's own directory, or one in it where a disk is or was mounted.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct DirectoryFacts {
+    /// Distinguishes it from others that have had its path; empty if it does not exist.
+    pub(super) key: String,
+    /// It is the volume's own directory or a mount point, so that no program replaces it.
+    pub(super) is_root: bool,
+    pub(super) has_files: bool,
+}
+
+/// The directories of a volume, by their relative paths.
+pub(super) type DirectoryMap = BTreeMap<String, DirectoryFacts>;
+
+/// A mounted file system.
+pub(crate) struct MountEntry {
+    pub(crate) point: PathBuf,
+    is_disk: bool,
+}
+
+/// The file systems at or below a path that has no links.
+///
+/// # Errors
+/// The kernel's table can't be read.
+pub(crate) fn mounts_in(path: &Path) -> io::Result<Vec<MountEntry>> {
+    let table = fs::read("/proc/self/mounts")?;
+    let table = String::from_utf8_lossy(&table);
+    let mounts = table.lines().filter_map(|line| {
+        let mut fields = line.split(' ').skip(1);
+        let point = PathBuf::from(fields.next()?.replace("\\040", " "));
+        let kind = fields.next()?.split('.').next()?;
+        Some(MountEntry { point, is_disk: !TRANSIENT_TYPES.contains(&kind) })
+    });
+    Ok(mounts.filter(|mount| mount.point.starts_with(path)).collect())
+}
+
+/// Distinguishes a directory from others of its file system. It has no device number, since that can
+/// change at a reboot.
+///
+/// # Errors
+/// The directory can't be reached.
+pub(crate) fn directory_key(path: &Path) -> io::Result<String> {
+    let facts = path.metadata()?;
+    let born = facts.created().ok().and_then(|at| at.duration_since(UNIX_EPOCH).ok());
+    Ok(format!("{}-{}", facts.ino(), born.unwrap_or_default().as_nanos()))
+}
+
+/// Whether a tree has more than directories and what `fsck` has recovered.
+fn has_files(top: &Path) -> io::Result<bool> {
+    let mut waiting = vec![top.to_owned()];
+    let mut count = 0;
+    while let Some(directory) = waiting.pop() {
+        for entry in fs::read_dir(directory)? {
+            let entry = entry?;
+            count += 1;
+            if !entry.file_type()?.is_dir() || count > DIRECTORIES_SEARCHED {
+                return Ok(true);
+            }
+            if entry.file_name() != "lost+found" {
+                waiting.push(entry.path());
+            }
+        }
+    }
+    Ok(false)
+}
+
+fn inspect(path: &Path, is_root: bool) -> io::Result<DirectoryFacts> {
+    // The top directories of two new file systems can have the same inode and creation time. Where
+    // the ID of a file system is its device number, as with XFS, it does not outlast a reboot.
+    let id = rustix::fs::statvfs(path)?.f_fsid;
+    let id = if id == path.metadata()?.dev() { 0 } else { id };
+    Ok(DirectoryFacts {
+        key: format!("{id:x}-{}", directory_key(path)?),
+        is_root,
+        // A directory that can't be read is not known to be empty.
+        has_files: has_files(path).unwrap_or(true),
+    })
+}
+
+/// The volume's own directory, the disks in it, and those of the `known` directories that exist.
+///
+/// # Errors
+/// The agent can't reach them, as in a container or without root.
+pub(super) fn scan(path: &Path, known: BTreeSet<String>) -> io::Result<DirectoryMap> {
+    let top = match path.canonicalize() {
+        // The disk that is missing may be that of the parent, or the target of a link.
+        Err(error)
+            if error.kind() == io::ErrorKind::NotFound
+                && path.parent().is_some_and(Path::is_dir) =>
+        {
+            let absent = DirectoryFacts { key: String::new(), is_root: true, has_files: false };
+            return Ok(DirectoryMap::from([(TOP.to_owned(), absent)]));
+        }
+        top => top?,
+    };
+    let mut roots = BTreeSet::from([TOP.to_owned()]);
+    for mount in mounts_in(&top)?.into_iter().filter(|mount| mount.is_disk) {
+        let relative = mount.point.strip_prefix(&top).ok().and_then(Path::to_str);
+        roots.extend(relative.map(str::to_owned));
+    }
+    let mut found = DirectoryMap::new();
+    for relative in roots.union(&known) {
+        let path = top.join(relative);
+        if relative == TOP || path.symlink_metadata().is_ok_and(|facts| facts.is_dir()) {
+            found.insert(relative.clone(), inspect(&path, roots.contains(relative))?);
+        }
+    }
+    Ok(found)
+}
