@@ -355,6 +355,7 @@ impl ApplyContext<'_> {
         let Some(known) = self.state.jobs.get(&id).cloned() else {
             self.work.add(cost::JOB + work::of(&marathon));
             self.state.ensure_project(&id.project, at);
+            self.record_dropped_volumes(None, spec);
             let first = JobVersion {
                 version: 1,
                 runs_as: 1,
@@ -440,6 +441,7 @@ impl ApplyContext<'_> {
         if job.purged {
             job.exceptions = None;
         }
+        self.record_dropped_volumes(Some(&*job), &spec);
         self.update_volume_keys(id, &spec);
         // It is copied, and compared with each version; a very large one only with the newest.
         let size = work::of(&spec);

@@ -123,6 +123,7 @@ macro_rules! with_tables {
             backup_plans: crate::backups::BackupPlanTable => BackupPlan,
             time_gaps: crate::time_gaps::TimeGapTable => TimeGap,
             recovery: crate::recovery::RecoveryTable => Recovery,
+            dropped_volumes: crate::volumes::DroppedVolumeTable => DroppedVolume,
         }
     };
 }

@@ -283,6 +283,10 @@ pub struct SubmittedJob {
     pub changed: bool,
     /// Warnings, for example that no node fits the job.
     pub warnings: Vec<String>,
+    /// The job's named volumes that the cluster has no record of, and that start empty unless their
+    /// node has them already.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub new_volumes: Vec<String>,
 }
 
 /// The result of a change to a job.
@@ -296,7 +300,7 @@ pub struct JobChanged {
     pub version: u64,
     /// Whether anything changed.
     pub changed: bool,
-    /// Warnings about what a new number of replicas means for the job's volumes.
+    /// Warnings about what a new number of replicas, or a rollback, means for the job's volumes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }

@@ -42,6 +42,17 @@ pub struct JobPlan {
     pub unplaced: Option<Unplaced>,
     /// Warnings, for example that no node fits the job.
     pub warnings: Vec<String>,
+    /// The job's named volumes that the cluster has no record of, and that start empty unless their
+    /// node has them already.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub new_volumes: Vec<String>,
+}
+
+/// What submitting a job file would do to the data of its jobs.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct VolumePlanReply {
+    /// A warning for each volume whose data a job would no longer get.
+    pub warnings: Vec<String>,
 }
 
 /// A replica that would be placed.

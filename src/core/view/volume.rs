@@ -26,6 +26,9 @@ pub struct VolumeRow {
     /// Whether a scheduled job or workflow that is not stopped mounts the volume in its runs.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub used_by_runs: bool,
+    /// A warning if a job that does not run now would miss the volume after its removal.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub removal_warning: Option<String>,
     /// The number of the replica of an anonymous volume.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replica: Option<u32>,

@@ -1,14 +1,21 @@
 //! Confirmation of a change, on a terminal or by `--yes`.
 
+use std::io::IsTerminal as _;
+
 use crate::failure::{Exit, Failure};
 use crate::output::note;
+
+/// Whether a user can see a question and answer it.
+pub(super) fn is_interactive() -> bool {
+    std::io::stdin().is_terminal() && std::io::stderr().is_terminal()
+}
 
 /// Asks for confirmation on a terminal.
 pub(super) fn confirm(yes: bool, what: &str) -> Result<(), Failure> {
     if yes {
         return Ok(());
     }
-    if !std::io::IsTerminal::is_terminal(&std::io::stdin()) {
+    if !std::io::stdin().is_terminal() {
         return Err(Failure::usage(what).hint("add --yes when there is no terminal to ask on"));
     }
     note(&format!("{what} Type yes to continue:"));

@@ -19,7 +19,7 @@ use crate::http::routes::{Route, route};
 use crate::model::deployment::DeploymentId;
 use crate::model::name::{JobId, JobName};
 use crate::model::reason::Reason;
-use crate::query::deployment;
+use crate::query::{deployment, unused_data};
 use crate::state::Command;
 
 pub(crate) const ROUTES: &[Route] = &[
@@ -214,8 +214,13 @@ pub(super) async fn rollback_job(
             check_rollback(&caller, &state, &to.spec)?;
         }
     }
+    let state = context.consensus.views().borrow().state.clone();
+    let target = state.job(&job).and_then(|known| known.rollback_target(ask.version));
+    let warnings = target.map(|to| unused_data::of_version(&state, &to.spec));
     let command = Command::RollbackJob { job: job.clone(), to: ask.version };
-    Ok(job_changed_reply(job, context.propose(&caller, key, command).await?.reply)?)
+    let mut reply = job_changed_reply(job, context.propose(&caller, key, command).await?.reply)?;
+    reply.warnings = warnings.unwrap_or_default();
+    Ok(reply)
 }
 
 /// Restarts a job: a deployment replaces all replicas with new ones of the same version. A stopped

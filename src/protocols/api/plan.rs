@@ -1,5 +1,5 @@
 //! `POST /v1/plan`: a dry run. Runs the planner on a copy of the state, with simulated agents that
-//! carry out every order at once.
+//! carry out every order at once. `POST /v1/plan/volumes` only compares the volumes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,8 +10,8 @@ use axum::response::{IntoResponse, Response};
 
 use super::images::{self, ImageChanges};
 use super::submit::JobFileBody;
-use super::view::plan::{JobPlan, PlanReply, PlannedPlacement, PlannedStop};
-use super::view::query::PlanQuery;
+use super::view::plan::{JobPlan, PlanReply, PlannedPlacement, PlannedStop, VolumePlanReply};
+use super::view::query::{PlanQuery, ProjectRead};
 use crate::control::admission::{check_exists, check_jobs};
 use crate::control::{Caller, Context, Problem, blocking, project, work_queues};
 use crate::env::work::Cancellation;
@@ -30,12 +30,13 @@ use crate::model::policy::ScanVerdict;
 use crate::model::time::{Millis, Timestamp};
 use crate::planner::{GROUP_PLACEMENT_DELAY, PlanInputs, PlanScope, plan};
 use crate::query::job::{changes, unplaced, warnings};
-use crate::query::{expose, network_warnings, volume_warnings, workflow_warnings};
+use crate::query::{expose, network_warnings, unused_data, volume_warnings, workflow_warnings};
 use crate::state::policies::PolicyChange;
 use crate::state::{Command, Job, Reply, Stamp, State as ClusterState, format};
 use crate::view::reason::Render;
 
-pub(crate) const ROUTES: &[Route] = &[route!(plan_jobs, Read, Job, Body)];
+pub(crate) const ROUTES: &[Route] =
+    &[route!(plan_jobs, Read, Job, Body), route!(plan_volumes, Read, Job, Body)];
 
 /// Plans a job file: returns what submitting it would change, and changes nothing.
 #[utoipa::path(
@@ -85,6 +86,29 @@ pub(super) async fn plan_jobs(
     }
     Ok(blocking(&context, move || Indexed(view.applied_index, PlanReply { jobs }).into_response())
         .await?)
+}
+
+/// Shows which data the jobs of a job file would no longer get, and changes nothing. Unlike a whole
+/// plan, it places no replica and asks no node.
+#[utoipa::path(
+    post, path = "/v1/plan/volumes", tag = "jobs", params(ProjectRead),
+    request_body(content = String, content_type = "application/yaml", description = "A job file in YAML, JSON or TOML"),
+    responses((status = 200, body = VolumePlanReply)),
+)]
+pub(super) async fn plan_volumes(
+    State(context): State<Context>,
+    Extension(caller): Extension<Caller>,
+    Params(query): Params<ProjectRead>,
+    file: JobFileBody,
+) -> Result<Indexed<VolumePlanReply>, ProblemResponse> {
+    let (specs, _) = file.jobs(&context, project(query.project.as_deref())?).await?;
+    let view = context.view(query.consistency).await?;
+    let state = view.state;
+    check_jobs(&caller, &state, Verb::Read, &specs)?;
+    let warnings = blocking(&context, move || {
+        specs.iter().flat_map(|spec| unused_data::of_version(&state, spec)).collect::<Vec<_>>()
+    });
+    Ok(Indexed(view.applied_index, VolumePlanReply { warnings: warnings.await? }))
 }
 
 /// Plans a command that makes `spec` the next version of a stored job.
@@ -180,6 +204,7 @@ impl DryRun {
         mut said: Vec<String>,
     ) -> Result<JobPlan, Problem> {
         let id = spec.id();
+        let new_volumes = unused_data::new_volumes(&self.state, &spec);
         let reply = self.apply(command)?;
         let Reply::Job { version, .. } = reply else {
             return Err(Problem::internal("unexpected reply from the state machine (bug)"));
@@ -238,6 +263,7 @@ impl DryRun {
                 replicas => unplaced(&self.state, &spec, replicas),
             },
             warnings: said,
+            new_volumes,
         })
     }
 

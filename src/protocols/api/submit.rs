@@ -22,7 +22,7 @@ use crate::model::job::JobSpec;
 use crate::model::name::ProjectName;
 use crate::model::policy::Policy;
 use crate::query::job::warnings;
-use crate::query::{expose, network_warnings, volume_warnings, workflow_warnings};
+use crate::query::{expose, network_warnings, unused_data, volume_warnings, workflow_warnings};
 use crate::server::alerts::read_rule_file;
 use crate::state::dependencies::cycle_message;
 use crate::state::{Command, Reply};
@@ -170,11 +170,13 @@ pub(super) async fn submit_jobs(
                     .concat()
                 };
                 let of_file: Vec<_> = jobs.iter().map(of_job).collect();
-                Ok((jobs, of_file))
+                let new_volumes: Vec<_> =
+                    jobs.iter().map(|job| unused_data::new_volumes(&state, job)).collect();
+                Ok((jobs, of_file, new_volumes))
             }
         }
     });
-    let (mut jobs, of_file) = checked.await??;
+    let (mut jobs, of_file, new_volumes) = checked.await??;
     let several = jobs.len() > 1;
     if several {
         // What their projects refuse is found before the first is submitted.
@@ -224,6 +226,7 @@ pub(super) async fn submit_jobs(
                 warn(&context, spec, bytes).await?,
             ]
             .concat(),
+            new_volumes: new_volumes[i].clone(),
         };
         submitted.push((i, job));
     }

@@ -370,6 +370,7 @@ pub fn status(state: &State, now: Timestamp, id: &JobId, job: &Job) -> JobStatus
         images: image::pinned(job, job.current().version),
         warnings: image::warnings(state, job)
             .into_iter()
+            .chain(crate::unused_data::of_job(state, id, job))
             .chain(volume_warnings)
             .chain(standby(state, id, job))
             .chain(outdated_nodes(state, job))

@@ -37,6 +37,7 @@ pub mod logs;
 pub mod measurements;
 pub mod network_warnings;
 pub mod backup;
+pub mod unused_data;
 pub mod volume;
 pub mod volume_constraints;
 pub mod volume_history;

@@ -177,27 +177,7 @@ pub fn warnings(state: &State, spec: &JobSpec) -> Vec<String> {
         warnings.extend(shared_copy(state, spec, mount, volume));
         warnings.extend(new_copies(state, &id, spec, mount, volume));
     }
-    warnings.extend(left_by_isolation(state, spec));
     warnings
-}
-
-/// The volumes of a job have other names if its project is isolated.
-fn left_by_isolation(state: &State, spec: &JobSpec) -> Option<String> {
-    let has_data = |one: &VolumeUse| {
-        let volume = state.volumes().get(&one.id).filter(|known| known.project == spec.project);
-        volume.is_some_and(|known| known.kept_copies().next().is_some())
-    };
-    let own = state.volume_uses(spec);
-    let both = spec.volume_uses(false).into_iter().zip(spec.volume_uses(true));
-    let mut both =
-        both.flat_map(|(plain, isolated)| [(plain.clone(), isolated.clone()), (isolated, plain)]);
-    let (new, old) =
-        both.find(|(new, old)| own.contains(new) && !has_data(new) && has_data(old))?;
-    Some(format!(
-        "volume {} starts empty, since isolate was changed; its data is in {}: orch volume save, \
-         then orch volume restore",
-        new.id.name, old.id.name
-    ))
 }
 
 fn shared_copy(

@@ -13,7 +13,8 @@ const WARNINGS_SHOWN: usize = 10;
 pub fn warnings(state: &State, spec: &JobSpec) -> Vec<String> {
     let all = respelled_volume(state, spec).into_iter().chain(artifacts_in_memory(spec));
     let all = all.chain(crate::volume::warnings(state, spec));
-    all.take(WARNINGS_SHOWN).map(|text| format!("job {}: {text}", spec.id())).collect()
+    let others = all.take(WARNINGS_SHOWN).map(|text| format!("job {}: {text}", spec.id()));
+    crate::unused_data::of_version(state, spec).into_iter().chain(others).collect()
 }
 
 /// Compose's projects `a_b` and `a-b` are one project here, but have different volumes.

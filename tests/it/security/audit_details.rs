@@ -16,6 +16,7 @@ const WITHOUT: &[&str] = &[
     "POST /v1/login",
     "POST /v1/login/device",
     "POST /v1/plan",
+    "POST /v1/plan/volumes",
     "POST /v1/policy-tests",
     "POST /v1/rule-tests",
     "POST /v1/snapshot/plan",

@@ -119,6 +119,7 @@ const EXPECTED: &[(&str, &[&str])] = &[
             "POST /prometheus/api/v1/query_range",
             "POST /prometheus/api/v1/series",
             "POST /v1/plan",
+            "POST /v1/plan/volumes",
             "POST /v1/policy-tests",
             "POST /v1/rule-tests",
             "POST /v1/session",

@@ -5,6 +5,7 @@ mod commands;
 mod history;
 mod move_back;
 mod disks;
+mod dropped;
 mod move_faults;
 mod moves;
 mod procedures;

@@ -131,6 +131,12 @@ pub(super) fn later_commands() -> Vec<Command> {
         ProxyChange::SetCapabilities(name(), Some(Capabilities::of_proxy())).into(),
         Command::MarkTime { confirms: Some(Timestamp(1)), started_at: None },
         MoveChange::Survey { node: name(), since: Timestamp(1), survey: Default::default() }.into(),
+        VolumeChange::AnonymousRemoved {
+            job: "db".parse().unwrap(),
+            replica: 0,
+            target: "/d".into(),
+        }
+        .into(),
         Command::ChangeAccess(Box::new(AccessChange::RecordCertificate {
             member: MemberId { role: MemberRole::Agent, name: "n1".to_owned() },
             issue: 1,

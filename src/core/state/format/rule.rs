@@ -352,5 +352,7 @@ rules! {
         /// A purged job ties no volume of another job into a move, and the refusal of a move names
         /// the links to its cause.
         MoveTies,
+        /// The state stores the volumes with data that a version has replaced by empty storage.
+        DroppedVolumes,
     }
 }

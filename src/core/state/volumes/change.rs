@@ -10,7 +10,7 @@ use super::history::{CopyEnd, CopyOriginKind};
 use super::table::{CopyId, CopyStatus, RecordOrigin, VolumeCopy};
 use super::{CopyChoice, MoveChange};
 use crate::model::backup::CopyBackup;
-use crate::model::name::{NodeName, ProjectName};
+use crate::model::name::{JobId, NodeName, ProjectName};
 use crate::model::node::NodeState;
 use crate::model::volume::{VolumeEvent, VolumeId, VolumeIdentity};
 use crate::state::format::Rule;
@@ -34,6 +34,8 @@ pub enum VolumeChange {
     RestoredFrom { node: NodeName, volume: FoundVolume, backup: CopyBackup },
     /// An operator has chosen the copies on a node.
     Chosen(CopyChoice),
+    /// An operator has removed the anonymous volume that a replica had at a path.
+    AnonymousRemoved { job: JobId, replica: u32, target: String },
 }
 
 /// The volumes of a node at one moment.
@@ -76,7 +78,7 @@ impl Change for VolumeChange {
         match self {
             Self::Listed(_) => "list_volumes",
             Self::Restored { .. } | Self::RestoredFrom { .. } => "restore_volume",
-            Self::Removed { .. } => "remove_volume",
+            Self::Removed { .. } | Self::AnonymousRemoved { .. } => "remove_volume",
             Self::Reset { .. } => "reset_volume",
             Self::Move(_) => "move_volume",
             Self::Chosen(_) => "use_volume",
@@ -95,6 +97,7 @@ impl Change for VolumeChange {
             Self::Move(MoveChange::Start(order)) if order.overwrite => Rule::StagedCopies.format(),
             Self::Chosen(_) => Rule::ChosenCopies.format(),
             Self::Move(change) => change.rule().format(),
+            Self::AnonymousRemoved { .. } => Rule::DroppedVolumes.format(),
             _ => Rule::VolumeRecords.format(),
         }
     }
@@ -113,6 +116,7 @@ impl Change for VolumeChange {
             Self::Reset { id, copies } => work(id) * copies.len() as u64,
             Self::Move(_) => cost::ALLOCATION,
             Self::Chosen(choice) => choice.by_volume().keys().map(work).sum(),
+            Self::AnonymousRemoved { .. } => cost::ROW,
         }
     }
 
@@ -125,6 +129,9 @@ impl Change for VolumeChange {
             }
             Self::Move(change) => return context.change_move(change),
             Self::Chosen(choice) => context.choose_copies(choice)?,
+            Self::AnonymousRemoved { job, replica, target } => {
+                context.record_anonymous_removal(job, *replica, target);
+            }
             Self::Removed { id, copy } => {
                 context.release_copy(&copy.node, id.copy(copy.number));
                 context.record_removal(id, copy);
@@ -134,6 +141,7 @@ impl Change for VolumeChange {
                 copies.iter().for_each(|copy| context.reset_copy(id, copy));
             }
         }
+        context.prune_dropped_volumes();
         context.state.volumes.changed = context.stamp.index;
         Ok(Reply::Done)
     }

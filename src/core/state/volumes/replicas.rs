@@ -176,6 +176,7 @@ impl ApplyContext<'_> {
             self.count_volumes(spec, &alloc.node);
         }
         for grant in alloc.grant.volumes.iter().filter(|grant| mounted.contains(&grant.id)) {
+            self.record_reuse(alloc, spec, grant);
             self.record_mount(alloc, spec, grant);
         }
     }

@@ -14,4 +14,5 @@ pub(crate) mod scale;
 pub(crate) mod source;
 pub(crate) mod stop;
 pub(crate) mod topic;
+mod unused_data;
 pub(crate) mod verdict;

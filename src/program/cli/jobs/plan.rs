@@ -6,6 +6,7 @@ use clap::Args;
 
 use super::compose::{ComposeFlags, preview, print_differences, print_project};
 use super::job_file::{JobFile, JobFiles, read_all};
+use super::unused_data::new_volume_line;
 use crate::client::ApiCall;
 use crate::context::Context;
 use crate::failure::{Exit, Failure, Outcome};
@@ -128,6 +129,9 @@ pub(super) fn describe(plan: &JobPlan, output: &Output) -> String {
         for line in why_unplaced(unplaced).lines() {
             text.push_str(&format!("  {line}\n"));
         }
+    }
+    for name in &plan.new_volumes {
+        text.push_str(&format!("  {}\n", printable(&new_volume_line(name))));
     }
     for warning in &plan.warnings {
         text.push_str(&format!("  warning: {}\n", printable(warning)));

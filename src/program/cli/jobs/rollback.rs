@@ -12,6 +12,7 @@ use crate::model::name::JobId;
 use crate::model::time::Millis;
 use crate::observe::status::fetch;
 use crate::output::format::job_name;
+use crate::output::warn;
 use crate::target::{JobRef, ProjectFlag};
 use crate::view::deployment::RollbackRequest;
 use crate::view::job::{JobChanged, JobRow, JobState};
@@ -70,6 +71,7 @@ pub(crate) async fn rollback(args: RollbackArgs, context: &Context) -> Outcome {
         .json(&RollbackRequest { version: args.to })?
         .hint(format!("orch history {id} for its versions, orch status for all jobs"));
     let changed: JobChanged = context.client.json(call).await?;
+    changed.warnings.iter().for_each(|text| warn(text));
     let back = match args.to {
         Some(to) => format!("is rolling back to version {to}"),
         None => "is rolling back to its last healthy version".to_owned(),

@@ -12,6 +12,7 @@ use super::job_file::{JobFile, JobFiles, read_all};
 use super::progress::{self, WaitTarget};
 use super::runs::{self, NameValue};
 use super::source::warnings::ManualChange;
+use super::unused_data::{confirm_unused_data, new_volume_line};
 use super::verdict::JobVerdict;
 use crate::client::ApiCall;
 use crate::context::Context;
@@ -86,6 +87,9 @@ pub(crate) struct RunArgs {
     /// Submit only if this is the job's current version; 0: only if the job does not exist
     #[arg(long, value_name = "VERSION")]
     if_version: Option<u64>,
+    /// Don't ask on a terminal if a job would start without the data of a volume
+    #[arg(long, short)]
+    yes: bool,
 }
 
 /// The result of a job, for programs.
@@ -127,6 +131,11 @@ pub(crate) async fn run(args: RunArgs, context: &Context) -> Outcome {
     let started = workflows_to_start(&files, &args)?;
     let ids = files.iter().flat_map(|file| &file.jobs).map(|job| job.id());
     ManualChange::Update.warn_of_sources(ids.collect(), context).await;
+    let confirmed = if args.yes {
+        Vec::new()
+    } else {
+        confirm_unused_data(&files, &args.project, context).await?
+    };
     if let Some(application) = &application {
         let project = &args.project;
         let timeout = args.timeout;
@@ -147,8 +156,11 @@ pub(crate) async fn run(args: RunArgs, context: &Context) -> Outcome {
             failure.after(goals.iter().map(|goal: &WaitTarget| goal.id.to_string()))
         })?;
         for job in jobs {
-            for warning in &job.warnings {
+            for warning in job.warnings.iter().filter(|text| !confirmed.contains(text)) {
                 warn(warning);
+            }
+            for name in &job.new_volumes {
+                note(&format!("{}: {}", job_name(&job.project, &job.job), new_volume_line(name)));
             }
             let goal = WaitTarget::new(id_of(&job)?, job.version);
             let spec = file.jobs.iter().find(|spec| spec.id() == goal.id);

@@ -3,6 +3,7 @@
 mod choice;
 mod lookup;
 pub(crate) mod moves;
+mod removal;
 mod restore;
 mod save;
 
@@ -108,6 +109,9 @@ enum VolumeVerb {
         /// The volumes
         #[arg(value_name = "NAME", value_parser = volume_name, required = true)]
         names: Vec<String>,
+        /// Don't ask on a terminal if a job would miss a volume in its next run
+        #[arg(long, short)]
+        yes: bool,
         #[command(flatten)]
         scope: VolumeScope,
     },
@@ -140,7 +144,7 @@ pub(crate) async fn run(args: VolumeArgs, context: &Context) -> Outcome {
         }
         VolumeVerb::Status { name, scope } => status(&name, &scope, context).await?,
         VolumeVerb::Reset { name, scope } => reset(&name, &scope, context).await?,
-        VolumeVerb::Rm { names, scope } => remove(&names, &scope, context).await?,
+        VolumeVerb::Rm { names, yes, scope } => remove(&names, yes, &scope, context).await?,
     }
     Ok(Exit::DONE)
 }
@@ -254,7 +258,12 @@ pub(crate) async fn left_on(node: &NodeName, context: &Context) -> Vec<VolumeRow
     page.map(|page| page.items).unwrap_or_default()
 }
 
-async fn remove(names: &[String], scope: &VolumeScope, context: &Context) -> Result<(), Failure> {
+async fn remove(
+    names: &[String],
+    yes: bool,
+    scope: &VolumeScope,
+    context: &Context,
+) -> Result<(), Failure> {
     let mut volumes = Vec::new();
     for name in names {
         // After a move, the name alone must not stand for the copy with the data.
@@ -264,6 +273,7 @@ async fn remove(names: &[String], scope: &VolumeScope, context: &Context) -> Res
             volumes.push(volume);
         }
     }
+    removal::confirm_removal(&volumes, yes)?;
     for (done, volume) in volumes.iter().enumerate() {
         let query = RemoveVolume {
             project: Some(volume.project.clone()),

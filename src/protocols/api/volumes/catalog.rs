@@ -5,14 +5,14 @@ use std::sync::Arc;
 
 use crate::control::{Caller, Context, Problem, blocking};
 use crate::model::access::{Kind, Permission, Verb};
-use crate::model::job::{JobKind, JobSpec, MountOptions};
+use crate::model::job::{JobKind, JobSpec, MountOptions, VolumeSource};
 use crate::model::name::{JobId, NodeName, ProjectName};
 use crate::model::ownership::{ClusterName, NameKind};
 use crate::model::volume::{VolumeId, VolumeIdentity};
 use crate::query;
 use crate::rpc::v1::EngineVolume;
 use crate::state::State;
-use crate::state::volumes::{CopyId, CopyStatus};
+use crate::state::volumes::{CopyId, CopyStatus, job_in_words};
 use crate::view::volume::{VolumeRow, isolated_parts, matches_name};
 
 /// How jobs declare a named volume.
@@ -205,8 +205,15 @@ impl VolumeCatalog {
             return Vec::new();
         }
         let record = state.volumes().get(&own);
+        // Another mount at its path has taken the place of an anonymous volume.
+        let is_replaced = |spec: &JobSpec| {
+            spec.tasks.iter().flat_map(|task| &task.volumes).any(|mount| {
+                mount.source != VolumeSource::Own
+                    && mount.target.trim_end_matches('/') == volume.target
+            })
+        };
         let mounts = |spec: &JobSpec, index: u32| match anonymous {
-            Some(_) => volume.replica == Some(index),
+            Some(_) => volume.replica == Some(index) && !is_replaced(spec),
             None => volumes_of(state, spec).any(|(id, _)| id == own),
         };
         let user = |id: &JobId| {
@@ -233,6 +240,58 @@ impl VolumeCatalog {
             Some((id.clone(), needs.or(anonymous.as_ref().map(|_| false))?))
         };
         anonymous.iter().chain(self.jobs(&volume.name)).filter_map(user).collect()
+    }
+
+    /// Whether the state has a copy of containers under a name, even if that is gone.
+    pub(super) fn has_container_record(&self, name: &str, node: &NodeName) -> bool {
+        let (id, number) = VolumeId::of_copy(name, false);
+        let copy = CopyId { node: node.clone(), number };
+        self.state.volumes().get(&id).is_some_and(|volume| volume.copies.contains_key(&copy))
+    }
+
+    /// What the removal of a copy does to the next run of a job: a scheduled one that mounts it, or
+    /// any that would then get another copy. `project` is that of the reader.
+    pub(super) fn removal_warning(
+        &self,
+        volume: &EngineVolume,
+        node: &NodeName,
+        project: &ProjectName,
+    ) -> Option<String> {
+        let state = &self.state;
+        let (id, copy) = copy_of(volume, node);
+        let record = state.volumes().get(&id);
+        let known = record.and_then(|record| record.copies.get(&copy));
+        if known.is_some_and(|known| known.is_disposable)
+            || state.volumes().inactive_copy(node, &id.copy(copy.number)).is_some()
+        {
+            return None;
+        }
+        let name = &volume.name;
+        let has_runs = |job: &&JobId| {
+            state.job(job).is_some_and(|job| {
+                job.active()
+                    && job.spec().kind == JobKind::Workflow
+                    && volumes_of(state, job.spec()).any(|(one, _)| one == id)
+            })
+        };
+        let Some(record) = record.filter(|one| one.kept_copies().any(|(other, _)| *other != copy))
+        else {
+            let job = job_in_words(self.jobs(name).find(has_runs)?, project);
+            return Some(format!(
+                "{job} mounts volume {name} in its runs; after the removal on {node}, its next run \
+                 starts without that data"
+            ));
+        };
+        record.users.iter().filter(|(_, user)| user.has(&copy)).find_map(|(job, user)| {
+            let (other, _) =
+                record.kept_copies().find(|(other, known)| !known.is_gone() && !user.has(other))?;
+            Some(format!(
+                "volume {name} on {node} is the current copy of {}; after its removal, the next run \
+                 can get the copy on {}, which may be older",
+                job_in_words(job, project),
+                other.node
+            ))
+        })
     }
 
     /// The nodes on which jobs have the named volumes that are `wanted`, by name and project.
@@ -290,6 +349,7 @@ impl VolumeCatalog {
         });
         Some(VolumeRow {
             used_by_runs,
+            removal_warning: self.removal_warning(&volume, node, project),
             process: volume.process,
             record: query::volume::record(&self.state, &id, &copy, &|job| {
                 caller.may(read, Some(&job.project))

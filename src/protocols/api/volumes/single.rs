@@ -2,8 +2,8 @@
 
 use axum::body::Body;
 use axum::extract::State;
-use axum::http::StatusCode;
-use axum::response::Response;
+use axum::http::{HeaderName, HeaderValue, StatusCode};
+use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 
 use super::catalog::{VolumeCatalog, copy_of, may_claim};
@@ -15,7 +15,7 @@ use crate::http::reply::ProblemResponse;
 use crate::http::routes::{Route, route};
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::backup::CopyBackup;
-use crate::model::name::{NodeName, ProjectName};
+use crate::model::name::{JobId, NodeName, ProjectName};
 use crate::model::node::Node;
 use crate::model::ownership::{ClusterName, NameKind};
 use crate::model::project::ProjectState;
@@ -37,6 +37,9 @@ pub(crate) const ROUTES: &[Route] = &[
     route!(save_volume, Exec, Job, Project).audited(),
     route!(restore_volume, Exec, Job, Project),
 ];
+
+/// Carries the warning of a response without a body.
+const WARNING_HEADER: HeaderName = HeaderName::from_static("orch-warning");
 
 /// The volume that a request names.
 pub(crate) struct VolumeTarget {
@@ -63,9 +66,17 @@ impl VolumeTarget {
         let node = node_named(&catalog.state, &node)?.clone();
         let is_own =
             |one: &EngineVolume| catalog.project_of(one, caller).as_ref() == Some(&project);
-        // That of containers, unless there is none or the request says otherwise.
+        // That of containers, unless there is none or the request says otherwise. One that is only
+        // missing counts too, so that its removal or restore does not hit that of processes.
         let choose = |all: Vec<EngineVolume>| {
-            all.into_iter().filter(|one| one.process || !process).min_by_key(|one| one.process)
+            let is_meant = |one: &EngineVolume| {
+                if one.process {
+                    process || !catalog.has_container_record(&one.name, &node.name)
+                } else {
+                    !process
+                }
+            };
+            all.into_iter().filter(is_meant).min_by_key(|one| one.process)
         };
         let mut found = choose(on_node(context, &node, &name, false).await?);
         if resolve && !found.as_ref().is_some_and(is_own) {
@@ -80,7 +91,9 @@ impl VolumeTarget {
             )));
         }
         let exists = found.is_some();
-        let process = process || catalog.is_process(&name) || !node.has_engine();
+        let is_declared_process =
+            catalog.is_process(&name) && !catalog.has_container_record(&name, &node.name);
+        let process = process || is_declared_process || !node.has_engine();
         let volume = found.unwrap_or(EngineVolume { name, process, ..EngineVolume::default() });
         Ok(Self { catalog, project, node, volume, exists })
     }
@@ -314,7 +327,7 @@ impl VolumeRestore {
 }
 
 /// Removes a volume that is not in use, and the ended containers that still mount it; or the record
-/// of one that is gone.
+/// of one that is gone. If a job would miss it in its next run, the header `Orch-Warning` says so.
 #[utoipa::path(
     delete, path = "/v1/volumes/{name}", tag = "volumes",
     params(("name" = String, Path, description = "The volume's name in the engine"), RemoveVolume),
@@ -325,7 +338,7 @@ pub(crate) async fn remove_volume(
     Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<String>,
     Params(query): Params<RemoveVolume>,
-) -> Result<StatusCode, ProblemResponse> {
+) -> Result<Response, ProblemResponse> {
     let catalog = VolumeCatalog::read(&context).await?;
     let node = known_node(&catalog.state, &query.node)?;
     let project = crate::control::project(query.project.as_deref())?;
@@ -355,7 +368,7 @@ pub(crate) async fn remove_volume(
     let waiting = catalog.users(&volume, &node).into_iter().find(|(_, needs)| *needs && is_lost);
     if let Some((job, _)) = waiting {
         if was_removed {
-            return Ok(StatusCode::NO_CONTENT);
+            return Ok(StatusCode::NO_CONTENT.into_response());
         }
         let remedies = remedies(&name, &node, &project, catalog.state.node(&node).is_some());
         return Err(Problem::conflict(format!(
@@ -367,7 +380,32 @@ pub(crate) async fn remove_volume(
     if is_inactive || (catalog.state.has(Rule::VolumeRecords) && volume.job.is_empty()) {
         context.propose(&caller, None, VolumeChange::Removed { id, copy }.into()).await?;
     }
-    Ok(StatusCode::NO_CONTENT)
+    if !is_inactive && let Some(change) = anonymous_removal(&catalog, &volume, &node) {
+        context.propose(&caller, None, change.into()).await?;
+    }
+    let mut response = StatusCode::NO_CONTENT.into_response();
+    let warning = catalog.removal_warning(&volume, &node, &project);
+    if let Some(warning) = warning.and_then(|text| HeaderValue::try_from(text).ok()) {
+        response.headers_mut().insert(WARNING_HEADER, warning);
+    }
+    Ok(response)
+}
+
+/// The change that ends the warning of a job which has dropped an anonymous volume.
+fn anonymous_removal(
+    catalog: &VolumeCatalog,
+    volume: &EngineVolume,
+    node: &NodeName,
+) -> Option<VolumeChange> {
+    let job: JobId = volume.job.parse().ok()?;
+    let replica = volume.replica?;
+    let state = &catalog.state;
+    // A node that the replica has left may have an older volume for the same path.
+    let is_current = state.job(&job)?.volume_nodes.get(&replica) == Some(node);
+    if !is_current || state.unused_data(&job).is_empty() {
+        return None;
+    }
+    Some(VolumeChange::AnonymousRemoved { job, replica, target: volume.target.clone() })
 }
 
 /// The recorded copies on a node that have this name, and are the project's.

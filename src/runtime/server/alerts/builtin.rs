@@ -9,6 +9,7 @@ mod backups;
 mod budgets;
 mod cluster;
 mod condition;
+mod dropped_volumes;
 mod evaluator;
 mod jobs;
 mod measured;
@@ -118,6 +119,12 @@ pub const RULES: &[BuiltinRule] = {
             5,
             State(jobs::missing_volumes),
             "a job waits for a volume whose data is gone",
+        ),
+        warning(
+            "VolumeDropped",
+            0,
+            State(dropped_volumes::unused_data),
+            "a job has replaced a volume with data by an empty one",
         ),
         warning(
             "VolumeMoveFailed",

@@ -1,6 +1,6 @@
 //! Finds the volume that a name stands for, and its node.
 
-use clap::Args;
+use clap::{Args, ValueEnum};
 
 use crate::client::ApiCall;
 use crate::context::Context;
@@ -18,6 +18,16 @@ pub(super) struct VolumeScope {
     /// The node [default: any that has the volume]
     #[arg(long, value_name = "NODE")]
     pub(super) node: Option<NodeName>,
+    /// Only volumes of this runtime, if containers and processes have one of the same name
+    #[arg(long, value_enum, value_name = "RUNTIME")]
+    pub(super) runtime: Option<VolumeRuntime>,
+}
+
+/// Containers and processes have separate volumes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(super) enum VolumeRuntime {
+    Docker,
+    Process,
 }
 
 pub(super) fn not_found(name: &str) -> Failure {
@@ -52,6 +62,9 @@ impl VolumeScope {
         }
         for node in &all.unanswered {
             warn(&format!("{} did not answer: {}", node.node, node.reason));
+        }
+        if let Some(runtime) = self.runtime {
+            all.items.retain(|row| row.process == (runtime == VolumeRuntime::Process));
         }
         all.items.sort_by_cached_key(|row| (row.project.clone(), row.name.clone()));
         Ok(all)
@@ -92,7 +105,15 @@ impl VolumeScope {
             rows.retain(|row| row.name == name);
         }
         if rows.len() > 1 {
-            let choice = |row: &VolumeRow| format!("{} --node {}", row.name, row.node);
+            let has_both = rows.iter().any(|row| row.process != rows[0].process);
+            let choice = |row: &VolumeRow| {
+                let runtime = match (has_both, row.process) {
+                    (false, _) => "",
+                    (true, false) => " --runtime docker",
+                    (true, true) => " --runtime process",
+                };
+                format!("{} --node {}{runtime}", row.name, row.node)
+            };
             let choices = rows.iter().map(choice).collect::<Vec<_>>().join(", ");
             return Err(Failure::usage(format!(
                 "volume {name} is ambiguous; use one of: {choices}"

@@ -32,7 +32,11 @@ pub(super) async fn run(
     let shown = file.display().to_string();
     let origin = read_origin(&file)
         .map_err(|error| Failure::failed(format!("{shown}: {error}; nothing was changed")))?;
-    let found = scope.find(&name, context).await?;
+    let found = match scope.runtime {
+        // The server could take the volume of the other runtime for one that does not exist.
+        Some(_) => Some(scope.existing(&name, context).await?),
+        None => scope.find(&name, context).await?,
+    };
     let process = found.as_ref().is_some_and(|volume| volume.process);
     let (name, project, node) = match found {
         Some(volume)

@@ -3,6 +3,7 @@
 mod automation;
 mod budgets;
 mod cluster;
+mod dropped_volumes;
 mod jobs;
 mod measured;
 mod returned_copies;

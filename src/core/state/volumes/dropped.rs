@@ -1,0 +1,256 @@
+//! The volumes with data that a version of their job has replaced by empty storage.
+//!
+//! They are recorded when the version is created, which every way to change a job does. The record
+//! outlasts later versions and the job itself, and ends when the volume is removed or used again.
+//! `mounts` finds them.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use imbl::OrdMap;
+use serde::{Deserialize, Serialize};
+
+use super::mounts::MountStorage;
+use crate::model::allocation::Allocation;
+use crate::model::job::{JobKind, JobSpec};
+use crate::model::name::{JobId, NodeName, ProjectName};
+use crate::model::volume::{VolumeGrant, VolumeId};
+use crate::state::format::Rule;
+use crate::state::table::Table;
+use crate::state::{ApplyContext, Job, State, cost};
+
+/// Nodes in one message.
+const NODES_LISTED: usize = 5;
+
+/// A volume with data, and what its job has in its place.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DroppedVolume {
+    /// A named or an anonymous volume.
+    pub old: MountStorage,
+    pub new: MountStorage,
+    /// False if the cluster can't know the contents of the new storage.
+    pub(super) is_known_empty: bool,
+    /// The replicas whose anonymous volume was not removed yet.
+    pub(super) replicas: BTreeSet<u32>,
+}
+
+/// A dropped volume, with the nodes that have its data now.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct UnusedData {
+    pub volume: DroppedVolume,
+    nodes: Vec<NodeName>,
+}
+
+impl UnusedData {
+    /// Whether a volume of processes and one of containers have the same name.
+    pub fn is_name_shared(&self) -> bool {
+        matches!(
+            (&self.volume.old, &self.volume.new),
+            (MountStorage::Named(old), MountStorage::Named(new)) if old.name == new.name
+        )
+    }
+
+    fn in_words(&self, storage: &MountStorage) -> String {
+        match storage {
+            MountStorage::Named(id) if self.is_name_shared() => {
+                let runtime = if id.is_process { "processes" } else { "containers" };
+                format!("volume {} of {runtime}", id.name)
+            }
+            MountStorage::Named(id) => format!("volume {}", id.name),
+            MountStorage::Driver(name) => format!("volume {name} with a driver"),
+            MountStorage::Anonymous(path) => format!("the anonymous volume at {path}"),
+            MountStorage::HostPath(path) => format!("the host path {path}"),
+            MountStorage::Temporary(path) => format!("temporary storage at {path}"),
+        }
+    }
+}
+
+impl fmt::Display for UnusedData {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let nodes: Vec<_> = self.nodes.iter().take(NODES_LISTED).map(NodeName::as_str).collect();
+        write!(f, "{} on {}", self.in_words(&self.volume.old), nodes.join(", "))?;
+        if self.nodes.len() > NODES_LISTED {
+            write!(f, " and {} more", self.nodes.len() - NODES_LISTED)?;
+        }
+        let starts = if self.volume.is_known_empty { "starts" } else { "may start" };
+        let new = self.in_words(&self.volume.new);
+        write!(f, " has data, but is replaced by {new}, which {starts} empty")
+    }
+}
+
+/// The dropped volumes of each job that has any.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct DroppedVolumeTable {
+    all: OrdMap<JobId, Vec<DroppedVolume>>,
+}
+
+impl DroppedVolumeTable {
+    pub(super) fn of(&self, id: &JobId) -> &[DroppedVolume] {
+        self.all.get(id).map(Vec::as_slice).unwrap_or_default()
+    }
+
+    fn set(&mut self, id: &JobId, volumes: Vec<DroppedVolume>) {
+        if volumes.is_empty() {
+            self.all.remove(id);
+        } else {
+            self.all.insert(id.clone(), volumes);
+        }
+    }
+}
+
+impl Table for DroppedVolumeTable {
+    type Row = (JobId, Vec<DroppedVolume>);
+
+    fn rows(&self) -> impl Iterator<Item = Self::Row> {
+        self.all.iter().map(|(id, volumes)| (id.clone(), volumes.clone()))
+    }
+
+    fn put_row(&mut self, (id, volumes): Self::Row) {
+        self.all.insert(id, volumes);
+    }
+
+    fn remove_project(&mut self, project: &ProjectName) {
+        for id in self.all.clone().keys().filter(|id| id.project == *project) {
+            self.all.remove(id);
+        }
+    }
+}
+
+impl State {
+    /// The jobs that have dropped a volume, also purged ones.
+    pub fn jobs_with_dropped_volumes(&self) -> impl Iterator<Item = &JobId> {
+        self.dropped_volumes.all.keys()
+    }
+
+    /// The data that a job has left, and that no other service works with.
+    pub fn unused_data(&self, id: &JobId) -> Vec<UnusedData> {
+        let unused = self.dropped_volumes.of(id).iter().filter(|one| match &one.old {
+            MountStorage::Named(volume) => !self.is_written_by_service(volume),
+            _ => true,
+        });
+        unused.filter_map(|one| self.with_nodes(id, one.clone())).collect()
+    }
+
+    /// The data that a job would leave if this became its next version.
+    pub fn data_left_by(&self, spec: &JobSpec) -> Vec<UnusedData> {
+        let id = spec.id();
+        let dropped = self.find_dropped(self.job(&id).map(|job| &**job), spec);
+        dropped.into_iter().filter_map(|one| self.with_nodes(&id, one)).collect()
+    }
+
+    fn with_nodes(&self, id: &JobId, volume: DroppedVolume) -> Option<UnusedData> {
+        let nodes = self.nodes_with_data(id, &volume.old, &volume.replicas);
+        if nodes.is_empty() {
+            return None;
+        }
+        Some(UnusedData { volume, nodes: nodes.into_iter().cloned().collect() })
+    }
+
+    /// The nodes that have the data of a job's volume, or may have it since they are not connected.
+    pub(super) fn nodes_with_data(
+        &self,
+        id: &JobId,
+        storage: &MountStorage,
+        replicas: &BTreeSet<u32>,
+    ) -> BTreeSet<&NodeName> {
+        match storage {
+            MountStorage::Named(name) => {
+                let Some(volume) = self.volumes.get(name) else { return BTreeSet::new() };
+                let copies = volume.kept_copies().map(|(copy, _)| copy);
+                let present = copies.filter(|copy| !self.copy_status(volume, copy).is_gone());
+                present.map(|copy| &copy.node).collect()
+            }
+            MountStorage::Anonymous(_) => {
+                let Some(job) = self.job(id) else { return BTreeSet::new() };
+                let nodes = replicas.iter().filter_map(|index| job.volume_nodes.get(index));
+                nodes.filter(|node| self.node(node).is_some()).collect()
+            }
+            _ => BTreeSet::new(),
+        }
+    }
+
+    fn is_written_by_service(&self, id: &VolumeId) -> bool {
+        let users = self.volumes.get(id).into_iter().flat_map(|volume| &volume.users);
+        let services = users.filter(|(_, user)| user.is_service);
+        services.filter_map(|(job, _)| self.job(job)).any(|job| {
+            job.active()
+                && self.volume_uses(job.spec()).iter().any(|one| one.id == *id && one.writes)
+        })
+    }
+}
+
+impl ApplyContext<'_> {
+    /// Follows a job's next version. `job` does not have that yet, and is none for a new job.
+    pub(crate) fn record_dropped_volumes(&mut self, job: Option<&Job>, spec: &JobSpec) {
+        if !self.state.has(Rule::DroppedVolumes) {
+            return;
+        }
+        let id = spec.id();
+        if job.is_none_or(|job| job.purged) && spec.named_volumes().next().is_some() {
+            self.work.add_each(self.state.volumes.all.len(), cost::LOOKUP);
+        }
+        self.work.add_each(spec.named_volumes().count(), cost::ROW);
+        let dropped = self.state.find_dropped(job, spec);
+        if dropped.is_empty() && self.state.dropped_volumes.of(&id).is_empty() {
+            return;
+        }
+        self.prune_dropped_volumes();
+        let mounts = self.state.storage_mounts(job, spec);
+        let mut own = self.state.dropped_volumes.of(&id).to_vec();
+        self.work.add_each(own.len() * (mounts.len() + dropped.len()), cost::SCAN);
+        own.retain(|earlier| {
+            mounts.iter().all(|mount| mount.storage != earlier.old)
+                && dropped.iter().all(|one| one.old != earlier.old)
+        });
+        own.extend(dropped);
+        self.state.dropped_volumes.set(&id, own);
+    }
+
+    /// Ends the records of a volume on which a task starts to write. The runs of a job that had the
+    /// volume before don't count, since they may be its backups.
+    pub(super) fn record_reuse(&mut self, alloc: &Allocation, spec: &JobSpec, grant: &VolumeGrant) {
+        if self.state.dropped_volumes.all.is_empty() || !grant.writes {
+            return;
+        }
+        let volume = self.state.volumes.get(&grant.id);
+        let is_new_user = volume.is_some_and(|volume| !volume.users.contains_key(&alloc.job));
+        let is_service = matches!(spec.kind, JobKind::Service { .. });
+        // A replica that its deployment has not replaced yet can still restart.
+        let is_current =
+            self.state.job(&alloc.job).is_some_and(|job| job.runs_current(alloc.version));
+        if is_current && (is_service || is_new_user) {
+            let used = MountStorage::Named(grant.id.clone());
+            self.retain_dropped_volumes(|_, _, one| one.old != used);
+        }
+    }
+
+    /// An operator has removed the anonymous volume that a replica had at a path.
+    pub(super) fn record_anonymous_removal(&mut self, job: &JobId, replica: u32, target: &str) {
+        let removed = MountStorage::Anonymous(target.to_owned());
+        let mut own = self.state.dropped_volumes.of(job).to_vec();
+        for one in own.iter_mut().filter(|one| one.old == removed) {
+            one.replicas.remove(&replica);
+        }
+        self.state.dropped_volumes.set(job, own);
+    }
+
+    /// Forgets the volumes that were removed. One that is only missing may return.
+    pub(super) fn prune_dropped_volumes(&mut self) {
+        self.retain_dropped_volumes(|state, id, one| match &one.old {
+            MountStorage::Named(volume) => state.volumes.get(volume).is_some(),
+            // A purge removes the anonymous volumes of a job.
+            _ => !one.replicas.is_empty() && state.job(id).is_some_and(|job| !job.purged),
+        });
+    }
+
+    fn retain_dropped_volumes(&mut self, keep: impl Fn(&State, &JobId, &DroppedVolume) -> bool) {
+        for (id, mut own) in self.state.dropped_volumes.all.clone() {
+            self.work.add_each(own.len(), cost::ROW);
+            let count = own.len();
+            own.retain(|one| keep(self.state, &id, one));
+            if own.len() < count {
+                self.state.dropped_volumes.set(&id, own);
+            }
+        }
+    }
+}

@@ -1,0 +1,302 @@
+//! Versions that would start without the data of their job.
+
+use super::{Cluster, one};
+use crate::jobfile::Format;
+use crate::model::allocation::{AllocReport, AllocStatus, Allocation, Health, TaskState};
+use crate::model::image::{Image, ImageConfig, ImageRef};
+use crate::model::name::JobId;
+use crate::model::node::{Node, NodeSpec};
+use crate::model::time::Millis;
+use crate::model::volume::{VolumeId, VolumeIdentity};
+use crate::planner::{PlanInputs, PlanScope, plan};
+use crate::query::{job, unused_data};
+use crate::state::volumes::{CopyId, FoundVolume, VolumeChange};
+use crate::state::{Command, Stamp};
+
+const REPLACED: &str = "has data, but is replaced by";
+
+fn db() -> JobId {
+    "db".parse().unwrap()
+}
+
+fn service(name: &str, keys: &str) -> String {
+    format!(
+        "{{ job: {name}, replicas: 1, shutdown_delay: 0s, update: {{ min_healthy: 0s }}, {keys} }}"
+    )
+}
+
+/// The service `db` with these mounts. Its image declares a volume at `/pg`.
+fn with(mounts: &str) -> String {
+    service("db", &format!("image: 'a:1', volumes: [{mounts}]"))
+}
+
+fn container_volume(name: &str) -> VolumeId {
+    VolumeId { name: name.into(), is_process: false }
+}
+
+impl Cluster {
+    /// A cluster with this job running on its only node, n0.
+    fn running(format: u32, file: &str) -> Self {
+        let mut cluster = Self::new(0);
+        cluster.apply(Command::RaiseFormat { format });
+        cluster.add_node("n0");
+        cluster.deploy(file);
+        cluster
+    }
+
+    fn add_node(&mut self, name: &str) {
+        let mut spec = Node::example(name).spec;
+        spec.version = "0.4.0".into();
+        spec.attributes.insert(NodeSpec::OPTIONS.into(), "yes".into());
+        self.apply(Command::RegisterNode { spec });
+    }
+
+    fn deploy(&mut self, file: &str) {
+        self.submit(file);
+        self.converge();
+    }
+
+    fn converge(&mut self) {
+        for _ in 0..10 {
+            self.now = self.now + Millis(1000);
+            let node_timeout = Millis(u64::MAX);
+            let inputs = PlanInputs { now: self.now, node_timeout, ..PlanInputs::default() };
+            let scope = PlanScope { all: true, ..PlanScope::default() };
+            for command in plan(&self.state, &inputs, &scope).commands {
+                let stamp = Stamp { index: self.state.stamp().index + 1, at: self.now };
+                // An earlier command of the same plan can outdate this one.
+                let _ = self.state.apply(stamp, &command.into());
+            }
+            let live: Vec<_> =
+                self.state.allocs().filter(|alloc| !alloc.ended()).cloned().collect();
+            for alloc in &live {
+                self.carry_out(alloc);
+            }
+        }
+    }
+
+    /// Starts or stops an allocation, as its agent would.
+    fn carry_out(&mut self, alloc: &Allocation) {
+        let status = if alloc.is_active() { AllocStatus::Running } else { AllocStatus::Stopped };
+        if status == alloc.status {
+            return;
+        }
+        let image = Image {
+            reference: ImageRef { id: format!("sha256:{}", "1".repeat(64)), digest: None },
+            config: ImageConfig { volumes: vec!["/pg".into()], has_check: false },
+        };
+        let task = TaskState {
+            started_at: Some(alloc.created_at),
+            image: Some(Box::new(image)),
+            ..TaskState::default()
+        };
+        let name = self.state.spec_of(alloc).unwrap().tasks[0].name.clone();
+        let reports = vec![AllocReport {
+            id: alloc.id,
+            generation: alloc.grant.generation,
+            status,
+            health: Health::Healthy,
+            ready: alloc.is_active(),
+            tasks: [(name, task)].into(),
+            message: String::new(),
+            kind: None,
+        }];
+        let agent_id = self.state.node(&alloc.node).unwrap().agent_id;
+        self.apply(Command::ReportAllocs { node: alloc.node.clone(), agent_id, reports });
+    }
+
+    fn restore_copy(&mut self, name: &str, node: &str) {
+        let volume = FoundVolume {
+            id: container_volume(name),
+            number: 0,
+            project: Default::default(),
+            identity: VolumeIdentity::assigned(node),
+            size: None,
+            has_driver: false,
+            sent_to: None,
+        };
+        self.apply(VolumeChange::Restored { node: node.parse().unwrap(), volume }.into());
+    }
+
+    fn remove_copy(&mut self, name: &str) {
+        let copy = CopyId { node: "n0".parse().unwrap(), number: 0 };
+        self.apply(VolumeChange::Removed { id: container_volume(name), copy }.into());
+    }
+
+    fn purge_db(&mut self) {
+        self.apply(Command::StopJob { job: db(), purge: true });
+        self.converge();
+    }
+
+    fn planned(&self, file: &str) -> String {
+        unused_data::of_version(&self.state, &one(file, Format::Yaml)).join("\n")
+    }
+
+    fn status_warnings(&self) -> String {
+        let known = self.state.job(&db()).unwrap();
+        job::status(&self.state, self.now, &db(), known).warnings.join("\n")
+    }
+
+    fn has_dropped(&self) -> bool {
+        self.state.jobs_with_dropped_volumes().next().is_some()
+    }
+}
+
+#[test]
+fn each_kind_of_empty_replacement_is_named_in_the_plan_and_in_the_status() {
+    let step = "{ job: db, steps: { a: { image: 'a:1', volumes: ['new:/pg'] } } }";
+    let batch = "{ job: db, image: 'a:1', volumes: ['new:/pg'] }";
+    for (next, replacement) in [
+        (with("'new:/pg'"), "volume new, which starts empty"),
+        (step.to_owned(), "volume new, which starts empty"),
+        (batch.to_owned(), "volume new, which starts empty"),
+        (service("db", "command: [x], volumes: ['data:d']"), "volume data of processes"),
+        (service("db", "image: 'a:1', tmpfs: /pg"), "temporary storage at /pg"),
+        (service("db", "image: 'a:2'"), "temporary storage at /pg"),
+        (service("db", "image: 'a:1', legacy_environment: compose"), "the anonymous volume at /pg"),
+        (with("'/srv/pg:/pg'"), "the host path /srv/pg, which may start empty"),
+        (
+            with("{ source: data, target: /pg, volume: { driver: nfs } }"),
+            "volume data with a driver",
+        ),
+        (with("{ source: new, target: /pg, volume: { external: true } }"), "volume new, which may"),
+    ] {
+        let mut cluster = Cluster::running(5, &with("'data:/pg'"));
+        let expected = format!(" on n0 {REPLACED} {replacement}");
+        let planned = cluster.planned(&next);
+        assert!(planned.starts_with("job db: volume data"), "{next}: {planned}");
+        assert!(planned.contains(&expected), "{next}: {planned}");
+        cluster.submit(&next);
+        assert!(cluster.status_warnings().contains(&expected), "{next}");
+    }
+}
+
+#[test]
+fn a_change_that_leaves_no_data_for_an_empty_volume_gets_no_warning() {
+    let cache = |name: &str| with(&format!("{{ source: {name}, target: /d, disposable: true }}"));
+    for (first, next) in [
+        (cache("old"), cache("new")),
+        (with("'data:/d'"), with("'data:/d', 'new:/n'")),
+        (with("'data:/d', 'logs:/l'"), with("'data:/d'")),
+        (with("'data:/d'"), service("db", "image: 'a:1', tmpfs: /tmp")),
+        (with("'data:/d'"), with("'restored:/d', 'new:/n'")),
+    ] {
+        let mut cluster = Cluster::running(5, &first);
+        cluster.restore_copy("restored", "n0");
+        assert_eq!(cluster.planned(&next), "", "{next}");
+        cluster.submit(&next);
+        assert!(!cluster.has_dropped(), "{next}");
+    }
+    let mut cluster = Cluster::running(5, &service("db", "image: 'a:1'"));
+    cluster.submit(&with("'unused:/d'"));
+    assert_eq!(cluster.planned(&with("'new:/d'")), "");
+}
+
+#[test]
+fn the_warning_outlasts_versions_and_a_purge_until_the_old_volume_is_removed() {
+    let mut cluster = Cluster::running(5, &with("'data:/d'"));
+    cluster.submit(&with("'typo:/d'"));
+    cluster.deploy(&with("'new:/d'"));
+    for _ in 0..=crate::model::limits::JOB_VERSIONS_KEPT {
+        cluster.apply(Command::RestartJob { job: db() });
+    }
+    cluster.purge_db();
+    cluster.deploy(&with("'new:/d'"));
+    let expected = "volume data on n0 has data, but is replaced by volume new, which starts empty; \
+        to keep the data, mount the old volume again, or stop the new version and copy it: orch \
+        volume save data FILE, then: orch volume restore new FILE; if the data is no longer needed \
+        there: orch volume rm data";
+    assert!(cluster.status_warnings().contains(expected), "{}", cluster.status_warnings());
+    cluster.remove_copy("data");
+    assert!(!cluster.has_dropped());
+}
+
+#[test]
+fn a_rollback_ends_the_warning_or_causes_one() {
+    let mut cluster = Cluster::running(5, &with("'data:/d'"));
+    cluster.deploy(&with("'new:/d'"));
+    assert!(cluster.has_dropped());
+    cluster.apply(Command::RollbackJob { job: db(), to: Some(1) });
+    assert!(!cluster.has_dropped());
+    cluster.converge();
+    cluster.remove_copy("new");
+    cluster.apply(Command::RollbackJob { job: db(), to: Some(2) });
+    assert!(cluster.status_warnings().contains(REPLACED));
+}
+
+#[test]
+fn another_service_that_writes_to_the_old_volume_ends_the_warning_and_a_reader_does_not() {
+    let mut cluster = Cluster::running(5, &with("'data:/d'"));
+    cluster.deploy(&with("'new:/d'"));
+    cluster.deploy(&service("reader", "image: 'a:1', volumes: ['data:/d:ro']"));
+    assert!(cluster.status_warnings().contains(REPLACED));
+    cluster.deploy(&service("archive", "image: 'a:1', volumes: ['data:/d']"));
+    assert!(!cluster.has_dropped());
+}
+
+#[test]
+fn a_job_that_was_purged_is_compared_with_the_records_of_volumes() {
+    let mut cluster = Cluster::running(5, &with("'shop_db:/d', 'shop_files:/f'"));
+    cluster.purge_db();
+    let planned = cluster.planned(&with("'store_db:/d', 'store_files:/f'"));
+    for name in ["db", "files"] {
+        let expected = format!("volume shop_{name} on n0 {REPLACED} volume store_{name},");
+        assert!(planned.contains(&expected), "{planned}");
+    }
+    assert_eq!(cluster.planned(&service("other", "image: 'a:1', volumes: ['own:/d']")), "");
+}
+
+#[test]
+fn an_anonymous_volume_that_a_named_one_replaces_is_reported_until_its_removal() {
+    let compose = "image: 'a:1', legacy_environment: compose";
+    let mut cluster = Cluster::running(5, &service("db", compose));
+    cluster.deploy(&service("db", &format!("{compose}, volumes: ['data:/pg']")));
+    let expected = format!("the anonymous volume at /pg on n0 {REPLACED} volume data");
+    assert!(cluster.status_warnings().contains(&expected), "{}", cluster.status_warnings());
+    cluster.apply(
+        VolumeChange::AnonymousRemoved { job: db(), replica: 0, target: "/pg".into() }.into(),
+    );
+    assert!(!cluster.has_dropped());
+}
+
+#[test]
+fn another_path_or_subpath_of_a_volume_with_data_is_named_in_the_plan() {
+    let cluster = Cluster::running(5, &with("'data:/d'"));
+    assert!(cluster.planned(&with("'data:/e'")).contains("is mounted at /e instead of /d"));
+    let part = with("{ source: data, target: /d, volume: { subpath: v2 } }");
+    assert!(cluster.planned(&part).contains("at /d (subpath v2) instead of /d"));
+}
+
+#[test]
+fn format_4_warns_in_the_plan_and_stores_nothing() {
+    let mut cluster = Cluster::running(4, &with("'data:/d'"));
+    assert!(cluster.planned(&with("'new:/d'")).contains(REPLACED));
+    cluster.submit(&with("'new:/d'"));
+    assert!(!cluster.has_dropped());
+}
+
+#[test]
+fn only_a_volume_that_an_agent_would_create_is_new() {
+    let cluster = Cluster::running(5, &with("'data:/d'"));
+    let next = with("'data:/d', 'new:/n', { source: x, target: /x, volume: { external: true } }");
+    assert_eq!(unused_data::new_volumes(&cluster.state, &one(&next, Format::Yaml)), ["new"]);
+}
+
+#[test]
+fn a_job_whose_copy_was_removed_is_warned_of_the_one_that_is_left() {
+    let file = with("'data:/d'");
+    let mut cluster = Cluster::running(5, &file);
+    cluster.add_node("n1");
+    cluster.restore_copy("data", "n1");
+    cluster.purge_db();
+    assert_eq!(cluster.planned(&file), "");
+    cluster.remove_copy("data");
+    for next in [file.clone(), file.replace("job: db", "job: pg")] {
+        assert!(
+            cluster.planned(&next).contains("gets the one on n1, which may be older"),
+            "{next}"
+        );
+    }
+    cluster.deploy(&file);
+    assert_eq!(cluster.planned(&file), "");
+}

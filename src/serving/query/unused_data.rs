@@ -1,0 +1,171 @@
+//! Warnings that a job does not get the data that it had, each with the way to keep that.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::model::job::{JobKind, JobSpec};
+use crate::model::name::{JobId, ProjectName};
+use crate::model::volume::{VolumeId, VolumeUse};
+use crate::state::volumes::{MountStorage, UnusedData, VolumeUser};
+use crate::state::{Job, State};
+
+/// Number of warnings for a job.
+const WARNINGS_SHOWN: usize = 10;
+
+/// The warnings for a job's next version. `orch run` asks before it submits a job that has any.
+pub fn of_version(state: &State, spec: &JobSpec) -> Vec<String> {
+    let id = spec.id();
+    let dropped = state.data_left_by(spec).into_iter().map(|data| with_remedy(&id, &data));
+    let all = dropped.chain(changed_paths(state, spec)).chain(older_copies(state, spec));
+    all.take(WARNINGS_SHOWN).map(|text| format!("job {id}: {text}")).collect()
+}
+
+/// The warnings for the status of a job.
+pub(crate) fn of_job(state: &State, id: &JobId, job: &Job) -> Vec<String> {
+    let dropped = state.unused_data(id).into_iter().map(|data| with_remedy(id, &data));
+    dropped.chain(older_copies(state, job.spec())).take(WARNINGS_SHOWN).collect()
+}
+
+/// The named volumes of a job that the cluster does not have yet, and that an agent would create.
+pub fn new_volumes(state: &State, spec: &JobSpec) -> Vec<String> {
+    let mounts = named_mounts(state, spec).into_iter();
+    let created: BTreeSet<_> =
+        mounts.filter(|mount| !mount.is_external).map(|mount| mount.id).collect();
+    let uses = spec.parts().flat_map(|part| state.volume_uses(part));
+    let new =
+        uses.filter(|one| created.contains(&one.id) && state.volumes().get(&one.id).is_none());
+    let names: BTreeSet<_> = new.map(|one| one.id.name).collect();
+    names.into_iter().collect()
+}
+
+fn with_remedy(id: &JobId, data: &UnusedData) -> String {
+    let project = if id.project == ProjectName::default() {
+        String::new()
+    } else {
+        format!(" -p {}", id.project)
+    };
+    let arguments = |storage: &MountStorage| match storage {
+        MountStorage::Named(volume) if data.is_name_shared() => {
+            let runtime = if volume.is_process { "process" } else { "docker" };
+            format!("{} --runtime {runtime}{project}", volume.name)
+        }
+        MountStorage::Named(volume) => format!("{}{project}", volume.name),
+        _ => format!("NAME{project}"),
+    };
+    let old = arguments(&data.volume.old);
+    let save = format!(", or stop the new version and copy it: orch volume save {old} FILE, then");
+    let copy = match &data.volume.new {
+        MountStorage::Named(_) | MountStorage::Anonymous(_) => {
+            format!("{save}: orch volume restore {} FILE", arguments(&data.volume.new))
+        }
+        MountStorage::Driver(_) | MountStorage::HostPath(_) => {
+            format!("{save} unpack FILE with tar")
+        }
+        MountStorage::Temporary(_) => String::new(),
+    };
+    let is_anonymous = |storage: &MountStorage| matches!(storage, MountStorage::Anonymous(_));
+    let has_placeholder = is_anonymous(&data.volume.old) || is_anonymous(&data.volume.new);
+    let names = if has_placeholder { "; orch volume ls shows NAME" } else { "" };
+    format!(
+        "{data}; to keep the data, mount the old volume again{copy}; if the data is no longer \
+         needed there: orch volume rm {old}{names}"
+    )
+}
+
+/// A mount of a named volume.
+struct NamedMount<'s> {
+    id: VolumeId,
+    target: &'s str,
+    subpath: Option<&'s str>,
+    writes: bool,
+    is_external: bool,
+}
+
+impl NamedMount<'_> {
+    fn path_in_words(&self) -> String {
+        match self.subpath {
+            Some(subpath) => format!("{} (subpath {subpath})", self.target),
+            None => self.target.to_owned(),
+        }
+    }
+}
+
+fn named_mounts<'s>(state: &State, spec: &'s JobSpec) -> Vec<NamedMount<'s>> {
+    let project = state.projects().get(&spec.project);
+    let isolated = project.and_then(|project| project.isolated_as()).map(|_| &spec.project);
+    let mut mounts = Vec::new();
+    for task in spec.all_tasks() {
+        for mount in &task.volumes {
+            let Some(id) = task.volume_of(mount, isolated) else { continue };
+            let how = task.options.mounts.get(&mount.target);
+            mounts.push(NamedMount {
+                id,
+                target: mount.target.trim_end_matches('/'),
+                subpath: how.and_then(|how| how.subpath.as_deref()),
+                writes: !mount.read_only,
+                is_external: how.is_some_and(|how| how.external),
+            });
+        }
+    }
+    mounts
+}
+
+/// A program that keeps writing to its old path, or gets another `subpath`, does not find its data.
+/// The volume stays in use, so nothing could end a lasting warning.
+fn changed_paths(state: &State, spec: &JobSpec) -> Vec<String> {
+    let Some(job) = state.job(&spec.id()) else { return Vec::new() };
+    let paths = |spec: &JobSpec| {
+        let mut paths = BTreeMap::<VolumeId, BTreeSet<String>>::new();
+        for mount in named_mounts(state, spec).iter().filter(|mount| mount.writes) {
+            paths.entry(mount.id.clone()).or_default().insert(mount.path_in_words());
+        }
+        paths
+    };
+    let before = paths(job.spec());
+    let each = paths(spec).into_iter().filter_map(|(id, new)| {
+        let old = before.get(&id).filter(|old| old.is_disjoint(&new))?;
+        state.volumes().get(&id)?.kept_copies().next()?;
+        Some(format!(
+            "volume {} has data, but is mounted at {} instead of {}, so the program may start \
+             without it; mount it as before, unless the program expects it there",
+            id.name,
+            new.first()?,
+            old.first()?
+        ))
+    });
+    each.collect()
+}
+
+/// A job whose copy was removed gets the one that is left.
+fn older_copies(state: &State, spec: &JobSpec) -> Vec<String> {
+    let id = spec.id();
+    let parts = spec.parts().filter(|part| part.runs_alone() && part.kind != JobKind::Workflow);
+    let each = parts.flat_map(|part| {
+        let uses = state.volume_uses(part);
+        uses.iter().filter_map(|mount| older_copy(state, &id, part, mount)).collect::<Vec<_>>()
+    });
+    each.collect::<BTreeSet<_>>().into_iter().collect()
+}
+
+fn older_copy(state: &State, id: &JobId, spec: &JobSpec, mount: &VolumeUse) -> Option<String> {
+    let volume = state.volumes().get(&mount.id)?;
+    let has_no_copy = |user: &VolumeUser| !user.is_disposable && user.replicas.is_empty();
+    let was_removed = match volume.users.get(id) {
+        Some(user) => has_no_copy(user),
+        // The job may continue a service under another name.
+        None => volume.users.values().any(|user| user.is_service && has_no_copy(user)),
+    };
+    if !was_removed {
+        return None;
+    }
+    let node = state.data_node(id, spec, 0).ok()??;
+    let (copy, _) = volume.kept_copies().find(|(copy, _)| copy.node == *node)?;
+    if volume.users.values().any(|user| user.is_service && user.writes && user.has(copy)) {
+        // A service has continued on this copy.
+        return None;
+    }
+    let name = &mount.id.name;
+    Some(format!(
+        "the copy of volume {name} that was last used is gone, so the job gets the one on {node}, \
+         which may be older; see: orch volume status {name}"
+    ))
+}

@@ -1,0 +1,44 @@
+//! No command leaves the data of a job unused without a warning.
+
+use crate::support::Cluster;
+use crate::support::shell::Shell;
+
+/// Runs a command on a terminal, and answers its question.
+fn answering(answer: &str, command: &str) -> String {
+    format!("echo {answer} | SHELL=/bin/sh script -qec '{command}' /dev/null")
+}
+
+#[test]
+fn a_terminal_is_asked_and_a_script_is_warned_before_a_job_loses_its_volume() {
+    let mut cluster = Cluster::empty();
+    cluster.set_secure(true);
+    cluster.server("s1", &[]);
+    cluster.agent("n1", &["--runtime", "process"]);
+    let shell = Shell::admin(&cluster);
+    let write = |volume: &str| {
+        let file = format!(
+            "{{ job: dump, trigger: {{ cron: '0 0 1 1 *' }}, command: [touch, d/rows], \
+             volumes: ['{volume}:d'] }}"
+        );
+        shell.write("dump.yaml", &file);
+    };
+    write("old");
+    shell.run("orch run dump.yaml").ok().says(&["dump: volume old is new, and starts empty"]);
+    shell.run("orch runs start dump").ok();
+    let missed = "dump mounts volume old in its runs";
+    shell.run(&answering("no", "orch volume rm old")).code(4).says(&[missed, "not confirmed"]);
+
+    write("new");
+    let warning = "volume old on n1 has data, but is replaced by volume new, which starts empty";
+    shell.run(&answering("no", "orch run dump.yaml")).code(4).says(&[warning, "not confirmed"]);
+    shell.run("orch plan dump.yaml").ok().says(&["version 1 to 2", warning, "volume new is new"]);
+    shell.run("orch run dump.yaml").ok().says(&[warning]);
+    shell.run("orch status dump").ok().says(&[warning, "orch volume rm old"]);
+    shell.run("orch volume rm old --runtime docker").code(3);
+    shell.run("orch volume rm old --runtime process").ok();
+    let status = shell.run("orch status dump -o json").ok();
+    assert!(!status.stdout.contains(warning), "{status}");
+
+    shell.run("orch runs start dump").ok();
+    shell.run("orch volume rm new").ok().says(&["warning: dump mounts volume new in its runs"]);
+}
