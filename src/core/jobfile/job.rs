@@ -17,6 +17,7 @@ use crate::model::job::{
 };
 use crate::model::name::{GroupName, JobName, PortName, ProjectName, TaskName};
 use crate::model::time::Millis;
+use crate::model::writers::WriterPolicy;
 use crate::reader::{Diagnostics, Fields, Item, MisplacedKeys, report_unknown_value};
 use crate::task::{self, MapKind, text_map};
 use crate::tree::{Node, Value};
@@ -133,6 +134,12 @@ pub(super) fn read_item(
         spec.update.min_healthy = spec.min_healthy_default().min(max);
     }
     if let Some(item) = fields.get("update")
+        && shares_exclusive_copy(&spec)
+    {
+        let message = "a canary or blue-green deployment runs two versions on a volume that has \
+                       writers: exclusive; use strategy: rolling";
+        item.invalid(report, message);
+    } else if let Some(item) = fields.get("update")
         && shares_data(&spec)
     {
         let message = "a canary or blue-green deployment runs two versions on the same volumes at \
@@ -151,6 +158,13 @@ fn label_container(spec: &mut JobSpec) {
             only.labels.entry(key.clone()).or_insert_with(|| value.clone());
         }
     }
+}
+
+/// Whether a new version would wait for the old one, which stays until the new one is promoted.
+fn shares_exclusive_copy(spec: &JobSpec) -> bool {
+    matches!(spec.kind, JobKind::Service { .. })
+        && spec.update.strategy != UpdateStrategy::Rolling
+        && spec.write_mounts(None).iter().any(|mount| mount.policy == WriterPolicy::Exclusive)
 }
 
 /// Whether a new version would run beside the old one on the same data without the job allowing it.

@@ -433,7 +433,11 @@ pub(super) const VOLUME: &[Key] = &[
     key("read_only", "true mounts it read-only"),
     key("disposable", "true: a named volume whose data may be left behind, such as a cache"),
     key("per_replica", "true: each replica has its own copy of a named volume"),
-    key("writers", "many: several replicas can safely write to one copy [default: one]"),
+    key(
+        "writers",
+        "many: services can safely write to one copy, also of a database; exclusive: a second \
+         service waits, whatever its program [default: one]",
+    ),
     key("move", "auto: a named volume moves when its node is drained [default: manual]"),
     key("bind", "type: bind only: create_host_path, propagation"),
     key("volume", "type: volume only: nocopy, subpath, driver, driver_opts"),

@@ -19,6 +19,7 @@ mod released;
 mod schedules;
 mod scheduling;
 mod workflows;
+mod writers;
 
 /// The problems of a text as `line:column: field: message`.
 fn problems(text: &str, format: Format) -> Vec<String> {

@@ -220,19 +220,18 @@ fn mount_options(
         |key: &str, report: &mut Diagnostics| fields.get(key).and_then(|item| item.boolean(report));
     options.disposable = flag("disposable", report).unwrap_or(false);
     options.per_replica = flag("per_replica", report).unwrap_or(false);
-    for (key, values, is_set) in [
-        ("writers", ["one", "many"], &mut options.many_writers),
-        ("move", ["manual", "auto"], &mut options.auto_move),
-    ] {
-        if let Some(item) = fields.get(key)
-            && let Some(text) = item.text(report, &values.join(" or "))
-        {
-            *is_set = text == values[1];
-            if !values.contains(&text.as_str()) {
-                report_unknown_value(&item, report, &text, &values);
-            }
+    let mut choice = |key: &str, values: &[&str]| {
+        let item = fields.get(key)?;
+        let text = item.text(report, &values.join(" or "))?;
+        if !values.contains(&text.as_str()) {
+            report_unknown_value(&item, report, &text, values);
         }
-    }
+        Some(text)
+    };
+    let writers = choice("writers", &["one", "many", "exclusive"]);
+    options.many_writers = writers.as_deref() == Some("many");
+    options.exclusive_writer = writers.as_deref() == Some("exclusive");
+    options.auto_move = choice("move", &["manual", "auto"]).as_deref() == Some("auto");
     for item in ["disposable", "per_replica", "writers", "move"]
         .into_iter()
         .filter_map(|key| fields.get(key))

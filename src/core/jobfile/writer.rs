@@ -381,7 +381,12 @@ fn volume(mount: &VolumeMount, options: &TaskOptions) -> Value {
     if let Some(how) = options.mounts.get(&mount.target) {
         put_unless_empty(&mut map, "disposable", json!(how.disposable));
         put_unless_empty(&mut map, "per_replica", json!(how.per_replica));
-        put_unless_empty(&mut map, "writers", json!(how.many_writers.then_some("many")));
+        let writers = how.exclusive_writer.then_some("exclusive");
+        put_unless_empty(
+            &mut map,
+            "writers",
+            json!(writers.or(how.many_writers.then_some("many"))),
+        );
         put_unless_empty(&mut map, "move", json!(how.auto_move.then_some("auto")));
         let mut bind = Map::new();
         let create = how.create.as_ref();

@@ -20,6 +20,7 @@ use super::time::{Millis, Timestamp};
 use super::volume::VolumeGrant;
 use super::workflow::StepQuestion;
 use super::workflow::budget::Amounts;
+use super::writers::DatabaseKind;
 
 /// A placement of a replica on a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -347,7 +348,7 @@ impl Health {
 pub enum ReportKind {
     /// The task's image is being pulled.
     Pulling,
-    /// A job that the task's job depends on has to start first.
+    /// A job that the task's job depends on has to start first, or another writer has its volume.
     WaitingForJob,
     /// The agent has no connection to the servers.
     CutOff,
@@ -431,8 +432,12 @@ pub struct TaskState {
     #[serde(skip_serializing_if = "Amounts::is_empty")]
     pub usage: Sparse<Amounts>,
     /// Why its own metrics can't be read; empty if they can, and below format 3.
-    #[serde(skip_serializing_if = "str::is_empty")]
-    pub scrape_error: Box<str>,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub scrape_error: Sparse<String>,
+    /// The databases in the volumes that the task writes to, by the position of the mount; empty
+    /// from agents of release 0.4.0, and below format 5.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub databases: Sparse<BTreeMap<u32, DatabaseKind>>,
 }
 
 impl TaskState {
@@ -536,6 +541,16 @@ pub struct AllocReport {
 }
 
 impl AllocReport {
+    /// Whether it has what servers of format 4 can't store.
+    pub fn needs_format_5(&self) -> bool {
+        self.tasks.values().any(|task| !task.databases.is_empty())
+    }
+
+    /// Drops what servers of format 4 can't store: the databases in volumes.
+    pub fn reduce_to_format_4(&mut self) {
+        self.tasks.values_mut().for_each(|task| task.databases = Sparse::default());
+    }
+
     /// Whether it has what servers of format 3 can't store.
     pub fn needs_format_4(&self) -> bool {
         self.kind.is_some() || self.tasks.values().any(|task| task.error_kind.is_some())
@@ -552,7 +567,7 @@ impl AllocReport {
         for task in self.tasks.values_mut() {
             task.exits = None;
             task.usage = Sparse::default();
-            task.scrape_error = Box::default();
+            task.scrape_error = Sparse::default();
         }
     }
 }

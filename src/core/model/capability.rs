@@ -55,6 +55,8 @@ pub enum Capability {
     RouteRules,
     /// The agent receives a move back beside the outdated copy.
     StagesCopies,
+    /// The agent starts no second writer on a database, or on a copy with `writers: exclusive`.
+    EnforcesWriters,
 }
 
 impl Capability {
@@ -83,6 +85,7 @@ impl Capability {
             Self::DefaultWorkingDir | Self::ChecksVolumes | Self::LabelsCanaries => {
                 is_none_of(&["0.1.", "0.2.", "0.3."])
             }
+            Self::EnforcesWriters => false,
         }
     }
 

@@ -118,6 +118,9 @@ pub struct MountOptions {
     /// Whether several replicas can safely write to one copy of a named volume.
     #[serde(skip_serializing_if = "is_false")]
     pub many_writers: bool,
+    /// Whether no two services write to one copy of a named volume, whatever their programs.
+    #[serde(skip_serializing_if = "is_false")]
+    pub exclusive_writer: bool,
     /// Whether a named volume is moved when its node is drained.
     #[serde(skip_serializing_if = "is_false")]
     pub auto_move: bool,

@@ -78,6 +78,11 @@ impl JobSpec {
             })
     }
 
+    /// Whether a server of release 0.4.0 would drop a part of it.
+    pub fn needs_format_5(&self) -> bool {
+        self.all_tasks().any(TaskSpec::has_exclusive_mount)
+    }
+
     /// Converts the persistent volumes of an app to those of release 0.3.0: one on each node.
     pub fn translate_volumes_for_format_3(&mut self) {
         let mut mounts = self.tasks.iter().flat_map(|task| task.options.mounts.values());

@@ -86,3 +86,4 @@ pub mod volume_move;
 pub mod volume_survey;
 pub mod work;
 pub mod workflow;
+pub mod writers;

@@ -119,6 +119,10 @@ impl NodeSpec {
                 lacks(Capability::LabelsCanaries) && task.options.metrics_job().is_some(),
                 "metrics.job",
             ),
+            (
+                lacks(Capability::EnforcesWriters) && task.has_exclusive_mount(),
+                "writers: exclusive",
+            ),
         ];
         if let Some((_, key)) = newer.into_iter().find(|(is_unsupported, _)| *is_unsupported) {
             return Some((key, "a newer agent"));

@@ -170,17 +170,22 @@ impl MountOptions {
         self.driver.as_ref().is_some_and(|driver| driver != "local") || !self.driver_opts.is_empty()
     }
 
-    /// Whether it has a key that only the cluster reads, and neither agent nor engine.
+    /// Whether it has a key that the engine does not read.
     pub fn has_cluster_keys(&self) -> bool {
-        self.disposable || self.per_replica || self.many_writers || self.auto_move
+        self.disposable
+            || self.per_replica
+            || self.many_writers
+            || self.exclusive_writer
+            || self.auto_move
     }
 
-    /// The options without the keys that only the cluster reads.
+    /// The options without the keys that the engine does not read.
     pub fn without_cluster_keys(&self) -> Self {
         Self {
             disposable: false,
             per_replica: false,
             many_writers: false,
+            exclusive_writer: false,
             auto_move: false,
             ..self.clone()
         }

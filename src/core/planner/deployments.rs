@@ -13,7 +13,7 @@ use super::replicas::system_nodes;
 use super::scheduler::{Fleet, PlacementRequest, PreparedNodes};
 use super::slots::slots;
 use super::system;
-use crate::model::allocation::{AllocStatus, Allocation, Desired, StopReason};
+use crate::model::allocation::{AllocStatus, Allocation, Desired, ReportKind, StopReason};
 use crate::model::deployment::{Deployment, DeploymentStatus};
 use crate::model::job::{JobKind, Promotion, UpdateStrategy};
 use crate::model::name::JobId;
@@ -105,7 +105,8 @@ pub(super) fn update_status(pass: &mut Pass<'_>, id: &JobId, job: &Job) -> bool 
         }
         return false;
     }
-    let why = match failed_replica(pass, id, job, deployment) {
+    let held = if waiting { held_by_old_writer(pass.state, id, job) } else { None };
+    let why = match held.or_else(|| failed_replica(pass, id, job, deployment)) {
         Some(why) => why,
         None if all_ready && !waiting => return false,
         None => match deadline(pass.state, job, deployment).0.map(|at| pass.postponed(at)) {
@@ -123,6 +124,30 @@ pub(super) fn update_status(pass: &mut Pass<'_>, id: &JobId, job: &Job) -> bool 
         revert: job.spec().update.auto_revert,
     });
     true
+}
+
+/// Why a canary or a second set can never start: its agent holds it back while the old allocation
+/// writes to their copy, and that one stays until the promotion.
+fn held_by_old_writer(state: &State, id: &JobId, job: &Job) -> Option<Reason> {
+    if !job.must_stop_first() {
+        return None;
+    }
+    let is_beside_old = |new: &Allocation| {
+        let mut others = state.live_in(id, new.index);
+        others.any(|old| old.node == new.node && old.available() && !job.runs_current(old.version))
+    };
+    let held = state.live_of(id).find(|alloc| {
+        alloc.is_active()
+            && job.runs_current(alloc.version)
+            && alloc.message.report_kind() == Some(ReportKind::WaitingForJob)
+            && is_beside_old(alloc)
+    })?;
+    Some(Reason::ReplicaFailed {
+        job: Box::new(id.clone()),
+        index: held.index,
+        node: held.node.clone(),
+        cause: Box::new(Reason::clone(&held.message)),
+    })
 }
 
 /// Whether every replica runs the new version and counts, and the number of old ones that should

@@ -208,7 +208,7 @@ fn current_wait(
             let explanation = explain_replica(state, spec, first, previous);
             let what = if explanation.fits.is_empty() {
                 format!("a node that can take another replica ({})", explanation.refusals)
-            } else if previous.is_some() && spec.order() == UpdateOrder::StopFirst {
+            } else if previous.is_some() && job.order() == UpdateOrder::StopFirst {
                 let has_files = spec.tasks.iter().any(|task| !task.options.fetch.is_empty());
                 let what = if has_files { "files are" } else { "image is" };
                 format!("{name}.{first} to make way: its successor's {what} fetched first")

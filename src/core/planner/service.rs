@@ -149,7 +149,7 @@ impl<'s> ServicePass<'_, 's> {
     }
 
     fn max_parallel(&self) -> u32 {
-        self.job.spec().max_parallel(self.desired)
+        self.job.max_parallel(self.desired)
     }
 
     fn can_update_more(&self) -> bool {
@@ -357,7 +357,12 @@ impl<'s> ServicePass<'_, 's> {
             // An allocation without traffic can be replaced at no cost.
             let spent = expendable_at(alloc);
             let is_spent = spent.is_some_and(|from| from <= self.pass.inputs.now);
-            if new_is_well || (is_spent && self.can_place_replacement(index)) {
+            // The replacement was placed before a database was reported, and its agent holds it back.
+            let is_awaited = !slot.new.is_empty() && self.job.must_stop_first();
+            if new_is_well
+                || (is_spent && self.can_place_replacement(index))
+                || (is_awaited && self.may_stop(slot, alloc))
+            {
                 self.stop(slot, alloc, why);
             } else if let Some(from) = spent.filter(|from| *from > self.pass.inputs.now) {
                 self.pass.plan.schedule_replan(from);
@@ -458,7 +463,7 @@ impl<'s> ServicePass<'_, 's> {
             self.stop(slot, alloc, why);
             return;
         }
-        let order = self.job.spec().order();
+        let order = self.job.order();
         let can_proceed = match order {
             // An unhealthy replica that is moved loses nothing.
             UpdateOrder::StartFirst => self.replacements < self.max_parallel(),
@@ -650,7 +655,7 @@ impl<'s> ServicePass<'_, 's> {
             let waits = self.pass.waits_for_images(self.id, *index, self.job.current().version);
             (waits, !slot.old.iter().any(|alloc| leaves(alloc)), *index)
         });
-        let limits = self.job.spec().unavailable_and_surge(self.desired);
+        let limits = self.job.unavailable_and_surge(self.desired);
         if let (DeploymentMode::Roll, (1.., 1..)) = (self.mode, limits) {
             return self.roll_mixed(slots, turns, limits);
         }
@@ -674,7 +679,7 @@ impl<'s> ServicePass<'_, 's> {
             let order = match self.mode {
                 // The old set is kept.
                 DeploymentMode::Switched { old_until: None } => UpdateOrder::StartFirst,
-                _ => self.job.spec().order(),
+                _ => self.job.order(),
             };
             let can_proceed = self.can_update_more();
             if ahead == 0 || (!can_proceed && order == UpdateOrder::StartFirst) {

@@ -389,7 +389,7 @@ impl Cluster {
             }
             let before = self.available(&id, &BTreeSet::new());
             let after = self.available(&id, &stops);
-            let (unavailable, _) = job.spec().unavailable_and_surge(job.replicas());
+            let (unavailable, _) = job.unavailable_and_surge(job.replicas());
             let promised = job.replicas().saturating_sub(unavailable);
             assert!(
                 after == before || after >= promised,

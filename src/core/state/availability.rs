@@ -19,7 +19,7 @@ impl Job {
     /// The number of replicas of a service that can always receive traffic, if none fails.
     pub fn min_available(&self) -> u32 {
         let replicas = self.replicas();
-        replicas.saturating_sub(self.spec().unavailable_and_surge(replicas).0)
+        replicas.saturating_sub(self.unavailable_and_surge(replicas).0)
     }
 }
 

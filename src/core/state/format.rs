@@ -97,6 +97,14 @@ impl Command {
             Self::RegisterNode { spec } if spec.capabilities.is_some() => Rule::Capabilities.format(),
             Self::SetNodeCapabilities { .. } => Rule::Capabilities.format(),
             Self::MarkTime { .. } => Rule::TimeGaps.format(),
+            Self::SubmitJob { spec, .. } | Self::AdoptJob { spec, .. } | Self::ResizeJob { spec, .. }
+                if spec.needs_format_5() =>
+            {
+                Rule::SingleWriters.format()
+            }
+            Self::ReportAllocs { reports, .. } if reports.iter().any(AllocReport::needs_format_5) => {
+                Rule::SingleWriters.format()
+            }
             Self::ChangeProject { change: ProjectChange::Name { name, .. }, .. }
                 if name.kind == NameKind::Job =>
             {

@@ -26,7 +26,7 @@ use crate::model::allocation::{AllocStatus, Allocation, StopReason};
 use crate::model::autoscale::{PIN_DEFAULT, ScalingState};
 use crate::model::configuration::signalled_files;
 use crate::model::deployment::DeploymentId;
-use crate::model::job::{JobKind, JobSpec, UpdateOrder, UpdateStrategy};
+use crate::model::job::{JobKind, JobSpec, UpdateStrategy};
 use crate::model::marathon::{Declaration, LABEL_ID};
 use crate::model::name::{JobId, NodeName};
 use crate::model::policy::PolicyCheck;
@@ -35,6 +35,7 @@ use crate::model::source::SourceCommit;
 use crate::model::time::{Millis, Timestamp};
 use crate::model::trace::SpanContext;
 use crate::model::work::{self, MILLISECOND};
+use crate::model::writers::DatabaseKind;
 
 /// A job with its versions.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -87,6 +88,9 @@ pub struct Job {
     /// The lowest number of its next version: writes that a recovery has undone may have used others.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version_floor: Option<u64>,
+    /// The databases that agents have found since it was last started, by the name of the volume.
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    pub databases: OrdMap<String, DatabaseKind>,
     /// When it was first submitted.
     pub created_at: Timestamp,
     /// The last change by a user.
@@ -208,9 +212,8 @@ impl Job {
 
     /// Whether a replacement may run beside the allocation that it replaces.
     pub fn allows_overlap(&self) -> bool {
-        matches!(self.spec().kind, JobKind::Service { .. })
-            && (self.spec().order() == UpdateOrder::StartFirst
-                || self.spec().update.strategy != UpdateStrategy::Rolling)
+        self.spec().asks_for_overlap()
+            && (self.spec().update.strategy != UpdateStrategy::Rolling || !self.must_stop_first())
     }
 
     /// Whether autoscaling or another system decides the number of replicas.
@@ -385,6 +388,7 @@ impl ApplyContext<'_> {
                 labelled_at: None,
                 exceptions: None,
                 version_floor: None,
+                databases: OrdMap::new(),
                 created_at: at,
                 changed_at: at,
             };
@@ -481,7 +485,12 @@ impl ApplyContext<'_> {
         if !job.active() {
             // A stopped version is not one to revert to.
             job.stable = None;
+            // Its volumes may have other contents now.
+            job.databases.clear();
         }
+        job.retain_databases(&spec);
+        let other_writers =
+            self.state.has(Rule::SingleWriters) && job.changes_writers(runs_as, &spec);
         let before = job.spec();
         // Agents apply these policies, also to running allocations.
         let needs_new_orders = job.current().runs_as == runs_as
@@ -530,7 +539,7 @@ impl ApplyContext<'_> {
         self.state.put_job(id.clone(), Arc::new(job.clone()));
         if needs_new_orders {
             self.resend_orders(id, &Reason::StopSettingsChanged, false);
-        } else if other_files {
+        } else if other_files || other_writers {
             self.resend_orders(id, &Reason::ConfigChanged, false);
         }
         if is_replaced {

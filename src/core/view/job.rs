@@ -300,7 +300,7 @@ pub struct JobChanged {
     pub version: u64,
     /// Whether anything changed.
     pub changed: bool,
-    /// Warnings about what a new number of replicas, or a rollback, means for the job's volumes.
+    /// Warnings about what the change means for the job's volumes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }

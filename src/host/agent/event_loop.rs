@@ -51,6 +51,7 @@ mod questions;
 mod refresh;
 mod reload;
 mod saves;
+mod scans;
 mod secrets;
 mod starts;
 mod runs;
@@ -712,6 +713,7 @@ impl EventLoop {
             }
             Action::RemoveStray { runtime, found } => self.remove_stray(runtime, found),
             Action::List { runtime } => self.list(runtime),
+            Action::Scan { runtime, directory, mounted } => self.scan(runtime, directory, mounted),
             Action::Probe { key, run, kind, assignment, handle } => {
                 self.probe(key, run, kind, &assignment, handle);
             }

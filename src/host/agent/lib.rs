@@ -24,6 +24,7 @@ mod backups;
 mod cleanup;
 mod config_files;
 mod converge;
+mod database_files;
 mod docker;
 mod drain;
 mod recovery;
@@ -73,6 +74,7 @@ mod volume_handovers;
 mod volume_staging;
 pub mod volume_store;
 mod volumes;
+pub mod writer_probe;
 mod runtime_monitor;
 
 pub use error::AgentError;

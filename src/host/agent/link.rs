@@ -733,6 +733,7 @@ fn decode_stops(stop: Vec<StopOrder>) -> Result<Vec<converge::StopOrder>, Leader
         Ok(converge::StopOrder {
             id: AllocId(order.alloc),
             generation: order.generation,
+            job_continues: order.job_continues,
             assignment: known.map(decode_assignment).transpose()?,
         })
     };

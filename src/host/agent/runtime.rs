@@ -305,6 +305,11 @@ pub trait Runtime: std::any::Any + Send + Sync + std::fmt::Debug {
         None
     }
 
+    /// What it can find out about the writers of its volumes; none if it is simulated.
+    fn writer_probe(&self) -> Option<&dyn super::writer_probe::WriterProbe> {
+        None
+    }
+
     /// The owner's anonymous volumes, and if the disk is too full, the images that it has pulled.
     fn cleanup_candidates<'a>(&'a self, _: &'a TaskOwner) -> RuntimeFuture<'a, RemovableRequest> {
         Box::pin(async { Ok(RemovableRequest::default()) })

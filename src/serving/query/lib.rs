@@ -45,6 +45,7 @@ pub mod volume_choice;
 pub mod volume_move;
 pub mod volume_staging;
 pub mod volume_warnings;
+pub mod volume_writers;
 pub mod node;
 pub mod ownership;
 pub mod preview;

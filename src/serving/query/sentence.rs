@@ -1,6 +1,6 @@
 //! The one-line summary of a job: its state, and the main reason for it.
 
-use crate::model::allocation::{AllocStatus, Allocation};
+use crate::model::allocation::{AllocStatus, Allocation, ReportKind};
 use crate::model::deployment::{Deployment, DeploymentStatus};
 use crate::model::incident::Incident;
 use crate::model::job::{JobKind, Promotion, UpdateStrategy};
@@ -39,7 +39,7 @@ enum ReplicaProblem {
     NotReady(String),
     /// Its node is disconnected, and it is not replaced yet.
     Disconnected(String),
-    /// It waits for a job that it depends on.
+    /// It waits for a job that it depends on, or that writes to its volume.
     Dependency(String),
     /// No node can take it now.
     Unplaced(String),
@@ -460,6 +460,12 @@ impl SummaryInput<'_> {
         if alloc.disconnected_at.is_some() {
             return Some(ReplicaProblem::Disconnected(format!(
                 "{who}: the node's agent is disconnected; waiting before replacing the replica"
+            )));
+        }
+        if alloc.message.report_kind() == Some(ReportKind::WaitingForJob) {
+            return Some(ReplicaProblem::Dependency(format!(
+                "{who}: {}",
+                text.unwrap_or_default()
             )));
         }
         if super::allocation::is_steady(self.state, self.job, alloc) {

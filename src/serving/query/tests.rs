@@ -22,6 +22,7 @@ use crate::view::job::JobState;
 mod anonymous_volumes;
 mod incidents;
 mod unused_data;
+mod writers;
 
 struct Cluster {
     state: State,

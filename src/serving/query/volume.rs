@@ -7,8 +7,9 @@ use crate::model::job::{JobKind, JobSpec};
 use crate::model::name::JobId;
 use crate::model::volume::{VolumeId, VolumeUse, remedies};
 use crate::model::workflow::StepAction;
+use crate::query::volume_writers::{overlapping_update, second_writer, shared_copy, unenforced};
 use crate::query::{volume_choice, volume_move};
-use crate::state::volumes::{CopyCondition, CopyId, Volume, job_in_words};
+use crate::state::volumes::{CopyCondition, CopyId, Volume};
 use crate::state::{Job, State};
 use crate::view::time::Time;
 use crate::view::volume::{CopyRecord, JobVolume, VolumeCopyState};
@@ -144,6 +145,10 @@ pub(crate) fn of_job(state: &State, id: &JobId, job: &Job) -> (Vec<JobVolume>, V
     let mut rows = Vec::new();
     let mut warnings = Vec::from_iter(volume_move::of_job(state, id));
     warnings.extend(crate::volume_constraints::of_job(state, id, job.spec()));
+    if job.active() {
+        warnings.extend(overlapping_update(state, job.spec()));
+        warnings.extend(unenforced(state, id, job.spec()));
+    }
     for mount in uses_of(state, job.spec()) {
         let Some(volume) = state.volumes().get(&mount.id) else { continue };
         let own = volume.users.get(id).into_iter().flat_map(|user| user.replicas.values());
@@ -152,6 +157,9 @@ pub(crate) fn of_job(state: &State, id: &JobId, job: &Job) -> (Vec<JobVolume>, V
         warnings.extend(scattered(state, &mount.id, volume));
         warnings.extend(still_shared(id, &mount, volume));
         warnings.extend(own.iter().find_map(|copy| unmounted(state, &mount.id, copy)));
+        if job.active() {
+            warnings.extend(second_writer(state, job.spec(), &mount.id));
+        }
         warnings.extend(own.iter().find_map(|copy| from_backup(state, &mount.id, copy)));
         warnings
             .extend(own.iter().find_map(|copy| volume_choice::fallback(state, &mount.id, copy)));
@@ -171,54 +179,15 @@ pub(crate) fn of_job(state: &State, id: &JobId, job: &Job) -> (Vec<JobVolume>, V
 /// What a job does to its volumes that may not be meant.
 pub fn warnings(state: &State, spec: &JobSpec) -> Vec<String> {
     let id = spec.id();
-    let mut warnings = Vec::new();
+    let mut warnings = Vec::from_iter(overlapping_update(state, spec));
     for mount in state.volume_uses(spec).iter().filter(|mount| mount.writes) {
         let volume = state.volumes().get(&mount.id);
-        warnings.extend(shared_copy(state, spec, mount, volume));
+        let held = second_writer(state, spec, &mount.id);
+        warnings.extend(held.or_else(|| shared_copy(state, spec, mount)));
+        warnings.extend(volume.and_then(|volume| still_shared(&id, mount, volume)));
         warnings.extend(new_copies(state, &id, spec, mount, volume));
     }
     warnings
-}
-
-fn shared_copy(
-    state: &State,
-    spec: &JobSpec,
-    mount: &VolumeUse,
-    volume: Option<&Volume>,
-) -> Option<String> {
-    let name = &mount.id.name;
-    let others = volume.iter().flat_map(|volume| &volume.users).filter(|(id, user)| {
-        **id != spec.id()
-            && user.writes
-            && user.is_service
-            && user.replicas.values().any(|copy| !state.excludes_node(spec, &copy.node))
-            && state.job(id).is_some_and(|job| job.active())
-    });
-    let others: Vec<_> = others.collect();
-    let is_allowed = mount.has_many_writers && others.iter().all(|(_, user)| user.has_many_writers);
-    if mount.is_per_replica {
-        return still_shared(&spec.id(), mount, volume?);
-    }
-    if is_allowed || spec.kind == JobKind::System {
-        return None;
-    }
-    let is_one_per_node =
-        spec.placement.max_per_node == Some(1) || spec.ports().any(|port| port.host.is_some());
-    if !spec.runs_alone() && !is_one_per_node {
-        return Some(format!(
-            "replicas on one node write to the same copy of volume {name}, which can corrupt a \
-             database; set per_replica: true for a copy each, or writers: many if that is safe"
-        ));
-    }
-    if !matches!(spec.kind, JobKind::Service { .. }) {
-        return None;
-    }
-    let (other, _) = others.first()?;
-    let other = job_in_words(other, &spec.project);
-    Some(format!(
-        "{other} writes to volume {name} too, which can corrupt a database; stop it first, or set \
-         writers: many in both jobs if that is safe"
-    ))
 }
 
 /// Replicas that shared a copy before their job had `per_replica`, and have not restarted since.

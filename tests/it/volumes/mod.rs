@@ -10,5 +10,6 @@ mod move_faults;
 mod moves;
 mod procedures;
 mod records;
+mod writers;
 
 pub(crate) use self::records::postgres;

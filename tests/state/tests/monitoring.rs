@@ -87,7 +87,7 @@ fn report_exits(alloc: u64, restarts: u32) -> Command {
         );
     }
     let exits = Some(Box::new(exits));
-    let scrape_error = "refused".into();
+    let scrape_error = "refused".to_owned().into();
     let task = TaskState { restarts, exits, scrape_error, ..TaskState::default() };
     let mut command = report("n0", alloc, AllocStatus::Running);
     if let Command::ReportAllocs { reports, .. } = &mut command {

@@ -5,6 +5,7 @@ mod first_copies;
 mod handovers;
 mod history;
 mod moves;
+mod writers;
 
 use std::collections::BTreeMap;
 

@@ -28,7 +28,9 @@ impl Change for MarathonChange {
     fn format(&self) -> u32 {
         let Self::Deploy(deploy) = self else { return Rule::MarathonApi.format() };
         let specs = || deploy.writes.iter().filter_map(|write| Some(&write.after.as_ref()?.spec));
-        if specs().any(|spec| spec.needs_format_4()) {
+        if specs().any(|spec| spec.needs_format_5()) {
+            Rule::SingleWriters.format()
+        } else if specs().any(|spec| spec.needs_format_4()) {
             Rule::JobKeysOfFormat4.format()
         } else if specs().any(|spec| spec.needs_format_3()) {
             Rule::JobKeysOfFormat3.format()

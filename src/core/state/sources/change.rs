@@ -7,6 +7,7 @@ use crate::cluster_limits::ClusterLimit;
 use crate::format::Rule;
 use crate::limits::{MESSAGE_BYTES_MAX, PROJECT_SOURCES_MAX, SOURCE_HISTORY_KEPT, SOURCES_MAX};
 use crate::model::access::Role;
+use crate::model::job::JobSpec;
 use crate::model::role::{RoleBinding, Subject};
 use crate::model::source::{
     SourceCommit, SourceEvent, SourceId, SourceReport, SourceSpec, SourceSuspension, SyncRequest,
@@ -23,8 +24,8 @@ impl Change for SourceChange {
     }
 
     fn format(&self) -> u32 {
-        let has_newer_job = |action: &WriteAction| match action {
-            WriteAction::Put(ItemContent::Job(spec)) => spec.needs_format_4(),
+        let has_job = |action: &WriteAction, is_newer: fn(&JobSpec) -> bool| match action {
+            WriteAction::Put(ItemContent::Job(spec)) => is_newer(spec),
             _ => false,
         };
         let rule = match &self.action {
@@ -35,7 +36,12 @@ impl Change for SourceChange {
                 Rule::SourceOptions
             }
             SourceAction::Step(_, SyncStep::Write(_, writes))
-                if writes.iter().any(|write| has_newer_job(&write.action)) =>
+                if writes.iter().any(|write| has_job(&write.action, JobSpec::needs_format_5)) =>
+            {
+                Rule::SingleWriters
+            }
+            SourceAction::Step(_, SyncStep::Write(_, writes))
+                if writes.iter().any(|write| has_job(&write.action, JobSpec::needs_format_4)) =>
             {
                 Rule::JobKeysOfFormat4
             }

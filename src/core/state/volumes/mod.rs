@@ -22,6 +22,7 @@ mod recovery;
 mod replicas;
 mod returns;
 mod table;
+mod writers;
 
 pub use self::binding::{CopyCondition, VolumeWait, job_in_words};
 pub use self::change::{FoundVolume, VolumeChange, VolumeListing};

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::results::max_restart_delay;
 use super::start_order::StartupProgress;
 use super::task::{ObservedState, Op, Task};
+use super::writers::WriterState;
 use crate::limits::{MESSAGE_BYTES_MAX, OUTPUT_TAIL_BYTES_MAX};
 use crate::model::allocation::{
     AllocReport, AllocStatus, Assignment, Health, ReportKind, TaskPhase, TaskState,
@@ -26,6 +27,12 @@ pub(crate) struct Alloc {
     /// The leader ordered it to stop.
     #[serde(default)]
     pub(super) stop: bool,
+    /// That order said that its job keeps running.
+    #[serde(default)]
+    pub(super) job_continues: bool,
+    /// It has waited for another service to leave a copy, and has not started a task since.
+    #[serde(default)]
+    pub(super) has_yielded: bool,
     /// Why one of its tasks failed permanently.
     #[serde(default)]
     pub(super) failing: Option<String>,
@@ -66,6 +73,8 @@ pub(crate) struct Alloc {
     pub(super) say_again: bool,
     #[serde(skip)]
     pub(super) startup: StartupProgress,
+    #[serde(skip)]
+    pub(super) writer: WriterState,
 }
 
 impl Alloc {
@@ -76,6 +85,8 @@ impl Alloc {
             tasks: tasks.collect(),
             assignment: Arc::new(assignment),
             stop: false,
+            job_continues: false,
+            has_yielded: false,
             failing: None,
             misplaced: false,
             outcome: None,
@@ -90,6 +101,7 @@ impl Alloc {
             reported: None,
             say_again: false,
             startup: StartupProgress::default(),
+            writer: WriterState::default(),
         }
     }
 
@@ -97,6 +109,7 @@ impl Alloc {
     pub(super) fn shift_clock(&mut self, by: i64) {
         self.ended_at = self.ended_at.shifted(by);
         self.startup.shift_clock(by);
+        self.writer.shift_clock(by);
         self.left_at = self.left_at.map(|at| at.shifted(by));
         self.unheard_since = self.unheard_since.map(|at| at.shifted(by));
         self.tasks.values_mut().for_each(|task| task.shift_clock(by));
@@ -303,6 +316,9 @@ impl Alloc {
             && self.is_down()
         {
             let text = format!("waiting for {} to start first", job.relative_to(&spec.project));
+            return (Some(ReportKind::WaitingForJob), text);
+        }
+        if let Some(text) = self.writer.wait.as_ref().and_then(|wait| wait.message.clone()) {
             return (Some(ReportKind::WaitingForJob), text);
         }
         let alone = self.tasks.len() == 1;

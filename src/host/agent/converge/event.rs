@@ -6,12 +6,14 @@ use std::sync::Arc;
 use super::oom::GroupKills;
 use crate::agent::launch_spec::TaskKey;
 use crate::agent::runtime::{ListedTask, RuntimeError, TaskCondition};
+use crate::agent::writer_probe::{CopyContents, MountedDirectory};
 use crate::model::allocation::{AllocReport, Assignment};
 use crate::model::image::Image;
 use crate::model::name::AllocId;
 use crate::model::time::{Millis, Timestamp};
 use crate::model::workflow::StepQuestion;
 use crate::model::workflow::budget::Amounts;
+use crate::model::writers::CopyDirectory;
 
 /// An event for [`AllocReconciler`](super::AllocReconciler).
 #[derive(Debug, Clone)]
@@ -40,6 +42,8 @@ pub(crate) enum Event {
     ContainerChanged { handle: String },
     /// The result of listing a runtime, requested at `since` (see [`AllocReconciler::listing_sequence`]).
     Listed { runtime: &'static str, since: u64, found: Vec<ListedTask> },
+    /// The search for a database has finished.
+    Scanned { directory: CopyDirectory, result: Result<CopyContents, RuntimeError> },
     /// A runtime does not answer.
     Down { runtime: &'static str, message: String },
     /// A runtime has not answered for a long time.
@@ -109,6 +113,8 @@ pub(crate) struct AssignmentSnapshot {
 pub(crate) struct StopOrder {
     pub(crate) id: AllocId,
     pub(crate) generation: u64,
+    /// Its job keeps running, as in an update. Servers of release 0.4.0 never say so.
+    pub(crate) job_continues: bool,
     /// Set for adopted containers, which have no labels to find them by.
     pub(crate) assignment: Option<Assignment>,
 }
@@ -132,6 +138,8 @@ pub(crate) enum Action {
     StopProbes { key: TaskKey },
     /// List the runtime's tasks, because a decision depends on them.
     List { runtime: &'static str },
+    /// Search a directory for a database.
+    Scan { runtime: &'static str, directory: CopyDirectory, mounted: Option<MountedDirectory> },
     /// Send a report to the leader.
     Report(AllocReport),
     /// Stop and remove a task that belongs to no known allocation.

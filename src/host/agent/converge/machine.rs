@@ -6,15 +6,18 @@ use std::sync::Arc;
 use super::alloc::Alloc;
 use super::event::{Action, AssignmentSnapshot, Event, StopOrder};
 use super::recovery::RecoveryProgress;
+use super::scans::DirectoryScan;
 use super::start_order::StartupProgress;
 use super::task::{DecisionContext, ObservedState, Task};
 use super::unknown::PendingStop;
+use super::writer_wait::WriterWait;
 use crate::agent::launch_spec::TaskKey;
 use crate::agent::runtime::ListedTask;
 use crate::limits::ENDED_ALLOCATION_KEPT_MS;
 use crate::model::allocation::{AllocStatus, Assignment, ReportKind, TaskPhase};
 use crate::model::name::AllocId;
 use crate::model::time::{Millis, Timestamp};
+use crate::model::writers::CopyDirectory;
 
 /// How long a starting agent waits for the leader before it starts tasks that don't run, since its
 /// recorded assignments may be outdated. Long enough to try another server if the first does not
@@ -38,6 +41,10 @@ pub(crate) struct AllocReconciler {
     /// Tasks in the runtimes that belong to no known allocation; kept until the leader has sent the
     /// assignments.
     strays: BTreeMap<TaskKey, (&'static str, ListedTask)>,
+    /// Those of them that ran at the last listing, also while they are being stopped.
+    running_strays: BTreeMap<TaskKey, &'static str>,
+    /// What is known of the directories that services write to.
+    pub(super) scans: BTreeMap<CopyDirectory, DirectoryScan>,
     /// Whether the leader has sent the assignments since the agent started.
     pub(super) synced: bool,
     /// Until then, or until the leader has sent the assignments, no task is started.
@@ -72,6 +79,8 @@ impl AllocReconciler {
             unknown: BTreeMap::new(),
             needs_listing: false,
             strays: BTreeMap::new(),
+            running_strays: BTreeMap::new(),
+            scans: BTreeMap::new(),
             synced: false,
             held_until: now + START_HOLD_TIMEOUT,
             recovery: RecoveryProgress::default(),
@@ -86,6 +95,7 @@ impl AllocReconciler {
     /// stay the same.
     pub(crate) fn shift_clock(&mut self, by: i64) {
         self.held_until = self.held_until.shifted(by);
+        self.scans.values_mut().for_each(|scan| scan.shift_clock(by));
         for (id, alloc) in &mut self.allocs {
             alloc.shift_clock(by);
             self.dirty.insert(*id);
@@ -128,6 +138,7 @@ impl AllocReconciler {
             Event::Listed { runtime, since, found } => {
                 self.on_listed(runtime, since, found, &mut actions);
             }
+            Event::Scanned { directory, result } => self.on_scanned(now, &directory, result),
             Event::Down { runtime, message } => self.on_runtime_down(runtime, &message),
             Event::Unreachable { runtime } => self.on_runtime_unreachable(runtime),
             Event::Disconnected { silent_for } => self.on_disconnect(now, silent_for),
@@ -142,6 +153,7 @@ impl AllocReconciler {
         }
         self.reconcile_touched(now, &mut actions);
         self.answer_unknown(now, &mut actions);
+        self.start_scans(now, &mut actions);
         actions
     }
 
@@ -150,7 +162,8 @@ impl AllocReconciler {
         let is_held = !self.unknown.is_empty() && now < self.held_until;
         let answers = if is_held { Some(self.held_until) } else { None };
         let allocs = self.allocs.values().filter_map(|alloc| self.deadline_of(alloc, now));
-        allocs.chain(answers).min()
+        let scans = self.next_scans(now).into_values().map(|at| at.max(now));
+        allocs.chain(answers).chain(scans).min()
     }
 
     fn deadline_of(&self, alloc: &Alloc, now: Timestamp) -> Option<Timestamp> {
@@ -158,9 +171,10 @@ impl AllocReconciler {
             let until = alloc.ended_at + Millis(ENDED_ALLOCATION_KEPT_MS);
             return (alloc.may_be_deleted() && !alloc.lasts).then_some(until);
         }
-        let wanted = alloc.should_run();
+        let wanted = alloc.should_run() && !alloc.writer.is_yielding;
         let lingers_until = alloc.lingers_until();
-        let held = self.held_until(alloc);
+        let recheck_at = alloc.writer.wait.as_ref().map(WriterWait::recheck_at);
+        let held = if recheck_at.is_some() { Timestamp(u64::MAX) } else { self.held_until(alloc) };
         let waiting = alloc.waiting_tasks();
         alloc
             .tasks
@@ -171,6 +185,7 @@ impl AllocReconciler {
                 task.deadline(wanted, lingers_until, held)
             })
             .chain(alloc.cut_off_at())
+            .chain(recheck_at)
             .min()
             .map(|at| at.max(now))
     }
@@ -204,6 +219,7 @@ impl AllocReconciler {
                 && alloc.outcome.is_none()
             {
                 alloc.stop = true;
+                alloc.job_continues = false;
                 self.dirty.insert(*id);
             }
         }
@@ -242,6 +258,7 @@ impl AllocReconciler {
         self.dirty.insert(id);
         let Some(alloc) = self.allocs.get_mut(&id) else {
             let mut alloc = Alloc::new(assignment);
+            self.running_strays.retain(|key, _| key.alloc != id);
             // An agent that has lost its records adopts the tasks that it finds running.
             for (name, task) in &mut alloc.tasks {
                 let key = TaskKey { alloc: id, task: name.clone() };
@@ -286,7 +303,7 @@ impl AllocReconciler {
     }
 
     fn apply_stop_order(&mut self, order: StopOrder) {
-        let StopOrder { id, generation, assignment } = order;
+        let StopOrder { id, generation, job_continues, assignment } = order;
         if !self.allocs.contains_key(&id)
             && let Some(assignment) = assignment
         {
@@ -297,6 +314,7 @@ impl AllocReconciler {
             Some(alloc) if generation >= alloc.generation => {
                 alloc.generation = generation;
                 alloc.stop = true;
+                alloc.job_continues = job_continues;
                 self.dirty.insert(id);
             }
             Some(_) => {}
@@ -359,11 +377,20 @@ impl AllocReconciler {
             self.touched.insert(*id);
         }
         self.check_unknown(runtime, &by_key);
+        self.expire_scans();
+        self.running_strays.retain(|_, of| *of != runtime);
+        let running = by_key.values().filter(|found| found.running);
+        self.running_strays.extend(running.map(|found| (found.key.clone(), runtime)));
         self.strays.retain(|_, (of, _)| *of != runtime);
         self.strays.extend(by_key.into_iter().map(|(key, found)| (key, (runtime, found))));
         if self.synced {
             self.drop_strays(actions);
         }
+    }
+
+    /// A task of a runtime that belongs to no known allocation, and may still run.
+    pub(super) fn running_stray(&self, runtime: &str) -> Option<&TaskKey> {
+        self.running_strays.iter().find(|(_, of)| **of == runtime).map(|(key, _)| key)
     }
 
     fn drop_strays(&mut self, actions: &mut Vec<Action>) {
@@ -409,6 +436,10 @@ impl AllocReconciler {
                 alloc.cut_off = true;
                 self.dirty.insert(id);
             }
+            self.update_wait(id, held, now);
+            let Some(alloc) = self.allocs.get_mut(&id) else { continue };
+            let held = held || alloc.writer.wait.is_some();
+            let is_yielding = alloc.writer.is_yielding;
             alloc.tasks.values_mut().for_each(|task| task.flush_reasons(now));
             alloc.track_readiness(now);
             let wanted = alloc.should_run();
@@ -423,7 +454,8 @@ impl AllocReconciler {
                 }
                 let key = TaskKey { alloc: id, task: name.clone() };
                 let held = held || waiting.contains(name);
-                let situation = DecisionContext { now, should_run: wanted, gone, held, lingers };
+                let should_run = wanted && !is_yielding;
+                let situation = DecisionContext { now, should_run, gone, held, lingers };
                 if let Some(action) = task.decide(key, &assignment, &situation) {
                     if task.op.is_some() && !matches!(action, Action::CancelStart { .. }) {
                         self.sequence += 1;
@@ -480,6 +512,7 @@ impl AllocReconciler {
             }
         }
         self.expire_ended(now);
+        self.release_writers(now);
         if !self.touched.is_empty() {
             self.reconcile_touched(now, actions);
         }

@@ -10,7 +10,7 @@
 //! interprets results, `checks` reacts to health checks, `disconnect` handles lost contact with the
 //! servers, `ended` deletes ended allocations, `start_order` delays starts after a reboot, and
 //! `unknown` answers stop orders for allocations that the agent does not know.
-//! `oom` counts kills for memory.
+//! `oom` counts kills for memory. `writers` keeps a second writer off a volume.
 
 mod results;
 mod alloc;
@@ -21,10 +21,13 @@ mod event;
 mod machine;
 mod oom;
 mod recovery;
+mod scans;
 mod start_order;
 mod step_services;
 mod task;
 mod unknown;
+mod writer_wait;
+mod writers;
 
 #[cfg(test)]
 mod tests;

@@ -114,6 +114,7 @@ impl AllocReconciler {
             Event::Sync(_)
             | Event::Orders { .. }
             | Event::Listed { .. }
+            | Event::Scanned { .. }
             | Event::Down { .. }
             | Event::Unreachable { .. }
             | Event::Disconnected { .. }

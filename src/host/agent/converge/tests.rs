@@ -17,6 +17,7 @@ mod recovery;
 mod restarted;
 mod step_services;
 mod unknown;
+mod writers;
 
 use crate::agent::launch_spec::TaskKey;
 use crate::agent::runtime::{ListedTask, RuntimeError, TaskCondition, TaskExit};
@@ -56,7 +57,7 @@ fn service(id: u64, generation: u64) -> Assignment {
 }
 
 fn stop_order(id: u64, generation: u64) -> StopOrder {
-    StopOrder { id: AllocId(id), generation, assignment: None }
+    StopOrder { id: AllocId(id), generation, job_continues: false, assignment: None }
 }
 
 fn key(id: u64, name: &str) -> TaskKey {
@@ -92,6 +93,7 @@ struct World {
     stopped_at: Option<u64>,
     /// Reports so far.
     said: usize,
+    disk: writers::ScannedDisk,
 }
 
 struct Bench {
@@ -215,6 +217,7 @@ impl Bench {
                 }
                 return;
             }
+            Action::Scan { directory, .. } => world.disk.scan(directory),
             Action::CancelStart { .. } => return,
             Action::List { .. } if world.away => {
                 Event::Down { runtime: RUNTIME, message: "away".to_owned() }

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::event::Action;
 use super::machine::AllocReconciler;
+use super::writer_wait::WriterConflict;
 use crate::agent::launch_spec::TaskKey;
 use crate::agent::runtime::ListedTask;
 use crate::model::allocation::{AllocReport, AllocStatus, Health};
@@ -83,8 +84,11 @@ impl AllocReconciler {
 
     /// Runtimes that have to be listed again soon.
     pub(crate) fn unlisted(&self) -> BTreeSet<&'static str> {
+        // Only a listing shows the end of a stray task.
+        let mut waits = self.allocs.values().filter_map(|alloc| alloc.writer.wait.as_ref());
+        let awaits_stray = waits.any(|wait| wait.conflict == WriterConflict::Stray);
         let unclean = |runtime: &&&'static str| {
-            self.unknown.values().any(|u| !u.absent_in.contains(**runtime))
+            awaits_stray || self.unknown.values().any(|u| !u.absent_in.contains(**runtime))
         };
         let down = self.offered.difference(&self.up);
         down.chain(self.up.iter().filter(unclean)).copied().collect()

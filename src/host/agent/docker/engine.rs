@@ -267,6 +267,10 @@ impl Runtime for Docker {
         Some(self)
     }
 
+    fn writer_probe(&self) -> Option<&dyn crate::agent::writer_probe::WriterProbe> {
+        Some(self)
+    }
+
     fn volumes<'a>(
         &'a self,
         owner: &'a TaskOwner,

@@ -35,6 +35,7 @@ mod subpaths;
 mod usage;
 mod volumes;
 mod warm;
+mod writers;
 
 pub(super) use credentials::credentials_in;
 pub(super) use engine::{Docker, DockerSettings, EngineFacts};

@@ -8,12 +8,10 @@ use bollard::models::VolumeCreateRequest;
 use serde_json::Value;
 
 use super::client::Client as Engine;
-use super::engine::{LABEL_CLUSTER, LABEL_JOB, LABEL_NODE, error};
+use super::engine::{LABEL_CLUSTER, LABEL_NODE, error};
 use super::reuse;
-use super::temporary::name_of;
 use crate::agent::launch_spec::{LaunchSpec, TaskOwner};
 use crate::agent::runtime::RuntimeError;
-use crate::model::allocation::ReportKind;
 use crate::model::job::{MountOptions, VolumeSource};
 use crate::model::name::ProjectName;
 use crate::model::ownership::{ClusterName, NameKind};
@@ -109,9 +107,6 @@ pub(super) async fn prepare_volumes(
             found => found?,
         };
         check(order, &name, &found)?;
-        if !volume.read_only && order.expected_volumes.contains_key(text) {
-            check_not_running(engine, order, text).await?;
-        }
         // In a job file, another mount of the job may state the settings.
         let exact = order.spec.is_compose() && reuse::is_from_own_file(order, &found);
         if let Some(setting) = reuse::volume_difference(how, &found, exact) {
@@ -120,33 +115,6 @@ pub(super) async fn prepare_volumes(
                  use another name, or save its data and remove the volume",
                 order.owner.node
             )));
-        }
-    }
-    Ok(())
-}
-
-/// Waits for the container that the same replica had when this host was another node. No agent stops
-/// that one.
-async fn check_not_running(
-    engine: &Engine,
-    order: &LaunchSpec,
-    volume: &str,
-) -> Result<(), RuntimeError> {
-    let filters = [("volume", volume.to_owned()), ("label", format!("{LABEL_JOB}={}", order.job))];
-    let filters = filters.map(|(key, value)| (key.to_owned(), vec![value]));
-    let replica = format!("orch-{}-{}-", order.job.name, order.index);
-    for container in engine.list(false, false, &filters).await? {
-        let name = name_of(&container);
-        let node = container.labels.as_ref().and_then(|labels| labels.get(LABEL_NODE));
-        if let Some(node) = node.filter(|node| *node != order.owner.node.as_str())
-            && name.starts_with(&replica)
-        {
-            let text = format!(
-                "a container of the former node {node} still writes to volume {volume}; on the \
-                 host of {}: docker stop {name}",
-                order.owner.node
-            );
-            return Err(RuntimeError::VolumeNotReady(ReportKind::WaitingForJob, text));
         }
     }
     Ok(())

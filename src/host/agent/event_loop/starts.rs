@@ -17,8 +17,9 @@ use crate::agent::sandbox::FetchContext;
 use crate::agent::start::TaskStart;
 use crate::agent::volume_check::DirectoryRecords;
 use crate::agent::volume_handovers::HandoverStore;
+use crate::agent::writer_probe::check_foreign_writers;
 use crate::agent::{converge, service_dns, volume_check};
-use crate::model::allocation::{Assignment, ReportKind};
+use crate::model::allocation::Assignment;
 use crate::model::image::{ImageLookup, ImageQuery};
 use crate::model::name::{AllocId, JobId};
 use crate::rpc::v1::ImagesFetched;
@@ -76,14 +77,18 @@ impl EventLoop {
             && order.as_ref().is_some_and(|order| order.spec.options.secrets.registry.is_none());
         let takes = |order: &LaunchSpec| !order.spec.options.secrets.is_empty();
         let secrets = order.as_ref().is_some_and(takes).then(|| self.secrets.clone());
-        let in_use = order.as_ref().and_then(|order| self.volume_of_deleted(order));
+        let job = assignment.spec.clone();
         let handovers = HandoverStore::new(&self.config.data_dir, self.offload);
         let directories = DirectoryRecords::new(&self.config.data_dir, self.offload);
         self.spawn(async move {
             let began = Instant::now();
-            let checked = match (in_use, &order, &runtime) {
-                (Some(error), ..) => Err(error),
-                (None, Some(order), Some(runtime)) => volume_check::check(&**runtime, order).await,
+            let checked = match (&order, &runtime) {
+                (Some(order), Some(runtime)) => {
+                    match volume_check::check(&**runtime, order).await {
+                        Ok(()) => check_foreign_writers(&**runtime, order, &job).await,
+                        Err(error) => Err(error),
+                    }
+                }
                 // Without an order or a runtime, the start fails below.
                 _ => Ok(()),
             };
@@ -160,28 +165,6 @@ impl EventLoop {
             }
             Some(Event::Reconcile(converge::Event::Started { key, result }))
         });
-    }
-
-    /// Why a task has to wait for one that the cluster no longer knows, as after a restore, and that
-    /// may still write to the same volume.
-    fn volume_of_deleted(&self, order: &LaunchSpec) -> Option<RuntimeError> {
-        let named = order.spec.volumes.iter().filter(|mount| !mount.read_only);
-        let own: Vec<_> = named.filter_map(|mount| order.spec.volume_of(mount, None)).collect();
-        if own.is_empty() {
-            // A task that writes to no named volume can't be a second writer.
-            return None;
-        }
-        // The servers decide about the allocations that they know, but can't see a deleted one.
-        let others = self.converge.allocs().iter().filter(|(id, alloc)| {
-            alloc.gone && **id != order.key.alloc && alloc.tasks.values().any(|task| task.running())
-        });
-        let mut shared = others.flat_map(|(id, alloc)| {
-            let uses = alloc.assignment.spec.volume_uses(false).into_iter();
-            uses.filter(|one| one.writes && own.contains(&one.id)).map(move |one| (id, one.id.name))
-        });
-        let (other, name) = shared.next()?;
-        let text = format!("waiting for {other} to end, which still writes to volume {name}");
-        Some(RuntimeError::VolumeNotReady(ReportKind::WaitingForJob, text))
     }
 
     /// Resolves an image name. Credentials in a secret are those of `alloc`.

@@ -26,6 +26,7 @@ mod signal;
 mod terminal;
 pub(crate) mod user;
 mod volumes;
+mod writers;
 
 pub(super) use self::files::remove_tree;
 pub(super) use self::runtime::size_of;

@@ -52,13 +52,13 @@ const STATUS_BYTES_MAX: u64 = 64 << 10;
 /// This binary, even if the file was replaced since it started.
 pub(super) const OWN_PROGRAM: &str = "/proc/self/exe";
 /// The hidden subcommand that runs a shim.
-const SHIM_COMMAND: &str = "process-shim";
+pub(super) const SHIM_COMMAND: &str = "process-shim";
 const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 /// The runtime for processes of the host.
 #[derive(Debug)]
 pub(crate) struct ProcessRuntime {
-    dir: PathBuf,
+    pub(super) dir: PathBuf,
     pub(crate) volumes: ProcessVolumes,
     program: PathBuf,
     /// Started tasks, for [`Runtime::watch`].
@@ -411,7 +411,7 @@ fn failed(error: io::Error) -> RuntimeError {
     RuntimeError::Failed(error.to_string())
 }
 
-fn read_job(dir: &TaskDir) -> Option<TaskJob> {
+pub(super) fn read_job(dir: &TaskDir) -> Option<TaskJob> {
     match files::read::<ShimInstruction>(&dir.job()) {
         Ok(Some(ShimInstruction::Task(job))) => Some(*job),
         _ => None,
@@ -579,6 +579,10 @@ impl Runtime for ProcessRuntime {
 
     fn volume_store(&self) -> Option<&dyn crate::agent::volume_store::VolumeStore> {
         Some(&self.volumes)
+    }
+
+    fn writer_probe(&self) -> Option<&dyn crate::agent::writer_probe::WriterProbe> {
+        Some(self)
     }
 
     fn volumes<'a>(

@@ -4,6 +4,7 @@ pub(crate) mod advise;
 pub(crate) mod compose;
 pub(crate) mod deploy;
 pub(crate) mod job_file;
+mod lost_nodes;
 pub(crate) mod noun;
 pub(crate) mod plan;
 pub(crate) mod progress;

@@ -124,6 +124,7 @@ async fn follow(
 ) -> Outcome {
     let name = job_name(&changed.project, &changed.job);
     let version = changed.version;
+    changed.warnings.iter().for_each(|text| crate::output::warn(&format!("job {name}: {text}")));
     if detach || !changed.changed {
         context.output.value(&changed, || {
             if changed.changed {

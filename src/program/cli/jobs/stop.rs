@@ -9,6 +9,7 @@ use reqwest::Method;
 
 use super::compose::ComposeFlags;
 use super::job_file::{JobFiles, read_all};
+use super::lost_nodes::JobNodes;
 use super::source::warnings::ManualChange;
 use crate::client::ApiCall;
 use crate::context::Context;
@@ -19,7 +20,7 @@ use crate::model::name::{JobId, ProjectName};
 use crate::observe::graph::dependents_first;
 use crate::observe::status::fetch;
 use crate::output::format::{count, job_name};
-use crate::output::note;
+use crate::output::{note, warn};
 use crate::target::{JobRef, ProjectFlag};
 use crate::view::job::{JobChanged, JobRow, JobState};
 use crate::view::query::{ListJobs, StopJob};
@@ -81,7 +82,11 @@ pub(crate) async fn run(args: StopArgs, context: &Context) -> Outcome {
         }
     }
     ManualChange::Stop.warn_of_sources(asked.clone(), context).await;
+    let mut nodes = Vec::new();
     for id in dependents_first(asked, context).await {
+        if args.wait {
+            nodes.push(JobNodes::read(&id, context).await);
+        }
         let query = StopJob { project: Some(id.project.to_string()), purge: args.purge };
         let call = ApiCall::new(Method::DELETE, ["jobs", id.name.as_str()])
             .query(&query)
@@ -107,8 +112,14 @@ pub(crate) async fn run(args: StopArgs, context: &Context) -> Outcome {
     if !args.wait {
         return Ok(Exit::DONE);
     }
+    let stopped = async {
+        for (id, nodes) in ids.iter().zip(&nodes) {
+            wait_for_job(id, args.purge, nodes, context).await?;
+        }
+        Ok::<Exit, Failure>(Exit::DONE)
+    };
     tokio::select! {
-        outcome = wait_until_stopped(&ids, args.purge, context) => outcome,
+        outcome = stopped => outcome,
         _ = tokio::signal::ctrl_c() => {
             Err(Failure::new(Exit::INTERRUPTED, "interrupted; the jobs continue to stop"))
         }
@@ -190,32 +201,49 @@ pub(crate) async fn jobs_in(
 /// Waits until the jobs have stopped; with `purge`, until they are gone.
 pub(crate) async fn wait_until_stopped(ids: &[JobId], purge: bool, context: &Context) -> Outcome {
     for id in ids {
-        let mut said = None;
-        loop {
-            let status = match fetch(id, context).await {
-                // Purged.
-                Err(failure) if failure.exit == Exit::NOT_FOUND => break,
-                status => status?,
-            };
-            match status.row.state {
-                // Until it is gone, a job of its name would return to the nodes of its data.
-                JobState::Stopped | JobState::Complete | JobState::Failed if purge => {}
-                // A batch job that ended before keeps its state.
-                JobState::Stopped | JobState::Complete | JobState::Failed => break,
-                JobState::Stopping => {}
-                _ => return Err(Failure::failed(format!("{id} was started again meanwhile"))),
-            }
-            let left = status.allocations.len();
-            if left > 0 && said != Some(left) {
-                let replicas = count(left as u64, "replica", "replicas");
-                note(&format!("{id}: waiting for {replicas} to stop"));
-                said = Some(left);
-            }
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
-        if context.output.is_text() {
-            note(&format!("{id} has stopped"));
-        }
+        wait_for_job(id, purge, &JobNodes::read(id, context).await, context).await?;
     }
     Ok(Exit::DONE)
+}
+
+async fn wait_for_job(
+    id: &JobId,
+    purge: bool,
+    nodes: &JobNodes,
+    context: &Context,
+) -> Result<(), Failure> {
+    let mut said = None;
+    loop {
+        let status = match fetch(id, context).await {
+            // Purged.
+            Err(failure) if failure.exit == Exit::NOT_FOUND => break,
+            status => status?,
+        };
+        match status.row.state {
+            // Until it is gone, a job of its name would return to the nodes of its data.
+            JobState::Stopped | JobState::Complete | JobState::Failed if purge => {}
+            // A batch job that ended before keeps its state.
+            JobState::Stopped | JobState::Complete | JobState::Failed => break,
+            JobState::Stopping => {}
+            _ => return Err(Failure::failed(format!("{id} was started again meanwhile"))),
+        }
+        let left = status.allocations.len();
+        if left > 0 && said != Some(left) {
+            let replicas = count(left as u64, "replica", "replicas");
+            note(&format!("{id}: waiting for {replicas} to stop"));
+            said = Some(left);
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    let lost = nodes.lost(context).await;
+    if lost.is_empty() && context.output.is_text() {
+        note(&format!("{id} has stopped"));
+    }
+    for node in lost {
+        warn(&format!(
+            "{id} may still run on {node}, which is lost; it stops there when the agent reconnects, \
+             or when you shut that host down"
+        ));
+    }
+    Ok(())
 }

@@ -7,8 +7,8 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::encoder::AssignmentEncoder;
 use crate::limits::ORDERS_BYTES;
-use crate::model::allocation::{AllocStatus, Allocation, Desired};
-use crate::model::job::UpdateStrategy;
+use crate::model::allocation::{AllocStatus, Allocation, Desired, StopReason};
+use crate::model::job::{JobKind, UpdateStrategy};
 use crate::model::name::{AllocId, JobId, NodeName};
 use crate::rpc::v1;
 use crate::state::State;
@@ -69,7 +69,7 @@ impl SentAssignments {
             if alloc.status == AllocStatus::Lost
                 && let Some(assignment) = adopted_assignment(state, alloc)?
             {
-                pieces.stop(alloc.id, alloc.grant.generation, assignment);
+                pieces.stop(alloc.id, alloc.grant.generation, assignment, false);
             }
         }
         let ended =
@@ -158,7 +158,7 @@ impl SentAssignments {
             }
             LastSentOrder::Stop(generation) => {
                 let assignment = adopted_assignment(state, alloc)?.unwrap_or_default();
-                pieces.stop(alloc.id, generation, assignment);
+                pieces.stop(alloc.id, generation, assignment, job_continues(state, alloc));
             }
             LastSentOrder::Ended => {}
         }
@@ -170,6 +170,14 @@ impl SentAssignments {
 pub(crate) fn has_canaries(state: &State, id: &JobId) -> bool {
     let mut versions = state.job(id).into_iter().flat_map(|job| &job.versions);
     versions.any(|one| matches!(one.spec.update.strategy, UpdateStrategy::Canary { .. }))
+}
+
+/// Whether the job of an allocation that is being stopped keeps running, and so keeps its volumes.
+fn job_continues(state: &State, alloc: &Allocation) -> bool {
+    alloc.desired != Desired::Stop(StopReason::JobStopped)
+        && state.job(&alloc.job).is_some_and(|job| {
+            job.active() && !matches!(job.kind(), JobKind::Service { replicas: 0 })
+        })
 }
 
 /// The assignment of an allocation that was adopted.
@@ -212,8 +220,9 @@ impl OrderChunks {
         self.open(assignment.len() + Self::SMALL).run.push(assignment.into());
     }
 
-    fn stop(&mut self, id: AllocId, generation: u64, assignment: Vec<u8>) {
-        let order = v1::StopOrder { alloc: id.0, generation, assignment: assignment.into() };
+    fn stop(&mut self, id: AllocId, generation: u64, assignment: Vec<u8>, job_continues: bool) {
+        let assignment = assignment.into();
+        let order = v1::StopOrder { alloc: id.0, generation, assignment, job_continues };
         self.open(order.assignment.len() + Self::SMALL).stop.push(order);
     }
 

@@ -410,6 +410,9 @@ impl AgentReader {
 
     fn propose(&self, mut proposal: ReportBatch) -> InFlight {
         let format = self.inner.consensus.views().borrow().state.format();
+        if !Rule::SingleWriters.applies_at(format) {
+            proposal.reports.iter_mut().for_each(AllocReport::reduce_to_format_4);
+        }
         if !Rule::ReportKinds.applies_at(format) {
             proposal.reports.iter_mut().for_each(AllocReport::reduce_to_format_3);
         }

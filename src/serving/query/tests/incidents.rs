@@ -129,14 +129,14 @@ fn restarts_on_an_older_agent_count_from_format_3_on() {
 fn a_failed_scrape_is_a_warning_while_it_lasts() {
     let (mut cluster, id) = running(3);
     cluster.report_task(AllocStatus::Running, |task| {
-        (task.phase, task.scrape_error) = (TaskPhase::Running, "answered 404".into())
+        (task.phase, task.scrape_error) = (TaskPhase::Running, "answered 404".to_owned().into())
     });
     assert_eq!(
         cluster.status_of(&id).warnings,
         ["can't scrape the metrics of billing.0: answered 404"]
     );
     assert!(cluster.status_of(&id).row.message.starts_with("can't scrape"));
-    cluster.report_task(AllocStatus::Running, |task| task.scrape_error = "".into());
+    cluster.report_task(AllocStatus::Running, |task| task.scrape_error.clear());
     assert!(cluster.status_of(&id).warnings.is_empty());
 }
 

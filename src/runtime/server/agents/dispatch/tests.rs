@@ -283,13 +283,17 @@ fn only_what_changed_is_sent() {
     assert_eq!(cluster.changes(&mut sent), []);
     cluster.step(&Step::Stop(0));
     let orders = cluster.changes(&mut sent);
-    let stop = vec![v1::StopOrder { alloc: 1, generation: cluster.index, ..Default::default() }];
+    let order = v1::StopOrder { alloc: 1, generation: cluster.index, ..Default::default() };
+    let stop = vec![v1::StopOrder { job_continues: true, ..order }];
     assert_eq!(orders, [v1::Orders { stop, ..Default::default() }]);
     cluster.step(&Step::Report(0, AllocStatus::Stopped));
     assert_eq!(cluster.changes(&mut sent), []);
     cluster.step(&Step::Collect(0));
     let orders = cluster.changes(&mut sent);
     assert_eq!(orders, [v1::Orders { forget: vec![1], ..Default::default() }]);
+    cluster.apply(Command::StopJob { job: "web".parse().expect("a valid name"), purge: false });
+    cluster.step(&Step::Stop(0));
+    assert!(!cluster.changes(&mut sent)[0].stop[0].job_continues);
 }
 
 #[test]

@@ -1,0 +1,104 @@
+//! Updates of a job whose volume allows only one writer.
+
+use super::*;
+use crate::model::allocation::ReportKind;
+use crate::model::capability::Capabilities;
+use crate::model::writers::DatabaseKind;
+
+const START_FIRST: &str = "replicas: 1, update: { order: start-first }";
+
+fn running_db(keys: &str, more: &str) -> Site {
+    let mut site = Site::new(5);
+    assert_eq!(site.run(with_data("db", keys, more)).len(), 1);
+    site
+}
+
+fn report_database(site: &mut Site) {
+    let alloc = site.cluster.running("db")[0].clone();
+    site.cluster.report(&alloc, |report| {
+        for task in report.tasks.values_mut() {
+            task.databases.insert(0, DatabaseKind::PostgreSql);
+        }
+    });
+}
+
+fn restart(site: &mut Site) {
+    site.cluster.apply(Command::RestartJob { job: "db".parse().unwrap() });
+}
+
+/// Lets the planners work while no new allocation starts; returns the versions that should run.
+fn versions(site: &mut Site) -> Vec<u64> {
+    for _ in 0..5 {
+        site.cluster.step(|alloc| alloc.status);
+    }
+    site.cluster.running("db").iter().map(|alloc| alloc.version).collect()
+}
+
+#[test]
+fn a_database_makes_an_update_stop_first() {
+    for (keys, more, expected) in [
+        ("", START_FIRST, vec![2]),
+        ("", "replicas: 1, update: { max_surge: 1, max_unavailable: 0 }", vec![2]),
+        ("writers: many", START_FIRST, vec![1, 2]),
+    ] {
+        let mut site = running_db(keys, more);
+        report_database(&mut site);
+        restart(&mut site);
+        assert_eq!(versions(&mut site), expected, "{keys} {more}");
+    }
+}
+
+#[test]
+fn a_replacement_that_was_placed_before_the_report_is_not_left_waiting() {
+    let mut site = running_db("", START_FIRST);
+    restart(&mut site);
+    assert_eq!(versions(&mut site), [1, 2]);
+    report_database(&mut site);
+    assert_eq!(versions(&mut site), [2]);
+}
+
+#[test]
+fn a_canary_that_waits_for_the_old_version_fails_its_deployment() {
+    let mut site = running_db("", "replicas: 1, update: { strategy: canary, order: start-first }");
+    report_database(&mut site);
+    restart(&mut site);
+    assert_eq!(versions(&mut site), [1, 2]);
+    let canary = site.cluster.running("db")[1].clone();
+    site.cluster.report(&canary, |report| {
+        report.status = AllocStatus::Starting;
+        report.kind = Some(ReportKind::WaitingForJob);
+        report.message = "volume data has a PostgreSQL database".to_owned();
+    });
+    let commands = site.cluster.plan().commands;
+    assert!(commands.iter().any(|one| matches!(one, Command::FailDeployment { .. })));
+}
+
+#[test]
+fn a_change_of_writers_reaches_the_agent_from_format_5_on() {
+    for (format, is_sent) in [(4, false), (5, true)] {
+        let mut site = Site::new(format);
+        site.run(with_data("db", "", "replicas: 1"));
+        let before = site.cluster.running("db")[0].clone();
+        site.run(with_data("db", "writers: many", "replicas: 1"));
+        let after = site.cluster.running("db")[0];
+        assert_eq!(after.id, before.id);
+        assert_eq!(after.grant.generation > before.grant.generation, is_sent);
+    }
+}
+
+#[test]
+fn exclusive_needs_format_5_and_an_agent_that_enforces_it() {
+    let spec = with_data("db", "writers: exclusive", START_FIRST);
+    assert_eq!(Command::SubmitJob { spec: spec.clone().into(), if_version: None }.format(), 5);
+    let mut site = Site::new(5);
+    site.run(spec);
+    site.assert_waits("db", &["a newer agent"]);
+
+    let mut node = site.cluster.state.node(&on("n1").node).unwrap().spec.clone();
+    node.capabilities = Some(Capabilities::of_agent());
+    site.cluster.apply(Command::RegisterNode { spec: node });
+    site.settle();
+    assert_eq!(site.nodes("db"), ["n1"]);
+    restart(&mut site);
+    assert_eq!(versions(&mut site), [2]);
+}

@@ -1,0 +1,245 @@
+//! Two allocations that write to one copy of a volume.
+
+use super::*;
+use crate::agent::writer_probe::CopyContents;
+use crate::jobfile::{Format, read};
+use crate::model::writers::{CopyDirectory, DatabaseKind};
+
+const POSTGRES: CopyContents = CopyContents::Database(DatabaseKind::PostgreSql);
+const SERVICE: &str = "replicas: 1";
+const START_FIRST: &str = "replicas: 1, update: { order: start-first }";
+
+/// What every scan finds; none: the volume can't be read.
+#[derive(Default)]
+pub(super) struct ScannedDisk(Option<CopyContents>);
+
+impl ScannedDisk {
+    pub(super) fn scan(&self, directory: CopyDirectory) -> Event {
+        let result = self.0.ok_or_else(|| RuntimeError::Failed("no access".to_owned()));
+        Event::Scanned { directory, result }
+    }
+}
+
+/// `keys` are those of the job, and `mount` those of its volume.
+fn writer(id: u64, job: &str, keys: &str, mount: &str) -> Assignment {
+    let file = format!(
+        "{{ job: {job}, command: run, volumes: [{{ source: data, target: d, {mount} }}], {keys} }}"
+    );
+    let mut spec = read(&file, Format::Yaml).unwrap().remove(0);
+    spec.tasks[0].name = "web".parse().unwrap();
+    Assignment { spec: Arc::new(spec), ..service(id, 1) }
+}
+
+fn db(id: u64) -> Assignment {
+    writer(id, "db", SERVICE, "")
+}
+
+fn other(id: u64) -> Assignment {
+    writer(id, "other", SERVICE, "")
+}
+
+/// The first has run for a minute when the second is assigned.
+fn both(contents: Option<CopyContents>, first: Assignment, second: Assignment) -> Bench {
+    let mut bench = synced();
+    bench.world.disk.0 = contents;
+    bench.order(vec![first], Vec::new());
+    bench.pass(60_000);
+    bench.order(vec![second], Vec::new());
+    bench.settle();
+    bench
+}
+
+fn running(bench: &Bench) -> Vec<u64> {
+    bench.world.tasks.keys().filter(|key| bench.runs(key)).map(|key| key.alloc.0).collect()
+}
+
+fn stop_for_update(bench: &mut Bench, id: u64, run: Vec<Assignment>) {
+    let stop = vec![StopOrder { job_continues: true, ..stop_order(id, 2) }];
+    bench.handle_event(Event::Orders { run, stop, forget: Vec::new() });
+}
+
+/// Carries out all actions but those that end a task, as if that took long.
+fn settle_without_stops(bench: &mut Bench) {
+    let is_quick =
+        |action: &Action| !matches!(action, Action::Stop { .. } | Action::RemoveStray { .. });
+    while let Some(at) = bench.waiting.iter().position(is_quick) {
+        bench.carry_out(at);
+    }
+}
+
+#[test]
+fn a_writer_waits_for_one_that_the_cluster_takes_for_ended() {
+    for (next, waits) in [
+        (db(2), true),
+        (other(2), true),
+        (writer(2, "db", START_FIRST, ""), true),
+        (writer(2, "backup", "", ""), true),
+        (writer(2, "other", SERVICE, "writers: many"), false),
+    ] {
+        let mut bench = synced();
+        bench.world.disk.0 = Some(CopyContents::Files);
+        bench.order(vec![db(1)], Vec::new());
+        bench.settle();
+        let ended = [AllocId(1)].into();
+        let lost = AssignmentSnapshot { run: vec![next], ended, ..Default::default() };
+        bench.handle_event(Event::Sync(lost));
+        settle_without_stops(&mut bench);
+        assert_eq!(running(&bench), if waits { vec![1] } else { vec![1, 2] });
+        let message = "waiting for db.0 (a1) to end, which still writes to volume data";
+        assert_eq!(bench.report(2).message == message, waits);
+        bench.settle();
+        assert_eq!(running(&bench), [2]);
+    }
+}
+
+#[test]
+fn a_writer_waits_for_a_stray_task() {
+    let mut bench = synced();
+    bench.world.tasks.insert(key(1, "web"), ("old".to_owned(), None));
+    bench.list();
+    bench.order(vec![db(2)], Vec::new());
+    settle_without_stops(&mut bench);
+    assert_eq!(running(&bench), [1]);
+    assert!(bench.converge.unlisted().contains(RUNTIME));
+    bench.settle();
+    bench.list();
+    bench.settle();
+    assert_eq!(running(&bench), [2]);
+}
+
+#[test]
+fn only_a_database_or_exclusive_keeps_a_second_service_waiting() {
+    let files = Some(CopyContents::Files);
+    let postgres = Some(POSTGRES);
+    let with = |mount| writer(2, "other", SERVICE, mount);
+    let changed = |change: fn(&mut JobSpec)| {
+        let mut order = other(2);
+        change(Arc::make_mut(&mut order.spec));
+        order
+    };
+    let in_shop = changed(|spec| spec.project = "shop".parse().unwrap());
+    let reader = changed(|spec| spec.tasks[0].volumes[0].read_only = true);
+    for (contents, mount, second, message) in [
+        (files, "", other(2), ""),
+        (files, "", writer(2, "db", START_FIRST, ""), ""),
+        (postgres, "", writer(2, "backup", "", ""), ""),
+        (postgres, "", reader, ""),
+        (postgres, "", with("writers: many"), ""),
+        (postgres, "writers: many", other(2), ""),
+        (postgres, "", other(2), "db.0 (a1) is its writer; stop it first: orch stop db"),
+        (postgres, "", in_shop, "and a job of project default is its writer; use another"),
+        (postgres, "", Assignment { index: 1, ..db(2) }, "per_replica: true"),
+        (postgres, "", writer(2, "db", START_FIRST, ""), "order: stop-first"),
+        (files, "", with("writers: exclusive"), "has writers: exclusive"),
+        (files, "writers: exclusive", with("writers: many"), "has writers: exclusive"),
+        (None, "", other(2), "can't be searched (no access)"),
+    ] {
+        let mut bench = both(contents, writer(1, "db", SERVICE, mount), second);
+        let expected = if message.is_empty() { vec![1, 2] } else { vec![1] };
+        assert_eq!(running(&bench), expected, "{message}");
+        bench.pass(100_000);
+        assert_eq!(running(&bench), expected, "{message}");
+        assert!(bench.report(2).message.contains(message), "{}", bench.report(2).message);
+        bench.order(Vec::new(), vec![(1, 2)]);
+        bench.settle();
+        assert_eq!(running(&bench), [2]);
+        assert_eq!(restarts(bench.report(2)), 0);
+    }
+}
+
+#[test]
+fn services_on_different_subpaths_do_not_conflict() {
+    let part = |mut order: Assignment, subpath: &str| {
+        let mounts = &mut Arc::make_mut(&mut order.spec).tasks[0].options.mounts;
+        mounts.entry("d".to_owned()).or_default().subpath = Some(subpath.to_owned());
+        order
+    };
+    for (subpath, count) in [("pg2", 2), ("pg", 1), ("pg/data", 1), ("", 1)] {
+        let bench = both(Some(POSTGRES), part(db(1), "pg"), part(other(2), subpath));
+        assert_eq!(running(&bench).len(), count, "{subpath}");
+    }
+}
+
+#[test]
+fn an_update_delays_no_other_service_on_shared_files() {
+    let mut bench = both(Some(CopyContents::Files), db(1), other(2));
+    stop_for_update(&mut bench, 1, vec![writer(3, "third", SERVICE, "")]);
+    settle_without_stops(&mut bench);
+    assert_eq!(running(&bench), [1, 2, 3]);
+}
+
+#[test]
+fn the_holder_keeps_a_database_through_a_crash_a_reboot_and_an_update() {
+    // The one that waits has the lower ID, and so is decided first.
+    let mut bench = both(Some(POSTGRES), db(5), other(2));
+    let databases = &bench.report(5).tasks.values().next().unwrap().databases;
+    assert_eq!(databases.get(&0), Some(&DatabaseKind::PostgreSql));
+    for _ in 0..2 {
+        bench.die(key(5, "web"), exit(1));
+        bench.pass(5000);
+        assert_eq!(running(&bench), [5]);
+    }
+
+    bench.world.tasks.get_mut(&key(5, "web")).unwrap().1 = Some(exit(137));
+    bench.restart();
+    bench.list();
+    bench.pass(30_000);
+    assert_eq!(running(&bench), [5]);
+    bench.sync(vec![other(2), db(5)]);
+
+    stop_for_update(&mut bench, 5, Vec::new());
+    bench.pass(5000);
+    assert!(bench.report(2).message.contains("is kept for the replacement of db.0 (a5)"));
+    bench.order(vec![db(6)], Vec::new());
+    bench.pass(1000);
+    assert_eq!(running(&bench), [6]);
+
+    bench.order(Vec::new(), vec![(6, 2)]);
+    bench.settle();
+    assert_eq!(running(&bench), [2]);
+}
+
+#[test]
+fn a_database_is_not_kept_for_a_replacement_that_does_not_come() {
+    let mut bench = both(Some(POSTGRES), db(1), other(2));
+    stop_for_update(&mut bench, 1, Vec::new());
+    bench.pass(62_000);
+    assert_eq!(running(&bench), [2]);
+}
+
+#[test]
+fn of_two_that_start_on_an_empty_copy_one_gets_the_database() {
+    for (after, meanwhile) in [(6000, vec![1]), (30_000, vec![1, 2])] {
+        let mut bench = synced();
+        bench.world.disk.0 = Some(CopyContents::Empty);
+        bench.order(vec![db(1), other(2)], Vec::new());
+        bench.pass(after);
+        assert_eq!(running(&bench), meanwhile);
+        bench.world.disk.0 = Some(POSTGRES);
+        bench.pass(30_000);
+        assert_eq!(running(&bench), [1]);
+        assert!(bench.report(2).message.contains("has a PostgreSQL database"));
+        assert_eq!(restarts(bench.report(2)), 0);
+        bench.die(key(1, "web"), exit(1));
+        assert_eq!(running(&bench), [1]);
+    }
+}
+
+#[test]
+fn services_that_share_a_database_already_run_until_one_restarts() {
+    let mut bench = both(Some(CopyContents::Files), db(1), other(2));
+    bench.world.disk.0 = Some(POSTGRES);
+    bench.restart();
+    bench.list();
+    bench.sync(vec![db(1), other(2)]);
+    bench.pass(10_000);
+    assert_eq!(running(&bench), [1, 2]);
+    bench.die(key(2, "web"), exit(1));
+    assert_eq!(running(&bench), [1]);
+
+    let mut allowed = writer(2, "other", SERVICE, "writers: many");
+    allowed.grant.generation = 2;
+    bench.order(vec![allowed], Vec::new());
+    bench.settle();
+    assert_eq!(running(&bench), [1, 2]);
+}

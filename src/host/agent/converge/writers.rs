@@ -1,0 +1,298 @@
+//! Keeps a task from starting on a copy of a volume that it must not share with its present writer.
+//!
+//! - No writer starts while a job that was stopped, or the same replica's earlier allocation, may
+//!   still write to the copy.
+//! - A database, or a copy with `writers: exclusive`, has one holder among the services: the
+//!   allocation that writes to it, or else the last one that did, while that is about to restart or
+//!   to be replaced.
+//!
+//! The holder follows from the recorded tasks, so a restart of the agent changes nothing. An
+//! allocation gets all its copies or none, so that two never wait for each other. `scans` finds the
+//! databases. Start at `AllocReconciler::update_wait`.
+
+use super::alloc::Alloc;
+use super::machine::AllocReconciler;
+use super::task::{Op, Task};
+use super::writer_wait::{WriterConflict, WriterWait};
+use crate::model::job::JobKind;
+use crate::model::name::AllocId;
+use crate::model::time::{Millis, Timestamp};
+use crate::model::writers::{CopyDirectory, WriteMount, WriterPolicy};
+
+/// How long the first service on an empty copy has it alone, since it may be creating a database.
+const CREATION_TIME: Millis = Millis::from_secs(10);
+/// For this long after its start beside another service, an allocation is stopped again if a
+/// database appears. A later one is more likely an upload or a backup than the work of a server.
+const TRIAL_TIME: Millis = Millis::from_secs(120);
+/// How long an ended allocation keeps a copy for its replacement. The agent does not learn that the
+/// job is stopped meanwhile.
+const REPLACEMENT_TIME: Millis = Millis::from_secs(60);
+
+/// The state of an allocation as a writer, which does not survive a restart of the agent.
+#[derive(Debug, Clone, Default)]
+pub(super) struct WriterState {
+    pub(super) wait: Option<WriterWait>,
+    /// When it was last started on a copy that another service writes to.
+    joined_at: Option<Timestamp>,
+    /// Its tasks are being stopped, since that copy has got a database.
+    pub(super) is_yielding: bool,
+}
+
+impl WriterState {
+    pub(super) fn is_on_trial(&self, now: Timestamp) -> bool {
+        self.joined_at.is_some_and(|at| now < at + TRIAL_TIME)
+    }
+
+    pub(super) fn shift_clock(&mut self, by: i64) {
+        self.joined_at = self.joined_at.map(|at| at.shifted(by));
+        if let Some(wait) = &mut self.wait {
+            wait.since = wait.since.shifted(by);
+            wait.checked_at = wait.checked_at.shifted(by);
+        }
+    }
+}
+
+/// A mount for writing, with its task.
+pub(super) struct MountWriter<'a> {
+    pub(super) alloc: &'a Alloc,
+    pub(super) task: &'a Task,
+    pub(super) mount: WriteMount<'a>,
+}
+
+impl MountWriter<'_> {
+    /// Whether the task runs, is being started or stopped, or is in an unknown state.
+    pub(super) fn may_write(&self) -> bool {
+        self.alloc.outcome.is_none() && !self.task.is_down() && self.task.op != Some(Op::Remove)
+    }
+
+    /// Whether the mount is one of those whose copy can have a holder.
+    pub(super) fn can_hold(&self) -> bool {
+        self.alloc.assignment.spec.is_long_running() && !self.mount.has_driver
+    }
+
+    pub(super) fn is_same_job(&self, other: &MountWriter<'_>) -> bool {
+        self.alloc.is_same_job(other.alloc)
+    }
+
+    pub(super) fn is_same_replica(&self, other: &MountWriter<'_>) -> bool {
+        let own = &self.alloc.assignment;
+        self.is_same_job(other)
+            && (own.index == other.alloc.assignment.index || own.spec.kind == JobKind::System)
+    }
+
+    /// Within a job, the version that starts decides, as it does for the servers.
+    fn policy_beside(&self, other: &MountWriter<'_>) -> WriterPolicy {
+        let own = self.mount.policy;
+        if self.is_same_job(other) { own } else { own.max(other.mount.policy) }
+    }
+
+    /// Whether the two must not share a database.
+    fn competes_with(&self, other: &MountWriter<'_>) -> bool {
+        self.can_hold() && other.can_hold() && self.policy_beside(other) != WriterPolicy::Many
+    }
+
+    /// Whether the other task has to end before this one starts, whatever is in the copy.
+    fn follows(&self, other: &MountWriter<'_>) -> bool {
+        let is_allowed = self.mount.policy == WriterPolicy::Many
+            && self.policy_beside(other) == WriterPolicy::Many;
+        if is_allowed || !other.may_write() {
+            return false;
+        }
+        let spec = &self.alloc.assignment.spec;
+        let is_same_replica = self.is_same_replica(other);
+        let may_overlap = spec.asks_for_overlap() || other.alloc.assignment.spec.asks_for_overlap();
+        if is_same_replica && !may_overlap {
+            // The steps of a run have the same number, and may run at the same time.
+            return spec.is_long_running() || !other.alloc.should_run();
+        }
+        let is_stopped = other.alloc.gone || (other.alloc.stop && !other.alloc.job_continues);
+        // A task that has run beside the other one restarts without delay.
+        let times = self.task.state.finished_at.zip(other.task.started_at());
+        let has_shared = times.is_some_and(|(own_end, other_start)| other_start < own_end);
+        is_stopped && !has_shared && (is_same_replica || !self.mount.has_driver)
+    }
+
+    /// Whether the task is in its first start, or has only just begun.
+    fn is_new(&self, now: Timestamp) -> bool {
+        match self.task.started_at() {
+            _ if self.task.restarts() > 0 => false,
+            Some(at) => at <= now && now < at + CREATION_TIME,
+            None => self.task.op == Some(Op::Start),
+        }
+    }
+}
+
+impl Alloc {
+    pub(super) fn writers(&self) -> Vec<MountWriter<'_>> {
+        let mounts = self.assignment.spec.write_mounts(None).into_iter();
+        let writers = mounts.filter_map(|mount| {
+            Some(MountWriter { alloc: self, task: self.tasks.get(&mount.task.name)?, mount })
+        });
+        writers.collect()
+    }
+
+    fn is_same_job(&self, other: &Self) -> bool {
+        let own = &self.assignment.spec;
+        let other = &other.assignment.spec;
+        own.project == other.project && own.name == other.name
+    }
+
+    /// When it last started a task, unless it has left its copies to another service since. Of the
+    /// allocations that don't run, the one with the latest time has had them last.
+    fn last_start(&self) -> Option<Timestamp> {
+        if self.has_yielded {
+            return None;
+        }
+        self.tasks.values().filter_map(Task::started_at).max()
+    }
+}
+
+impl AllocReconciler {
+    /// Decides whether an allocation has to wait for another writer. `is_held`: it starts no task now
+    /// for another reason. It has to be called right before the decisions of its tasks, so that it
+    /// sees the starts of all other allocations.
+    pub(super) fn update_wait(&mut self, id: AllocId, is_held: bool, now: Timestamp) {
+        let Some(alloc) = self.allocs.get(&id) else { return };
+        let is_yielding = alloc.writer.is_yielding && !alloc.is_down();
+        let is_due = |task: &Task| {
+            self.up.contains(task.runtime) && task.is_down() && !task.done && now >= task.next_start
+        };
+        let starts =
+            !is_held && !is_yielding && alloc.should_run() && alloc.tasks.values().any(is_due);
+        let wait = if starts { self.find_wait(alloc, now) } else { None };
+        let is_admitted = starts && wait.is_none();
+        let joins = is_admitted
+            && alloc.writers().iter().any(|own| {
+                let others = self.sharers(own);
+                !own.may_write()
+                    && others.iter().any(|one| own.competes_with(one) && one.may_write())
+            });
+        let has_yielded = !is_admitted
+            && (alloc.has_yielded || wait.as_ref().is_some_and(|wait| wait.has_running_holder));
+        let Some(alloc) = self.allocs.get_mut(&id) else { return };
+        if std::mem::replace(&mut alloc.has_yielded, has_yielded) != has_yielded {
+            self.dirty.insert(id);
+        }
+        if joins {
+            alloc.writer.joined_at = Some(now);
+        }
+        alloc.writer.is_yielding = is_yielding;
+        alloc.writer.wait = wait;
+    }
+
+    /// Marks the allocations whose wait is over.
+    pub(super) fn release_writers(&mut self, now: Timestamp) {
+        let released = self.allocs.iter().filter(|(_, alloc)| {
+            alloc.writer.wait.is_some() && self.find_wait(alloc, now).is_none()
+        });
+        let released: Vec<AllocId> = released.map(|(id, _)| *id).collect();
+        self.touched.extend(released);
+    }
+
+    /// Stops the services that have just joined another one in a directory which now has a database.
+    pub(super) fn stop_later_writers(&mut self, directory: &CopyDirectory, now: Timestamp) {
+        let turn = |alloc: &Alloc| (alloc.writer.joined_at, alloc.assignment.id);
+        let is_later = |own: &MountWriter<'_>| {
+            self.sharers(own).iter().any(|other| {
+                own.mount.directory.shared_with(&other.mount.directory) == Some(directory)
+                    && own.competes_with(other)
+                    && other.may_write()
+                    && other.alloc.should_run()
+                    && turn(other.alloc) < turn(own.alloc)
+            })
+        };
+        let later = self.allocs.iter().filter(|(_, alloc)| {
+            alloc.writer.is_on_trial(now) && alloc.writers().iter().any(is_later)
+        });
+        let later: Vec<AllocId> = later.map(|(id, _)| *id).collect();
+        for id in later {
+            let Some(alloc) = self.allocs.get_mut(&id) else { continue };
+            alloc.writer.is_yielding = true;
+            alloc.has_yielded = true;
+            self.touched.insert(id);
+            self.dirty.insert(id);
+        }
+    }
+
+    fn find_wait(&self, alloc: &Alloc, now: Timestamp) -> Option<WriterWait> {
+        let since = alloc.writer.wait.as_ref().map_or(now, |wait| wait.since);
+        // A task that writes already is no reason to hold back the others of its allocation.
+        let mut writers = alloc.writers();
+        writers.retain(|own| !own.may_write() && !own.task.done);
+        writers.iter().find_map(|own| self.wait_of(own, since, now))
+    }
+
+    fn wait_of(
+        &self,
+        own: &MountWriter<'_>,
+        since: Timestamp,
+        now: Timestamp,
+    ) -> Option<WriterWait> {
+        let mut others = self.sharers(own);
+        if let Some(other) = others.iter().find(|other| own.follows(other)) {
+            return Some(WriterWait::new(own, other, WriterConflict::Earlier, since, now));
+        }
+        // The volumes of a stray task are unknown, but an allocation that has run had them already.
+        if own.mount.policy != WriterPolicy::Many
+            && own.task.started_at().is_none()
+            && let Some(stray) = self.running_stray(own.task.runtime)
+        {
+            return Some(WriterWait::for_stray(own, stray, since, now));
+        }
+        others.retain(|other| own.competes_with(other) && self.holds(other, own.alloc, now));
+        let are_new = others.iter().all(|other| other.is_new(now));
+        others.iter().find_map(|other| {
+            let directory = own.mount.directory.shared_with(&other.mount.directory)?;
+            let scan = self.scans.get(directory).filter(|scan| scan.is_recent_at(since));
+            let conflict = match scan {
+                _ if own.policy_beside(other) == WriterPolicy::Exclusive => {
+                    WriterConflict::Exclusive
+                }
+                None => WriterConflict::Unscanned,
+                Some(scan) => {
+                    let was_empty = scan.empty_at.is_some_and(|at| now < at + CREATION_TIME);
+                    match (scan.database, &scan.error) {
+                        (Some(kind), _) => WriterConflict::Database(kind),
+                        // The agent may need a container that does not exist yet.
+                        (None, Some(_)) if are_new => WriterConflict::NewCopy,
+                        (None, Some(error)) => WriterConflict::Unreadable(error.clone()),
+                        (None, None) if was_empty && are_new => WriterConflict::NewCopy,
+                        (None, None) => return None,
+                    }
+                }
+            };
+            Some(WriterWait::new(own, other, conflict, since, now))
+        })
+    }
+
+    /// The mounts of other allocations that have files in common with this one.
+    fn sharers(&self, own: &MountWriter<'_>) -> Vec<MountWriter<'_>> {
+        let others = self.allocs.iter().filter(|(id, _)| **id != own.alloc.assignment.id);
+        let mut writers: Vec<_> = others.flat_map(|(_, alloc)| alloc.writers()).collect();
+        writers.retain(|other| own.mount.directory.shared_with(&other.mount.directory).is_some());
+        writers
+    }
+
+    /// Whether another writer has its copy, or goes before an allocation that wants it.
+    fn holds(&self, other: &MountWriter<'_>, waiting: &Alloc, now: Timestamp) -> bool {
+        if other.may_write() {
+            return true;
+        }
+        let holder = other.alloc;
+        let restarts = (holder.should_run() || holder.only_cut_off()) && !other.task.done;
+        holder.last_start() > waiting.last_start()
+            && (restarts || (!holder.is_same_job(waiting) && self.awaits_replacement(holder, now)))
+    }
+
+    /// Whether an allocation was stopped for an update, or has failed, and its job has started no
+    /// other since. Without a server, no replacement can come, and so the time does not count.
+    fn awaits_replacement(&self, alloc: &Alloc, now: Timestamp) -> bool {
+        let is_replaced = if alloc.stop { alloc.job_continues } else { alloc.failing.is_some() };
+        let is_recent = alloc.outcome.is_none()
+            || alloc.unheard_since.is_some()
+            || now < alloc.ended_at + REPLACEMENT_TIME;
+        let is_successor =
+            |other: &Alloc| other.is_same_job(alloc) && other.last_start() > alloc.last_start();
+        is_replaced && is_recent && !alloc.gone && !self.allocs.values().any(is_successor)
+    }
+}

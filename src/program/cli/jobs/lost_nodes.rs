@@ -1,0 +1,61 @@
+//! The lost nodes that may still run a job which counts as stopped. Their agents get no stop order
+//! until they reconnect.
+
+use std::collections::BTreeMap;
+
+use crate::client::ApiCall;
+use crate::context::Context;
+use crate::model::name::JobId;
+use crate::view::allocation::{AllocationRow, AllocationState};
+use crate::view::node::{NodeRow, NodeRowState};
+use crate::view::query::ListAllocations;
+
+/// The nodes on which a job's allocations are not known to have ended, each with whether one of them
+/// is lost.
+#[derive(Default)]
+pub(super) struct JobNodes(BTreeMap<String, bool>);
+
+impl JobNodes {
+    /// Has to be called before the job is stopped, since a purge deletes its allocations. If they
+    /// can't be read, the stop is tried all the same, and reports the error.
+    pub(super) async fn read(id: &JobId, context: &Context) -> Self {
+        let query = ListAllocations {
+            project: Some(id.project.to_string()),
+            job: Some(id.name.to_string()),
+            all: true,
+            consistency: context.consistency,
+            ..ListAllocations::default()
+        };
+        let rows =
+            context.client.list::<AllocationRow>(ApiCall::get(["allocations"]).query(&query));
+        let mut nodes = BTreeMap::new();
+        for row in rows.await.unwrap_or_default() {
+            let has_ended = matches!(
+                row.state,
+                AllocationState::Stopped | AllocationState::Complete | AllocationState::Failed
+            );
+            if !has_ended && let Some(node) = row.node {
+                let is_lost: &mut bool = nodes.entry(node).or_default();
+                *is_lost |= row.state == AllocationState::Lost;
+            }
+        }
+        Self(nodes)
+    }
+
+    /// Those that are lost now, or were removed since.
+    pub(super) async fn lost(&self, context: &Context) -> Vec<&str> {
+        if self.0.is_empty() {
+            return Vec::new();
+        }
+        let rows = context.client.list::<NodeRow>(ApiCall::get(["nodes"])).await;
+        let lost = self.0.iter().filter(|(name, was_lost)| match &rows {
+            Ok(rows) => {
+                let row = rows.iter().find(|row| row.name == **name);
+                row.is_none_or(|row| row.state == NodeRowState::Lost)
+            }
+            // A token may lack the permission to read nodes.
+            Err(_) => **was_lost,
+        });
+        lost.map(|(name, _)| name.as_str()).collect()
+    }
+}

@@ -1,0 +1,53 @@
+//! Warnings about two writers on one copy.
+
+use super::*;
+use crate::model::writers::DatabaseKind;
+use crate::query::volume;
+
+fn file(name: &str, mount: &str, keys: &str) -> String {
+    format!(
+        "{{ job: {name}, image: a, replicas: 1, volumes: [{{ source: data, target: /d, {mount} }}], \
+         {keys} }}"
+    )
+}
+
+#[test]
+fn a_warning_says_whether_writers_share_a_copy_or_wait() {
+    let mut cluster = Cluster::new(0);
+    cluster.apply(Command::RaiseFormat { format: 5 });
+    cluster.apply(Command::RegisterNode { spec: Node::example("n0").spec });
+    let id = cluster.submit(&file("db", "", "update: { order: start-first }"));
+    cluster.plan();
+    cluster.report(AllocStatus::Running, Health::Healthy, "");
+    let planned = |cluster: &Cluster, mount: &str| {
+        volume::warnings(&cluster.state, &one(&file("other", mount, ""), Format::Yaml)).concat()
+    };
+    let of_status = |cluster: &Cluster| {
+        let known = cluster.state.job(&id).unwrap();
+        job::status(&cluster.state, cluster.now, &id, known).warnings.concat()
+    };
+    assert!(of_status(&cluster).contains("with start-first, two allocations"));
+    assert!(planned(&cluster, "").contains("db writes to volume data too, and both run at once"));
+    assert!(planned(&cluster, "writers: exclusive").contains("starts second waits"));
+
+    let alloc = cluster.state.live_of(&id).next().unwrap().clone();
+    let databases = BTreeMap::from([(0, DatabaseKind::MySql)]).into();
+    let report = AllocReport {
+        id: alloc.id,
+        generation: alloc.grant.generation,
+        status: alloc.status,
+        health: alloc.health,
+        ready: true,
+        tasks: [("db".parse().unwrap(), TaskState { databases, ..TaskState::default() })].into(),
+        message: String::new(),
+        kind: None,
+    };
+    let node = alloc.node.clone();
+    let agent_id = cluster.state.node(&node).unwrap().agent_id;
+    let command = Command::ReportAllocs { node, agent_id, reports: vec![report] };
+    assert_eq!(command.format(), 5);
+    cluster.apply(command);
+    assert!(of_status(&cluster).contains("has a MySQL database, so updates are stop-first"));
+    assert!(planned(&cluster, "").contains("has a MySQL database, so the service that starts"));
+    assert_eq!(planned(&cluster, "writers: many"), "");
+}

@@ -1,0 +1,209 @@
+//! Warnings about two writers on one copy of a volume: which of them share it, and which will wait.
+
+use std::path::Path;
+
+use crate::model::capability::Capability;
+use crate::model::job::{JobKind, JobSpec, UpdateStrategy};
+use crate::model::name::JobId;
+use crate::model::volume::{VolumeId, VolumeUse};
+use crate::model::writers::{DatabaseKind, WriteMount, WriterPolicy};
+use crate::state::State;
+use crate::state::volumes::{CopyId, job_in_words};
+
+/// What keeps a second service off a copy.
+#[derive(Clone, Copy)]
+enum SoleWriterCause {
+    Exclusive,
+    Database(DatabaseKind),
+}
+
+impl SoleWriterCause {
+    fn of(policy: WriterPolicy, database: Option<DatabaseKind>) -> Option<Self> {
+        match policy {
+            WriterPolicy::One => database.map(Self::Database),
+            WriterPolicy::Many => None,
+            WriterPolicy::Exclusive => Some(Self::Exclusive),
+        }
+    }
+
+    /// The words after "the volume has".
+    fn in_words(self) -> &'static str {
+        match self {
+            Self::Exclusive => "writers: exclusive",
+            Self::Database(kind) => kind.in_words(),
+        }
+    }
+}
+
+/// Another service that writes to the same files as a job, without `writers: many`.
+struct SharingService<'s> {
+    id: &'s JobId,
+    cause: Option<SoleWriterCause>,
+}
+
+/// A job's mounts of a volume, with the names that they have in its file.
+fn mounts_of<'s>(spec: &'s JobSpec, id: &VolumeId) -> Vec<WriteMount<'s>> {
+    let both = spec.write_mounts(None).into_iter().zip(spec.write_mounts(Some(&spec.project)));
+    let own = both.filter(|(plain, isolated)| {
+        plain.directory.volume == *id || isolated.directory.volume == *id
+    });
+    own.map(|(plain, _)| plain).collect()
+}
+
+fn database_in(state: &State, id: &JobId, mount: &WriteMount<'_>) -> Option<DatabaseKind> {
+    state.job(id)?.database_in(mount)
+}
+
+fn sharing_services<'s>(
+    state: &'s State,
+    spec: &JobSpec,
+    id: &VolumeId,
+) -> Vec<SharingService<'s>> {
+    let mut found = Vec::new();
+    let Some(volume) = state.volumes().get(id) else { return found };
+    if !spec.is_long_running() {
+        return found;
+    }
+    let own_id = spec.id();
+    let own_user = volume.users.get(&own_id).filter(|user| !user.replicas.is_empty());
+    let may_get = |copy: &CopyId| match own_user {
+        Some(user) => user.has(copy),
+        None => state
+            .node(&copy.node)
+            .is_some_and(|node| spec.placement.require.iter().all(|rule| rule.holds(node))),
+    };
+    let own_mounts = mounts_of(spec, id);
+    for (other_id, user) in volume.users.iter().filter(|(other, _)| **other != own_id) {
+        let Some(job) = state.job(other_id).filter(|job| job.active()) else { continue };
+        if !job.spec().is_long_running() || !user.replicas.values().any(may_get) {
+            continue;
+        }
+        for other in mounts_of(job.spec(), id) {
+            for own in &own_mounts {
+                let own_path: &Path = &own.directory.subpath;
+                let other_path: &Path = &other.directory.subpath;
+                // Only the lower of two directories is shared.
+                let database = if own_path == other_path {
+                    job.database_in(&other).or_else(|| database_in(state, &own_id, own))
+                } else if other_path.starts_with(own_path) {
+                    job.database_in(&other)
+                } else if own_path.starts_with(other_path) {
+                    database_in(state, &own_id, own)
+                } else {
+                    continue;
+                };
+                let policy = own.policy.max(other.policy);
+                if policy != WriterPolicy::Many {
+                    let cause = SoleWriterCause::of(policy, database);
+                    found.push(SharingService { id: other_id, cause });
+                }
+            }
+        }
+    }
+    found
+}
+
+/// The warning if an agent runs only one of this job and another service.
+pub(crate) fn second_writer(state: &State, spec: &JobSpec, id: &VolumeId) -> Option<String> {
+    let others = sharing_services(state, spec, id);
+    let other = others.iter().find(|other| other.cause.is_some())?;
+    let cause = other.cause?;
+    let allow = match cause {
+        SoleWriterCause::Exclusive => "",
+        SoleWriterCause::Database(_) => ", or set writers: many in either job if sharing is safe",
+    };
+    Some(format!(
+        "{} writes to volume {} too, which has {}, so the service that starts second waits until \
+         the other has stopped; stop one, or mount the volume read-only{allow}",
+        job_in_words(other.id, &spec.project),
+        id.name,
+        cause.in_words()
+    ))
+}
+
+/// The warning if a job's replicas share a copy with each other, or with another service.
+pub(crate) fn shared_copy(state: &State, spec: &JobSpec, mount: &VolumeUse) -> Option<String> {
+    if mount.is_per_replica || spec.kind == JobKind::System {
+        return None;
+    }
+    let name = &mount.id.name;
+    let is_one_per_node =
+        spec.placement.max_per_node == Some(1) || spec.ports().any(|port| port.host.is_some());
+    if !spec.runs_alone() && !is_one_per_node && !mount.has_many_writers {
+        let id = spec.id();
+        let mounts = mounts_of(spec, &mount.id);
+        let cause = mounts
+            .iter()
+            .find_map(|own| SoleWriterCause::of(own.policy, database_in(state, &id, own)));
+        let effect = match cause {
+            Some(cause) if spec.is_long_running() => {
+                format!("which has {}, so all but one of them wait", cause.in_words())
+            }
+            _ => "which can corrupt a database".to_owned(),
+        };
+        return Some(format!(
+            "replicas on one node write to the same copy of volume {name}, {effect}; set \
+             per_replica: true for a copy each, or writers: many if that is safe"
+        ));
+    }
+    let others = sharing_services(state, spec, &mount.id);
+    let other = job_in_words(others.first()?.id, &spec.project);
+    Some(format!(
+        "{other} writes to volume {name} too, and both run at once unless it has a database that \
+         orch recognizes; if its data allows only one writer, set writers: exclusive, or else \
+         writers: many in either job"
+    ))
+}
+
+/// The warning if a job's updates start a replacement while the old allocation writes to its copy.
+pub fn overlapping_update(state: &State, spec: &JobSpec) -> Option<String> {
+    if !spec.asks_for_overlap() {
+        return None;
+    }
+    let id = spec.id();
+    let mut mounts = spec.write_mounts(None);
+    mounts.retain(|mount| mount.policy != WriterPolicy::Many);
+    let remedy = match spec.update.strategy {
+        UpdateStrategy::Rolling if spec.update.limits.is_some() => {
+            "set max_surge: 0 and max_unavailable: 1"
+        }
+        UpdateStrategy::Rolling => "set order: stop-first",
+        _ => "set strategy: rolling and order: stop-first",
+    };
+    let of_sole_writer = mounts.iter().find_map(|mount| {
+        let what = SoleWriterCause::of(mount.policy, database_in(state, &id, mount))?.in_words();
+        let name = &mount.directory.volume.name;
+        Some(if spec.update.strategy == UpdateStrategy::Rolling {
+            format!(
+                "volume {name} has {what}, so updates are stop-first, not start-first; {remedy}"
+            )
+        } else {
+            format!(
+                "volume {name} has {what}, so a canary or second set can't start beside the old \
+                 version, and its deployment fails; {remedy}"
+            )
+        })
+    });
+    of_sole_writer.or_else(|| {
+        let mount = mounts.first()?;
+        let allow = if mount.has_driver { "" } else { ", or writers: many if that is safe" };
+        Some(format!(
+            "with start-first, two allocations of a replica write to volume {} during an update, \
+             which can corrupt its data; {remedy}{allow}",
+            mount.directory.volume.name
+        ))
+    })
+}
+
+/// The warning if a replica ran on an older agent before its job got `writers: exclusive`.
+pub(crate) fn unenforced(state: &State, id: &JobId, spec: &JobSpec) -> Option<String> {
+    if !spec.tasks.iter().any(|task| task.has_exclusive_mount()) {
+        return None;
+    }
+    let mut nodes = state.live_of(id).filter_map(|alloc| state.node(&alloc.node));
+    let node = nodes.find(|node| !node.can(Capability::EnforcesWriters))?;
+    Some(format!(
+        "the agent of {} ({}) does not enforce writers: exclusive; upgrade it",
+        node.name, node.version
+    ))
+}
