@@ -392,15 +392,11 @@ impl State {
         let user = record.and_then(|volume| volume.users.get(replica.job));
         let own = user.and_then(|user| user.copy_of(replica.slot, mount.is_per_replica));
         let knows_own = own.is_some() && !is_doubtful;
-        let is_strict = self.has(Rule::StrictCopyChoice);
-        // Until a replica has a copy, a node that is down may have the only one, or the newest.
-        let is_unused =
-            record.is_none_or(|volume| volume.users.values().all(|it| it.replicas.is_empty()));
-        let in_any_state =
-            is_doubtful || (is_strict && is_unused && replica.needs_the_one_copy(mount));
         if !knows_own
-            && let Some(node) =
-                self.awaited_node(in_any_state).or_else(|| self.returning_node(&mount.id))
+            && let Some(node) = self
+                .awaited_node(is_doubtful)
+                .or_else(|| self.returning_node(&mount.id))
+                .or_else(|| self.node_with_older_copy(replica, mount))
         {
             // That node may have a copy which the record lacks.
             return Err(VolumeWait::Listing { volume: mount.id.name.clone(), node: node.clone() });
@@ -431,7 +427,7 @@ impl State {
         }
         let of_job: BTreeSet<_> = user.iter().flat_map(|user| user.replicas.values()).collect();
         if !of_job.is_empty() && !is_doubtful {
-            if mount.is_per_replica && is_strict && !mount.writes {
+            if mount.is_per_replica && !mount.writes && self.has(Rule::StrictCopyChoice) {
                 // An empty copy is of no use to a reader, so it shares one if no other is left.
                 let unused = volume.kept_copies().map(|(copy, _)| copy).find(|copy| {
                     !of_job.contains(copy)
@@ -462,6 +458,26 @@ impl State {
         let is_ready =
             |name: &NodeName| self.node(name).is_some_and(|node| node.state == NodeState::Ready);
         self.volumes.awaited.iter().find(|name| in_any_state || is_ready(name))
+    }
+
+    /// A node that has gone down without listing its volumes, and may have the data of one that no
+    /// job is known to have used. The volume or the job's version has to be from the time of that
+    /// node, since a dead one would otherwise hold up every new job with a volume.
+    fn node_with_older_copy(&self, replica: Replica<'_>, mount: &VolumeUse) -> Option<&NodeName> {
+        if !self.has(Rule::StrictCopyChoice) || !replica.needs_the_one_copy(mount) {
+            return None;
+        }
+        if let Some(volume) = self.volumes.get(&mount.id) {
+            let is_older = volume.origin == RecordOrigin::Upgrade && volume.users.is_empty();
+            return if is_older { self.awaited_node(true) } else { None };
+        }
+        if !self.volumes.former_copies(&mount.id).is_empty() {
+            // An operator has given up its data.
+            return None;
+        }
+        let submitted_at = self.job(replica.job)?.current().at;
+        let mut awaited = self.volumes.awaited.iter();
+        awaited.find(|name| self.node(name).is_some_and(|node| submitted_at < node.state_since))
     }
 
     /// The only one of these copies whose node the job's constraints allow.

@@ -37,12 +37,12 @@ impl State {
             {
                 return Some(wait);
             }
-            let is_trusted = record.is_some_and(|one| one.origin != RecordOrigin::Snapshot);
-            if here.is_some() && is_trusted {
+            let is_doubtful = record.is_some_and(|one| one.origin == RecordOrigin::Snapshot);
+            if here.is_some() && !is_doubtful {
                 return None;
             }
-            let awaited =
-                if self.is_further_writer(job, &mount) { None } else { self.awaited_node(true) };
+            let is_further = self.is_further_writer(job, &mount);
+            let awaited = if is_further { None } else { self.awaited_node(is_doubtful) };
             let node = awaited.or_else(|| self.returning_node(&mount.id))?.clone();
             Some(VolumeWait::Listing { volume: mount.id.name, node })
         })

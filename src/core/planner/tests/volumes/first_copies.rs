@@ -59,17 +59,45 @@ fn neither_a_reader_nor_format_4_gives_a_second_copy() {
     }
 }
 
-#[test]
-fn a_node_that_is_down_during_the_upgrade_may_have_the_data() {
-    let mut site = Site::new(3);
-    site.make(&on("n0"));
+fn upgrade_without_n0(site: &mut Site) {
     site.lose("n0");
-    site.cluster.apply(Command::RaiseFormat { format: 5 });
+    for format in [4, 5] {
+        site.cluster.apply(Command::RaiseFormat { format });
+        site.settle();
+    }
+}
+
+#[test]
+fn a_node_that_is_down_since_the_upgrade_holds_up_no_new_volume() {
+    let mut site = Site::new(3);
+    upgrade_without_n0(&mut site);
+    assert!(site.cluster.state.volumes().awaited().contains(&on("n0").node));
+    assert_eq!(site.run(db("n1")), ["n1"]);
+}
+
+#[test]
+fn a_node_that_is_down_since_the_upgrade_may_have_a_newer_copy_of_an_older_volume() {
+    let mut site = Site::new(3);
+    ["n0", "n1"].into_iter().for_each(|node| site.make(&on(node)));
+    upgrade_without_n0(&mut site);
     site.run(db("n1"));
     site.assert_waits("db", &["waiting for n0 to list its volumes"]);
     site.register("n0", 1);
     site.settle();
-    assert_eq!(site.nodes("db"), ["n0"]);
+    site.assert_waits("db", &["several copies"]);
+}
+
+#[test]
+fn a_node_that_is_down_since_the_upgrade_may_have_the_data_of_an_older_job() {
+    let mut site = Site::new(3);
+    site.run(pinned("db", "n3", "", "replicas: 1"));
+    upgrade_without_n0(&mut site);
+    site.register("n3", 1);
+    site.settle();
+    site.assert_waits("db", &["waiting for n0 to list its volumes"]);
+    site.cluster.apply(Command::RemoveNode { node: on("n0").node });
+    site.settle();
+    assert_eq!(site.nodes("db"), ["n3"]);
 }
 
 #[test]
