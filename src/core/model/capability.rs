@@ -66,7 +66,6 @@ impl Capability {
     pub(super) fn is_derived(self, version: &str, attributes: &BTreeMap<String, String>) -> bool {
         let is_none_of = |releases: &[&str]| !releases.iter().any(|one| version.starts_with(one));
         match self {
-            Self::StagesCopies => false,
             // Release 0.2.0 may report the version 0.1.0.
             Self::TaskOptions => attributes.contains_key(NodeSpec::OPTIONS),
             Self::ExtendedTaskOptions
@@ -85,7 +84,7 @@ impl Capability {
             Self::DefaultWorkingDir | Self::ChecksVolumes | Self::LabelsCanaries => {
                 is_none_of(&["0.1.", "0.2.", "0.3."])
             }
-            Self::EnforcesWriters => false,
+            Self::StagesCopies | Self::EnforcesWriters => false,
         }
     }
 

@@ -5,6 +5,7 @@ use crate::frameworks::{FrameworkChange, TaskLaunch};
 use crate::jobfile::{Format, read};
 use crate::model::allocation::{AllocStatus, Desired};
 use crate::model::job::JobSpec;
+use crate::model::node::NodeState;
 use crate::model::time::Timestamp;
 use crate::sources::{ItemContent, ItemWrite, PreviewStep, SourceAction, SyncFence, SyncStep};
 use crate::volumes::VolumeWait;
@@ -75,12 +76,21 @@ fn a_task_of_a_framework_only_begins_a_copy_beside_another_task() {
 
 #[test]
 fn a_task_of_a_framework_waits_for_a_node_that_has_not_listed_its_volumes() {
-    for (format, waits) in [(4, false), (5, true)] {
+    for (format, is_lost, waits) in [(4, false, false), (5, false, true), (5, true, false)] {
         let mut state = State::default();
         let mut spec = crate::model::node::Node::example("n2").spec;
         spec.version = "0.4.0".into();
+        let lose = Command::SetNodeState {
+            node: spec.name.clone(),
+            agent_id: spec.agent_id,
+            state: NodeState::Lost,
+            reason: "silent".into(),
+        };
         let register_new = Command::RegisterNode { spec };
         apply(&mut state, [Command::RaiseFormat { format: 3 }, register("n1"), register_new]);
+        if is_lost {
+            apply(&mut state, [lose]);
+        }
         apply(&mut state, [Command::RaiseFormat { format }, frameworks::subscribe(Some("f"))]);
         let epoch = state.frameworks().find("f").unwrap().epoch;
         let spec = with_data("job: my-batch");
@@ -88,6 +98,25 @@ fn a_task_of_a_framework_waits_for_a_node_that_has_not_listed_its_volumes() {
         let launch = FrameworkChange::Launch { job: id("my-batch"), epoch, tasks };
         let reply = format!("{:?}", apply(&mut state, [launch.into()]));
         assert_eq!(reply.contains("waiting for n2 to list its volumes"), waits, "{reply}");
+    }
+}
+
+#[test]
+fn a_dropped_volume_is_stored_from_format_5_on_and_follows_its_job_in_a_restore() {
+    for (format, expected) in [(4, 0), (5, 1)] {
+        let mut state = cluster();
+        let submit = |spec| Command::SubmitJob { spec, if_version: None };
+        apply(&mut state, [Command::RaiseFormat { format }]);
+        apply(&mut state, [submit(with_data("job: db, replicas: 1")), place("db", 1, 0, "n1")]);
+        apply(&mut state, [started("n1", 1, "db", AllocStatus::Running)]);
+        let before = bytes_of(&state);
+        let renamed = read("{ job: db, replicas: 1, image: a, volumes: ['new:/d'] }", Format::Yaml);
+        apply(&mut state, [submit(renamed.unwrap().remove(0).into())]);
+        let after = bytes_of(&state);
+        restore(&mut state, before);
+        assert_eq!(state.unused_data(&id("db")).len(), 0);
+        restore(&mut state, after);
+        assert_eq!(state.unused_data(&id("db")).len(), expected);
     }
 }
 

@@ -89,7 +89,9 @@ pub fn explain_replica(
     if let Some(previous) = request.replaced() {
         replica_spread.remove(&nodes, previous);
     }
-    let stops = if spec.order() == UpdateOrder::StopFirst { request.replaced() } else { None };
+    let stops_first = spec.order() == UpdateOrder::StopFirst
+        || state.job(&id).is_some_and(|job| !job.allows_overlap() && job.must_stop_first());
+    let stops = if stops_first { request.replaced() } else { None };
     let used = |node: &NodeName| {
         let mut used = state.node_use(node);
         if let Some(previous) = stops.filter(|previous| previous.node == *node) {

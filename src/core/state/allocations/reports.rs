@@ -1,8 +1,11 @@
 //! Applies the reports of agents to their allocations.
 
+use std::collections::BTreeMap;
+
 use super::truncate;
 use crate::limits::{
     EXIT_REASON_BYTES_MAX, MESSAGE_BYTES_MAX, OUTPUT_TAIL_BYTES_MAX, RUN_VALUES_BYTES_MAX,
+    VOLUMES_MAX,
 };
 use crate::model::allocation::{AllocReport, AllocStatus, Desired, TaskState};
 use crate::model::name::NodeName;
@@ -144,8 +147,10 @@ fn truncate_task_state(task: &TaskState) -> TaskState {
         if outputs <= RUN_VALUES_BYTES_MAX { task.outputs.clone() } else { Default::default() };
     let mut exits = task.exits.clone();
     exits.iter_mut().for_each(|exits| exits.truncate());
+    let databases = task.databases.iter().take(VOLUMES_MAX).map(|(place, kind)| (*place, *kind));
     TaskState {
         outputs,
+        databases: BTreeMap::from_iter(databases).into(),
         exits,
         scrape_error: truncate(&task.scrape_error, EXIT_REASON_BYTES_MAX).into(),
         image: task.image.clone().map(|image| Box::new(image.bounded())),

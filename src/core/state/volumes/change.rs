@@ -406,7 +406,6 @@ impl ApplyContext<'_> {
         let known = self.put_found(&copy, restored);
         known.is_restored = true;
         known.origin = origin;
-        known.outdated_at = None;
         known.twin_removed_at = None;
         known.settle_return();
         known.settle_handover();

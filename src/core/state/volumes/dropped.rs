@@ -244,12 +244,13 @@ impl ApplyContext<'_> {
     }
 
     fn retain_dropped_volumes(&mut self, keep: impl Fn(&State, &JobId, &DroppedVolume) -> bool) {
-        for (id, mut own) in self.state.dropped_volumes.all.clone() {
-            self.work.add_each(own.len(), cost::ROW);
-            let count = own.len();
-            own.retain(|one| keep(self.state, &id, one));
-            if own.len() < count {
-                self.state.dropped_volumes.set(&id, own);
+        let all = self.state.dropped_volumes.all.clone();
+        for (id, own) in &all {
+            self.work.add_each(own.len(), cost::LOOKUP);
+            if own.iter().any(|one| !keep(self.state, id, one)) {
+                self.work.add(cost::ROW);
+                let kept = own.iter().filter(|one| keep(self.state, id, one)).cloned().collect();
+                self.state.dropped_volumes.set(id, kept);
             }
         }
     }

@@ -5,14 +5,15 @@
 //! takes copies to other nodes, and `recovery` makes the records after an upgrade or a restore.
 //! `handover` covers the moves that those records lack. `history` keeps where copies came from, and
 //! `returns` withholds those that come back. An operator decides among several copies with `choice`,
-//! to which `advice` leads. Start at `table`.
+//! to which `advice` leads. `dropped` records the data that a new version leaves unused, and
+//! `writers` the databases in volumes. Start at `table`.
 
 mod advice;
 mod binding;
 mod change;
-mod frameworks;
 mod choice;
 mod dropped;
+mod frameworks;
 mod handover;
 mod history;
 mod mounts;
@@ -33,7 +34,6 @@ pub use self::handover::HandoverTarget;
 pub use self::history::{CopyEnd, CopyOrigin, CopyOriginKind, FormerCopy};
 pub use self::mounts::MountStorage;
 pub use self::moves::{MoveChange, MoveStep, STABLE_MIN};
-pub use self::returns::use_command;
 pub use self::table::{
     CopyId, CopyStatus, Volume, VolumeCopy, VolumeTable, VolumeUser, VolumeWrite,
 };

@@ -17,11 +17,6 @@ use crate::model::volume::{VolumeEvent, VolumeId};
 use crate::state::format::Rule;
 use crate::state::{ApplyContext, State, cost};
 
-/// The command that chooses a copy. It names the project, since a shell may have another default.
-pub fn use_command(id: &VolumeId, copy: &CopyId, project: &ProjectName) -> String {
-    format!("orch volume use {} --node {} -p {project}", id.copy_name(copy.number), copy.node)
-}
-
 impl VolumeCopy {
     /// Records that an operator has chosen this copy or another, which ends its alert.
     pub fn settle_return(&mut self) {
@@ -103,8 +98,13 @@ impl State {
         Some(VolumeWait::Withheld {
             volume: id.copy_name(copy.number),
             copy: volume.describe(copy, &replica.job.project),
-            command: use_command(id, copy, &volume.project),
+            // Only a format that has the command withholds copies.
+            command: self.command_to_use(id, copy).unwrap_or_default(),
         })
+    }
+
+    fn command_to_use(&self, id: &VolumeId, copy: &CopyId) -> Option<String> {
+        self.use_command(&id.copy(copy.number), copy.node.as_str())
     }
 
     /// The warning for a project about a copy that has returned, and awaits a choice.
@@ -121,7 +121,7 @@ impl State {
         }
         let name = id.copy_name(copy.number);
         let returned = volume.describe(copy, reader);
-        let command = use_command(id, copy, &volume.project);
+        let command = self.command_to_use(id, copy)?;
         let replica = |one: &VolumeCopy| one.last_write.as_ref().map(|last| last.index);
         let others = volume.kept_copies().filter(|(other, _)| *other != copy);
         // The copy that matters is the one with which the same replica has continued.
@@ -133,7 +133,7 @@ impl State {
                 "volume {name} has returned {returned}, and has another copy {}; choose one: \
                  {command}, or: {}",
                 volume.describe(other, reader),
-                use_command(id, other, &volume.project)
+                self.command_to_use(id, other)?
             ),
             None => format!("volume {name} has returned {returned}; to use it: {command}"),
         })

@@ -17,7 +17,7 @@ use crate::recovery::CounterJump;
 use crate::state::State;
 use crate::state::backups::SavedCopy;
 use crate::state::table::Table;
-use crate::time::TimeShift;
+use crate::time::{TimeShift, change_each, shift_all};
 
 /// A named volume.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -453,10 +453,13 @@ impl Table for VolumeTable {
                 self.inactive.insert(key, copy);
             }
         }
-        for (id, mut all) in self.former.clone() {
-            Arc::make_mut(&mut all).iter_mut().for_each(|former| shift(&mut former.ended_at));
-            self.former.insert(id, all);
-        }
+        change_each(&mut self.former, |all| {
+            shift_all(Arc::make_mut(all).iter_mut().map(|former| &mut former.ended_at), by);
+        });
+        change_each(&mut self.all, |volume| {
+            let copies = Arc::make_mut(volume).copies.values_mut();
+            shift_all(copies.filter_map(|copy| copy.twin_removed_at.as_mut()), by);
+        });
     }
 
     /// Its volumes stay.
