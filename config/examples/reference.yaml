@@ -152,7 +152,8 @@ volumes:
   # external, driver, driver_opts } }; without source, a new volume that is removed with the task; or { type:
   # bind, source: /srv/a, target: /a, bind: { create_host_path: true, propagation: rslave } }
   # Beside source: disposable: true for a cache, per_replica: true for a copy for each replica,
-  # writers: many if services can share one, or exclusive if none may, and move: auto to follow a drain
+  # writers: many if services can share one, or exclusive if only one may write to it, and
+  # move: auto to follow a drain
 tmpfs: [/run, "/tmp:size=64m,mode=1777"]   # mounted in memory
   # In volumes: { type: tmpfs, target: /tmp, tmpfs: { size: 64m, mode: 1777, options: "uid=33" } }
 
