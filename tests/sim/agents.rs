@@ -41,7 +41,7 @@ use super::user::{self, UserRequest, UserState};
 pub const HOSTS: u64 = 4;
 /// Their class.
 pub const CLASS: &str = "worker";
-/// Interval of checks of the running tasks.
+/// Interval of checks of the running tasks and the volumes.
 const TASK_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 /// Interval of checks whether the cluster has converged.
 const CONVERGENCE_CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -196,7 +196,7 @@ impl Fleet {
         fleet
     }
 
-    fn start_agent(&self, cluster: &mut Cluster, number: usize) {
+    pub fn start_agent(&self, cluster: &mut Cluster, number: usize) {
         let node = &self.nodes[number];
         let ip: IpAddr = cluster.kernel.ip(node.host);
         let servers = (0..cluster.servers.len()).map(|server| server_addr(server, RPC).to_string());
@@ -243,11 +243,30 @@ impl Fleet {
         self.nodes.iter().for_each(|node| node.machine.stop_faults());
     }
 
+    pub fn machine(&self, number: usize) -> &SimMachine {
+        &self.nodes[number].machine
+    }
+
+    /// Kills an agent, and starts it again.
+    pub fn restart_agent(&self, cluster: &mut Cluster, number: usize) {
+        cluster.kernel.end(self.nodes[number].host, false);
+        self.start_agent(cluster, number);
+    }
+
     /// Kills all agents, and starts them again.
     pub fn restart_agents(&self, cluster: &mut Cluster) {
-        for (number, node) in self.nodes.iter().enumerate() {
-            cluster.kernel.end(node.host, false);
-            self.start_agent(cluster, number);
+        (0..self.nodes.len()).for_each(|number| self.restart_agent(cluster, number));
+    }
+
+    /// A power failure of a node, which may also lose its disk.
+    pub fn power_off(&self, cluster: &mut Cluster, number: usize, disk: bool) {
+        let node = &self.nodes[number];
+        cluster.kernel.end(node.host, true);
+        node.machine.lose_power(disk);
+        let _ = std::fs::remove_dir_all(node.dir.join(MEMORY_DIR));
+        if disk {
+            // The agent begins anew, as another one of that name.
+            let _ = std::fs::remove_dir_all(&node.dir);
         }
     }
 
@@ -257,7 +276,7 @@ impl Fleet {
         tasks.map(|(key, task)| (key.alloc, task.job)).collect()
     }
 
-    /// Injects and undoes the faults that are due, and checks the running tasks.
+    /// Injects and undoes the faults that are due, and checks the machines.
     pub fn tick(&mut self, cluster: &mut Cluster) {
         let now = cluster.kernel.now;
         let (due, later) = self.recoveries.drain(..).partition(|(at, _)| *at <= now);
@@ -274,7 +293,7 @@ impl Fleet {
             self.inject_fault(cluster);
         }
         self.watch_leader(cluster);
-        self.check_tasks(cluster);
+        self.check_machines(cluster);
     }
 
     /// Revokes the certificate of a node. Its agent keeps using it for a while.
@@ -297,8 +316,8 @@ impl Fleet {
         done.map(|(number, _)| number).collect()
     }
 
-    /// Checks that no replica runs twice.
-    fn check_tasks(&mut self, cluster: &Cluster) {
+    /// Checks that no replica runs twice, and that no good copy of a volume is gone.
+    pub fn check_machines(&mut self, cluster: &Cluster) {
         if cluster.kernel.now < self.next_check {
             return;
         }
@@ -310,6 +329,8 @@ impl Fleet {
                 running.push((name.to_owned(), key.alloc, task));
             }
         }
+        let volumes = self.nodes.iter().flat_map(|node| node.machine.volumes());
+        super::volumes::check_copies(&Vec::from_iter(volumes));
         let beside = cluster.invariants().check_running(&running);
         *self.done.entry("looks at replicas side by side").or_default() += beside;
     }
@@ -367,13 +388,7 @@ impl Fleet {
             4 if is_up => {
                 let disk = with_data.is_some() || random.below(2) == 0;
                 self.record(cluster, if disk { "machine lost" } else { "machine off" }, victim);
-                cluster.kernel.end(host, true);
-                self.nodes[victim].machine.lose_power(disk);
-                let _ = std::fs::remove_dir_all(self.nodes[victim].dir.join(MEMORY_DIR));
-                if disk {
-                    // The agent begins anew, as another one of that name.
-                    let _ = std::fs::remove_dir_all(&self.nodes[victim].dir);
-                }
+                self.power_off(cluster, victim, disk);
                 self.recoveries
                     .push((now + random.between(500, 12_000), NodeRecovery::Start(victim)));
             }
@@ -399,7 +414,8 @@ impl Fleet {
         }
     }
 
-    fn cut(&self, cluster: &Cluster, number: usize, cut: bool) {
+    /// Cuts the links between a node and all servers, or restores them.
+    pub fn cut(&self, cluster: &Cluster, number: usize, cut: bool) {
         let ip = cluster.kernel.ip(self.nodes[number].host);
         for server in 0..cluster.servers.len() {
             let server = server_ip(server).into();
@@ -458,7 +474,7 @@ impl Fleet {
         let mut next = cluster.kernel.now;
         loop {
             cluster.tick();
-            self.check_tasks(cluster);
+            self.check_machines(cluster);
             if cluster.kernel.now < next {
                 continue;
             }

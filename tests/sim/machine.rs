@@ -28,7 +28,7 @@ use tokio::time::sleep;
 use super::autoscale::cores_of;
 use super::kernel::with_context;
 use super::pipeline::{ARTIFACT, Pipeline, artifact_of};
-use super::volumes::SimVolume;
+use super::volumes::{self, SimVolume};
 
 /// A command with this word fails before it is healthy.
 pub const FAILS: &str = "fail";
@@ -54,28 +54,14 @@ struct MachineState {
     handles: u64,
     /// The volumes of containers.
     volumes: BTreeMap<String, SimVolume>,
-    staged: Vec<SimStagedCopy>,
     /// Ports that something else on the machine has for a while.
     held: BTreeMap<u16, Duration>,
     /// No more random failures.
     is_calm: bool,
+    /// Every pass of a move fails.
+    is_disk_full: bool,
     failed: u64,
     pipeline: Pipeline,
-}
-
-/// What a move back has written beside a volume.
-#[derive(Debug, Clone)]
-struct SimStagedCopy {
-    volume: String,
-    listed: StagedCopy,
-    /// The batch of the last pass that has ended.
-    batch: Vec<u8>,
-}
-
-impl SimStagedCopy {
-    fn is(&self, volume: &str, staged: StagedCopy) -> bool {
-        self.volume == volume && self.listed == StagedCopy { sealed: self.listed.sealed, ..staged }
-    }
 }
 
 /// A task that was started.
@@ -147,13 +133,33 @@ impl SimMachine {
         !self.lock().volumes.is_empty()
     }
 
+    pub fn volumes(&self) -> Vec<SimVolume> {
+        self.lock().volumes.values().cloned().collect()
+    }
+
+    pub fn set_disk_full(&self, is_full: bool) {
+        self.lock().is_disk_full = is_full;
+    }
+
+    fn change_volume(&self, name: &str, change: impl FnOnce(&mut SimVolume)) {
+        if let Some(volume) = self.lock().volumes.get_mut(name) {
+            change(volume);
+        }
+    }
+
+    /// The volumes on which tasks of lost allocations still run.
+    fn volumes_of_lost_tasks(&self) -> BTreeSet<String> {
+        let lost = self.running().into_iter().filter(|(key, _)| volumes::is_lost(key.alloc));
+        lost.filter_map(|(_, task)| task.volume).collect()
+    }
+
     /// A power failure: all tasks end; if the disk is lost too, no record of them is left.
     pub fn lose_power(&self, disk: bool) {
         let mut tasks = self.lock();
         if disk {
             tasks.known.clear();
+            tasks.volumes.values().for_each(SimVolume::lose);
             tasks.volumes.clear();
-            tasks.staged.clear();
         }
         let now = with_context(|scene| scene.now);
         for task in tasks.known.values_mut() {
@@ -176,8 +182,8 @@ impl SimMachine {
 }
 
 impl MachineState {
-    fn staged_mut(&mut self, name: &str, staged: StagedCopy) -> Option<&mut SimStagedCopy> {
-        self.staged.iter_mut().find(|one| one.is(name, staged))
+    fn fails_pass(&self) -> bool {
+        self.is_disk_full || (!self.is_calm && clock::random().is_multiple_of(30))
     }
 
     /// A port of the task that could be reassigned, and that something else holds.
@@ -196,7 +202,7 @@ impl MachineState {
         let handle = format!("m{}", self.handles);
         let mounts =
             order.spec.volumes.iter().filter_map(|mount| order.spec.volume_of(mount, None));
-        let volume = mounts.map(|id| id.name).find(|name| name.ends_with("rows"));
+        let volume = mounts.map(|id| id.name).find(|name| name.ends_with(volumes::VOLUME));
         if let Some(name) = volume.clone() {
             self.volumes.entry(name).or_insert_with(SimVolume::empty).check_start();
         }
@@ -234,6 +240,11 @@ impl MachineState {
             ends_at: None,
             cpu: (0, now),
         };
+        for (key, other) in &self.known {
+            if task.volume.is_some() && other.volume == task.volume && !other.has_ended(now) {
+                volumes::check_sharing((order.key.alloc, &task), (key.alloc, other));
+            }
+        }
         self.known.insert(order.key.clone(), task);
         handle
     }
@@ -263,15 +274,8 @@ fn refused<'a, T: Send + 'a>() -> RuntimeFuture<'a, T> {
     Box::pin(async { Err(RuntimeError::Refused("nobody asks for that here".to_owned())) })
 }
 
-async fn end_pass() -> Result<u128, RuntimeError> {
-    sleep(up_to(700)).await;
-    if clock::random().is_multiple_of(30) {
-        return Err(RuntimeError::Failed("not enough free disk space".to_owned()));
-    }
-    Ok(0)
-}
-
-/// Without locks, and no volume is listed as mounted: only the cluster keeps a move safe.
+/// Without locks, and a volume is only listed as mounted for a lost task, of which the cluster can't
+/// know. Otherwise only the cluster keeps a move safe.
 impl VolumeStore for SimEngine {
     fn directory<'a>(&'a self, _: Option<&'a str>) -> RuntimeFuture<'a, VolumeDirectory> {
         refused()
@@ -282,24 +286,18 @@ impl VolumeStore for SimEngine {
         _: &'a TaskOwner,
         request: &'a TransferRequest,
     ) -> RuntimeFuture<'a, ()> {
-        let volume =
-            SimVolume { identity: VolumeIdentity(request.identity.clone()), contents: None };
+        let volume = SimVolume::for_move(VolumeIdentity(request.identity.clone()));
         self.machine.lock().volumes.insert(request.name.clone(), volume);
         Box::pin(async { Ok(()) })
     }
 
     fn remove_volume<'a>(&'a self, name: &'a str) -> RuntimeFuture<'a, ()> {
         self.machine.lock().volumes.remove(name).inspect(SimVolume::check_removal);
-        self.machine.lock().staged.retain(|one| one.volume != name);
         Box::pin(async { Ok(()) })
     }
 
     fn create_staged<'a>(&'a self, name: &'a str, staged: StagedCopy) -> RuntimeFuture<'a, ()> {
-        let mut machine = self.machine.lock();
-        if machine.staged_mut(name, staged).is_none() {
-            let new = SimStagedCopy { volume: name.to_owned(), listed: staged, batch: Vec::new() };
-            machine.staged.push(new);
-        }
+        self.machine.change_volume(name, |volume| volume.create_staged(staged));
         Box::pin(async { Ok(()) })
     }
 
@@ -309,14 +307,7 @@ impl VolumeStore for SimEngine {
         staged: StagedCopy,
         _: VolumeLock,
     ) -> RuntimeFuture<'a, ()> {
-        let mut machine = self.machine.lock();
-        if let Some(copy) = machine.staged_mut(name, staged)
-            && copy.listed.sealed
-        {
-            copy.listed.sealed = false;
-            let batch = std::mem::take(&mut copy.batch);
-            machine.volumes.get_mut(name).expect("a staged copy has a volume").receive(&batch);
-        }
+        self.machine.change_volume(name, |volume| volume.exchange_staged(staged));
         Box::pin(async { Ok(()) })
     }
 
@@ -326,7 +317,7 @@ impl VolumeStore for SimEngine {
         staged: StagedCopy,
         _: VolumeLock,
     ) -> RuntimeFuture<'a, ()> {
-        self.machine.lock().staged.retain(|one| !one.is(name, staged));
+        self.machine.change_volume(name, |volume| volume.remove_staged(staged));
         Box::pin(async { Ok(()) })
     }
 
@@ -340,27 +331,26 @@ impl VolumeStore for SimEngine {
 
     fn run_pass<'a>(&'a self, name: &'a str, mut pass: VolumePass) -> RuntimeFuture<'a, u128> {
         Box::pin(async move {
-            let batch = if pass.is_sender { None } else { pass.input.recv().await };
-            if let Some(staged) = pass.staged {
+            if pass.is_sender {
+                let running = self.machine.running();
+                let is_written =
+                    running.iter().any(|(_, task)| task.volume.as_deref() == Some(name));
+                if let Some(volume) = self.machine.lock().volumes.get(name) {
+                    let _ = pass.output.try_send(volume.contents.batch(is_written).into());
+                }
+            } else {
                 // The session has ended if there is no batch.
-                let batch = batch.ok_or(RuntimeError::Cancelled)?;
-                if let Some(copy) = self.machine.lock().staged_mut(name, staged) {
-                    copy.batch = batch.to_vec();
-                    copy.listed.sealed = pass.is_last;
-                }
-                return end_pass().await;
+                let batch = pass.input.recv().await.ok_or(RuntimeError::Cancelled)?;
+                self.machine.change_volume(name, |volume| volume.receive(pass.staged, &batch));
             }
-            let is_written =
-                self.machine.running().iter().any(|(_, task)| task.volume.as_deref() == Some(name));
-            if let Some(volume) = self.machine.lock().volumes.get_mut(name) {
-                if let Some(batch) = batch {
-                    volume.receive(&batch);
-                } else {
-                    let contents = volume.contents.as_ref().filter(|_| !is_written);
-                    let _ = pass.output.try_send(serde_json::to_vec(&contents).unwrap().into());
-                }
+            sleep(up_to(700)).await;
+            if self.machine.lock().fails_pass() {
+                return Err(RuntimeError::Failed("not enough free disk space".to_owned()));
             }
-            end_pass().await
+            if pass.is_last && !pass.is_sender {
+                self.machine.change_volume(name, |volume| volume.end_last_pass(pass.staged));
+            }
+            Ok(0)
         })
     }
 }
@@ -436,17 +426,14 @@ impl Runtime for SimEngine {
         Box::pin(async move {
             let mut all = self.machine.lock().volumes.clone();
             all.retain(|other, _| self.name == "docker" && (name.is_empty() || name == other));
-            let staged = self.machine.lock().staged.clone();
+            let mounted = self.machine.volumes_of_lost_tasks();
             // The answer is older than the state when it arrives.
             sleep(up_to(500)).await;
-            let row = |(name, SimVolume { identity, .. }): (String, _)| EngineVolume {
-                staged: staged
-                    .iter()
-                    .filter(|one| one.volume == name)
-                    .map(|one| one.listed)
-                    .collect(),
+            let row = |(name, volume): (String, SimVolume)| EngineVolume {
+                mounted: mounted.contains(&name),
+                staged: volume.staged_copies(),
                 name,
-                identity: identity.0,
+                identity: volume.identity.0,
                 of_cluster: true,
                 creator: "store".into(),
                 ..EngineVolume::default()
@@ -516,7 +503,10 @@ impl Runtime for SimEngine {
                 let task = tasks.get(key, handle)?;
                 if task.ends_at.is_none() {
                     // One in five has to be killed.
-                    let takes = up_to(grace.as_millis() as u64 * 5 / 4 + 1).min(grace);
+                    let mut takes = up_to(grace.as_millis() as u64 * 5 / 4 + 1).min(grace);
+                    if task.volume.is_some() {
+                        takes = volumes::shutdown_time(key.alloc, takes, grace);
+                    }
                     task.ends_at = Some(now + takes);
                 }
             }

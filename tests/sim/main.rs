@@ -15,6 +15,7 @@ mod automation;
 mod autoscale;
 mod random;
 mod cluster;
+mod copy_contents;
 mod declared;
 mod deliveries;
 mod disk;

@@ -98,11 +98,13 @@ pub const EXPECTED: [&str; 43] = [
 ];
 
 /// What must have happened in hundreds of them.
-pub const EXPECTED_RARELY: [&str; 4] = [
+pub const EXPECTED_RARELY: [&str; 6] = [
     "copies given up",
     "copies stopped by a loss at the source",
     "migrations finished",
     "migrations rolled back",
+    super::volumes::RETURNS,
+    super::volumes::SLOW_SHUTDOWNS,
 ];
 
 /// How a seed is to be run.
@@ -357,7 +359,7 @@ fn storm_and_calm(setup: Setup, plan: &RunOptions, trace: &Trace) -> SeedOutcome
     counts.insert("tasks of frameworks", launched);
     counts.extend(ledger.counts());
     counts.extend(happened);
-    counts.extend(super::volumes::EXPECTED.into_iter().zip(volumes.unwrap_or_default()));
+    counts.extend(volumes.unwrap_or_default());
     counts.extend(foundings);
     counts.extend(moved);
     counts.extend(administered);
@@ -373,7 +375,7 @@ fn storm_and_calm(setup: Setup, plan: &RunOptions, trace: &Trace) -> SeedOutcome
         declared::lose_majority(&mut cluster);
     }
     cluster.kernel.end_all();
-    for scenario in ShortScenario::ALL {
+    for scenario in ShortScenario::after_storm(plan.seed) {
         counts.extend(scenario.run(plan.seed, trace));
     }
     SeedOutcome { counts, state, deliveries: deliveries::take() }

@@ -1,34 +1,50 @@
-//! A database that is moved, purged and renamed, while its nodes are drained and lose their disks. No
-//! task may start without all that was written, unless its operator has asked for that.
+//! A database that is moved, stopped, purged and renamed, while its nodes are drained and lose their
+//! disks. No task may start without all that was written, unless its operator has asked for that.
+//!
+//! The machines report here what happens to their volumes, which `invariants::writers` and
+//! `invariants::whole_copies` check.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use orch::model::name::{AllocId, JobId};
 use orch::model::volume::{VolumeId, VolumeIdentity};
+use orch::rpc::v1::StagedCopy;
 use orch::state::State;
 use orch::state::format::Rule;
 use orch::state::volumes::CopyStatus;
 use serde_json::{Value, json};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::cluster::{API, Cluster, server_addr};
+use super::copy_contents::{CopyContents, DataVersion};
 use super::http::{self, Client};
+use super::invariants::whole_copies::CopyHistory;
+use super::invariants::writers::WriterHistory;
 use super::kernel::HostId;
-use super::random::{below, between, has_workload};
+use super::machine::SimTask;
+use super::random::{FaultRandom, below, between, has_workload};
 use super::run::start_clients;
 use super::user::{UserRequest, UserState, submit};
 
-const PROJECT: &str = "store";
+pub const PROJECT: &str = "store";
+/// The names that the database has in turn.
+pub const JOBS: [&str; 2] = ["db0", "db1"];
+pub const VOLUME: &str = "rows";
 const TIMEOUT: Duration = Duration::from_secs(300);
+/// Interval of the operator's checks whether the database was lost.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+const KNOWN_STARTS: &str = "starts on a known volume";
+const RESETS: &str = "volumes reset";
+const MOVED_STARTS: &str = "starts on a moved volume";
+const DISCARDS: &str = "copies of moves discarded";
+pub const SLOW_SHUTDOWNS: &str = "slow shutdowns of lost writers";
+pub const RETURNS: &str = "returns to an outdated copy";
 
 /// What must have happened at least once in the fixed seeds, and in any larger number of others.
-pub const EXPECTED: [&str; 4] = [
-    "starts on a known volume",
-    "volumes reset",
-    "starts on a moved volume",
-    "copies of moves discarded",
-];
+pub const EXPECTED: [&str; 4] = [KNOWN_STARTS, RESETS, MOVED_STARTS, DISCARDS];
 
 #[derive(Default)]
 struct KnownData {
@@ -42,22 +58,39 @@ struct KnownData {
     /// The name, node and identity of the recorded copy.
     current: Option<(String, String, VolumeIdentity)>,
     last_move: u64,
-    /// The identity under which the data of each moved copy began, and the writes to each of those.
+    /// The identity under which the data of each moved copy began.
     origins: BTreeMap<String, String>,
-    writes: BTreeMap<String, u64>,
-    counts: [u64; 4],
+    received_batches: u64,
+    writers: WriterHistory,
+    copies: CopyHistory,
+    counts: BTreeMap<&'static str, u64>,
+}
+
+impl KnownData {
+    fn count(&mut self, what: &'static str) {
+        *self.counts.entry(what).or_default() += 1;
+    }
 }
 
 thread_local! {
     static KNOWN: RefCell<KnownData> = RefCell::default();
 }
 
-/// Notes the copy that the database has.
+/// Forgets the database of an earlier cluster.
+pub fn reset() {
+    KNOWN.take();
+}
+
+/// Notes the copies and the allocations that the database has.
 pub fn observe(state: &State) {
-    let id = VolumeId { name: "rows".into(), is_process: false };
+    let id = VolumeId { name: VOLUME.into(), is_process: false };
+    let jobs =
+        JOBS.map(|name| JobId { project: PROJECT.parse().unwrap(), name: name.parse().unwrap() });
     let volume = state.volumes().get(&id);
     let copies = || volume.iter().flat_map(|volume| volume.copies.values());
     KNOWN.with_borrow_mut(|known| {
+        known.writers.observe(state, &jobs);
+        known.copies.observe(state, &id);
         known.has_records = state.has(Rule::VolumeRecords);
         known.is_missing = copies().any(|copy| copy.is_gone());
         let current = volume.and_then(|volume| volume.kept_copies().next());
@@ -82,44 +115,171 @@ pub fn observe(state: &State) {
 #[derive(Debug, Clone)]
 pub struct SimVolume {
     pub identity: VolumeIdentity,
-    /// The identity under which its data began, and the number of tasks that have written to it. None
-    /// if it is incomplete, or was read while one ran.
-    pub contents: Option<(String, u64)>,
+    /// What a task would find.
+    pub contents: CopyContents,
+    /// The staged copies, by the IDs of their moves.
+    staged: BTreeMap<u64, SimStagedCopy>,
+}
+
+/// What a move back has written beside a volume.
+#[derive(Debug, Clone)]
+struct SimStagedCopy {
+    listed: StagedCopy,
+    contents: CopyContents,
 }
 
 impl SimVolume {
+    /// One that is created for a task.
     pub fn empty() -> Self {
         let identity = VolumeIdentity::assigned(&orch::clock::random().to_string());
-        Self { contents: Some((identity.0.clone(), 0)), identity }
+        Self { contents: CopyContents::new(identity.0.clone()), identity, staged: BTreeMap::new() }
+    }
+
+    /// One that is created for a move.
+    pub fn for_move(identity: VolumeIdentity) -> Self {
+        Self { identity, contents: CopyContents::default(), staged: BTreeMap::new() }
+    }
+
+    /// Whether a task would get all of that data. `switched` has the IDs of the moves whose sealed
+    /// copies replace the contents before a start.
+    pub fn has_whole(&self, data: &DataVersion, switched: &BTreeSet<u64>) -> bool {
+        let mut staged = self.staged.values();
+        let sealed = staged.find(|one| one.listed.sealed && switched.contains(&one.listed.move_id));
+        sealed.map_or(&self.contents, |one| &one.contents).whole() == Some(data)
     }
 
     pub fn check_start(&mut self) {
-        let (origin, writes) = self.contents.as_mut().expect("a task starts on an incomplete copy");
+        let found = self.contents.write();
         KNOWN.with_borrow_mut(|known| {
-            if let Some(own) = known.identity.as_ref().filter(|_| !known.is_given_up) {
-                assert_eq!(*origin, own.0, "a task starts on another copy than that with its data");
-                known.counts[0] += 1;
+            if let Some(own) = &known.identity
+                && !known.is_given_up
+            {
+                assert_eq!(
+                    found.origin, own.0,
+                    "a task starts on another copy than that with its data"
+                );
+                known.count(KNOWN_STARTS);
             }
-            let latest = known.writes.insert(origin.clone(), *writes + 1).unwrap_or_default();
-            assert_eq!(*writes, latest, "a task starts on an outdated copy");
-            *writes += 1;
-            known.counts[2] += u64::from(*origin != self.identity.0);
+            known.copies.check_start(&found);
+            if found.origin != self.identity.0 {
+                known.count(MOVED_STARTS);
+            }
         });
     }
 
-    pub fn receive(&mut self, batch: &[u8]) {
-        self.contents = serde_json::from_slice(batch).unwrap();
-        let origin = self.contents.clone().map(|(origin, _)| (self.identity.0.clone(), origin));
-        KNOWN.with_borrow_mut(|known| known.origins.extend(origin));
+    /// A batch arrives, for the volume or for one of its staged copies.
+    pub fn receive(&mut self, staged: Option<StagedCopy>, batch: &[u8]) {
+        let received = CopyContents::received(batch);
+        KNOWN.with_borrow_mut(|known| {
+            if let Some(origin) = received.origin() {
+                known.origins.insert(self.identity.0.clone(), origin.to_owned());
+            }
+            known.received_batches += 1;
+        });
+        let Some(staged) = staged else {
+            self.contents = received;
+            return;
+        };
+        if let Some(copy) = self.staged.get_mut(&staged.move_id) {
+            copy.listed.sealed = false;
+            copy.contents = received;
+        }
+    }
+
+    /// A receiver has synced all that the sender has.
+    pub fn end_last_pass(&mut self, staged: Option<StagedCopy>) {
+        let Some(staged) = staged else { return self.contents.end_last_pass() };
+        if let Some(copy) = self.staged.get_mut(&staged.move_id) {
+            copy.contents.end_last_pass();
+            copy.listed.sealed = true;
+        }
+    }
+
+    pub fn staged_copies(&self) -> Vec<StagedCopy> {
+        self.staged.values().map(|one| one.listed).collect()
+    }
+
+    pub fn create_staged(&mut self, staged: StagedCopy) {
+        self.staged.entry(staged.move_id).or_insert_with(|| SimStagedCopy {
+            listed: StagedCopy { sealed: false, ..staged },
+            contents: CopyContents::default(),
+        });
+    }
+
+    pub fn exchange_staged(&mut self, staged: StagedCopy) {
+        // Without locks, another session may have made the exchange since the agent's check.
+        if let Some(copy) = self.staged.get_mut(&staged.move_id)
+            && copy.listed.sealed
+        {
+            copy.listed.sealed = false;
+            std::mem::swap(&mut self.contents, &mut copy.contents);
+        }
+    }
+
+    pub fn remove_staged(&mut self, staged: StagedCopy) {
+        self.staged.remove(&staged.move_id);
     }
 
     pub fn check_removal(&self) {
         KNOWN.with_borrow_mut(|known| {
             let current = known.current.as_ref().map(|(.., identity)| identity);
             assert_ne!(current, Some(&self.identity), "the current copy is removed");
-            known.counts[3] += 1;
+            known.count(DISCARDS);
         });
     }
+
+    /// Its disk is lost.
+    pub fn lose(&self) {
+        KNOWN.with_borrow_mut(|known| {
+            let origin = known.origins.get(&self.identity.0).unwrap_or(&self.identity.0);
+            known.copies.lose(&self.identity, origin);
+        });
+    }
+}
+
+/// Checks a task that starts against another that runs on the same copy.
+pub fn check_sharing(starting: (AllocId, &SimTask), running: (AllocId, &SimTask)) {
+    KNOWN.with_borrow(|known| known.writers.check(starting, running));
+}
+
+/// Checks the volumes of all machines.
+pub fn check_copies(volumes: &[SimVolume]) {
+    KNOWN.with_borrow(|known| known.copies.check(volumes));
+}
+
+/// Whether the cluster takes an allocation of the database for ended, although it may still run.
+pub fn is_lost(alloc: AllocId) -> bool {
+    KNOWN.with_borrow(|known| known.writers.is_lost(alloc))
+}
+
+/// How long a task of the database needs to shut down, where another task would need `usual`. A lost
+/// one takes its whole grace period, since only its agent can make the next writer wait. The others
+/// are quick, so that many moves fit into a seed.
+pub fn shutdown_time(alloc: AllocId, usual: Duration, grace: Duration) -> Duration {
+    if !is_lost(alloc) {
+        return usual / 4;
+    }
+    KNOWN.with_borrow_mut(|known| known.count(SLOW_SHUTDOWNS));
+    grace
+}
+
+/// The node with the recorded copy.
+pub fn current_node() -> Option<String> {
+    KNOWN.with_borrow(|known| known.current.clone()).map(|(_, node, _)| node)
+}
+
+/// How many batches the receivers of all moves have got.
+pub fn received_batches() -> u64 {
+    KNOWN.with_borrow(|known| known.received_batches)
+}
+
+/// What has happened, and how often.
+pub fn counts() -> BTreeMap<&'static str, u64> {
+    KNOWN.with_borrow(|known| {
+        let mut counts = known.counts.clone();
+        counts.insert(RETURNS, known.copies.returns);
+        counts
+    })
 }
 
 /// Whether this seed has many moves, in place of many lost disks.
@@ -127,9 +287,15 @@ pub fn moves_often() -> bool {
     has_workload("many moves", 2)
 }
 
+/// Whether this seed's operator also stops the database without a purge, and replaces it as soon as
+/// its node is lost.
+fn stops_often() -> bool {
+    has_workload("many stops", 2)
+}
+
 /// Starts its operator on half of the seeds.
 pub fn begin(cluster: &mut Cluster) -> Option<HostId> {
-    KNOWN.take();
+    reset();
     let access = cluster.access.clone();
     let servers = cluster.servers.len();
     let count = has_workload("volumes", 2).into();
@@ -137,6 +303,42 @@ pub fn begin(cluster: &mut Cluster) -> Option<HostId> {
         operate(Client::new(net, access.clone()), servers)
     })
     .pop()
+}
+
+/// The job file of the database.
+pub fn job(name: &str) -> Value {
+    let mut job = json!({
+        "job": name,
+        "project": PROJECT,
+        "replicas": 1,
+        "image": "db:1",
+        "volumes": [{ "source": VOLUME, "target": "/data", "move": "auto" }],
+        "resources": { "cpu": 0.05, "memory": "16Mi" },
+        "stop_grace_period": "6s",
+        "reschedule": { "delay": "500ms..8s" },
+    });
+    if moves_often() {
+        (job["priority"], job["shutdown_delay"]) = (json!(90), json!("0s"));
+    }
+    if !KNOWN.with_borrow(|known| known.has_records) {
+        job["volumes"] = json!([{ "source": VOLUME, "target": "/data" }]);
+    }
+    job
+}
+
+/// Whether the operator replaces the database now, because it was lost more often than `losses`.
+fn must_replace(losses: u64) -> bool {
+    stops_often() && KNOWN.with_borrow(|known| known.writers.losses) > losses
+}
+
+/// Sleeps, but no longer than until the operator [must replace](must_replace) the database.
+async fn wait(time: Duration, losses: u64) {
+    let lost = async {
+        while !must_replace(losses) {
+            sleep(POLL_INTERVAL).await;
+        }
+    };
+    let _ = timeout(time, lost).await;
 }
 
 async fn operate(api: Client, servers: usize) {
@@ -148,33 +350,24 @@ async fn operate(api: Client, servers: usize) {
             http::send(&api, addr, (method, &path), body.as_bytes(), Duration::from_secs(3)).await;
     };
     let rounds = if moves_often() { 10 } else { 1 };
+    let mut random = FaultRandom::new("database");
     loop {
-        let name = format!("db{}", below(2));
-        let mut job = json!({
-            "job": name,
-            "project": PROJECT,
-            "replicas": 1,
-            "image": "db:1",
-            "volumes": [{ "source": "rows", "target": "/data", "move": "auto" }],
-            "resources": { "cpu": 0.05, "memory": "16Mi" },
-            "stop_grace_period": "1500ms",
-            "reschedule": { "delay": "500ms..8s" },
-        });
-        if moves_often() {
-            (job["priority"], job["shutdown_delay"]) = (json!(90), json!("0s"));
-        }
-        if !KNOWN.with_borrow(|known| known.has_records) {
-            job["volumes"] = json!([{ "source": "rows", "target": "/data" }]);
-        }
-        send("POST", "/v1/jobs".into(), job).await;
-        sleep(between(2000, 5000)).await;
+        let name = JOBS[below(2) as usize];
+        let losses = KNOWN.with_borrow(|known| known.writers.losses);
+        // Without records, each job that is kept would return to a copy of its own.
+        let may_keep = stops_often() && KNOWN.with_borrow(|known| known.has_records);
+        send("POST", "/v1/jobs".into(), job(name)).await;
+        wait(between(2000, 5000), losses).await;
         for _ in 0..rounds {
+            if must_replace(losses) {
+                break;
+            }
             if let Some((volume, from, _)) = KNOWN.with_borrow(|known| known.current.clone()) {
                 let request =
                     json!({ "from": from, "to": format!("n{}", 1 + below(super::agents::HOSTS)) });
                 send("POST", format!("/v1/volumes/{volume}/move?project={PROJECT}"), request).await;
             }
-            sleep(between(0, 9000 / rounds)).await;
+            wait(between(0, 9000 / rounds), losses).await;
             if below(4 * rounds) == 0 {
                 let id = KNOWN.with_borrow(|known| known.last_move);
                 send(
@@ -188,16 +381,19 @@ async fn operate(api: Client, servers: usize) {
         if KNOWN.with_borrow(|known| known.is_missing) {
             KNOWN.with_borrow_mut(|known| {
                 known.is_given_up = true;
-                known.counts[1] += 1;
+                known.count(RESETS);
             });
-            send("POST", format!("/v1/volumes/rows/reset?project={PROJECT}"), Value::Null).await;
+            send("POST", format!("/v1/volumes/{VOLUME}/reset?project={PROJECT}"), Value::Null)
+                .await;
         }
-        send("DELETE", format!("/v1/jobs/{name}?project={PROJECT}&purge=true"), Value::Null).await;
+        let purge = !may_keep || random.below(3) == 0;
+        send("DELETE", format!("/v1/jobs/{name}?project={PROJECT}&purge={purge}"), Value::Null)
+            .await;
     }
 }
 
-/// Deletes its project; returns the counts of [`EXPECTED`].
-pub fn end(cluster: &mut Cluster) -> [u64; 4] {
+/// Deletes its project; returns the event counts.
+pub fn end(cluster: &mut Cluster) -> BTreeMap<&'static str, u64> {
     let access = cluster.access.clone();
     let servers = cluster.servers.len();
     start_clients(cluster, "dba-end", 32, 1, |_, net| {
@@ -212,5 +408,5 @@ pub fn end(cluster: &mut Cluster) -> [u64; 4] {
             .state()
             .is_some_and(|state| state.projects().get(&PROJECT.parse().unwrap()).is_none())
     });
-    KNOWN.with_borrow(|known| known.counts)
+    counts()
 }

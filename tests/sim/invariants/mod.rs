@@ -20,6 +20,8 @@ pub mod releases;
 mod runs;
 mod ttl;
 mod traffic;
+pub mod whole_copies;
+pub mod writers;
 mod znodes;
 
 use orch::model::name::AllocId;

@@ -1,9 +1,10 @@
-//! Short scenarios that follow the storm of each seed. Each has a cluster of its own, since it needs
+//! Short scenarios that follow the storm of a seed. Each has a cluster of its own, since it needs
 //! one fault without any other, or breaks invariants that the storm must keep.
 
 mod lasting_fault;
 mod recovery;
 mod rollback;
+mod volumes;
 
 use std::time::Duration;
 
@@ -23,10 +24,16 @@ pub enum ShortScenario {
     LastingFault,
     Rollback,
     Recovery,
+    Volumes,
 }
 
 impl ShortScenario {
-    pub const ALL: [Self; 3] = [Self::LastingFault, Self::Rollback, Self::Recovery];
+    /// Those that follow the storm of a seed. That of volumes is the longest, and so follows only
+    /// one seed in eight.
+    pub fn after_storm(seed: u64) -> impl Iterator<Item = Self> {
+        let volumes = (seed % 8 == 3).then_some(Self::Volumes);
+        [Self::LastingFault, Self::Rollback, Self::Recovery].into_iter().chain(volumes)
+    }
 
     /// Runs it; returns the kinds of events that have happened. The seed's remainder chooses the
     /// main kind, so that a few seeds have them all.
@@ -35,6 +42,7 @@ impl ShortScenario {
             Self::LastingFault => lasting_fault::run(seed, trace),
             Self::Rollback => rollback::run(seed, trace),
             Self::Recovery => recovery::run(seed, trace),
+            Self::Volumes => volumes::run(seed, trace),
         };
         happened.into_iter().map(|what| (what.to_owned(), 1))
     }
@@ -42,7 +50,11 @@ impl ShortScenario {
 
 /// What must have happened at least once in the fixed seeds, and in any larger number of others.
 pub fn expected() -> impl Iterator<Item = &'static str> {
-    lasting_fault::EXPECTED.into_iter().chain(rollback::EXPECTED).chain(recovery::EXPECTED)
+    lasting_fault::EXPECTED
+        .into_iter()
+        .chain(rollback::EXPECTED)
+        .chain(recovery::EXPECTED)
+        .chain(volumes::EXPECTED)
 }
 
 /// Starts the servers, and waits until all of them vote.

@@ -1,0 +1,363 @@
+//! A database is stopped and started, renamed, and purged and renamed, each time while its node is
+//! lost; the node returns, and the old task needs long to shut down. Its volume moves to another
+//! node, and back under each kind of fault.
+//!
+//! `invariants::writers` and `invariants::whole_copies` say what must hold meanwhile. After each
+//! step, the database has to run again, on all its data.
+
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use orch::model::name::NodeName;
+use orch::model::node::NodeState;
+use orch::model::volume_move::MovePhase;
+use orch::state::State;
+use orch::state::format::FORMAT;
+use serde_json::{Value, json};
+
+use super::found;
+use crate::administrator::request_once;
+use crate::agents::{Fleet, HOSTS, host_name};
+use crate::cluster::{Cluster, Setup};
+use crate::kernel::HostId;
+use crate::random::FaultRandom;
+use crate::run::RECOVERY_TIMEOUT;
+use crate::trace::Trace;
+use crate::volumes::{self, JOBS, PROJECT, VOLUME};
+
+const SERVERS: usize = 3;
+const CHECK_INTERVAL: Duration = Duration::from_millis(10);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// A move may be refused or fail after a fault, or switch before the next one.
+const ATTEMPTS_MAX: usize = 20;
+
+const RESTART_IN_SHUTDOWN: &str = "volumes: agent restarted during a shutdown";
+pub const EXPECTED: [&str; 10] = [
+    VolumeStep::Start.name(),
+    VolumeStep::Rename.name(),
+    VolumeStep::PurgeAndRename.name(),
+    VolumeStep::Moves.name(),
+    RESTART_IN_SHUTDOWN,
+    MoveFault::Cancel.name(),
+    MoveFault::FullDisk.name(),
+    MoveFault::ReceiverKilled.name(),
+    MoveFault::LeaderKilled.name(),
+    MoveFault::SenderOff.name(),
+];
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum VolumeStep {
+    Start,
+    Rename,
+    PurgeAndRename,
+    Moves,
+}
+
+impl VolumeStep {
+    const WITH_PARTITION: [Self; 3] = [Self::Start, Self::Rename, Self::PurgeAndRename];
+
+    const fn name(self) -> &'static str {
+        match self {
+            Self::Start => "volumes: stop and start in a partition",
+            Self::Rename => "volumes: stop and rename in a partition",
+            Self::PurgeAndRename => "volumes: purge and rename in a partition",
+            Self::Moves => "volumes: move there and back",
+        }
+    }
+}
+
+/// What happens to a move back after its first batch.
+#[derive(Debug, Clone, Copy)]
+enum MoveFault {
+    Cancel,
+    FullDisk,
+    ReceiverKilled,
+    LeaderKilled,
+    SenderOff,
+}
+
+impl MoveFault {
+    const ALL: [Self; 5] =
+        [Self::Cancel, Self::FullDisk, Self::ReceiverKilled, Self::LeaderKilled, Self::SenderOff];
+
+    const fn name(self) -> &'static str {
+        match self {
+            Self::Cancel => "volumes: move back cancelled",
+            Self::FullDisk => "volumes: move back fills the disk",
+            Self::ReceiverKilled => "volumes: move back loses its receiver",
+            Self::LeaderKilled => "volumes: move back loses its leader",
+            Self::SenderOff => "volumes: move back loses its sender's node",
+        }
+    }
+}
+
+/// The two nodes between which the volume moves.
+type NodePair = [usize; 2];
+
+struct VolumeScenario {
+    cluster: Cluster,
+    fleet: Fleet,
+    client: HostId,
+    random: FaultRandom,
+    /// The name that the database has now.
+    job: &'static str,
+    happened: Vec<&'static str>,
+}
+
+fn node_name(node: usize) -> NodeName {
+    host_name(node as u64)
+}
+
+/// The node with the current copy.
+fn data_node() -> usize {
+    let name = volumes::current_node().unwrap();
+    (0..HOSTS).position(|host| host_name(host).as_str() == name).unwrap()
+}
+
+fn other_node(pair: NodePair) -> usize {
+    pair[usize::from(pair[0] == data_node())]
+}
+
+pub fn run(seed: u64, trace: &Trace) -> Vec<&'static str> {
+    trace.log("-- a cluster for a volume");
+    volumes::reset();
+    let mut random = FaultRandom::new("volumes");
+    let with_restart = VolumeStep::WITH_PARTITION[random.below(3) as usize];
+    let mut cluster = Cluster::new(SERVERS, Setup::Insecure, trace.clone());
+    // Older formats promise less, and the storm has them.
+    cluster.release(FORMAT);
+    found(&mut cluster);
+    let fleet = Fleet::start_agents(&mut cluster);
+    fleet.stop_task_faults();
+    let client = cluster.kernel.host("dba", [10, 0, 31, 1]);
+    cluster.kernel.start(client, async {});
+    let mut this =
+        VolumeScenario { cluster, fleet, client, random, job: JOBS[0], happened: Vec::new() };
+    (0..HOSTS as usize).for_each(|node| this.wait_for_node(node, NodeState::Ready));
+    this.submit(volumes::job(this.job));
+    this.wait_for_database();
+
+    let mut steps = Vec::from(VolumeStep::WITH_PARTITION);
+    steps.push(VolumeStep::Moves);
+    let first = seed as usize % steps.len();
+    steps.rotate_left(first);
+    for step in steps {
+        trace.log(format_args!("-- {}", step.name()));
+        match step {
+            VolumeStep::Start | VolumeStep::Rename | VolumeStep::PurgeAndRename => {
+                this.replace_in_partition(step, step == with_restart);
+            }
+            VolumeStep::Moves => this.move_there_and_back(),
+        }
+        this.wait_for_database();
+        this.happened.push(step.name());
+    }
+    // Without these, the invariants would have had nothing to check.
+    let counts = volumes::counts();
+    for what in [volumes::SLOW_SHUTDOWNS, volumes::RETURNS] {
+        assert!(counts.get(what).is_some_and(|count| *count > 0), "there were no {what}");
+    }
+    this.cluster.kernel.end_all();
+    this.happened
+}
+
+impl VolumeScenario {
+    fn replace_in_partition(&mut self, step: VolumeStep, restarts_agent: bool) {
+        let node = data_node();
+        self.fleet.cut(&self.cluster, node, true);
+        self.wait_for_node(node, NodeState::Lost);
+        self.stop(self.job, step == VolumeStep::PurgeAndRename);
+        if step != VolumeStep::Start {
+            self.job = self.other_job();
+        }
+        self.submit(volumes::job(self.job));
+        self.fleet.cut(&self.cluster, node, false);
+        self.wait_for_return(node);
+        if restarts_agent {
+            self.pass_up_to(3000);
+            self.fleet.restart_agent(&mut self.cluster, node);
+            self.happened.push(RESTART_IN_SHUTDOWN);
+        }
+    }
+
+    fn move_there_and_back(&mut self) {
+        let home = data_node();
+        let pair = [home, (home + 1 + self.random.below(HOSTS - 1) as usize) % HOSTS as usize];
+        self.move_until_switch(pair);
+        self.wait_for_database();
+        let mut faults = Vec::from(MoveFault::ALL);
+        while !faults.is_empty() {
+            let fault = faults.swap_remove(self.random.below(faults.len() as u64) as usize);
+            let has_hit = (0..ATTEMPTS_MAX).any(|_| self.disturb_move(pair, fault));
+            assert!(has_hit, "{fault:?} has had no effect on {ATTEMPTS_MAX} moves");
+            self.happened.push(fault.name());
+        }
+        self.move_until_switch(pair);
+        // The receiver may have work left after the switch.
+        self.pass_up_to(1500);
+        self.fleet.restart_agent(&mut self.cluster, data_node());
+    }
+
+    /// Starts a move to the other node, or follows the open one. Returns its ID when a further batch
+    /// has arrived.
+    fn begin_move(&mut self, pair: NodePair) -> u64 {
+        for _ in 0..ATTEMPTS_MAX {
+            let batches = volumes::received_batches();
+            let from = node_name(data_node()).to_string();
+            let to = node_name(other_node(pair)).to_string();
+            let path = format!("/v1/volumes/{VOLUME}/move?project={PROJECT}");
+            let plan = self.request("POST", path, json!({ "from": from, "to": to }));
+            if let Some(id) = plan.and_then(|plan| plan["id"].as_u64()) {
+                self.until("a batch", |this| {
+                    volumes::received_batches() > batches || !this.phase(id).is_open()
+                });
+                if self.phase(id).is_open() {
+                    return id;
+                }
+            }
+            self.pass(RETRY_DELAY);
+        }
+        panic!("none of {ATTEMPTS_MAX} moves has sent a batch");
+    }
+
+    fn wait_for_end(&mut self, id: u64) -> MovePhase {
+        self.until("the end of a move", |this| !this.phase(id).is_open());
+        self.phase(id)
+    }
+
+    fn move_until_switch(&mut self, pair: NodePair) {
+        let has_switched = (0..ATTEMPTS_MAX).any(|_| {
+            let id = self.begin_move(pair);
+            self.wait_for_end(id) == MovePhase::Switched
+        });
+        assert!(has_switched, "none of {ATTEMPTS_MAX} moves has switched");
+    }
+
+    /// Returns whether the fault has come before the switch.
+    fn disturb_move(&mut self, pair: NodePair, fault: MoveFault) -> bool {
+        let id = self.begin_move(pair);
+        if self.random.below(2) == 0 {
+            // The fault then hits a later phase.
+            self.pass_up_to(3000);
+        }
+        if !self.phase(id).is_open() {
+            return false;
+        }
+        self.cluster.trace.log(format_args!("-- {}: {:?}", fault.name(), self.phase(id)));
+        let from = data_node();
+        let to = other_node(pair);
+        match fault {
+            MoveFault::Cancel => {
+                let path = format!("/v1/volume-moves/{id}/cancel?project={PROJECT}");
+                self.request("POST", path, Value::Null);
+                return self.wait_for_end(id) == MovePhase::Cancelled;
+            }
+            MoveFault::FullDisk => {
+                self.fleet.machine(to).set_disk_full(true);
+                let phase = self.wait_for_end(id);
+                self.fleet.machine(to).set_disk_full(false);
+                return phase == MovePhase::Failed;
+            }
+            MoveFault::ReceiverKilled => self.fleet.restart_agent(&mut self.cluster, to),
+            MoveFault::LeaderKilled => {
+                let Some(leader) = self.cluster.leader() else { return false };
+                self.cluster.crash(leader, false);
+                self.cluster.start(leader);
+            }
+            MoveFault::SenderOff => {
+                self.fleet.power_off(&mut self.cluster, from, false);
+                self.wait_for_node(from, NodeState::Lost);
+                self.fleet.start_agent(&mut self.cluster, from);
+                self.wait_for_return(from);
+            }
+        }
+        true
+    }
+
+    fn other_job(&self) -> &'static str {
+        JOBS[usize::from(JOBS[0] == self.job)]
+    }
+
+    fn submit(&mut self, job: Value) {
+        self.request("POST", "/v1/jobs".to_owned(), job).expect("the database is refused");
+    }
+
+    fn stop(&mut self, job: &str, purge: bool) {
+        let path = format!("/v1/jobs/{job}?project={PROJECT}&purge={purge}");
+        self.request("DELETE", path, Value::Null).expect("the stop is refused");
+    }
+
+    /// Sends a request until it is answered; none if it is refused.
+    fn request(&mut self, method: &'static str, path: String, body: Value) -> Option<Value> {
+        let api = self.cluster.client(self.client);
+        let answer = Arc::<OnceLock<Option<Value>>>::default();
+        let result = answer.clone();
+        self.cluster.kernel.run_on(self.client, async move {
+            let response = request_once(&api, SERVERS, (method, &path), &body).await;
+            let _ = result.set(response);
+        });
+        self.until("a response", |_| answer.get().is_some());
+        answer.get().cloned().flatten()
+    }
+
+    /// Reads the newest state that any server has.
+    fn read<T>(&self, read: impl FnOnce(&State) -> T) -> T {
+        let invariants = self.cluster.invariants();
+        read(invariants.jobs().state().unwrap())
+    }
+
+    fn phase(&self, id: u64) -> MovePhase {
+        self.read(|state| state.volumes().get_move(id).unwrap().phase)
+    }
+
+    /// Waits until the only task is a ready one of the database's current version.
+    fn wait_for_database(&mut self) {
+        self.until("the database to run alone", |this| {
+            let running = Vec::from_iter(this.fleet.running());
+            let [(id, job)] = &running[..] else { return false };
+            job.name.as_str() == this.job
+                && this.read(|state| {
+                    let both = state.alloc(*id).zip(state.job(job));
+                    both.is_some_and(|(alloc, job)| {
+                        alloc.available() && job.runs_current(alloc.version)
+                    })
+                })
+        });
+    }
+
+    fn wait_for_node(&mut self, node: usize, wanted: NodeState) {
+        let name = node_name(node);
+        self.until(&format!("{name} to be {wanted:?}"), |this| {
+            this.read(|state| state.node(&name).is_some_and(|node| node.state == wanted))
+        });
+    }
+
+    /// Also ends the probation that repeated losses bring.
+    fn wait_for_return(&mut self, node: usize) {
+        self.wait_for_node(node, NodeState::Ready);
+        let path = format!("/v1/nodes/{}/eligibility", node_name(node));
+        self.request("POST", path, json!({ "eligible": true }));
+    }
+
+    /// Lets time pass, and checks the machines meanwhile.
+    fn pass(&mut self, time: Duration) {
+        let end = self.cluster.kernel.now + time;
+        while self.cluster.kernel.now < end {
+            self.cluster.pass(CHECK_INTERVAL);
+            self.fleet.check_machines(&self.cluster);
+        }
+    }
+
+    fn pass_up_to(&mut self, millis: u64) {
+        let time = self.random.between(0, millis);
+        self.pass(time);
+    }
+
+    fn until(&mut self, what: &str, holds: impl Fn(&Self) -> bool) {
+        let deadline = self.cluster.kernel.now + RECOVERY_TIMEOUT;
+        while !holds(self) {
+            assert!(self.cluster.kernel.now < deadline, "timed out waiting for {what}");
+            self.pass(CHECK_INTERVAL);
+        }
+    }
+}
