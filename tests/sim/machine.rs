@@ -34,6 +34,8 @@ use super::volumes::{self, SimVolume};
 pub const FAILS: &str = "fail";
 /// A command with this word and a number succeeds after so many milliseconds.
 pub const WORKS: &str = "work";
+/// A command with this word is that of a job with `writers: exclusive`.
+pub const EXCLUSIVE: &str = "exclusive";
 /// A step reports this environment variable as its output.
 pub const OWNER: &str = "owner";
 const WORKING_DIR: &str = "/work";
@@ -71,6 +73,8 @@ pub struct SimTask {
     pub job: JobId,
     /// The ID of a container's image.
     pub image: Option<String>,
+    /// Its job has asked to be the only service that writes to its volume.
+    pub is_exclusive: bool,
     volume: Option<String>,
     runtime: &'static str,
     owner: TaskOwner,
@@ -229,6 +233,7 @@ impl MachineState {
         let task = SimTask {
             job: order.job.clone(),
             image: order.image_id.clone(),
+            is_exclusive: order.spec.command.iter().any(|word| word == EXCLUSIVE),
             volume,
             runtime: order.spec.runtime.as_str(),
             owner: order.owner.clone(),

@@ -23,7 +23,7 @@ use super::http::{self, Client};
 use super::invariants::whole_copies::CopyHistory;
 use super::invariants::writers::WriterHistory;
 use super::kernel::HostId;
-use super::machine::SimTask;
+use super::machine::{EXCLUSIVE, SimTask};
 use super::random::{FaultRandom, below, between, has_workload};
 use super::run::start_clients;
 use super::user::{UserRequest, UserState, submit};
@@ -32,6 +32,8 @@ pub const PROJECT: &str = "store";
 /// The names that the database has in turn.
 pub const JOBS: [&str; 2] = ["db0", "db1"];
 pub const VOLUME: &str = "rows";
+/// The first format in which a mount can have `writers: exclusive`.
+const EXCLUSIVE_FORMAT: u32 = 5;
 const TIMEOUT: Duration = Duration::from_secs(300);
 /// Interval of the operator's checks whether the database was lost.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -53,6 +55,7 @@ struct KnownData {
     is_missing: bool,
     /// The format is one of those that have records of volumes, and moves.
     has_records: bool,
+    format: u32,
     /// A reset was requested since.
     is_given_up: bool,
     /// The name, node and identity of the recorded copy.
@@ -92,6 +95,7 @@ pub fn observe(state: &State) {
         known.writers.observe(state, &jobs);
         known.copies.observe(state, &id);
         known.has_records = state.has(Rule::VolumeRecords);
+        known.format = state.format();
         known.is_missing = copies().any(|copy| copy.is_gone());
         let current = volume.and_then(|volume| volume.kept_copies().next());
         known.current = current.map(|(at, copy)| {
@@ -326,6 +330,15 @@ pub fn job(name: &str) -> Value {
     job
 }
 
+/// The same with `writers: exclusive`. Its command shows that to the machine, and keeps a running
+/// task from getting or losing the key.
+pub fn exclusive_job(name: &str) -> Value {
+    let mut job = job(name);
+    job["volumes"][0]["writers"] = json!("exclusive");
+    job["command"] = json!([EXCLUSIVE]);
+    job
+}
+
 /// Whether the operator replaces the database now, because it was lost more often than `losses`.
 fn must_replace(losses: u64) -> bool {
     stops_often() && KNOWN.with_borrow(|known| known.writers.losses) > losses
@@ -356,7 +369,11 @@ async fn operate(api: Client, servers: usize) {
         let losses = KNOWN.with_borrow(|known| known.writers.losses);
         // Without records, each job that is kept would return to a copy of its own.
         let may_keep = stops_often() && KNOWN.with_borrow(|known| known.has_records);
-        send("POST", "/v1/jobs".into(), job(name)).await;
+        let is_exclusive = stops_often()
+            && KNOWN.with_borrow(|known| known.format) >= EXCLUSIVE_FORMAT
+            && random.below(2) == 0;
+        let file = if is_exclusive { exclusive_job(name) } else { job(name) };
+        send("POST", "/v1/jobs".into(), file).await;
         wait(between(2000, 5000), losses).await;
         for _ in 0..rounds {
             if must_replace(losses) {
@@ -385,6 +402,10 @@ async fn operate(api: Client, servers: usize) {
             });
             send("POST", format!("/v1/volumes/{VOLUME}/reset?project={PROJECT}"), Value::Null)
                 .await;
+        }
+        if is_exclusive && random.below(2) == 0 {
+            // The job stays active beside the next one.
+            continue;
         }
         let purge = !may_keep || random.below(3) == 0;
         send("DELETE", format!("/v1/jobs/{name}?project={PROJECT}&purge={purge}"), Value::Null)

@@ -1,6 +1,6 @@
 //! A database is stopped and started, renamed, and purged and renamed, each time while its node is
 //! lost; the node returns, and the old task needs long to shut down. Its volume moves to another
-//! node, and back under each kind of fault.
+//! node, and back under each kind of fault. With `writers: exclusive`, a second service waits for it.
 //!
 //! `invariants::writers` and `invariants::whole_copies` say what must hold meanwhile. After each
 //! step, the database has to run again, on all its data.
@@ -28,15 +28,18 @@ use crate::volumes::{self, JOBS, PROJECT, VOLUME};
 const SERVERS: usize = 3;
 const CHECK_INTERVAL: Duration = Duration::from_millis(10);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// Longer than an agent takes to start a task that it does not hold back.
+const START_TIME: Duration = Duration::from_secs(4);
 /// A move may be refused or fail after a fault, or switch before the next one.
 const ATTEMPTS_MAX: usize = 20;
 
 const RESTART_IN_SHUTDOWN: &str = "volumes: agent restarted during a shutdown";
-pub const EXPECTED: [&str; 10] = [
+pub const EXPECTED: [&str; 11] = [
     VolumeStep::Start.name(),
     VolumeStep::Rename.name(),
     VolumeStep::PurgeAndRename.name(),
     VolumeStep::Moves.name(),
+    VolumeStep::Exclusive.name(),
     RESTART_IN_SHUTDOWN,
     MoveFault::Cancel.name(),
     MoveFault::FullDisk.name(),
@@ -51,6 +54,7 @@ enum VolumeStep {
     Rename,
     PurgeAndRename,
     Moves,
+    Exclusive,
 }
 
 impl VolumeStep {
@@ -62,6 +66,7 @@ impl VolumeStep {
             Self::Rename => "volumes: stop and rename in a partition",
             Self::PurgeAndRename => "volumes: purge and rename in a partition",
             Self::Moves => "volumes: move there and back",
+            Self::Exclusive => "volumes: two exclusive services",
         }
     }
 }
@@ -138,7 +143,7 @@ pub fn run(seed: u64, trace: &Trace) -> Vec<&'static str> {
     this.wait_for_database();
 
     let mut steps = Vec::from(VolumeStep::WITH_PARTITION);
-    steps.push(VolumeStep::Moves);
+    steps.extend([VolumeStep::Moves, VolumeStep::Exclusive]);
     let first = seed as usize % steps.len();
     steps.rotate_left(first);
     for step in steps {
@@ -148,6 +153,7 @@ pub fn run(seed: u64, trace: &Trace) -> Vec<&'static str> {
                 this.replace_in_partition(step, step == with_restart);
             }
             VolumeStep::Moves => this.move_there_and_back(),
+            VolumeStep::Exclusive => this.add_exclusive_service(),
         }
         this.wait_for_database();
         this.happened.push(step.name());
@@ -178,6 +184,19 @@ impl VolumeScenario {
             self.fleet.restart_agent(&mut self.cluster, node);
             self.happened.push(RESTART_IN_SHUTDOWN);
         }
+    }
+
+    /// The second service waits, also after a restart of the agent, until the first is stopped.
+    fn add_exclusive_service(&mut self) {
+        self.submit(volumes::exclusive_job(self.job));
+        self.wait_for_database();
+        self.submit(volumes::exclusive_job(self.other_job()));
+        self.pass(START_TIME);
+        self.fleet.restart_agent(&mut self.cluster, data_node());
+        self.pass(START_TIME);
+        self.wait_for_database();
+        self.stop(self.job, false);
+        self.job = self.other_job();
     }
 
     fn move_there_and_back(&mut self) {
