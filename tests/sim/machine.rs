@@ -17,7 +17,7 @@ use orch::clock::{self, SharedClock};
 use orch::model::image::{Image, ImageRef};
 use orch::model::job::TaskSpec;
 use orch::model::name::JobId;
-use orch::model::time::Timestamp;
+use orch::model::time::{Millis, Timestamp};
 use orch::model::volume::VolumeIdentity;
 use orch::rpc::v1::{
     EngineVolume, FileInfo, FoundContainer, StagedCopy, TransferRequest, VolumeFacts,
@@ -46,6 +46,12 @@ fn up_to(millis: u64) -> Duration {
     Duration::from_millis(clock::random() % millis)
 }
 
+/// The name of the copy of the database's volume that a task mounts.
+fn volume_of(order: &LaunchSpec) -> Option<String> {
+    let mounts = order.spec.volumes.iter().filter_map(|mount| order.spec.volume_of(mount, None));
+    mounts.map(|id| id.name).find(|name| name.ends_with(volumes::VOLUME))
+}
+
 /// The tasks of a machine, with or without an agent. Clones share them.
 #[derive(Debug, Clone)]
 pub struct SimMachine(Arc<Mutex<MachineState>>);
@@ -62,6 +68,8 @@ struct MachineState {
     is_calm: bool,
     /// Every pass of a move fails.
     is_disk_full: bool,
+    /// Every start of a task with a volume fails.
+    lacks_program: bool,
     failed: u64,
     pipeline: Pipeline,
 }
@@ -81,6 +89,8 @@ pub struct SimTask {
     handle: String,
     /// By the host's clock.
     started_at: Timestamp,
+    /// The same by the simulation's clock.
+    began_at: Duration,
     healthy_at: Duration,
     fails_at: Option<Duration>,
     /// When its work is done.
@@ -102,6 +112,14 @@ impl SimTask {
         let due =
             ends.into_iter().filter_map(|(at, code)| Some((at.filter(|at| *at <= now)?, code)));
         due.min().map(|(_, code)| code)
+    }
+
+    /// The time of the exit of a task with a volume, by the host's clock. It shows a restarted agent
+    /// that a start which it has missed may have written there, so that no move is undone.
+    fn finished_at(&self) -> Option<Timestamp> {
+        self.volume.as_ref()?;
+        let end = [self.ends_at, self.fails_at, self.done_at].into_iter().flatten().min()?;
+        Some(self.started_at + Millis(end.saturating_sub(self.began_at).as_millis() as u64))
     }
 }
 
@@ -143,6 +161,10 @@ impl SimMachine {
 
     pub fn set_disk_full(&self, is_full: bool) {
         self.lock().is_disk_full = is_full;
+    }
+
+    pub fn set_lacks_program(&self, lacks_program: bool) {
+        self.lock().lacks_program = lacks_program;
     }
 
     fn change_volume(&self, name: &str, change: impl FnOnce(&mut SimVolume)) {
@@ -190,6 +212,12 @@ impl MachineState {
         self.is_disk_full || (!self.is_calm && clock::random().is_multiple_of(30))
     }
 
+    /// Only the starts of tasks with a volume fail, so that moves are undone.
+    fn fails_start(&self, order: &LaunchSpec) -> bool {
+        volume_of(order).is_some()
+            && (self.lacks_program || (!self.is_calm && clock::random().is_multiple_of(8)))
+    }
+
     /// A port of the task that could be reassigned, and that something else holds.
     fn held(&mut self, order: &LaunchSpec) -> Option<u16> {
         let now = with_context(|scene| scene.now);
@@ -204,9 +232,7 @@ impl MachineState {
         let now = with_context(|scene| scene.now);
         self.handles += 1;
         let handle = format!("m{}", self.handles);
-        let mounts =
-            order.spec.volumes.iter().filter_map(|mount| order.spec.volume_of(mount, None));
-        let volume = mounts.map(|id| id.name).find(|name| name.ends_with(volumes::VOLUME));
+        let volume = volume_of(order);
         if let Some(name) = volume.clone() {
             self.volumes.entry(name).or_insert_with(SimVolume::empty).check_start();
         }
@@ -239,6 +265,7 @@ impl MachineState {
             owner: order.owner.clone(),
             handle: handle.clone(),
             started_at,
+            began_at: now,
             healthy_at: well_at,
             fails_at,
             done_at: work.filter(|_| !is_bad).map(|length| now + length),
@@ -488,6 +515,9 @@ impl Runtime for SimEngine {
             if let Some(port) = self.machine.lock().held(order) {
                 return Err(RuntimeError::PortInUse(port));
             }
+            if self.machine.lock().fails_start(order) {
+                return Err(RuntimeError::Failed("the program is missing".to_owned()));
+            }
             let started_at = self.clock.now();
             let handle = self.machine.lock().begin(order, started_at);
             sleep(up_to(200)).await;
@@ -545,7 +575,11 @@ impl Runtime for SimEngine {
             let Ok(task) = tasks.get(key, handle) else { return Ok(TaskCondition::Absent) };
             Ok(match task.exit(now) {
                 None => TaskCondition::Running { started_at: Some(task.started_at) },
-                Some(code) => TaskCondition::Ended(TaskExit { code, ..TaskExit::default() }),
+                Some(code) => TaskCondition::Ended(TaskExit {
+                    code,
+                    finished_at: task.finished_at(),
+                    ..TaskExit::default()
+                }),
             })
         })
     }

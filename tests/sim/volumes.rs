@@ -32,8 +32,6 @@ pub const PROJECT: &str = "store";
 /// The names that the database has in turn.
 pub const JOBS: [&str; 2] = ["db0", "db1"];
 pub const VOLUME: &str = "rows";
-/// The first format in which a mount can have `writers: exclusive`.
-const EXCLUSIVE_FORMAT: u32 = 5;
 const TIMEOUT: Duration = Duration::from_secs(300);
 /// Interval of the operator's checks whether the database was lost.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -41,7 +39,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const KNOWN_STARTS: &str = "starts on a known volume";
 const RESETS: &str = "volumes reset";
 const MOVED_STARTS: &str = "starts on a moved volume";
-const DISCARDS: &str = "copies of moves discarded";
+pub const DISCARDS: &str = "copies of moves discarded";
 pub const SLOW_SHUTDOWNS: &str = "slow shutdowns of lost writers";
 pub const RETURNS: &str = "returns to an outdated copy";
 
@@ -55,7 +53,8 @@ struct KnownData {
     is_missing: bool,
     /// The format is one of those that have records of volumes, and moves.
     has_records: bool,
-    format: u32,
+    /// The format is one of those that have `writers: exclusive`.
+    has_exclusive: bool,
     /// A reset was requested since.
     is_given_up: bool,
     /// The name, node and identity of the recorded copy.
@@ -95,7 +94,7 @@ pub fn observe(state: &State) {
         known.writers.observe(state, &jobs);
         known.copies.observe(state, &id);
         known.has_records = state.has(Rule::VolumeRecords);
-        known.format = state.format();
+        known.has_exclusive = state.has(Rule::SingleWriters);
         known.is_missing = copies().any(|copy| copy.is_gone());
         let current = volume.and_then(|volume| volume.kept_copies().next());
         known.current = current.map(|(at, copy)| {
@@ -272,6 +271,17 @@ pub fn current_node() -> Option<String> {
     KNOWN.with_borrow(|known| known.current.clone()).map(|(_, node, _)| node)
 }
 
+/// Whether the cluster knows that a copy is gone.
+pub fn is_missing() -> bool {
+    KNOWN.with_borrow(|known| known.is_missing)
+}
+
+/// Notes that an operator is about to choose this outdated copy, and so gives up the later writes.
+pub fn go_back_to(volume: &SimVolume) {
+    let data = volume.contents.whole().expect("the outdated copy is incomplete");
+    KNOWN.with_borrow_mut(|known| known.copies.go_back(data));
+}
+
 /// How many batches the receivers of all moves have got.
 pub fn received_batches() -> u64 {
     KNOWN.with_borrow(|known| known.received_batches)
@@ -369,9 +379,8 @@ async fn operate(api: Client, servers: usize) {
         let losses = KNOWN.with_borrow(|known| known.writers.losses);
         // Without records, each job that is kept would return to a copy of its own.
         let may_keep = stops_often() && KNOWN.with_borrow(|known| known.has_records);
-        let is_exclusive = stops_often()
-            && KNOWN.with_borrow(|known| known.format) >= EXCLUSIVE_FORMAT
-            && random.below(2) == 0;
+        let is_exclusive =
+            stops_often() && KNOWN.with_borrow(|known| known.has_exclusive) && random.below(2) == 0;
         let file = if is_exclusive { exclusive_job(name) } else { job(name) };
         send("POST", "/v1/jobs".into(), file).await;
         wait(between(2000, 5000), losses).await;
@@ -395,7 +404,7 @@ async fn operate(api: Client, servers: usize) {
                 .await;
             }
         }
-        if KNOWN.with_borrow(|known| known.is_missing) {
+        if is_missing() {
             KNOWN.with_borrow_mut(|known| {
                 known.is_given_up = true;
                 known.count(RESETS);

@@ -21,7 +21,7 @@ pub fn check(index: u64, before: &State, now: &State) {
     for (id, stopped) in stopped {
         let Some(job) = before.job(id).filter(|job| job.active()) else { continue };
         let JobKind::Service { replicas } = job.kind() else { continue };
-        let promised = replicas.saturating_sub(job.spec().unavailable_and_surge(replicas).0);
+        let promised = replicas.saturating_sub(job.unavailable_and_surge(replicas).0);
         let available = |without: &BTreeSet<AllocId>| {
             // A second set that was given up before its promotion has served nobody.
             let counts = |alloc: &&std::sync::Arc<Allocation>| {

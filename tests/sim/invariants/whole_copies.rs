@@ -1,8 +1,8 @@
 //! A move never gives up a good copy, since the node with the other one may fail at any time.
 //!
 //! Some machine always has a whole copy of the last data. An outdated copy stays whole until it
-//! expires or a move back has switched to it, also if that move is cancelled, fails or is
-//! interrupted. Only the loss of a disk excuses either.
+//! expires or is the current one again, also if a move back is cancelled, fails or is interrupted.
+//! Only the loss of a disk excuses either.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -80,6 +80,11 @@ impl CopyHistory {
         let writes = before.map_or(0, |data| data.writes);
         assert_eq!(found.writes, writes, "a task starts on an outdated copy");
         self.damaged.remove(&found.origin);
+    }
+
+    /// An operator goes back to older data.
+    pub fn go_back(&mut self, data: &DataVersion) {
+        self.last.insert(data.origin.clone(), data.clone());
     }
 
     /// A copy of the data with that origin is lost with its disk.

@@ -1,6 +1,6 @@
 //! Two tasks that must not share a copy never run on it at once, since both would write its files.
-//! These are two tasks of one replica, two services with `writers: exclusive`, and a writer beside
-//! the task of a stopped or purged job.
+//! These are two tasks of one replica, two services of which one has `writers: exclusive`, and a
+//! writer beside the task of a stopped or purged job.
 //!
 //! An agent can't know of a stop that is still on its way, and other active services may share a copy.
 //! So a stop only counts for the allocations that are placed later in the log, and only until the
@@ -69,8 +69,8 @@ impl WriterHistory {
     pub fn check(&self, (id, task): (AllocId, &SimTask), (other_id, other): (AllocId, &SimTask)) {
         let why = if task.job == other.job {
             "both are the same replica"
-        } else if task.is_exclusive && other.is_exclusive {
-            "both have `writers: exclusive`"
+        } else if task.is_exclusive || other.is_exclusive {
+            "one has `writers: exclusive`"
         } else if self.is_placed_after_stop(id, other_id) || self.is_placed_after_stop(other_id, id)
         {
             "one was placed after the other's job was stopped"

@@ -31,7 +31,7 @@ impl ShortScenario {
     /// Those that follow the storm of a seed. That of volumes is the longest, and so follows only
     /// one seed in eight.
     pub fn after_storm(seed: u64) -> impl Iterator<Item = Self> {
-        let volumes = (seed % 8 == 3).then_some(Self::Volumes);
+        let volumes = (seed % 8 == 4).then_some(Self::Volumes);
         [Self::LastingFault, Self::Rollback, Self::Recovery].into_iter().chain(volumes)
     }
 

@@ -1,16 +1,17 @@
 //! A database is stopped and started, renamed, and purged and renamed, each time while its node is
-//! lost; the node returns, and the old task needs long to shut down. Its volume moves to another
-//! node, and back under each kind of fault. With `writers: exclusive`, a second service waits for it.
+//! lost; the node returns, and the old task needs long to shut down. A move of its volume fails,
+//! one is undone and one succeeds, and the move back meets each kind of fault. After a lost disk, the
+//! operator chooses the outdated copy. With `writers: exclusive`, a second service waits for it.
 //!
 //! `invariants::writers` and `invariants::whole_copies` say what must hold meanwhile. After each
-//! step, the database has to run again, on all its data.
+//! step, the database has to run again, on all its data or on the chosen copy.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use orch::model::name::NodeName;
 use orch::model::node::NodeState;
-use orch::model::volume_move::MovePhase;
+use orch::model::volume_move::{MovePhase, MoveUndo};
 use orch::state::State;
 use orch::state::format::FORMAT;
 use serde_json::{Value, json};
@@ -34,13 +35,17 @@ const START_TIME: Duration = Duration::from_secs(4);
 const ATTEMPTS_MAX: usize = 20;
 
 const RESTART_IN_SHUTDOWN: &str = "volumes: agent restarted during a shutdown";
-pub const EXPECTED: [&str; 11] = [
+const UNDO: &str = "volumes: move undone";
+const CHOICE: &str = "volumes: outdated copy chosen after a lost disk";
+pub const EXPECTED: [&str; 13] = [
     VolumeStep::Start.name(),
     VolumeStep::Rename.name(),
     VolumeStep::PurgeAndRename.name(),
     VolumeStep::Moves.name(),
     VolumeStep::Exclusive.name(),
     RESTART_IN_SHUTDOWN,
+    UNDO,
+    CHOICE,
     MoveFault::Cancel.name(),
     MoveFault::FullDisk.name(),
     MoveFault::ReceiverKilled.name(),
@@ -202,6 +207,8 @@ impl VolumeScenario {
     fn move_there_and_back(&mut self) {
         let home = data_node();
         let pair = [home, (home + 1 + self.random.below(HOSTS - 1) as usize) % HOSTS as usize];
+        self.fail_first_move(pair);
+        self.undo_move(pair);
         self.move_until_switch(pair);
         self.wait_for_database();
         let mut faults = Vec::from(MoveFault::ALL);
@@ -215,6 +222,62 @@ impl VolumeScenario {
         // The receiver may have work left after the switch.
         self.pass_up_to(1500);
         self.fleet.restart_agent(&mut self.cluster, data_node());
+        self.wait_for_database();
+        self.choose_after_loss(pair);
+    }
+
+    /// The other node has no copy yet, and has none again afterwards.
+    fn fail_first_move(&mut self, pair: NodePair) {
+        let to = other_node(pair);
+        self.fleet.machine(to).set_disk_full(true);
+        let id = self.begin_move(pair);
+        assert_eq!(self.wait_for_end(id), MovePhase::Failed);
+        self.fleet.machine(to).set_disk_full(false);
+        self.until("the incomplete copy to go", |this| !this.fleet.machine(to).has_volumes());
+        self.happened.push(volumes::DISCARDS);
+    }
+
+    /// The database runs on its old node again, although it still can't start on the other.
+    fn undo_move(&mut self, pair: NodePair) {
+        let to = other_node(pair);
+        self.fleet.machine(to).set_lacks_program(true);
+        let id = self.begin_move(pair);
+        self.until("the undo of a move", |this| {
+            this.read(|state| state.volumes().get_move(id).unwrap().undo == MoveUndo::Done)
+        });
+        self.wait_for_database();
+        self.fleet.machine(to).set_lacks_program(false);
+        self.happened.push(UNDO);
+    }
+
+    /// The database waits for its lost copy until the operator chooses the outdated one.
+    fn choose_after_loss(&mut self, pair: NodePair) {
+        let current = data_node();
+        let outdated = other_node(pair);
+        let running = self.fleet.running();
+        self.choose(current);
+        self.pass(START_TIME);
+        assert_eq!(self.fleet.running(), running, "a job restarts for the copy that it has");
+        self.fleet.power_off(&mut self.cluster, current, true);
+        self.wait_for_node(current, NodeState::Lost);
+        self.fleet.start_agent(&mut self.cluster, current);
+        self.wait_for_return(current);
+        self.until("the copy to be missing", |_| volumes::is_missing());
+        self.pass(START_TIME);
+        volumes::go_back_to(&self.fleet.machine(outdated).volumes()[0]);
+        self.choose(outdated);
+        self.happened.push(CHOICE);
+    }
+
+    fn choose(&mut self, node: usize) {
+        let path = format!("/v1/volumes/{VOLUME}/use?project={PROJECT}");
+        let body = json!({ "node": node_name(node).to_string() });
+        let is_chosen = (0..ATTEMPTS_MAX).any(|_| {
+            // It is refused until a restarted agent has connected.
+            self.pass(RETRY_DELAY);
+            self.request("POST", path.clone(), body.clone()).is_some()
+        });
+        assert!(is_chosen, "the copy on {} can't be chosen", node_name(node));
     }
 
     /// Starts a move to the other node, or follows the open one. Returns its ID when a further batch
