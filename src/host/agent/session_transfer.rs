@@ -72,7 +72,10 @@ impl AgentSession {
             request,
             compared: Arc::default(),
         };
-        if matches!(action, TransferAction::Discard | TransferAction::Receive | TransferAction::Stage) {
+        if matches!(
+            action,
+            TransferAction::Discard | TransferAction::Receive | TransferAction::Stage
+        ) {
             self.accept_emptied(&*runtime, &transfer.volume(), &request.identity).await?;
         }
         match (action, request.staged) {
@@ -223,6 +226,8 @@ impl VolumeTransfer<'_> {
             self.check(true).await?;
             self.store.exchange_staged(name, staged, both).await?;
         }
+        // The new directory may be empty. No listing scans it before the staged copy is removed.
+        self.session.directory_records().await?.accept_replacement(&self.volume()).await;
         Ok(self.store.remove_staged(name, staged, lock).await?)
     }
 
@@ -248,6 +253,8 @@ impl VolumeTransfer<'_> {
             lock = Some(self.lock().await?);
             let has_id = VolumeIdentity(self.request.identity.clone()).is_assigned();
             if has_id && self.presence().await? == VolumePresence::Absent {
+                // A volume that was removed by hand may have had the same identity.
+                self.session.directory_records().await?.remove(&self.volume()).await;
                 self.store.create_volume(&access.owner, self.request).await?;
             }
         }

@@ -8,7 +8,7 @@ mod records;
 mod scan;
 
 pub(crate) use self::records::DirectoryRecords;
-pub(crate) use self::scan::{directory_key, mounts_in};
+pub(crate) use self::scan::{directory_key, has_files, mounts_in};
 use super::launch_spec::LaunchSpec;
 use super::runtime::{Runtime, RuntimeError};
 use super::volume_staging::exchanged_volume;

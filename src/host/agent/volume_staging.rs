@@ -21,7 +21,7 @@ use std::fs;
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use orch_copier::{CopyChannel, TreeReceiver, clone_tree, has_reflinks, measure};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
@@ -32,6 +32,7 @@ use super::launch_spec::TaskOwner;
 use super::process::remove_tree;
 use super::runtime::{Runtime, RuntimeError};
 use super::sandbox::create_dir;
+use super::volume_check::directory_key;
 use crate::env::disk::{replace, sync_directory};
 use crate::model::allocation::ReportKind;
 use crate::rpc::v1::{EngineVolume, StagedCopy};
@@ -60,13 +61,6 @@ fn unless_missing<T>(result: io::Result<T>) -> io::Result<Option<T>> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         result => result.map(Some),
     }
-}
-
-/// Distinguishes a directory from others that have had its name, or its inode.
-fn inode_key(path: &Path) -> io::Result<String> {
-    let facts = path.metadata()?;
-    let born = facts.created().ok().and_then(|at| at.duration_since(UNIX_EPOCH).ok());
-    Ok(format!("{}-{}", facts.ino(), born.unwrap_or_default().as_nanos()))
 }
 
 fn parse_name(name: &str) -> Option<StagedCopy> {
@@ -159,7 +153,7 @@ impl StagingDirectory {
 
     /// The text of a seal that is made now.
     fn seal_text(&self) -> io::Result<String> {
-        Ok(format!("{} {}", inode_key(&self.path)?, inode_key(&self.volume)?))
+        Ok(format!("{} {}", directory_key(&self.path)?, directory_key(&self.volume)?))
     }
 
     fn is_sealed(&self) -> io::Result<bool> {
@@ -168,7 +162,7 @@ impl StagingDirectory {
         };
         let (own, replaced) = seal.split_once(' ').unwrap_or_default();
         // After the files were copied to another disk, the seal can't show that the exchange is done.
-        Ok(own != inode_key(&self.path)? || replaced == inode_key(&self.volume)?)
+        Ok(own != directory_key(&self.path)? || replaced == directory_key(&self.volume)?)
     }
 
     fn unseal(&self) -> io::Result<()> {

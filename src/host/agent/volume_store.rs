@@ -18,6 +18,7 @@ use tokio::sync::mpsc;
 use super::launch_spec::TaskOwner;
 use super::locks::{self, LockKey};
 use super::runtime::{RuntimeError, RuntimeFuture};
+use super::volume_check::mounts_in;
 use super::volume_staging::{StagingDirectory, staged_bytes};
 use crate::rpc::v1::{StagedCopy, TransferRequest, VolumeFacts};
 
@@ -134,12 +135,18 @@ pub trait VolumeStore: Send + Sync {
     fn create_staged<'a>(&'a self, name: &'a str, staged: StagedCopy) -> RuntimeFuture<'a, ()> {
         Box::pin(async move {
             let root = self.directory(Some(name)).await?.path;
+            self.keep_identity(name).await?;
             blocking(move || {
                 check_removable(&root)?;
                 StagingDirectory::new(&root, staged).create()
             })
             .await
         })
+    }
+
+    /// Makes sure that a volume counts as the same when something is put beside its directory.
+    fn keep_identity<'a>(&'a self, _name: &'a str) -> RuntimeFuture<'a, ()> {
+        Box::pin(async { Ok(()) })
     }
 
     /// Exchanges the contents of a volume with those of its sealed copy, which ends the seal.
@@ -188,14 +195,11 @@ pub trait VolumeStore: Send + Sync {
 
 /// Refuses a directory whose removal would delete files elsewhere. Blocks.
 pub(super) fn check_removable(path: &Path) -> io::Result<()> {
-    let real = path.canonicalize()?;
-    let mounts = std::fs::read("/proc/self/mounts")?;
-    let mounts = String::from_utf8_lossy(&mounts);
-    let mut points =
-        mounts.lines().filter_map(|line| Some(line.split(' ').nth(1)?.replace("\\040", " ")));
-    let why = match points.find(|point| Path::new(point).starts_with(&real)) {
+    let why = match mounts_in(&path.canonicalize()?)?.first() {
         _ if path.is_symlink() => format!("{} is a link; remove it yourself", path.display()),
-        Some(point) => format!("a file system is mounted at {point}; unmount it first"),
+        Some(mount) => {
+            format!("a file system is mounted at {}; unmount it first", mount.point.display())
+        }
         None => return Ok(()),
     };
     Err(io::Error::other(why))

@@ -8,7 +8,7 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
-use rustix::fs::{OFlags, SeekFrom, ioctl_ficlone, seek};
+use rustix::fs::{Mode, OFlags, SeekFrom, ioctl_ficlone, open, seek};
 use rustix::io::Errno;
 
 use crate::metadata::{self, allocated_bytes, open_handle, reopen};
@@ -21,10 +21,13 @@ const CHUNK_BYTES: u64 = 1 << 20;
 
 /// Whether files in a directory can share their blocks; false if that can't be found out.
 pub fn has_reflinks(directory: &Path) -> bool {
+    // A file with a name would change the directory's times, by which a volume may be identified.
+    let flags = OFlags::TMPFILE | OFlags::RDWR | OFlags::CLOEXEC;
+    let unnamed = || open(directory, flags, Mode::RUSR | Mode::WUSR).map(File::from);
     let probe = || -> io::Result<()> {
-        let mut original = tempfile::tempfile_in(directory)?;
+        let mut original = unnamed()?;
         original.write_all(&[1])?;
-        let clone = tempfile::tempfile_in(directory)?;
+        let clone = unnamed()?;
         Ok(ioctl_ficlone(&clone, &original)?)
     };
     probe().is_ok()

@@ -91,6 +91,8 @@ impl DirectoryVersion {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct DirectoryHistory {
     versions: Vec<DirectoryVersion>,
+    /// The key of the directory that has all volumes of the runtime, and their labels.
+    store: String,
 }
 
 impl DirectoryHistory {
@@ -126,6 +128,15 @@ impl DirectoryHistory {
             self.versions.remove(empty.unwrap_or_default());
         }
         self.versions.push(current);
+    }
+
+    /// Records the directory with all volumes, before a scan. If that is another one, it was copied
+    /// or its inodes have new numbers, and only files that were seen show that some are missing.
+    pub(super) fn observe_store(&mut self, store: String) {
+        if self.store != store {
+            self.set_in_use(false);
+            self.store = store;
+        }
     }
 
     pub(super) fn set_in_use(&mut self, is_in_use: bool) {
@@ -227,6 +238,17 @@ mod tests {
             let first = observe(&mut history, "=disk");
             history.set_in_use(is_in_use);
             assert_eq!(observe(&mut history, "=old") != first, is_in_use);
+        }
+    }
+
+    #[test]
+    fn a_volume_that_never_had_files_stays_the_same_when_all_volumes_are_copied() {
+        for (words, is_same) in [("=old", true), ("=old+", false)] {
+            let mut history = DirectoryHistory::default();
+            let first = observe(&mut history, words);
+            history.set_in_use(true);
+            history.observe_store("copied".to_owned());
+            assert_eq!(observe(&mut history, "=new") == first, is_same);
         }
     }
 

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::history::DirectoryHistory;
-use super::scan::scan;
+use super::scan::{global_key, scan};
 use crate::agent::locks::{self, LockKey};
 use crate::env::Offload;
 use crate::env::disk::{replace, sync_directory};
@@ -99,10 +99,16 @@ impl DirectoryRecords {
         let id = VolumeId { name: volume.name.clone(), is_process: volume.process };
         let label = VolumeIdentity(volume.identity.clone());
         let scanned_label = label.clone();
+        // A move may have exchanged the directory, and not yet have recorded that.
+        let is_staged = !volume.staged.is_empty();
         let observe = move |history: &mut DirectoryHistory| {
-            if (may_record || !history.is_empty())
+            if !is_staged
+                && (may_record || !history.is_empty())
                 && let Ok(found) = scan(&directory, history.paths())
             {
+                if let Ok(store) = global_key(directory.ancestors().nth(2).unwrap_or(&directory)) {
+                    history.observe_store(store);
+                }
                 history.observe(&scanned_label, found);
             }
         };
@@ -197,5 +203,24 @@ mod tests {
         let volume = VolumeId { name: "db".into(), is_process: false };
         fs::write(DirectoryRecords::new(dir, Offload::Inline).path(&volume), "{").unwrap();
         assert!(listed(dir, true).await.is_err());
+    }
+
+    #[tokio::test]
+    async fn an_empty_directory_that_a_move_puts_in_place_keeps_the_identity() {
+        let dir = tempfile::tempdir().unwrap();
+        let dir = dir.path();
+        let data = dir.join("db/_data");
+        fs::create_dir_all(&data).unwrap();
+        fs::write(data.join("rows"), "1").unwrap();
+        let mut volume = listed(dir, true).await.unwrap();
+        fs::rename(&data, dir.join("old")).unwrap();
+        fs::create_dir(&data).unwrap();
+
+        let records = DirectoryRecords::new(dir, Offload::Inline);
+        volume.staged.push(crate::rpc::v1::StagedCopy::default());
+        records.identify(&mut volume, data, true).await.unwrap();
+        assert_eq!(volume.identity, LABEL);
+        records.accept_replacement(&VolumeId { name: "db".into(), is_process: false }).await;
+        assert_eq!(listed(dir, true).await.unwrap().identity, LABEL);
     }
 }

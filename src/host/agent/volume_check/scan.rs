@@ -13,11 +13,12 @@ use serde::{Deserialize, Serialize};
 
 /// The relative path of a volume's own directory.
 pub(super) const TOP: &str = "";
-/// A tree with more directories counts as one with files.
-const DIRECTORIES_SEARCHED: usize = 4096;
-/// The types of file systems that programs mount for their own run, by the part before a dot.
+/// A tree with more entries counts as one with files.
+const ENTRIES_SEARCHED: usize = 4096;
+/// The types of file systems that programs mount for their own run.
 const TRANSIENT_TYPES: [&str; 7] =
     ["overlay", "fuse", "squashfs", "proc", "sysfs", "devtmpfs", "devpts"];
+const MEMORY_TYPE: &str = "tmpfs";
 
 /// A volume's own directory, or one in it where a disk is or was mounted.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,7 +36,8 @@ pub(super) type DirectoryMap = BTreeMap<String, DirectoryFacts>;
 /// A mounted file system.
 pub(crate) struct MountEntry {
     pub(crate) point: PathBuf,
-    is_disk: bool,
+    /// Its type, up to a dot.
+    kind: String,
 }
 
 /// The file systems at or below a path that has no links.
@@ -48,8 +50,8 @@ pub(crate) fn mounts_in(path: &Path) -> io::Result<Vec<MountEntry>> {
     let mounts = table.lines().filter_map(|line| {
         let mut fields = line.split(' ').skip(1);
         let point = PathBuf::from(fields.next()?.replace("\\040", " "));
-        let kind = fields.next()?.split('.').next()?;
-        Some(MountEntry { point, is_disk: !TRANSIENT_TYPES.contains(&kind) })
+        let kind = fields.next()?.split('.').next()?.to_owned();
+        Some(MountEntry { point, kind })
     });
     Ok(mounts.filter(|mount| mount.point.starts_with(path)).collect())
 }
@@ -65,36 +67,46 @@ pub(crate) fn directory_key(path: &Path) -> io::Result<String> {
     Ok(format!("{}-{}", facts.ino(), born.unwrap_or_default().as_nanos()))
 }
 
-/// Whether a tree has more than directories and what `fsck` has recovered.
-fn has_files(top: &Path) -> io::Result<bool> {
-    let mut waiting = vec![top.to_owned()];
+/// Whether a tree has a regular file or a link outside of the `ignored` relative paths, and of what
+/// `fsck` has recovered.
+///
+/// # Errors
+/// It can't be read.
+pub(crate) fn has_files(top: &Path, ignored: &[PathBuf]) -> io::Result<bool> {
+    let mut waiting = vec![PathBuf::new()];
     let mut count = 0;
     while let Some(directory) = waiting.pop() {
-        for entry in fs::read_dir(directory)? {
+        let entries = match fs::read_dir(top.join(&directory)) {
+            // A running task has removed it meanwhile.
+            Err(error) if error.kind() == io::ErrorKind::NotFound && top.is_dir() => continue,
+            entries => entries?,
+        };
+        for entry in entries {
             let entry = entry?;
+            let path = directory.join(entry.file_name());
+            let kind = entry.file_type()?;
+            if ignored.contains(&path) || entry.file_name() == "lost+found" {
+                continue;
+            }
             count += 1;
-            if !entry.file_type()?.is_dir() || count > DIRECTORIES_SEARCHED {
+            if kind.is_file() || kind.is_symlink() || count > ENTRIES_SEARCHED {
                 return Ok(true);
             }
-            if entry.file_name() != "lost+found" {
-                waiting.push(entry.path());
+            if kind.is_dir() {
+                waiting.push(path);
             }
         }
     }
     Ok(false)
 }
 
-fn inspect(path: &Path, is_root: bool) -> io::Result<DirectoryFacts> {
-    // The top directories of two new file systems can have the same inode and creation time. Where
-    // the ID of a file system is its device number, as with XFS, it does not outlast a reboot.
+/// Like [`directory_key`], but also among file systems: the top directories of two new ones can have
+/// the same inode and creation time.
+pub(super) fn global_key(path: &Path) -> io::Result<String> {
+    // Where the ID of a file system is its device number, as with XFS, it does not outlast a reboot.
     let id = rustix::fs::statvfs(path)?.f_fsid;
     let id = if id == path.metadata()?.dev() { 0 } else { id };
-    Ok(DirectoryFacts {
-        key: format!("{id:x}-{}", directory_key(path)?),
-        is_root,
-        // A directory that can't be read is not known to be empty.
-        has_files: has_files(path).unwrap_or(true),
-    })
+    Ok(format!("{id:x}-{}", directory_key(path)?))
 }
 
 /// The volume's own directory, the disks in it, and those of the `known` directories that exist.
@@ -114,16 +126,31 @@ pub(super) fn scan(path: &Path, known: BTreeSet<String>) -> io::Result<Directory
         top => top?,
     };
     let mut roots = BTreeSet::from([TOP.to_owned()]);
-    for mount in mounts_in(&top)?.into_iter().filter(|mount| mount.is_disk) {
-        let relative = mount.point.strip_prefix(&top).ok().and_then(Path::to_str);
-        roots.extend(relative.map(str::to_owned));
+    let mut in_memory = BTreeSet::new();
+    for MountEntry { point, kind } in mounts_in(&top)? {
+        let Some(relative) = point.strip_prefix(&top).ok().and_then(Path::to_str) else { continue };
+        if !TRANSIENT_TYPES.contains(&kind.as_str()) {
+            roots.insert(relative.to_owned());
+        }
+        if kind == MEMORY_TYPE && relative != TOP {
+            in_memory.insert(relative.to_owned());
+        }
     }
     let mut found = DirectoryMap::new();
     for relative in roots.union(&known) {
         let path = top.join(relative);
-        if relative == TOP || path.symlink_metadata().is_ok_and(|facts| facts.is_dir()) {
-            found.insert(relative.clone(), inspect(&path, roots.contains(relative))?);
+        if relative != TOP && !path.symlink_metadata().is_ok_and(|facts| facts.is_dir()) {
+            continue;
         }
+        // A subdirectory in memory, as for temporary files, is new and empty after each reboot.
+        let is_in_memory = in_memory.contains(relative);
+        let facts = DirectoryFacts {
+            key: if is_in_memory { MEMORY_TYPE.to_owned() } else { global_key(&path)? },
+            is_root: roots.contains(relative),
+            // A directory that can't be read is not known to be empty.
+            has_files: has_files(&path, &[]).unwrap_or(true),
+        };
+        found.insert(relative.clone(), facts);
     }
     Ok(found)
 }

@@ -1,6 +1,5 @@
 //! Finds out which anonymous volumes have files, so that no move or drain leaves those behind.
 
-use std::io;
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
@@ -8,6 +7,7 @@ use serde_json::Value;
 use super::{inspect, is_unnamed, mounts};
 use crate::agent::docker::engine::Docker;
 use crate::agent::runtime::RuntimeError;
+use crate::agent::volume_check::has_files;
 use crate::agent::volume_store::{VolumeStore as _, blocking};
 use crate::rpc::v1::{AnonymousContents, CheckedVolume, EngineVolume};
 
@@ -59,33 +59,6 @@ fn unnamed_volumes(container: &Value) -> Vec<(String, String)> {
 fn mount_points(container: &Value, target: &str) -> Vec<PathBuf> {
     let all = mounts(container).filter_map(|mount| mount["Destination"].as_str());
     all.filter_map(|path| Some(Path::new(path).strip_prefix(target).ok()?.to_owned())).collect()
-}
-
-/// Whether a tree has a regular file or a link outside of the `ignored` paths. Blocks.
-fn has_files(root: &Path, ignored: &[PathBuf]) -> io::Result<bool> {
-    let mut directories = vec![PathBuf::new()];
-    while let Some(directory) = directories.pop() {
-        let entries = match std::fs::read_dir(root.join(&directory)) {
-            // A running task has removed it meanwhile.
-            Err(error) if error.kind() == io::ErrorKind::NotFound && root.is_dir() => continue,
-            entries => entries?,
-        };
-        for entry in entries {
-            let entry = entry?;
-            let path = directory.join(entry.file_name());
-            let kind = entry.file_type()?;
-            if ignored.contains(&path) {
-                continue;
-            }
-            if kind.is_file() || kind.is_symlink() {
-                return Ok(true);
-            }
-            if kind.is_dir() {
-                directories.push(path);
-            }
-        }
-    }
-    Ok(false)
 }
 
 #[cfg(test)]

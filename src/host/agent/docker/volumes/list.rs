@@ -10,7 +10,7 @@ use futures::future::{BoxFuture, Shared};
 use serde_json::Value;
 use tokio::sync::Mutex;
 
-use super::store::staged_of;
+use super::store::{kept_creation_time, staged_of};
 use crate::agent::docker::anonymous::{LABEL_REPLICA, LABEL_TARGET, is_generated};
 use crate::agent::docker::client::Client as Engine;
 use crate::agent::docker::engine::{Docker, LABEL_CLUSTER, LABEL_JOB, LABEL_NODE};
@@ -129,14 +129,16 @@ impl Docker {
         let mut volumes = Vec::new();
         let mut directories = BTreeMap::new();
         for one in found {
-            if let Some(name) = one["Name"].as_str()
-                && let Some(path) = one["Mountpoint"].as_str()
-            {
-                directories.insert(name.to_owned(), PathBuf::from(path));
+            let mut one = self.anonymous.with_labels(one).await;
+            if let Some(created) = kept_creation_time(&one).await {
+                one["CreatedAt"] = Value::from(created);
             }
-            let staged = staged_of(&one).await?;
-            let volume = describe(&self.anonymous.with_labels(one).await, owner, is_dated);
-            volumes.extend(volume.map(|volume| EngineVolume { staged, ..volume }));
+            let Some(mut volume) = describe(&one, owner, is_dated) else { continue };
+            volume.staged = staged_of(&one).await?;
+            if let Some(path) = one["Mountpoint"].as_str() {
+                directories.insert(volume.name.clone(), PathBuf::from(path));
+            }
+            volumes.push(volume);
         }
         if volumes.len() > NODE_VOLUMES_MAX {
             return Err(RuntimeError::Refused(format!(

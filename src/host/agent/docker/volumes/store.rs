@@ -1,7 +1,8 @@
 //! The engine's volumes as directories of this host, for moves.
 
 use std::collections::BTreeMap;
-use std::os::unix::fs::MetadataExt as _;
+use std::io;
+use std::os::unix::fs::{MetadataExt as _, symlink};
 use std::path::{Path, PathBuf};
 
 use bollard::models::{ContainerCreateBody, MountType, VolumeCreateRequest};
@@ -20,6 +21,34 @@ use crate::agent::volume_store::{
 };
 use crate::model::volume::VolumeIdentity;
 use crate::rpc::v1::{StagedCopy, TransferRequest};
+
+/// The link beside the directory of a volume that has its creation time as its target; none if a
+/// label identifies the volume. Docker reports the last change of that directory's parent as the
+/// creation time, so that a staged copy would give the volume another identity. A link appears
+/// together with its target.
+fn creation_link(volume: &Value) -> Option<PathBuf> {
+    if volume["Driver"] != "local" || volume["Labels"][LABEL_IDENTITY].is_string() {
+        return None;
+    }
+    Some(Path::new(volume["Mountpoint"].as_str()?).with_file_name("...created"))
+}
+
+/// The creation time that a described volume had before its first staged copy, if it has had one.
+pub(super) async fn kept_creation_time(volume: &Value) -> Option<String> {
+    let link = creation_link(volume)?;
+    let target = blocking(move || link.read_link()).await.ok()?;
+    target.to_str().map(str::to_owned)
+}
+
+async fn keep_creation_time(volume: &Value) -> Result<(), RuntimeError> {
+    let Some(link) = creation_link(volume) else { return Ok(()) };
+    let Some(created) = volume["CreatedAt"].as_str().map(str::to_owned) else { return Ok(()) };
+    blocking(move || match symlink(created, link) {
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
+        linked => linked,
+    })
+    .await
+}
 
 /// The staged copies of a volume that the engine has described.
 pub(super) async fn staged_of(volume: &Value) -> Result<Vec<StagedCopy>, RuntimeError> {
@@ -122,6 +151,13 @@ impl VolumeStore for Docker {
         })
     }
 
+    fn keep_identity<'a>(&'a self, name: &'a str) -> RuntimeFuture<'a, ()> {
+        Box::pin(async move {
+            let found: Value = self.engine.get(&format!("/volumes/{name}")).await?;
+            keep_creation_time(&found).await
+        })
+    }
+
     fn remove_volume<'a>(&'a self, name: &'a str) -> RuntimeFuture<'a, ()> {
         Box::pin(async move {
             let path = self.directory(Some(name)).await?.path;
@@ -132,5 +168,25 @@ impl VolumeStore for Docker {
             self.anonymous.forget(name).await;
             Ok(())
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_volume_without_an_id_keeps_its_first_creation_time() {
+        let directory = tempfile::tempdir().unwrap();
+        let data = directory.path().join("_data");
+        let mut volume = json!({ "Driver": "local", "Labels": null, "Mountpoint": data });
+        assert_eq!(kept_creation_time(&volume).await, None);
+        for created in ["2025-01-01T00:00:00Z", "2025-02-02T00:00:00Z"] {
+            volume["CreatedAt"] = Value::from(created);
+            keep_creation_time(&volume).await.unwrap();
+        }
+        assert_eq!(kept_creation_time(&volume).await.unwrap(), "2025-01-01T00:00:00Z");
     }
 }
