@@ -42,12 +42,37 @@ pub(crate) fn dev(flags: &DevFlags, parts: &'static dyn ProcessRunner) -> Outcom
     })?;
     let agents = left.into_iter().map(|dir| Ok((flags.process(dir.clone())?.agent, dir)));
     let agents = agents.collect::<Result<Vec<_>, Failure>>()?;
-    start::run(parts, flags.process(data.path().to_owned())?, (&flags.log, LOG), || {
-        ready("Data and tasks are deleted at the end; keep them with --data-dir.");
-        for (agent, dir) in agents {
-            tokio::spawn(clean_up(parts, agent, dir));
+    let outcome =
+        start::run(parts, flags.process(data.path().to_owned())?, (&flags.log, LOG), || {
+            ready("Data and tasks are deleted at the end; keep them with --data-dir.");
+            for (agent, dir) in agents {
+                tokio::spawn(clean_up(parts, agent, dir));
+            }
+        });
+    if keep_for_mount(data.path()) {
+        let _ = data.keep();
+    }
+    outcome
+}
+
+/// Whether a file system is mounted in a volume, so that removing the data directory would delete
+/// its files. It then says why the directory stays.
+fn keep_for_mount(dir: &Path) -> bool {
+    let Ok(volumes) = dir.join("agent/volumes").canonicalize() else { return false };
+    let why = match fs::read("/proc/self/mounts") {
+        Ok(table) => {
+            let table = String::from_utf8_lossy(&table);
+            let fields = table.lines().filter_map(|line| line.split(' ').nth(1));
+            let mut points = fields.map(|field| field.replace("\\040", " "));
+            let Some(point) = points.find(|point| Path::new(point).starts_with(&volumes)) else {
+                return false;
+            };
+            format!("a file system is mounted at {point}; unmount it first")
         }
-    })
+        Err(error) => format!("can't read /proc/self/mounts: {error}"),
+    };
+    note(&format!("{} is not deleted: {why}", dir.display()));
+    true
 }
 
 /// Temporary data directories of this user's other `orch dev` processes, running or killed.
@@ -67,6 +92,7 @@ fn other_temp_dirs(parent: &Path) -> Vec<PathBuf> {
 async fn clean_up(parts: &'static dyn ProcessRunner, agent: Option<agent::Config>, dir: PathBuf) {
     let Some(agent) = agent else { return };
     match parts.stop_orphaned_replicas(agent).await {
+        Ok(true) if keep_for_mount(&dir) => {}
         Ok(true) => match tokio::fs::remove_dir_all(&dir).await {
             Ok(()) => note(&format!("removed data of a killed orch dev: {}", dir.display())),
             Err(error) => {
