@@ -45,10 +45,7 @@ pub(super) fn search(root: &Path, subpath: &Path) -> io::Result<CopyContents> {
     let mut contents = CopyContents::Empty;
     while let Some((path, depth)) = pending.pop_front() {
         let Some(directory) = open_below(&root, &path)? else { continue };
-        if let Some(kind) = database_in(&directory)? {
-            return Ok(CopyContents::Database(kind));
-        }
-        for entry in Dir::new(directory)?.take(ENTRIES_MAX) {
+        for entry in Dir::new(directory.try_clone()?)?.take(ENTRIES_MAX) {
             let entry = entry?;
             let name = entry.file_name().to_bytes();
             if matches!(name, b"." | b"..") {
@@ -64,6 +61,10 @@ pub(super) fn search(root: &Path, subpath: &Path) -> io::Result<CopyContents> {
                 found += 1;
                 pending.push_back((path.join(OsStr::from_bytes(name)), depth + 1));
             }
+        }
+        // This follows the listing, in which the first file of a new database would count as any other.
+        if let Some(kind) = database_in(&directory)? {
+            return Ok(CopyContents::Database(kind));
         }
     }
     Ok(contents)

@@ -1,11 +1,12 @@
 //! The state of one allocation, and the report made from it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
 use super::results::max_restart_delay;
+use super::sharing::SharingPair;
 use super::start_order::StartupProgress;
 use super::task::{ObservedState, Op, Task};
 use super::writers::WriterState;
@@ -33,6 +34,12 @@ pub(crate) struct Alloc {
     /// It has waited for another service to leave a copy, and has not started a task since.
     #[serde(default)]
     pub(super) has_yielded: bool,
+    /// The pairs of its job and another one that may share a database.
+    #[serde(default)]
+    pub(super) pairs: BTreeSet<SharingPair>,
+    /// Its record is not one of release 0.4.0, which let any services share a copy.
+    #[serde(default)]
+    pub(super) is_guarded: bool,
     /// Why one of its tasks failed permanently.
     #[serde(default)]
     pub(super) failing: Option<String>,
@@ -83,10 +90,13 @@ impl Alloc {
         Self {
             generation: assignment.grant.generation,
             tasks: tasks.collect(),
+            writer: WriterState::new(&assignment.grant),
             assignment: Arc::new(assignment),
             stop: false,
             job_continues: false,
             has_yielded: false,
+            pairs: BTreeSet::new(),
+            is_guarded: true,
             failing: None,
             misplaced: false,
             outcome: None,
@@ -101,7 +111,6 @@ impl Alloc {
             reported: None,
             say_again: false,
             startup: StartupProgress::default(),
-            writer: WriterState::default(),
         }
     }
 

@@ -71,7 +71,7 @@ impl AllocReconciler {
             alloc.clamp_times(now);
             alloc.startup = StartupProgress::recovering();
         }
-        Self {
+        let mut reconciler = Self {
             allocs: known,
             offered,
             up: BTreeSet::new(),
@@ -88,7 +88,9 @@ impl AllocReconciler {
             touched,
             dirty: BTreeSet::new(),
             jitter: seed.max(1),
-        }
+        };
+        reconciler.pair_unguarded();
+        reconciler
     }
 
     /// Shifts all recorded times after the clock was changed by `by` milliseconds, so that delays
@@ -258,6 +260,7 @@ impl AllocReconciler {
         self.dirty.insert(id);
         let Some(alloc) = self.allocs.get_mut(&id) else {
             let mut alloc = Alloc::new(assignment);
+            alloc.pairs = self.pairs_of(&alloc.assignment.spec.id());
             self.running_strays.retain(|key, _| key.alloc != id);
             // An agent that has lost its records adopts the tasks that it finds running.
             for (name, task) in &mut alloc.tasks {

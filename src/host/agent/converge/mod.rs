@@ -22,6 +22,7 @@ mod machine;
 mod oom;
 mod recovery;
 mod scans;
+mod sharing;
 mod start_order;
 mod step_services;
 mod task;

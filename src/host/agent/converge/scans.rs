@@ -20,28 +20,31 @@ use crate::model::writers::{CopyDirectory, DatabaseKind};
 const SHORT_INTERVAL: Millis = Millis::from_secs(2);
 const LONG_INTERVAL: Millis = Millis::from_secs(60);
 
+/// A scan that has finished.
+#[derive(Debug)]
+pub(super) struct FinishedScan {
+    pub(super) began_at: Timestamp,
+    finished_at: Timestamp,
+    pub(super) result: Result<CopyContents, RuntimeError>,
+}
+
 /// What is known of a directory.
 #[derive(Debug, Default)]
 pub(super) struct DirectoryScan {
-    is_in_flight: bool,
-    finished_at: Option<Timestamp>,
-    /// What the last scan that succeeded has found.
-    pub(super) database: Option<DatabaseKind>,
-    /// Why the last scan has failed.
-    pub(super) error: Option<String>,
-    /// When the directory was last empty, or may have been.
-    pub(super) empty_at: Option<Timestamp>,
+    /// When the scan in flight began.
+    in_flight_since: Option<Timestamp>,
+    last: Option<FinishedScan>,
+    /// Whether the last scan that succeeded has found a database.
+    has_database: bool,
 }
 
 impl DirectoryScan {
-    /// Whether a start that has been due since that time can rely on the result.
-    pub(super) fn is_recent_at(&self, due_since: Timestamp) -> bool {
-        self.finished_at.is_some_and(|at| due_since < at + SHORT_INTERVAL)
-    }
-
     pub(super) fn shift_clock(&mut self, by: i64) {
-        self.finished_at = self.finished_at.map(|at| at.shifted(by));
-        self.empty_at = self.empty_at.map(|at| at.shifted(by));
+        self.in_flight_since = self.in_flight_since.map(|at| at.shifted(by));
+        if let Some(last) = &mut self.last {
+            last.began_at = last.began_at.shifted(by);
+            last.finished_at = last.finished_at.shifted(by);
+        }
     }
 }
 
@@ -51,13 +54,10 @@ fn runtime_of(directory: &CopyDirectory) -> &'static str {
 
 impl MountWriter<'_> {
     /// The time between the scan that has ended at `last` and the next; none if it needs none.
-    fn scan_interval(&self, last: Timestamp, now: Timestamp) -> Option<Millis> {
+    fn scan_interval(&self, last: Timestamp) -> Option<Millis> {
         let is_starting = self.task.op == Some(Op::Start) && self.task.state.error_kind.is_none();
         if !self.can_hold() || !(self.task.running() || is_starting) {
             return None;
-        }
-        if self.alloc.writer.is_on_trial(now) {
-            return Some(SHORT_INTERVAL);
         }
         let age = self.task.started_at().map_or(0, |at| last.since(at).0);
         Some(Millis((age / 2).clamp(SHORT_INTERVAL.0, LONG_INTERVAL.0)))
@@ -65,9 +65,20 @@ impl MountWriter<'_> {
 }
 
 impl AllocReconciler {
+    /// The last scan of a directory, unless it began before that time and so may have missed a database.
+    pub(super) fn scan_since(
+        &self,
+        directory: &CopyDirectory,
+        since: Timestamp,
+    ) -> Option<&FinishedScan> {
+        self.scans.get(directory)?.last.as_ref().filter(|last| last.began_at >= since)
+    }
+
     /// When each directory has to be scanned next, except for those whose scan is in flight.
     pub(super) fn next_scans(&self, now: Timestamp) -> BTreeMap<CopyDirectory, Timestamp> {
-        let last = |directory: &CopyDirectory| self.scans.get(directory)?.finished_at;
+        let last = |directory: &CopyDirectory| {
+            self.scans.get(directory)?.last.as_ref().map(|scan| scan.finished_at)
+        };
         let mut next: BTreeMap<CopyDirectory, Timestamp> = BTreeMap::new();
         let mut add = |directory: &CopyDirectory, interval: Millis| {
             let at = last(directory).map_or(now, |at| at + interval);
@@ -77,7 +88,7 @@ impl AllocReconciler {
         for alloc in self.allocs.values().filter(|alloc| alloc.outcome.is_none()) {
             for writer in alloc.writers() {
                 let directory = &writer.mount.directory;
-                if let Some(interval) = writer.scan_interval(last(directory).unwrap_or(now), now) {
+                if let Some(interval) = writer.scan_interval(last(directory).unwrap_or(now)) {
                     add(directory, interval);
                 }
             }
@@ -85,14 +96,15 @@ impl AllocReconciler {
             match wait.conflict {
                 WriterConflict::Earlier | WriterConflict::Stray | WriterConflict::Exclusive => {}
                 WriterConflict::Database(_) => add(&wait.directory, LONG_INTERVAL),
-                WriterConflict::Unscanned
-                | WriterConflict::Unreadable(_)
-                | WriterConflict::NewCopy => add(&wait.directory, SHORT_INTERVAL),
+                WriterConflict::Unscanned => add(&wait.directory, Millis(0)),
+                WriterConflict::Unreadable(_) | WriterConflict::NewCopy => {
+                    add(&wait.directory, SHORT_INTERVAL)
+                }
             }
         }
         next.retain(|directory, _| {
             self.up.contains(runtime_of(directory))
-                && self.scans.get(directory).is_none_or(|scan| !scan.is_in_flight)
+                && self.scans.get(directory).is_none_or(|scan| scan.in_flight_since.is_none())
         });
         next
     }
@@ -101,7 +113,7 @@ impl AllocReconciler {
     pub(super) fn start_scans(&mut self, now: Timestamp, actions: &mut Vec<Action>) {
         for (directory, _) in self.next_scans(now).into_iter().filter(|(_, at)| *at <= now) {
             let mounted = self.mounted(&directory);
-            self.scans.entry(directory.clone()).or_default().is_in_flight = true;
+            self.scans.entry(directory.clone()).or_default().in_flight_since = Some(now);
             actions.push(Action::Scan { runtime: runtime_of(&directory), directory, mounted });
         }
     }
@@ -131,21 +143,17 @@ impl AllocReconciler {
         let waiting = self.allocs.iter().filter(|(_, alloc)| alloc.writer.wait.is_some());
         self.touched.extend(waiting.map(|(id, _)| *id));
         let Some(scan) = self.scans.get_mut(directory) else { return };
-        scan.is_in_flight = false;
-        scan.finished_at = Some(now);
-        scan.error = result.as_ref().err().map(ToString::to_string);
-        let database = match result {
-            Err(_) => return,
-            Ok(CopyContents::Database(kind)) => Some(kind),
-            Ok(CopyContents::Files) => None,
-            Ok(CopyContents::Empty | CopyContents::Unlisted) => {
-                scan.empty_at = Some(now);
-                None
-            }
+        let Some(began_at) = scan.in_flight_since.take() else { return };
+        let contents = result.as_ref().ok().copied();
+        scan.last = Some(FinishedScan { began_at, finished_at: now, result });
+        let database = match contents {
+            None => return,
+            Some(CopyContents::Database(kind)) => Some(kind),
+            Some(_) => None,
         };
-        let before = std::mem::replace(&mut scan.database, database);
-        if before.is_none() && database.is_some() {
-            self.stop_later_writers(directory, now);
+        let had_database = std::mem::replace(&mut scan.has_database, database.is_some());
+        if !had_database && database.is_some() {
+            self.on_database_found(directory, now);
         }
         self.report_database(directory, database);
     }
@@ -177,6 +185,8 @@ impl AllocReconciler {
     pub(super) fn expire_scans(&mut self) {
         let writers = self.allocs.values().flat_map(|alloc| alloc.writers());
         let mounted: BTreeSet<_> = writers.map(|writer| writer.mount.directory).collect();
-        self.scans.retain(|directory, scan| scan.is_in_flight || mounted.contains(directory));
+        self.scans.retain(|directory, scan| {
+            scan.in_flight_since.is_some() || mounted.contains(directory)
+        });
     }
 }

@@ -8,22 +8,22 @@
 //!
 //! The holder follows from the recorded tasks, so a restart of the agent changes nothing. An
 //! allocation gets all its copies or none, so that two never wait for each other. `scans` finds the
-//! databases. Start at `AllocReconciler::update_wait`.
+//! databases, and `sharing` decides about services that run side by side by then. Start at
+//! `AllocReconciler::update_wait`.
 
 use super::alloc::Alloc;
 use super::machine::AllocReconciler;
 use super::task::{Op, Task};
 use super::writer_wait::{WriterConflict, WriterWait};
+use crate::agent::writer_probe::CopyContents;
+use crate::model::allocation::Grant;
 use crate::model::job::JobKind;
 use crate::model::name::AllocId;
 use crate::model::time::{Millis, Timestamp};
-use crate::model::writers::{CopyDirectory, WriteMount, WriterPolicy};
+use crate::model::writers::{WriteMount, WriterPolicy};
 
 /// How long the first service on an empty copy has it alone, since it may be creating a database.
 const CREATION_TIME: Millis = Millis::from_secs(10);
-/// For this long after its start beside another service, an allocation is stopped again if a
-/// database appears. A later one is more likely an upload or a backup than the work of a server.
-const TRIAL_TIME: Millis = Millis::from_secs(120);
 /// How long an ended allocation keeps a copy for its replacement. The agent does not learn that the
 /// job is stopped meanwhile.
 const REPLACEMENT_TIME: Millis = Millis::from_secs(60);
@@ -32,19 +32,20 @@ const REPLACEMENT_TIME: Millis = Millis::from_secs(60);
 #[derive(Debug, Clone, Default)]
 pub(super) struct WriterState {
     pub(super) wait: Option<WriterWait>,
-    /// When it was last started on a copy that another service writes to.
-    joined_at: Option<Timestamp>,
-    /// Its tasks are being stopped, since that copy has got a database.
+    /// Its tasks are being stopped, since a copy that another service writes to has got a database.
     pub(super) is_yielding: bool,
+    /// When it was placed, the cluster knew of no earlier start on one of its copies.
+    has_new_copy: bool,
 }
 
 impl WriterState {
-    pub(super) fn is_on_trial(&self, now: Timestamp) -> bool {
-        self.joined_at.is_some_and(|at| now < at + TRIAL_TIME)
+    pub(super) fn new(grant: &Grant) -> Self {
+        let has_new_copy =
+            grant.volumes.is_empty() || grant.volumes.iter().any(|copy| copy.expected.is_none());
+        Self { has_new_copy, ..Self::default() }
     }
 
     pub(super) fn shift_clock(&mut self, by: i64) {
-        self.joined_at = self.joined_at.map(|at| at.shifted(by));
         if let Some(wait) = &mut self.wait {
             wait.since = wait.since.shifted(by);
             wait.checked_at = wait.checked_at.shifted(by);
@@ -81,14 +82,19 @@ impl MountWriter<'_> {
     }
 
     /// Within a job, the version that starts decides, as it does for the servers.
-    fn policy_beside(&self, other: &MountWriter<'_>) -> WriterPolicy {
+    pub(super) fn policy_beside(&self, other: &MountWriter<'_>) -> WriterPolicy {
         let own = self.mount.policy;
         if self.is_same_job(other) { own } else { own.max(other.mount.policy) }
     }
 
     /// Whether the two must not share a database.
-    fn competes_with(&self, other: &MountWriter<'_>) -> bool {
-        self.can_hold() && other.can_hold() && self.policy_beside(other) != WriterPolicy::Many
+    pub(super) fn competes_with(&self, other: &MountWriter<'_>) -> bool {
+        let may_share = match self.policy_beside(other) {
+            WriterPolicy::One => self.is_paired_with(other),
+            WriterPolicy::Many => true,
+            WriterPolicy::Exclusive => false,
+        };
+        self.can_hold() && other.can_hold() && !may_share
     }
 
     /// Whether the other task has to end before this one starts, whatever is in the copy.
@@ -112,11 +118,17 @@ impl MountWriter<'_> {
         is_stopped && !has_shared && (is_same_replica || !self.mount.has_driver)
     }
 
-    /// Whether the task is in its first start, or has only just begun.
-    fn is_new(&self, now: Timestamp) -> bool {
-        match self.task.started_at() {
-            _ if self.task.restarts() > 0 => false,
-            Some(at) => at <= now && now < at + CREATION_TIME,
+    /// Whether the task was in its first start at that time, or had only just begun and had passed no
+    /// check.
+    pub(super) fn is_new(&self, at: Timestamp) -> bool {
+        let state = &self.task.state;
+        let mut checks = state.liveness.iter().chain(&state.readiness);
+        if state.restarts > 0 || checks.any(|check| check.passing && check.since <= at) {
+            return false;
+        }
+        match state.started_at {
+            // A start may lie far ahead, after the clock was set back.
+            Some(start) => at < start + CREATION_TIME && start < at + CREATION_TIME,
             None => self.task.op == Some(Op::Start),
         }
     }
@@ -161,20 +173,11 @@ impl AllocReconciler {
             !is_held && !is_yielding && alloc.should_run() && alloc.tasks.values().any(is_due);
         let wait = if starts { self.find_wait(alloc, now) } else { None };
         let is_admitted = starts && wait.is_none();
-        let joins = is_admitted
-            && alloc.writers().iter().any(|own| {
-                let others = self.sharers(own);
-                !own.may_write()
-                    && others.iter().any(|one| own.competes_with(one) && one.may_write())
-            });
         let has_yielded = !is_admitted
             && (alloc.has_yielded || wait.as_ref().is_some_and(|wait| wait.has_running_holder));
         let Some(alloc) = self.allocs.get_mut(&id) else { return };
         if std::mem::replace(&mut alloc.has_yielded, has_yielded) != has_yielded {
             self.dirty.insert(id);
-        }
-        if joins {
-            alloc.writer.joined_at = Some(now);
         }
         alloc.writer.is_yielding = is_yielding;
         alloc.writer.wait = wait;
@@ -187,31 +190,6 @@ impl AllocReconciler {
         });
         let released: Vec<AllocId> = released.map(|(id, _)| *id).collect();
         self.touched.extend(released);
-    }
-
-    /// Stops the services that have just joined another one in a directory which now has a database.
-    pub(super) fn stop_later_writers(&mut self, directory: &CopyDirectory, now: Timestamp) {
-        let turn = |alloc: &Alloc| (alloc.writer.joined_at, alloc.assignment.id);
-        let is_later = |own: &MountWriter<'_>| {
-            self.sharers(own).iter().any(|other| {
-                own.mount.directory.shared_with(&other.mount.directory) == Some(directory)
-                    && own.competes_with(other)
-                    && other.may_write()
-                    && other.alloc.should_run()
-                    && turn(other.alloc) < turn(own.alloc)
-            })
-        };
-        let later = self.allocs.iter().filter(|(_, alloc)| {
-            alloc.writer.is_on_trial(now) && alloc.writers().iter().any(is_later)
-        });
-        let later: Vec<AllocId> = later.map(|(id, _)| *id).collect();
-        for id in later {
-            let Some(alloc) = self.allocs.get_mut(&id) else { continue };
-            alloc.writer.is_yielding = true;
-            alloc.has_yielded = true;
-            self.touched.insert(id);
-            self.dirty.insert(id);
-        }
     }
 
     fn find_wait(&self, alloc: &Alloc, now: Timestamp) -> Option<WriterWait> {
@@ -239,25 +217,35 @@ impl AllocReconciler {
         {
             return Some(WriterWait::for_stray(own, stray, since, now));
         }
+        let has_ended = |other: &MountWriter<'_>| {
+            other.can_hold() && other.alloc.outcome.is_some() && other.task.started_at().is_some()
+        };
+        // An earlier service has left the directory empty, so its replacement will too.
+        let stays_empty = !own.alloc.writer.has_new_copy && others.iter().any(has_ended);
         others.retain(|other| own.competes_with(other) && self.holds(other, own.alloc, now));
-        let are_new = others.iter().all(|other| other.is_new(now));
         others.iter().find_map(|other| {
             let directory = own.mount.directory.shared_with(&other.mount.directory)?;
-            let scan = self.scans.get(directory).filter(|scan| scan.is_recent_at(since));
-            let conflict = match scan {
+            let conflict = match self.scan_since(directory, since) {
                 _ if own.policy_beside(other) == WriterPolicy::Exclusive => {
                     WriterConflict::Exclusive
                 }
                 None => WriterConflict::Unscanned,
                 Some(scan) => {
-                    let was_empty = scan.empty_at.is_some_and(|at| now < at + CREATION_TIME);
-                    match (scan.database, &scan.error) {
-                        (Some(kind), _) => WriterConflict::Database(kind),
+                    let are_new = others.iter().all(|one| one.is_new(scan.began_at));
+                    match &scan.result {
+                        Ok(CopyContents::Database(kind)) => WriterConflict::Database(*kind),
+                        Ok(CopyContents::Empty) if are_new && !stays_empty => {
+                            WriterConflict::NewCopy
+                        }
+                        Ok(CopyContents::Unlisted)
+                            if are_new && other.alloc.writer.has_new_copy =>
+                        {
+                            WriterConflict::NewCopy
+                        }
+                        Ok(_) => return None,
                         // The agent may need a container that does not exist yet.
-                        (None, Some(_)) if are_new => WriterConflict::NewCopy,
-                        (None, Some(error)) => WriterConflict::Unreadable(error.clone()),
-                        (None, None) if was_empty && are_new => WriterConflict::NewCopy,
-                        (None, None) => return None,
+                        Err(_) if are_new => WriterConflict::NewCopy,
+                        Err(error) => WriterConflict::Unreadable(error.to_string()),
                     }
                 }
             };
@@ -266,7 +254,7 @@ impl AllocReconciler {
     }
 
     /// The mounts of other allocations that have files in common with this one.
-    fn sharers(&self, own: &MountWriter<'_>) -> Vec<MountWriter<'_>> {
+    pub(super) fn sharers(&self, own: &MountWriter<'_>) -> Vec<MountWriter<'_>> {
         let others = self.allocs.iter().filter(|(id, _)| **id != own.alloc.assignment.id);
         let mut writers: Vec<_> = others.flat_map(|(_, alloc)| alloc.writers()).collect();
         writers.retain(|other| own.mount.directory.shared_with(&other.mount.directory).is_some());

@@ -3,6 +3,7 @@
 use super::*;
 use crate::agent::writer_probe::CopyContents;
 use crate::jobfile::{Format, read};
+use crate::model::volume::{VolumeGrant, VolumeId};
 use crate::model::writers::{CopyDirectory, DatabaseKind};
 
 const POSTGRES: CopyContents = CopyContents::Database(DatabaseKind::PostgreSql);
@@ -36,6 +37,28 @@ fn db(id: u64) -> Assignment {
 
 fn other(id: u64) -> Assignment {
     writer(id, "other", SERVICE, "")
+}
+
+/// A service with another program than that of `db`.
+fn backup(id: u64) -> Assignment {
+    let mut order = writer(id, "backup", SERVICE, "");
+    Arc::make_mut(&mut order.spec).tasks[0].command = vec!["save".to_owned()];
+    order
+}
+
+/// The cluster knows of an earlier start on the copy.
+fn on_used_copy(mut order: Assignment) -> Assignment {
+    let id = VolumeId { name: "data".to_owned(), is_process: true };
+    let expected = Some(Default::default());
+    order.grant.volumes.push(VolumeGrant { id, number: 0, writes: true, expected });
+    order
+}
+
+fn reboot(bench: &mut Bench) {
+    bench.world.tasks.values_mut().for_each(|(_, end)| *end = Some(exit(137)));
+    bench.restart();
+    bench.list();
+    bench.pass(30_000);
 }
 
 /// The first has run for a minute when the second is assigned.
@@ -180,10 +203,7 @@ fn the_holder_keeps_a_database_through_a_crash_a_reboot_and_an_update() {
         assert_eq!(running(&bench), [5]);
     }
 
-    bench.world.tasks.get_mut(&key(5, "web")).unwrap().1 = Some(exit(137));
-    bench.restart();
-    bench.list();
-    bench.pass(30_000);
+    reboot(&mut bench);
     assert_eq!(running(&bench), [5]);
     bench.sync(vec![other(2), db(5)]);
 
@@ -226,8 +246,98 @@ fn of_two_that_start_on_an_empty_copy_one_gets_the_database() {
 }
 
 #[test]
-fn services_that_share_a_database_already_run_until_one_restarts() {
+fn a_service_is_alone_only_while_it_may_be_creating_a_database() {
+    for (contents, is_used, count) in [
+        (CopyContents::Files, false, 2),
+        (CopyContents::Empty, true, 1),
+        (CopyContents::Unlisted, false, 1),
+        (CopyContents::Unlisted, true, 2),
+    ] {
+        let mut bench = synced();
+        bench.world.disk.0 = Some(contents);
+        let orders = [db(1), other(2)].map(|one| if is_used { on_used_copy(one) } else { one });
+        bench.order(orders.to_vec(), Vec::new());
+        bench.settle();
+        assert_eq!(running(&bench).len(), count, "{contents:?} {is_used}");
+        bench.world.disk.0 = Some(CopyContents::Files);
+        bench.pass(3000);
+        assert_eq!(running(&bench), [1, 2]);
+    }
+}
+
+#[test]
+fn a_check_that_passes_ends_the_wait_on_an_empty_copy_and_an_update_has_none() {
+    let mut bench = synced();
+    bench.world.disk.0 = Some(CopyContents::Empty);
+    let mut checked = db(1);
+    Arc::make_mut(&mut checked.spec).tasks[0].healthcheck = Some(check());
+    bench.order(vec![checked, other(2)], Vec::new());
+    bench.pass(1000);
+    assert_eq!(running(&bench), [1]);
+    bench.handle_event(checked_event(1, CheckKind::Liveness, CheckOutcome::Passes));
+    bench.pass(2000);
+    assert_eq!(running(&bench), [1, 2]);
+
+    bench.order(Vec::new(), vec![(1, 2), (2, 2)]);
+    bench.settle();
+    bench.order([db(3), other(4)].map(on_used_copy).to_vec(), Vec::new());
+    bench.settle();
+    assert_eq!(running(&bench), [3, 4]);
+}
+
+#[test]
+fn a_start_relies_on_no_earlier_scan() {
+    let mut bench = synced();
+    bench.world.disk.0 = Some(CopyContents::Files);
+    bench.order(vec![db(1)], Vec::new());
+    bench.pass(500);
+    bench.world.disk.0 = Some(POSTGRES);
+    bench.order(vec![other(2)], Vec::new());
+    bench.settle();
+    assert_eq!(running(&bench), [1]);
+}
+
+#[test]
+fn a_server_that_starts_after_its_backup_is_not_stopped() {
+    let mut bench = synced();
+    bench.world.disk.0 = Some(CopyContents::Empty);
+    bench.order(vec![backup(1), db(2)], Vec::new());
+    bench.pass(11_000);
+    bench.world.disk.0 = Some(POSTGRES);
+    bench.pass(30_000);
+    assert_eq!(running(&bench), [1, 2]);
+    bench.die(key(2, "web"), exit(1));
+    assert_eq!(running(&bench), [1, 2]);
+}
+
+#[test]
+fn a_pair_from_before_the_upgrade_shares_its_database_through_a_reboot_and_updates() {
+    for (is_upgrade, expected) in [(false, vec![2]), (true, vec![1, 2])] {
+        let mut bench = both(Some(CopyContents::Files), db(1), backup(2));
+        bench.converge.allocs.values_mut().for_each(|alloc| alloc.is_guarded = !is_upgrade);
+        bench.world.disk.0 = Some(POSTGRES);
+        reboot(&mut bench);
+        assert_eq!(running(&bench), expected);
+        if !is_upgrade {
+            continue;
+        }
+        bench.sync(vec![db(1), backup(2)]);
+        stop_for_update(&mut bench, 1, vec![db(3)]);
+        stop_for_update(&mut bench, 2, vec![backup(4)]);
+        bench.settle();
+        assert_eq!(running(&bench), [3, 4]);
+        bench.sync(vec![db(3), backup(4), other(5)]);
+        bench.settle();
+        reboot(&mut bench);
+        assert_eq!(running(&bench), [3, 4]);
+    }
+}
+
+#[test]
+fn two_that_run_the_same_program_on_a_database_do_so_until_one_restarts() {
     let mut bench = both(Some(CopyContents::Files), db(1), other(2));
+    bench.pass(100_000);
+    bench.converge.allocs.values_mut().for_each(|alloc| alloc.is_guarded = false);
     bench.world.disk.0 = Some(POSTGRES);
     bench.restart();
     bench.list();
