@@ -112,6 +112,11 @@ pub fn next_steps(status: &JobStatus, name: &str) -> Vec<NextStep> {
     if newest.is_some_and(|known| known.reverts.is_some()) {
         add(format!("orch history {name}"), "show what each version changed");
     }
+    let moved = status.volumes.iter().find(|one| one.moved_from.is_some());
+    if let Some(volume) = moved {
+        let command = format!("orch volume status {} -p {}", volume.name, row.project);
+        add(command, "show the copy from before the move, and the way back");
+    }
     let gave_up = status.allocations.iter().any(|copy| copy.gave_up);
     if row.state == JobState::Stopped {
         add(format!("orch start {name}"), "start it again");
@@ -123,7 +128,11 @@ pub fn next_steps(status: &JobStatus, name: &str) -> Vec<NextStep> {
         add(format!("orch volume status {} -p {}", volume.name, row.project), "show its copies");
     } else if gave_up {
         add(format!("orch restart {name}"), "retry with the same version");
-    } else if !status.failures.is_empty() && crashed.is_none() && under_way.is_none() {
+    } else if !status.failures.is_empty()
+        && crashed.is_none()
+        && under_way.is_none()
+        && moved.is_none()
+    {
         add(format!("orch inspect {name}"), "print the job file");
         add("orch run FILE".to_owned(), "submit the corrected job file");
     }

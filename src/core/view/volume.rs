@@ -223,6 +223,9 @@ pub struct JobVolume {
     /// The time of the copy's last backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_backup_at: Option<Time>,
+    /// The node that keeps the copy from before a move, while the job does not come up after it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub moved_from: Option<String>,
 }
 
 /// The outcome of a reset.

@@ -2,12 +2,13 @@
 
 use std::io::IsTerminal as _;
 
+use crate::context::Context;
 use crate::failure::{Exit, Failure};
 use crate::output::note;
 
-/// Whether a user can see a question and answer it.
-pub(super) fn is_interactive() -> bool {
-    std::io::stdin().is_terminal() && std::io::stderr().is_terminal()
+/// Whether a user can see a question and answer it. Programs read the other output formats.
+pub(super) fn is_interactive(context: &Context) -> bool {
+    context.output.is_text() && std::io::stdin().is_terminal() && std::io::stderr().is_terminal()
 }
 
 /// Asks for confirmation on a terminal.

@@ -19,9 +19,8 @@ use crate::http::routes::{Route, route};
 use crate::model::deployment::DeploymentId;
 use crate::model::name::{JobId, JobName};
 use crate::model::reason::Reason;
-use crate::query::volume_writers::overlapping_update;
-use crate::query::{deployment, unused_data};
-use crate::state::{Command, Reply};
+use crate::query::{deployment, volume_warnings};
+use crate::state::Command;
 
 pub(crate) const ROUTES: &[Route] = &[
     route!(list_deployments, Read, Job, List),
@@ -217,25 +216,11 @@ pub(super) async fn rollback_job(
     }
     let state = context.consensus.views().borrow().state.clone();
     let target = state.job(&job).and_then(|known| known.rollback_target(ask.version));
-    let warnings = target.map(|to| unused_data::of_version(&state, &to.spec));
+    let warnings = target.map(|to| volume_warnings::of_redeployment(&state, &to.spec));
     let command = Command::RollbackJob { job: job.clone(), to: ask.version };
-    let reply = context.propose(&caller, key, command).await?.reply;
-    let mut changed = deployment_reply(&context, job, reply)?;
-    changed.warnings.extend(warnings.unwrap_or_default());
-    Ok(changed)
-}
-
-/// The response to a command that deploys a job again, with the warning about its update order.
-fn deployment_reply(
-    context: &Context,
-    job: JobId,
-    reply: Reply,
-) -> Result<Json<JobChanged>, Problem> {
-    let state = context.consensus.views().borrow().state.clone();
-    let warning = state.job(&job).and_then(|known| overlapping_update(&state, known.spec()));
-    let mut changed = job_changed_reply(job, reply)?;
-    changed.warnings.extend(warning);
-    Ok(changed)
+    let mut reply = job_changed_reply(job, context.propose(&caller, key, command).await?.reply)?;
+    reply.warnings = warnings.unwrap_or_default();
+    Ok(reply)
 }
 
 /// Restarts a job: a deployment replaces all replicas with new ones of the same version. A stopped
@@ -253,7 +238,11 @@ pub(super) async fn restart_job(
     IdempotencyKey(key): IdempotencyKey,
 ) -> Result<Json<JobChanged>, ProblemResponse> {
     let job = JobId { project: project(query.project.as_deref())?, name };
-    let reply =
-        context.propose(&caller, key, Command::RestartJob { job: job.clone() }).await?.reply;
-    Ok(deployment_reply(&context, job, reply)?)
+    let state = context.consensus.views().borrow().state.clone();
+    let warnings =
+        state.job(&job).map(|known| volume_warnings::of_redeployment(&state, known.spec()));
+    let command = Command::RestartJob { job: job.clone() };
+    let mut reply = job_changed_reply(job, context.propose(&caller, key, command).await?.reply)?;
+    reply.warnings = warnings.unwrap_or_default();
+    Ok(reply)
 }

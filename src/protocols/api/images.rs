@@ -249,7 +249,7 @@ pub(super) async fn warnings(
         for task in &spec.tasks {
             let Some((name, _)) = task.image() else { continue };
             match job.and_then(|job| job.last_pin(name)) {
-                Some(pin) => all[index].extend(of_config(spec, task, &pin.config)),
+                Some(pin) => all[index].extend(of_config(state, spec, task, &pin.config)),
                 None => queries.extend(node.iter().map(|node| NodeQuery::new(index, node, task))),
             }
         }
@@ -258,7 +258,7 @@ pub(super) async fn warnings(
         let spec = jobs[query.job].0;
         let task = spec.tasks.iter().find(|task| task.name == query.query.task.name);
         if let (Some(task), Ok(ImageLookup::Local(image))) = (task, answer) {
-            all[query.job].extend(of_config(spec, task, &image.config));
+            all[query.job].extend(of_config(state, spec, task, &image.config));
         }
     }
     all

@@ -174,8 +174,7 @@ impl DryRun {
     ) -> Result<JobPlan, Problem> {
         let mut said = workflow_warnings::warnings(&self.state, spec, file);
         said.extend(network_warnings::warnings(&self.state, spec, file));
-        said.extend(crate::query::volume_constraints::warnings(&self.state, spec, file));
-        said.extend(volume_warnings::warnings(&self.state, spec));
+        said.extend(volume_warnings::warnings(&self.state, spec, file));
         let spec = format::to_stored(spec.clone(), self.state.format());
         let spec = Arc::new(spec);
         said.extend(warnings(&self.state, &spec));

@@ -164,8 +164,7 @@ pub(super) async fn submit_jobs(
                     [
                         workflow_warnings::warnings(&state, job, &jobs),
                         network_warnings::warnings(&state, job, &jobs),
-                        crate::query::volume_constraints::warnings(&state, job, &jobs),
-                        volume_warnings::warnings(&state, job),
+                        volume_warnings::warnings(&state, job, &jobs),
                     ]
                     .concat()
                 };

@@ -101,7 +101,7 @@ fn of_service(state: &State, node: &Node, job: &Job, alloc: &Allocation) -> (boo
     }
     let explanation = explain_replica(state, spec, alloc.index, Some(alloc));
     if explanation.fits.iter().any(|other| *other != node.name) {
-        let max_parallel = spec.max_parallel(job.replicas());
+        let max_parallel = job.max_parallel(job.replicas());
         let turn =
             if max_parallel == 1 { "one moves".to_owned() } else { format!("{max_parallel} move") };
         return (true, format!("waits for its turn: {turn} at a time"));

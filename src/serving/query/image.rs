@@ -2,11 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use crate::model::allocation::TaskPhase;
 use crate::model::capability::Capability;
 use crate::model::dependency::DependencyCondition;
 use crate::model::image::ImageConfig;
 use crate::model::job::{JobKind, JobSpec, TaskSpec, UpdateOrder};
 use crate::model::reason::Reason;
+use crate::query::volume_writers::overlapping_update;
 use crate::state::{Job, State};
 use crate::view::job::PinnedImage;
 
@@ -44,7 +46,8 @@ pub fn warnings(state: &State, job: &Job) -> Vec<String> {
 /// anonymous volumes that it lacks.
 pub fn start_warnings(state: &State, job: &Job) -> Vec<String> {
     let spec = job.spec();
-    let of_task = |task: &TaskSpec| Some(of_config(spec, task, &job.pin(task.image()?.0)?.config));
+    let of_task =
+        |task: &TaskSpec| Some(of_config(state, spec, task, &job.pin(task.image()?.0)?.config));
     let mut warnings: Vec<_> = spec.tasks.iter().filter_map(of_task).flatten().collect();
     warnings.extend(job.volumes_left_on.iter().map(|node| {
         format!(
@@ -53,9 +56,11 @@ pub fn start_warnings(state: &State, job: &Job) -> Vec<String> {
         )
     }));
     if spec.is_compose() {
-        // A message without a kind of a replica that is ready is a warning of its agent.
+        // A message without a kind of a replica that runs and is ready is a warning of its agent.
         let id = spec.id();
-        let ready = state.live_of(&id).filter(|alloc| alloc.available());
+        let ready = state.live_of(&id).filter(|alloc| {
+            alloc.available() && alloc.tasks.values().all(|task| task.phase != TaskPhase::Ended)
+        });
         let warned = ready.filter_map(|alloc| match &*alloc.message {
             Reason::Text(text) if !text.is_empty() => {
                 Some(format!("{}.{}: {text}", alloc.job, alloc.index))
@@ -68,7 +73,12 @@ pub fn start_warnings(state: &State, job: &Job) -> Vec<String> {
 }
 
 /// The warnings for a task whose image declares this.
-pub fn of_config(spec: &JobSpec, task: &TaskSpec, config: &ImageConfig) -> Vec<String> {
+pub fn of_config(
+    state: &State,
+    spec: &JobSpec,
+    task: &TaskSpec,
+    config: &ImageConfig,
+) -> Vec<String> {
     let name = task.image().map_or("", |(name, _)| name);
     let mut warnings = Vec::new();
     if !task.is_compose() {
@@ -83,6 +93,8 @@ pub fn of_config(spec: &JobSpec, task: &TaskSpec, config: &ImageConfig) -> Vec<S
         }
     } else if matches!(spec.kind, JobKind::Service { .. })
         && spec.order() == UpdateOrder::StartFirst
+        // The warning about a named volume has the same remedy, and knows the order that holds.
+        && overlapping_update(state, spec).is_none()
     {
         warnings.extend(task.anonymous_volumes(&config.volumes).map(|path| {
             format!(

@@ -463,10 +463,13 @@ impl SummaryInput<'_> {
             )));
         }
         if alloc.message.report_kind() == Some(ReportKind::WaitingForJob) {
-            return Some(ReplicaProblem::Dependency(format!(
-                "{who}: {}",
-                text.unwrap_or_default()
-            )));
+            let text = format!("{who}: {}", text.unwrap_or_default());
+            // After a move back, the agent reports the same kind until it has put the data in place.
+            let mut moves = self.state.volumes().moves();
+            if moves.any(|one| one.is_active() && one.unready.contains(self.id)) {
+                return Some(ReplicaProblem::Volume(text));
+            }
+            return Some(ReplicaProblem::Dependency(text));
         }
         if super::allocation::is_steady(self.state, self.job, alloc) {
             // Why it exited long ago no longer matters.

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::jobfile::compose::normalize_name;
 use crate::model::job::{JobKind, JobSpec};
 use crate::model::name::{JobId, ProjectName};
 use crate::model::volume::{VolumeId, VolumeUse};
@@ -11,12 +12,38 @@ use crate::state::{Job, State};
 /// Number of warnings for a job.
 const WARNINGS_SHOWN: usize = 10;
 
-/// The warnings for a job's next version. `orch run` asks before it submits a job that has any.
+/// The remedy for a [respelled](is_respelled) volume.
+pub(crate) const TWO_APPLICATIONS: &str =
+    "if these are two applications, give one another project with --project";
+
+/// Compose's projects `a_b` and `a-b` are one project here, but have different volumes.
+pub(crate) fn is_respelled(old: &str, new: &str) -> bool {
+    old != new && normalize_name(old) == normalize_name(new)
+}
+
+/// The warnings for a job's next version, each with the job's name. `orch run` asks before it submits
+/// a job that has any.
 pub fn of_version(state: &State, spec: &JobSpec) -> Vec<String> {
     let id = spec.id();
-    let dropped = state.data_left_by(spec).into_iter().map(|data| with_remedy(&id, &data));
+    left_by(state, spec).into_iter().map(|text| format!("job {id}: {text}")).collect()
+}
+
+/// The data that a job would not get with this as its next version.
+pub(crate) fn left_by(state: &State, spec: &JobSpec) -> Vec<String> {
+    let id = spec.id();
+    let dropped = state.data_left_by(spec).into_iter().map(|data| {
+        let text = with_remedy(&id, &data);
+        match (&data.volume.old, &data.volume.new) {
+            (MountStorage::Named(old), MountStorage::Named(new))
+                if spec.is_compose() && is_respelled(&old.name, &new.name) =>
+            {
+                format!("{text}; {TWO_APPLICATIONS}")
+            }
+            _ => text,
+        }
+    });
     let all = dropped.chain(changed_paths(state, spec)).chain(older_copies(state, spec));
-    all.take(WARNINGS_SHOWN).map(|text| format!("job {id}: {text}")).collect()
+    all.take(WARNINGS_SHOWN).collect()
 }
 
 /// The warnings for the status of a job.

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use crate::model::allocation::ReportKind;
 use crate::model::capability::Capability;
 use crate::model::job::{JobKind, JobSpec};
 use crate::model::name::JobId;
 use crate::model::volume::{VolumeId, VolumeUse, remedies};
 use crate::model::workflow::StepAction;
 use crate::query::volume_writers::{overlapping_update, second_writer, shared_copy, unenforced};
-use crate::query::{volume_choice, volume_move};
+use crate::query::{volume_choice, volume_constraints, volume_history, volume_move};
 use crate::state::volumes::{CopyCondition, CopyId, Volume};
 use crate::state::{Job, State};
 use crate::view::time::Time;
@@ -56,11 +57,8 @@ pub fn record(
         last_mounted_at: known.last_write.as_ref().map(|last| Time(last.at)),
         last_backup_at: known.backup.as_ref().map(|last| Time(last.at)),
         warning: if status.is_gone() {
-            Some(
-                from_backup(state, id, copy)
-                    .map_or_else(remedies, |text| format!("{text}; or {}", remedies()))
-                    + &volume_move::fallback(state, &copy.node, &id.copy(copy.number)),
-            )
+            let advice = lost_copy_advice(state, id, copy);
+            Some(advice.map_or_else(remedies, |text| format!("{text}; or {}", remedies())))
         } else {
             scattered(state, id, volume).or_else(|| unchecked(state, id, copy))
         },
@@ -78,6 +76,16 @@ pub(crate) fn copy_state(condition: CopyCondition) -> VolumeCopyState {
         CopyCondition::NodeRemoved => VolumeCopyState::NodeRemoved,
         CopyCondition::Replaced => VolumeCopyState::Replaced,
     }
+}
+
+/// The ways to get the data of a copy that is gone or can't be reached, the best one first.
+fn lost_copy_advice(state: &State, id: &VolumeId, copy: &CopyId) -> Option<String> {
+    let ways = [
+        unmounted(state, id, copy),
+        from_backup(state, id, copy),
+        volume_choice::fallback(state, id, copy),
+    ];
+    ways.into_iter().flatten().reduce(|first, next| format!("{first}; or {next}"))
 }
 
 /// How a lost copy returns from its last backup.
@@ -144,32 +152,44 @@ fn uses_of(state: &State, spec: &JobSpec) -> Vec<VolumeUse> {
 pub(crate) fn of_job(state: &State, id: &JobId, job: &Job) -> (Vec<JobVolume>, Vec<String>) {
     let mut rows = Vec::new();
     let mut warnings = Vec::from_iter(volume_move::of_job(state, id));
-    warnings.extend(crate::volume_constraints::of_job(state, id, job.spec()));
+    warnings.extend(volume_constraints::of_job(state, id, job.spec()));
     if job.active() {
         warnings.extend(overlapping_update(state, job.spec()));
         warnings.extend(unenforced(state, id, job.spec()));
     }
+    // The message of a replica that waits names the other writer, and the same remedies.
+    let is_waiting = state
+        .live_of(id)
+        .any(|alloc| alloc.message.report_kind() == Some(ReportKind::WaitingForJob));
+    let stalled = state
+        .volumes()
+        .moves()
+        .find(|one| one.unready.contains(id) && volume_choice::way_back(state, one).is_some());
     for mount in uses_of(state, job.spec()) {
         let Some(volume) = state.volumes().get(&mount.id) else { continue };
         let own = volume.users.get(id).into_iter().flat_map(|user| user.replicas.values());
         let own: BTreeSet<_> = own.collect();
-        warnings.extend(crate::volume_history::of_volume(state, id, &mount.id, volume));
+        warnings.extend(volume_history::of_volume(state, id, &mount.id, volume));
         warnings.extend(scattered(state, &mount.id, volume));
         warnings.extend(still_shared(id, &mount, volume));
-        warnings.extend(own.iter().find_map(|copy| unmounted(state, &mount.id, copy)));
-        if job.active() {
+        if job.active() && !is_waiting {
             warnings.extend(second_writer(state, job.spec(), &mount.id));
         }
-        warnings.extend(own.iter().find_map(|copy| from_backup(state, &mount.id, copy)));
-        warnings
-            .extend(own.iter().find_map(|copy| volume_choice::fallback(state, &mount.id, copy)));
+        warnings.extend(own.iter().find_map(|copy| lost_copy_advice(state, &mount.id, copy)));
         warnings.extend(own.iter().find_map(|copy| unchecked(state, &mount.id, copy)));
-        rows.extend(own.into_iter().take(SHOWN).map(|copy| JobVolume {
-            name: mount.id.copy_name(copy.number),
-            node: copy.node.to_string(),
-            status: copy_state(state.copy_status(volume, copy)),
-            last_backup_at:
-                volume.copies.get(copy).and_then(|one| Some(Time(one.backup.as_ref()?.at))),
+        rows.extend(own.into_iter().take(SHOWN).map(|copy| {
+            JobVolume {
+                name: mount.id.copy_name(copy.number),
+                node: copy.node.to_string(),
+                status: copy_state(state.copy_status(volume, copy)),
+                last_backup_at: volume
+                    .copies
+                    .get(copy)
+                    .and_then(|one| Some(Time(one.backup.as_ref()?.at))),
+                moved_from: stalled
+                    .filter(|one| one.order.to == copy.node)
+                    .map(|one| one.order.from.to_string()),
+            }
         }));
     }
     rows.truncate(SHOWN);

@@ -19,15 +19,11 @@ fn is_connected(state: &State, node: &NodeName) -> bool {
 }
 
 fn data_of(copy: &VolumeCopy, reader: &ProjectName) -> String {
-    let size = copy.size.map(|size| format!("{}, ", ByteSize(size))).unwrap_or_default();
-    match &copy.last_write {
-        Some(last) => format!(
-            "{size}last written by {} from {}",
-            job_in_words(&last.job, reader),
-            last.at.to_rfc3339()
-        ),
-        None => format!("{size}last writer unknown"),
-    }
+    let mut facts = Vec::from_iter(copy.size.map(|size| ByteSize(size).to_string()));
+    let written = copy.last_write.as_ref().map(|last| last.in_words(reader));
+    facts.push(written.unwrap_or_else(|| "last use unknown".to_owned()));
+    facts.extend(copy.origin.as_ref().map(ToString::to_string));
+    facts.join(", ")
 }
 
 /// What a choice does, by the state before it.
@@ -151,27 +147,33 @@ pub(crate) fn return_advice(state: &State, node: &NodeName, named: &VolumeId) ->
     }
 }
 
-/// Names the outdated copy of a copy that is lost or can't be reached.
+/// Names what a move has left of a copy that is lost or can't be reached.
 pub(crate) fn fallback(state: &State, id: &VolumeId, lost: &CopyId) -> Option<String> {
     if is_connected(state, &lost.node) && !state.lost_copies(id).contains(lost) {
         return None;
     }
     let named = id.copy(lost.number);
-    let older =
-        state.volumes().inactive_copies().filter_map(|(at, own, copy)| match &copy.status {
-            InactiveStatus::Outdated { since, node, volume, .. }
-                if *node == lost.node && *volume == named =>
-            {
-                Some((*since, at, return_advice(state, at, own)?))
-            }
-            _ => None,
-        });
-    let (since, node, advice) = older.max()?;
+    let copies = state.volumes().inactive_copies().filter(|(at, ..)| state.node(at).is_some());
+    let older = copies.filter_map(|(at, own, copy)| match &copy.status {
+        InactiveStatus::Outdated { since, node, volume, is_partial, .. }
+            if *node == lost.node && *volume == named && copy.replica.is_none() =>
+        {
+            Some((!*is_partial, *since, at, own))
+        }
+        _ => None,
+    });
+    let (is_whole, since, node, own) = older.max()?;
+    let name = &id.name;
+    if !is_whole {
+        return Some(format!(
+            "{node} has an incomplete copy of volume {name}; see: orch help volumes"
+        ));
+    }
+    let advice = return_advice(state, node, own);
     Some(format!(
-        "{node} has an outdated copy of volume {}, with the data of {}; to continue with that: \
-         {advice}",
-        id.name,
-        since.to_rfc3339()
+        "{node} has an outdated copy of volume {name}, with the data of {}; to continue with that: {}",
+        since.to_rfc3339(),
+        advice.as_deref().unwrap_or("orch help volumes")
     ))
 }
 

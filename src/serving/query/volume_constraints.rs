@@ -13,9 +13,9 @@ use crate::state::volumes::CopyOriginKind;
 const SECOND_COPY_SHOWN: Millis = Millis::from_secs(24 * 3600);
 
 /// The warnings at the submission of a job, together with the other jobs of its `file`.
-pub fn warnings(state: &State, spec: &JobSpec, file: &[JobSpec]) -> Vec<String> {
+pub(crate) fn warnings(state: &State, spec: &JobSpec, file: &[JobSpec]) -> Vec<String> {
     let id = spec.id();
-    let all = each_mount(state, spec, &|spec, mount| {
+    each_mount(state, spec, &|spec, mount| {
         waits_for_data(state, &id, spec, mount).or_else(|| {
             let other = beside_copy(state, &id, spec, mount, file)?;
             Some(format!(
@@ -24,8 +24,7 @@ pub fn warnings(state: &State, spec: &JobSpec, file: &[JobSpec]) -> Vec<String> 
                 mount.id.name
             ))
         })
-    });
-    all.into_iter().map(|text| format!("job {id}: {text}")).collect()
+    })
 }
 
 /// The warnings in the status of a job.
@@ -60,11 +59,23 @@ fn waits_for_data(state: &State, id: &JobId, spec: &JobSpec, mount: &VolumeUse) 
         return None;
     }
     let name = &mount.id.name;
+    // A move does not overwrite the copy of a node that the job may run on.
+    let allowed = volume.kept_copies().map(|(copy, _)| copy).find(|copy| {
+        !state.excludes_node(spec, &copy.node)
+            && !state.copy_status(volume, copy).is_gone()
+            && !volume.is_assigned(copy)
+    });
+    let choice = allowed.and_then(|copy| {
+        let command = state.use_command(&mount.id.copy(copy.number), copy.node.as_str())?;
+        Some(format!("continue with the copy on {}: {command}", copy.node))
+    });
+    let remedy = choice.unwrap_or_else(|| {
+        let project = state.volume_project(&mount.id);
+        format!("move the data: orch volume move {name} --to NODE -p {project} --node {node}")
+    });
     Some(format!(
         "its constraints exclude {node}, which has the data of volume {name}; allow that node, give \
-         the volume another name to start empty, or move the data: orch volume move {name} \
-         --to NODE -p {}",
-        volume.project
+         the volume another name to start empty, or {remedy}"
     ))
 }
 

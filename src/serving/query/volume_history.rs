@@ -6,7 +6,7 @@ use crate::model::resources::ByteSize;
 use crate::model::volume::VolumeId;
 use crate::state::State;
 use crate::state::volumes::{
-    CopyEnd, CopyId, CopyOrigin, CopyOriginKind, FormerCopy, Volume, VolumeWrite, use_command,
+    CopyEnd, CopyId, CopyOrigin, CopyOriginKind, FormerCopy, Volume, VolumeWrite,
 };
 use crate::view::time::Time;
 use crate::view::volume::{
@@ -144,7 +144,7 @@ fn outdated_warning(
          the cluster was restored or recovered, and may not know of a move back; to use it: {}",
         id.copy_name(copy.number),
         copy.node,
-        use_command(id, copy, &volume.project)
+        state.use_command(&id.copy(copy.number), copy.node.as_str())?
     ))
 }
 

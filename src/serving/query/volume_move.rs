@@ -171,30 +171,16 @@ pub fn drain_volume(state: &State, node: &NodeName, one: &DrainedVolume<'_>) -> 
     }
 }
 
-/// Points to what a move has left of a copy that is lost.
-pub(crate) fn fallback(state: &State, lost: &NodeName, id: &VolumeId) -> String {
-    let found = state.volumes().inactive_copies().find(|(at, _, copy)| {
-        state.node(at).is_some() && copy.replica.is_none()
-            && matches!(&copy.status, InactiveStatus::Outdated { node, volume, .. } if (node, volume) == (lost, id))
-    });
-    found.map_or_else(String::new, |(node, named, copy)| {
-        let advice = return_advice(state, node, named);
-        let advice = advice.as_deref().unwrap_or("orch help volume-moves");
-        format!("; {node} has an {} copy: {advice}", copy.status.as_str())
-    })
-}
-
 /// The record of a copy that a move writes, or has left behind.
 pub(crate) fn inactive_record(state: &State, node: &NodeName, id: &VolumeId) -> Option<CopyRecord> {
     let copy = state.volumes().inactive_copy(node, id)?;
+    let is_move_target = state.volumes().moves().any(|one| one.replaces(node, id));
     let mut warning = match (&copy.status, state.outdated_until(copy)) {
         (InactiveStatus::Incomplete(id), _) => message(state, state.volumes().get_move(*id)?),
         (InactiveStatus::Discarded, _) => {
             "it is removed once no container has it, and nothing is mounted in it".to_owned()
         }
-        (InactiveStatus::Outdated { since, .. }, _)
-            if state.volumes().moves().any(|one| one.replaces(node, id)) =>
-        {
+        (InactiveStatus::Outdated { since, .. }, _) if is_move_target => {
             format!(
                 "it has the data of {}, and no job gets it; it is kept until the switch of the move \
                  back",
@@ -215,15 +201,11 @@ pub(crate) fn inactive_record(state: &State, node: &NodeName, id: &VolumeId) -> 
             )
         ),
     };
-    warning.extend(return_advice(state, node, id).map(|it| format!("; to return to it: {it}")));
+    if !is_move_target {
+        warning.extend(return_advice(state, node, id).map(|it| format!("; to return to it: {it}")));
+    }
     Some(CopyRecord {
         status: VolumeCopyState::from(&copy.status),
-        disposable: false,
-        only_copy: false,
-        replicas: Vec::new(),
-        last_writer: None,
-        last_mounted_at: None,
-        last_backup_at: None,
         warning: Some(warning),
         ..CopyRecord::default()
     })

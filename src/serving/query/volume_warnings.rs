@@ -2,22 +2,36 @@
 
 use std::path::Path;
 
-use crate::jobfile::compose::normalize_name;
 use crate::model::job::{JobSpec, VolumeSource};
 use crate::model::workflow::StepAction;
+use crate::query::unused_data::{self, TWO_APPLICATIONS, is_respelled};
+use crate::query::volume_writers::overlapping_update;
+use crate::query::{volume, volume_constraints};
 use crate::state::State;
 
 /// Number of warnings for a job.
 const WARNINGS_SHOWN: usize = 10;
 
-pub fn warnings(state: &State, spec: &JobSpec) -> Vec<String> {
-    let all = respelled_volume(state, spec).into_iter().chain(artifacts_in_memory(spec));
-    let all = all.chain(crate::volume::warnings(state, spec));
-    let others = all.take(WARNINGS_SHOWN).map(|text| format!("job {}: {text}", spec.id()));
-    crate::unused_data::of_version(state, spec).into_iter().chain(others).collect()
+/// The warnings at the submission of a job, together with the other jobs of its `file`.
+pub fn warnings(state: &State, spec: &JobSpec, file: &[JobSpec]) -> Vec<String> {
+    let mut all = unused_data::of_version(state, spec);
+    // The warning about the data of a respelled volume has the same remedy.
+    let respelled = if all.is_empty() { respelled_volume(state, spec) } else { None };
+    let others = respelled.into_iter().chain(artifacts_in_memory(spec));
+    let others = others.chain(volume_constraints::warnings(state, spec, file));
+    let others = others.chain(volume::warnings(state, spec));
+    all.extend(others.take(WARNINGS_SHOWN).map(|text| format!("job {}: {text}", spec.id())));
+    all
 }
 
-/// Compose's projects `a_b` and `a-b` are one project here, but have different volumes.
+/// The warnings for a restart or a rollback, which deploy a stored version again.
+pub fn of_redeployment(state: &State, spec: &JobSpec) -> Vec<String> {
+    let mut all = unused_data::left_by(state, spec);
+    all.extend(overlapping_update(state, spec));
+    all
+}
+
+/// The warning about a respelled volume of which no data is recorded.
 fn respelled_volume(state: &State, spec: &JobSpec) -> Option<String> {
     if !spec.is_compose() {
         return None;
@@ -27,11 +41,8 @@ fn respelled_volume(state: &State, spec: &JobSpec) -> Option<String> {
         stored.named_volumes().filter(|old| spec.named_volumes().all(|new| new != *old));
     dropped.find_map(|old| {
         let is_new = |new: &&str| stored.named_volumes().all(|known| known != *new);
-        let new = spec.named_volumes().filter(is_new).find(|new| normalize_name(new) == normalize_name(old))?;
-        Some(format!(
-            "volume {new} replaces {old}, which keeps the data; if these are two applications, give \
-             one another project with --project"
-        ))
+        let new = spec.named_volumes().filter(is_new).find(|new| is_respelled(old, new))?;
+        Some(format!("volume {new} replaces {old}, which keeps the data; {TWO_APPLICATIONS}"))
     })
 }
 
@@ -81,7 +92,7 @@ mod tests {
             ("tmpfs: /tmp, artifacts: ['**/*.xml', out]", 0),
         ] {
             let spec = job(&format!("steps: {{ it: {{ image: x, {keys} }} }}"));
-            assert_eq!(warnings(&State::default(), &spec).len(), count, "{keys}");
+            assert_eq!(warnings(&State::default(), &spec, &[]).len(), count, "{keys}");
         }
     }
 
@@ -96,8 +107,8 @@ mod tests {
             .apply_to_completion(Stamp { index: 1, ..state.stamp() }, &submit.into())
             .reply
             .unwrap();
-        let counts =
-            ["a-b_data", "a_b_data", "other"].map(|volume| warnings(&state, &with(volume)).len());
+        let counts = ["a-b_data", "a_b_data", "other"]
+            .map(|volume| warnings(&state, &with(volume), &[]).len());
         assert_eq!(counts, [1, 0, 0]);
     }
 }

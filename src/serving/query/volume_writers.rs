@@ -66,11 +66,8 @@ fn sharing_services<'s>(
     }
     let own_id = spec.id();
     let own_user = volume.users.get(&own_id).filter(|user| !user.replicas.is_empty());
-    let may_get = |copy: &CopyId| match own_user {
-        Some(user) => user.has(copy),
-        None => state
-            .node(&copy.node)
-            .is_some_and(|node| spec.placement.require.iter().all(|rule| rule.holds(node))),
+    let may_get = |copy: &CopyId| {
+        !state.excludes_node(spec, &copy.node) && own_user.is_none_or(|user| user.has(copy))
     };
     let own_mounts = mounts_of(spec, id);
     for (other_id, user) in volume.users.iter().filter(|(other, _)| **other != own_id) {
@@ -156,7 +153,7 @@ pub(crate) fn shared_copy(state: &State, spec: &JobSpec, mount: &VolumeUse) -> O
 }
 
 /// The warning if a job's updates start a replacement while the old allocation writes to its copy.
-pub fn overlapping_update(state: &State, spec: &JobSpec) -> Option<String> {
+pub(crate) fn overlapping_update(state: &State, spec: &JobSpec) -> Option<String> {
     if !spec.asks_for_overlap() {
         return None;
     }

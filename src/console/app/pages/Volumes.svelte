@@ -81,10 +81,10 @@
       return warning ?? `${name} reset on ${node}`;
     },
   });
-  const remove = ({ name, node, project, process, used_by }: Row): Action => ({
+  const remove = ({ name, node, project, process, used_by, removal_warning }: Row): Action => ({
     title: `Remove ${name} on ${node}`,
     confirm: 'Remove',
-    text: `Removes the volume with its data${used_by.length ? `, which belongs to ${used_by.join(', ')}` : ''}. This can't be undone.`,
+    text: `Removes the volume with its data${used_by.length ? `, which belongs to ${used_by.join(', ')}` : ''}. This can't be undone.${removal_warning ? ` Warning: ${removal_warning}.` : ''}`,
     needs: 'write:job',
     danger: true,
     command: () => `orch volume rm ${quoted(name)}${flags({ project, node })}`,

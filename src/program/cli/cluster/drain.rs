@@ -92,8 +92,9 @@ pub(super) async fn dry_run(
         .flat_map(|one| &one.plan)
         .flat_map(|plan| &plan.warnings)
         .for_each(|it| warn(it));
-    if !move_volumes {
-        fetch(node, context).await?.drain_warnings.iter().for_each(|text| warn(text));
+    // A token may be allowed to drain nodes, and not to read them.
+    if !move_volumes && let Ok(status) = fetch(node, context).await {
+        status.drain_warnings.iter().for_each(|text| warn(text));
     }
     let describe =
         |one: &DrainVolume| one.plan.as_ref().map_or(printable(&one.message), describe_plan);

@@ -71,7 +71,6 @@ pub(crate) async fn rollback(args: RollbackArgs, context: &Context) -> Outcome {
         .json(&RollbackRequest { version: args.to })?
         .hint(format!("orch history {id} for its versions, orch status for all jobs"));
     let changed: JobChanged = context.client.json(call).await?;
-    changed.warnings.iter().for_each(|text| warn(text));
     let back = match args.to {
         Some(to) => format!("is rolling back to version {to}"),
         None => "is rolling back to its last healthy version".to_owned(),
@@ -124,7 +123,7 @@ async fn follow(
 ) -> Outcome {
     let name = job_name(&changed.project, &changed.job);
     let version = changed.version;
-    changed.warnings.iter().for_each(|text| crate::output::warn(&format!("job {name}: {text}")));
+    changed.warnings.iter().for_each(|text| warn(&format!("job {name}: {text}")));
     if detach || !changed.changed {
         context.output.value(&changed, || {
             if changed.changed {

@@ -20,7 +20,7 @@ pub(super) async fn confirm_unused_data(
     context: &Context,
 ) -> Result<Vec<String>, Failure> {
     let mut warnings = Vec::new();
-    if !is_interactive() {
+    if !is_interactive(context) {
         return Ok(warnings);
     }
     for file in files {

@@ -249,7 +249,7 @@ pub(crate) fn describe(status: &JobStatus, output: &Output) -> String {
     text.push_str(&limits(&status.spec));
     text.extend(status.images.iter().map(image_line));
     for volume in &status.volumes {
-        let JobVolume { name, node, status, last_backup_at } = volume;
+        let JobVolume { name, node, status, last_backup_at, .. } = volume;
         let backup = backup::show::last_backup(output.now, *last_backup_at);
         text.push_str(&format!(
             "volume: {name} on {node}, {}, {backup}\n",

@@ -3,7 +3,6 @@
 mod choice;
 mod lookup;
 pub(crate) mod moves;
-mod removal;
 mod restore;
 mod save;
 
@@ -15,6 +14,7 @@ use reqwest::Method;
 use self::lookup::{VolumeScope, not_found};
 use crate::client::ApiCall;
 use crate::cluster::backup::show::last_backup;
+use crate::confirm::{confirm, is_interactive};
 use crate::context::Context;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::model::name::NodeName;
@@ -273,7 +273,12 @@ async fn remove(
             volumes.push(volume);
         }
     }
-    removal::confirm_removal(&volumes, yes)?;
+    let warnings: Vec<_> = volumes.iter().filter_map(|one| one.removal_warning.as_ref()).collect();
+    warnings.iter().for_each(|text| warn(text));
+    // A script continues, since its jobs may not need the data.
+    if !warnings.is_empty() && is_interactive(context) {
+        confirm(yes, "This removes the data for good.")?;
+    }
     for (done, volume) in volumes.iter().enumerate() {
         let query = RemoveVolume {
             project: Some(volume.project.clone()),

@@ -150,7 +150,16 @@ async fn check_placement(
         }
         let CopyChoice { project, node: to, .. } = choice;
         let from = to.clone();
-        let order = MoveOrder { project, volume, from, to, bandwidth: None, is_for_drain: false };
+        let order = MoveOrder {
+            project,
+            volume,
+            from,
+            to,
+            bandwidth: None,
+            is_for_drain: false,
+            overwrite: false,
+            replica: None,
+        };
         check_fit(&state, &order, &MoveMembers { replicas, ..MoveMembers::default() })
     };
     blocking(context, trial).await?.map_err(|error| Problem::conflict(error.to_string()))

@@ -56,6 +56,7 @@ impl AuditDetails for VolumeChange {
             | Self::Restored { .. }
             | Self::RestoredFrom { .. }
             | Self::Removed { .. }
+            | Self::AnonymousRemoved { .. }
             | Self::Move(_) => Value::Null,
         }
     }

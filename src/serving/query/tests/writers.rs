@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::model::writers::DatabaseKind;
-use crate::query::volume;
+use crate::query::{volume, volume_warnings};
 
 fn file(name: &str, mount: &str, keys: &str) -> String {
     format!(
@@ -50,4 +50,25 @@ fn a_warning_says_whether_writers_share_a_copy_or_wait() {
     assert!(of_status(&cluster).contains("has a MySQL database, so updates are stop-first"));
     assert!(planned(&cluster, "").contains("has a MySQL database, so the service that starts"));
     assert_eq!(planned(&cluster, "writers: many"), "");
+}
+
+#[test]
+fn a_job_that_gets_its_own_copy_is_not_warned_of_the_other_writer() {
+    let mut cluster = Cluster::new(0);
+    cluster.apply(Command::RaiseFormat { format: 5 });
+    for name in ["n0", "n1"] {
+        cluster.apply(Command::RegisterNode { spec: Node::example(name).spec });
+    }
+    let pinned = |name: &str, node: &str| {
+        file(name, "", &format!("placement: {{ require: ['node.name == {node}'] }}"))
+    };
+    cluster.submit(&pinned("primary", "n0"));
+    cluster.plan();
+    cluster.report(AllocStatus::Running, Health::Healthy, "");
+    let planned = |node: &str| {
+        volume_warnings::warnings(&cluster.state, &one(&pinned("standby", node), Format::Yaml), &[])
+    };
+    assert!(planned("n0").concat().contains("primary writes to volume data too"));
+    let own = planned("n1");
+    assert!(own.len() == 1 && own[0].contains("gets a new, empty copy"), "{own:?}");
 }

@@ -1,14 +1,12 @@
 //! `orch volume use`.
 
-use std::io::IsTerminal as _;
-
 use clap::Args;
 use reqwest::Method;
 
-use super::lookup::VolumeScope;
+use super::lookup::{VolumeRuntime, VolumeScope};
 use super::volume_name;
 use crate::client::ApiCall;
-use crate::confirm::confirm;
+use crate::confirm::{confirm, is_interactive};
 use crate::context::Context;
 use crate::failure::Failure;
 use crate::model::name::NodeName;
@@ -32,6 +30,9 @@ pub(super) struct UseArgs {
     /// The node of the copy
     #[arg(long, value_name = "NODE")]
     node: NodeName,
+    /// The runtime of the volume, if containers and processes have one of the same name
+    #[arg(long, value_enum, value_name = "RUNTIME")]
+    runtime: Option<VolumeRuntime>,
     /// Start the jobs even without the anonymous volumes and host directories of their old node
     #[arg(long)]
     allow_empty: bool,
@@ -46,7 +47,7 @@ pub(super) struct UseArgs {
 }
 
 pub(super) async fn run(args: UseArgs, context: &Context) -> Result<(), Failure> {
-    let scope = VolumeScope { project: args.project, node: Some(args.node) };
+    let scope = VolumeScope { project: args.project, node: Some(args.node), runtime: args.runtime };
     let volume = scope.existing(&args.name, context).await?;
     scope.check_explicit(&args.name, &volume)?;
     let query = MoveProject { project: Some(volume.project.clone()) };
@@ -54,10 +55,13 @@ pub(super) async fn run(args: UseArgs, context: &Context) -> Result<(), Failure>
     let call = |dry_run: bool| {
         let node = volume.node.clone();
         let request = UseVolume { node, process: volume.process, allow_empty, dry_run };
-        ApiCall::new(Method::POST, ["volumes", &volume.name, "use"]).query(&query).json(&request)
+        ApiCall::new(Method::POST, ["volumes", &volume.name, "use"])
+            .query(&query)
+            .hint("orch server ls; servers of release 0.4.0 can't choose a copy")
+            .json(&request)
     };
     let mut shown = Vec::new();
-    if !args.dry_run && !args.yes && std::io::stdin().is_terminal() {
+    if !args.dry_run && !args.yes && is_interactive(context) {
         let plan: VolumeChoice = context.client.json(call(true)?.without_timeout()).await?;
         if plan.leaves_newer_writes {
             note(&describe(&plan, true));
