@@ -19,7 +19,8 @@ use crate::http::routes::{Route, route};
 use crate::model::deployment::DeploymentId;
 use crate::model::name::{JobId, JobName};
 use crate::model::reason::Reason;
-use crate::query::{deployment, volume_warnings};
+use crate::query::deployment;
+use crate::query::volumes::submission::of_redeployment;
 use crate::state::Command;
 
 pub(crate) const ROUTES: &[Route] = &[
@@ -216,7 +217,7 @@ pub(super) async fn rollback_job(
     }
     let state = context.consensus.views().borrow().state.clone();
     let target = state.job(&job).and_then(|known| known.rollback_target(ask.version));
-    let warnings = target.map(|to| volume_warnings::of_redeployment(&state, &to.spec));
+    let warnings = target.map(|to| of_redeployment(&state, &to.spec));
     let command = Command::RollbackJob { job: job.clone(), to: ask.version };
     let mut reply = job_changed_reply(job, context.propose(&caller, key, command).await?.reply)?;
     reply.warnings = warnings.unwrap_or_default();
@@ -239,8 +240,7 @@ pub(super) async fn restart_job(
 ) -> Result<Json<JobChanged>, ProblemResponse> {
     let job = JobId { project: project(query.project.as_deref())?, name };
     let state = context.consensus.views().borrow().state.clone();
-    let warnings =
-        state.job(&job).map(|known| volume_warnings::of_redeployment(&state, known.spec()));
+    let warnings = state.job(&job).map(|known| of_redeployment(&state, known.spec()));
     let command = Command::RestartJob { job: job.clone() };
     let mut reply = job_changed_reply(job, context.propose(&caller, key, command).await?.reply)?;
     reply.warnings = warnings.unwrap_or_default();

@@ -191,7 +191,10 @@ pub(super) async fn scale_job(
     let known = state.job(&job).filter(|known| known.spec().has_local_data());
     let warnings = known.map(|known| {
         let kind = JobKind::Service { replicas: ask.replicas };
-        crate::query::volume::warnings(&state, &JobSpec { kind, ..(**known.spec()).clone() })
+        crate::query::volumes::records::warnings(
+            &state,
+            &JobSpec { kind, ..(**known.spec()).clone() },
+        )
     });
     let mut reply = job_changed_reply(job, context.propose(&caller, key, command).await?.reply)?;
     reply.warnings = warnings.unwrap_or_default();

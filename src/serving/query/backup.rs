@@ -9,7 +9,7 @@ use crate::model::job::{JobKind, MountOptions, VolumeSource};
 use crate::model::schedule::Recurrence;
 use crate::model::time::Timestamp;
 use crate::model::volume::VolumeId;
-use crate::query::volume::copy_state;
+use crate::query::volumes::records::copy_state;
 use crate::state::backups::BackupSource;
 use crate::state::{Job, State};
 use crate::view::backup::{

@@ -8,7 +8,7 @@ use crate::model::dependency::DependencyCondition;
 use crate::model::image::ImageConfig;
 use crate::model::job::{JobKind, JobSpec, TaskSpec, UpdateOrder};
 use crate::model::reason::Reason;
-use crate::query::volume_writers::overlapping_update;
+use crate::query::volumes::writers::overlapping_update;
 use crate::state::{Job, State};
 use crate::view::job::PinnedImage;
 

@@ -338,7 +338,7 @@ pub fn status(state: &State, now: Timestamp, id: &JobId, job: &Job) -> JobStatus
         let blocked = unplaced.as_ref().and_then(Option::as_ref);
         crate::view::autoscale::status(policy, scaling, blocked.map(|why| why.message.as_str()))
     });
-    let (volumes, volume_warnings) = crate::volume::of_job(state, id, job);
+    let (volumes, volume_warnings) = crate::volumes::records::of_job(state, id, job);
     JobStatus {
         volumes,
         row: row_of(now, id, job, &counts),
@@ -370,7 +370,7 @@ pub fn status(state: &State, now: Timestamp, id: &JobId, job: &Job) -> JobStatus
         images: image::pinned(job, job.current().version),
         warnings: image::warnings(state, job)
             .into_iter()
-            .chain(crate::unused_data::of_job(state, id, job))
+            .chain(crate::volumes::unused_data::of_job(state, id, job))
             .chain(volume_warnings)
             .chain(standby(state, id, job))
             .chain(outdated_nodes(state, job))

@@ -351,7 +351,7 @@ impl VolumeCatalog {
             used_by_runs,
             removal_warning: self.removal_warning(&volume, node, project),
             process: volume.process,
-            record: query::volume::record(&self.state, &id, &copy, &|job| {
+            record: query::volumes::records::record(&self.state, &id, &copy, &|job| {
                 caller.may(read, Some(&job.project))
             }),
             name: volume.name,

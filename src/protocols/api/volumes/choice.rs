@@ -19,7 +19,7 @@ use crate::model::node::NodeState;
 use crate::model::volume::{VolumeId, VolumeIdentity};
 use crate::model::volume_move::{MoveMembers, MoveOrder};
 use crate::planner::volume_moves::check_fit;
-use crate::query::volume_choice as query;
+use crate::query::volumes::choice as query;
 use crate::rpc::v1::EngineVolume;
 use crate::state::State as ClusterState;
 use crate::state::format::Rule;

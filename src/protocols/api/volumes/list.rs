@@ -20,7 +20,7 @@ use crate::model::access::{Kind as AccessKind, Permission, Verb};
 use crate::model::capability::Capability;
 use crate::model::name::{JobId, NodeName, ProjectName};
 use crate::model::node::{Node, NodeState};
-use crate::query::volume_history::{HistoryReader, add_history, former_copies};
+use crate::query::volumes::history::{HistoryReader, add_history, former_copies};
 use crate::rpc::AgentErrorCode;
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::session_request::Kind;

@@ -20,8 +20,8 @@ use crate::model::volume::VolumeId;
 use crate::model::volume_move::{MoveMembers, MoveOrder, VolumeMove};
 use crate::model::volume_survey::VolumeSurvey;
 use crate::planner::volume_moves::{check_fit, surveyed_volumes};
-use crate::query::volume_move as query;
-use crate::query::volume_staging::overwrite_warnings;
+use crate::query::volumes::anonymous::unmoved_volumes;
+use crate::query::volumes::moves as query;
 use crate::server::{MoveInspection, inspect_move, survey_node};
 use crate::state::format::Rule;
 use crate::state::volumes::MoveChange;
@@ -91,11 +91,7 @@ fn plan_of(
             let bytes = all.iter().map(|one| one.facts.active_bytes).sum();
             query::estimate_pause(state, (order, members), files, bytes).0
         }),
-        warnings: [
-            query::warnings(state, order, members),
-            overwrite_warnings(state, order, members),
-        ]
-        .concat(),
+        warnings: query::warnings(state, order, members),
     }
 }
 
@@ -154,7 +150,8 @@ pub(crate) async fn move_volume(
     let volume = VolumeId { name, is_process: is_process == Some(true) };
     // In an older format, each move overwrites.
     let overwrite = request.overwrite && state.has(Rule::StagedCopies);
-    let order = MoveOrder { project, volume, from, to, bandwidth, is_for_drain: false, overwrite, replica };
+    let order =
+        MoveOrder { project, volume, from, to, bandwidth, is_for_drain: false, overwrite, replica };
     let same = state.volumes().moves().find(|one| {
         one.reads(&order.from, &order.volume)
             && (&one.order.project, &one.order.to) == (&order.project, &order.to)
@@ -268,7 +265,7 @@ pub(crate) async fn plan_drain(
         rows.push(DrainVolume { plan, ..query::drain_volume(&state, &node.name, &one) });
     }
     if let Some(survey) = &survey {
-        rows.extend(query::unmoved_volumes(&state, node, survey));
+        rows.extend(unmoved_volumes(&state, node, survey));
     }
     Ok(Json(rows))
 }
@@ -301,7 +298,7 @@ pub(crate) async fn check_drain(context: &Context, name: &NodeName) -> Result<()
     let anonymous = surveyed_volumes(&state, node, true, &survey.volumes)
         .filter(|one| one.replica.is_some())
         .map(|one| query::drain_volume(&state, name, &one));
-    let mut rows = anonymous.chain(query::unmoved_volumes(&state, node, &survey));
+    let mut rows = anonymous.chain(unmoved_volumes(&state, node, &survey));
     let refusal = rows.find(|row| row.to.is_none());
     refusal.map_or(Ok(()), |row| Err(Problem::conflict(row.message)))
 }

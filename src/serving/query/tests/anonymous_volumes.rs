@@ -2,7 +2,7 @@
 
 use crate::model::volume_survey::{SurveyedVolume, VolumeContents, VolumeLifetime, VolumeSurvey};
 use crate::query::tests::*;
-use crate::query::volume_move::drain_warnings;
+use crate::query::volumes::anonymous::drain_warnings;
 use crate::state::volumes::MoveChange;
 use crate::view::volume_move::DrainVolume;
 

@@ -9,7 +9,8 @@ use crate::model::node::{Node, NodeSpec};
 use crate::model::time::Millis;
 use crate::model::volume::{VolumeId, VolumeIdentity};
 use crate::planner::{PlanInputs, PlanScope, plan};
-use crate::query::{job, unused_data, volume_warnings};
+use crate::query::job;
+use crate::query::volumes::{submission, unused_data};
 use crate::state::volumes::{CopyId, FoundVolume, VolumeChange};
 use crate::state::{Command, Stamp};
 
@@ -310,7 +311,7 @@ fn a_respelled_volume_with_data_gets_one_warning() {
         )
     };
     let cluster = Cluster::running(5, &file("a_b_data"));
-    let all = volume_warnings::warnings(&cluster.state, &one(&file("a-b_data"), Format::Yaml), &[]);
+    let all = submission::warnings(&cluster.state, &one(&file("a-b_data"), Format::Yaml), &[]);
     assert_eq!(all.len(), 1, "{all:?}");
     assert!(all[0].contains(REPLACED) && all[0].contains("two applications"), "{all:?}");
 }
@@ -321,8 +322,7 @@ fn a_constraint_for_the_node_of_a_spare_copy_leads_to_a_choice_and_not_to_a_move
     cluster.add_node("n1");
     let keys = "image: 'a:1', volumes: ['data:/d'], placement: { require: ['node.name == n1'] }";
     let next = one(&service("db", keys), Format::Yaml);
-    let planned =
-        |cluster: &Cluster| volume_warnings::warnings(&cluster.state, &next, &[]).concat();
+    let planned = |cluster: &Cluster| submission::warnings(&cluster.state, &next, &[]).concat();
     assert!(planned(&cluster).contains("orch volume move data --to NODE -p default --node n0"));
     cluster.restore_copy("data", "n1");
     assert!(planned(&cluster).contains("orch volume use data --node n1 -p default"));

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::model::writers::DatabaseKind;
-use crate::query::{volume, volume_warnings};
+use crate::query::volumes::{records, submission};
 
 fn file(name: &str, mount: &str, keys: &str) -> String {
     format!(
@@ -20,7 +20,7 @@ fn a_warning_says_whether_writers_share_a_copy_or_wait() {
     cluster.plan();
     cluster.report(AllocStatus::Running, Health::Healthy, "");
     let planned = |cluster: &Cluster, mount: &str| {
-        volume::warnings(&cluster.state, &one(&file("other", mount, ""), Format::Yaml)).concat()
+        records::warnings(&cluster.state, &one(&file("other", mount, ""), Format::Yaml)).concat()
     };
     let of_status = |cluster: &Cluster| {
         let known = cluster.state.job(&id).unwrap();
@@ -66,7 +66,7 @@ fn a_job_that_gets_its_own_copy_is_not_warned_of_the_other_writer() {
     cluster.plan();
     cluster.report(AllocStatus::Running, Health::Healthy, "");
     let planned = |node: &str| {
-        volume_warnings::warnings(&cluster.state, &one(&pinned("standby", node), Format::Yaml), &[])
+        submission::warnings(&cluster.state, &one(&pinned("standby", node), Format::Yaml), &[])
     };
     assert!(planned("n0").concat().contains("primary writes to volume data too"));
     let own = planned("n1");

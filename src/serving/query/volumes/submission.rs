@@ -2,11 +2,11 @@
 
 use std::path::Path;
 
+use super::unused_data::{self, TWO_APPLICATIONS, is_respelled};
+use super::writers::overlapping_update;
+use super::{constraints, records};
 use crate::model::job::{JobSpec, VolumeSource};
 use crate::model::workflow::StepAction;
-use crate::query::unused_data::{self, TWO_APPLICATIONS, is_respelled};
-use crate::query::volume_writers::overlapping_update;
-use crate::query::{volume, volume_constraints};
 use crate::state::State;
 
 /// Number of warnings for a job.
@@ -18,8 +18,8 @@ pub fn warnings(state: &State, spec: &JobSpec, file: &[JobSpec]) -> Vec<String> 
     // The warning about the data of a respelled volume has the same remedy.
     let respelled = if all.is_empty() { respelled_volume(state, spec) } else { None };
     let others = respelled.into_iter().chain(artifacts_in_memory(spec));
-    let others = others.chain(volume_constraints::warnings(state, spec, file));
-    let others = others.chain(volume::warnings(state, spec));
+    let others = others.chain(constraints::warnings(state, spec, file));
+    let others = others.chain(records::warnings(state, spec));
     all.extend(others.take(WARNINGS_SHOWN).map(|text| format!("job {}: {text}", spec.id())));
     all
 }

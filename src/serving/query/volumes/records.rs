@@ -2,14 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use super::writers::{overlapping_update, second_writer, shared_copy, unenforced};
+use super::{choice, constraints, history, moves};
 use crate::model::allocation::ReportKind;
 use crate::model::capability::Capability;
 use crate::model::job::{JobKind, JobSpec};
 use crate::model::name::JobId;
 use crate::model::volume::{VolumeId, VolumeUse, remedies};
 use crate::model::workflow::StepAction;
-use crate::query::volume_writers::{overlapping_update, second_writer, shared_copy, unenforced};
-use crate::query::{volume_choice, volume_constraints, volume_history, volume_move};
 use crate::state::volumes::{CopyCondition, CopyId, Volume};
 use crate::state::{Job, State};
 use crate::view::time::Time;
@@ -25,7 +25,7 @@ pub fn record(
     copy: &CopyId,
     visible: &dyn Fn(&JobId) -> bool,
 ) -> Option<CopyRecord> {
-    if let Some(record) = volume_move::inactive_record(state, &copy.node, &id.copy(copy.number)) {
+    if let Some(record) = moves::inactive_record(state, &copy.node, &id.copy(copy.number)) {
         return Some(record);
     }
     let volume = state.volumes().get(id)?;
@@ -83,7 +83,7 @@ fn lost_copy_advice(state: &State, id: &VolumeId, copy: &CopyId) -> Option<Strin
     let ways = [
         unmounted(state, id, copy),
         from_backup(state, id, copy),
-        volume_choice::fallback(state, id, copy),
+        choice::fallback(state, id, copy),
     ];
     ways.into_iter().flatten().reduce(|first, next| format!("{first}; or {next}"))
 }
@@ -151,8 +151,8 @@ fn uses_of(state: &State, spec: &JobSpec) -> Vec<VolumeUse> {
 /// The copies of a job's replicas, and the warnings for its status.
 pub(crate) fn of_job(state: &State, id: &JobId, job: &Job) -> (Vec<JobVolume>, Vec<String>) {
     let mut rows = Vec::new();
-    let mut warnings = Vec::from_iter(volume_move::of_job(state, id));
-    warnings.extend(volume_constraints::of_job(state, id, job.spec()));
+    let mut warnings = Vec::from_iter(moves::of_job(state, id));
+    warnings.extend(constraints::of_job(state, id, job.spec()));
     if job.active() {
         warnings.extend(overlapping_update(state, job.spec()));
         warnings.extend(unenforced(state, id, job.spec()));
@@ -164,12 +164,12 @@ pub(crate) fn of_job(state: &State, id: &JobId, job: &Job) -> (Vec<JobVolume>, V
     let stalled = state
         .volumes()
         .moves()
-        .find(|one| one.unready.contains(id) && volume_choice::way_back(state, one).is_some());
+        .find(|one| one.unready.contains(id) && choice::way_back(state, one).is_some());
     for mount in uses_of(state, job.spec()) {
         let Some(volume) = state.volumes().get(&mount.id) else { continue };
         let own = volume.users.get(id).into_iter().flat_map(|user| user.replicas.values());
         let own: BTreeSet<_> = own.collect();
-        warnings.extend(volume_history::of_volume(state, id, &mount.id, volume));
+        warnings.extend(history::of_volume(state, id, &mount.id, volume));
         warnings.extend(scattered(state, &mount.id, volume));
         warnings.extend(still_shared(id, &mount, volume));
         if job.active() && !is_waiting {

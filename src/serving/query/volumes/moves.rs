@@ -1,10 +1,7 @@
 //! Moves of volumes as the API shows them.
 
-mod anonymous;
-
-pub(crate) use self::anonymous::drain_warnings;
-use self::anonymous::drain_without;
-pub use self::anonymous::unmoved_volumes;
+use super::anonymous::drain_without;
+use super::choice::{return_advice, way_back};
 use crate::model::job::{JobKind, VolumeSource};
 use crate::model::name::{JobId, NodeName, ProjectName};
 use crate::model::node::NodeState;
@@ -12,11 +9,11 @@ use crate::model::resources::ByteSize;
 use crate::model::time::Millis;
 use crate::model::volume::VolumeId;
 use crate::model::volume_move::{
-    InactiveStatus, MoveMembers, MoveOrder, MovePhase, MoveUndo, VolumeMove,
+    InactiveStatus, MoveMembers, MoveOrder, MovePhase, MoveUndo, OutdatedTarget, VolumeMove,
 };
 use crate::planner::volume_moves::{DrainedVolume, copying_moves};
-use crate::query::volume_choice::{return_advice, way_back};
 use crate::state::State;
+use crate::state::format::Rule;
 use crate::state::volumes::job_in_words;
 use crate::view::time::Time;
 use crate::view::volume::{CopyRecord, VolumeCopyState};
@@ -211,8 +208,8 @@ pub(crate) fn inactive_record(state: &State, node: &NodeName, id: &VolumeId) -> 
     })
 }
 
-/// The directories of the host to which the jobs of a move may write, the runs that delay it, and
-/// the volumes that have ended with a container.
+/// The directories of the host to which the jobs of a move may write, the runs that delay it, the
+/// volumes that have ended with a container, and the copies that it overwrites.
 pub fn warnings(state: &State, order: &MoveOrder, members: &MoveMembers) -> Vec<String> {
     let jobs = members.jobs().into_iter().filter_map(|id| Some((id, state.job(id)?)));
     let each = jobs.flat_map(|(id, job)| {
@@ -234,7 +231,30 @@ pub fn warnings(state: &State, order: &MoveOrder, members: &MoveMembers) -> Vec<
         format!("the move waits until the run of {} has ended", job_in_words(id, &order.project))
     });
     let ended = members.jobs().into_iter().flat_map(|id| ended_volumes(state, id, &order.project));
-    each.chain(runs).chain(ended).collect()
+    each.chain(runs).chain(ended).chain(overwrite_warnings(state, order, members)).collect()
+}
+
+/// One warning for each outdated copy that a move overwrites.
+fn overwrite_warnings(state: &State, order: &MoveOrder, members: &MoveMembers) -> Vec<String> {
+    let to = &order.to;
+    let mut warnings = Vec::new();
+    for (volume, target) in state.outdated_targets(order, members) {
+        let remedy = match target {
+            OutdatedTarget::Kept => continue,
+            OutdatedTarget::GivenUp => String::new(),
+            OutdatedTarget::OldFormat => format!(
+                "; keeping it needs format {}, see: orch help upgrade",
+                Rule::StagedCopies.format()
+            ),
+            OutdatedTarget::OldAgent => format!("; to keep it, upgrade the agent of {to} first"),
+        };
+        warnings.push(format!(
+            "the move overwrites the outdated copy of volume {} on {to}, which is lost if the move \
+             fails{remedy}",
+            volume.name
+        ));
+    }
+    warnings
 }
 
 /// The anonymous volumes of a stopped service that is not Compose's, which its next start lacks on

@@ -1,0 +1,12 @@
+//! Volumes as the API shows them, and the warnings about them. Start at `records` for the status of a
+//! copy or a job, and at `submission` for the warnings of a plan.
+
+pub mod anonymous;
+pub mod choice;
+mod constraints;
+pub mod history;
+pub mod moves;
+pub mod records;
+pub mod submission;
+pub mod unused_data;
+pub(crate) mod writers;
