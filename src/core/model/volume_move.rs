@@ -88,7 +88,7 @@ pub enum StagedOutcome {
     Switched,
     /// The volume keeps its contents.
     Abandoned,
-    /// The state has no record of the move, and replicas may get the volume.
+    /// The state lacks the outcome of the move, and no replica has the volume so far.
     Unknown,
 }
 
@@ -189,6 +189,11 @@ impl VolumeMove {
     /// The node with the current copies.
     pub fn data_node(&self) -> &NodeName {
         if self.phase == MovePhase::Switched { &self.order.to } else { &self.order.from }
+    }
+
+    /// Whether the new copies have been the current ones, also if that was undone since.
+    pub fn has_switched(&self) -> bool {
+        self.phase == MovePhase::Switched || self.undo == MoveUndo::Done
     }
 
     /// Whether it is open, or waits for its replicas to be ready.

@@ -32,7 +32,10 @@ impl State {
     pub fn volume_project(&self, named: &VolumeId) -> ProjectName {
         let (id, _) = VolumeId::of_copy(&named.name, named.is_process);
         let claim = self.ownership().get(&ClusterName::new(NameKind::Volume, &id.name));
-        let moved = || self.volumes.moves().rfind(|one| one.members.volumes.contains(named));
+        let moved = || {
+            let mut all = self.volumes.moves();
+            all.rfind(|one| one.order.volume == *named || one.members.volumes.contains(named))
+        };
         claim
             .map(|claim| claim.owner.clone())
             .or_else(|| self.volumes.get(&id).map(|volume| volume.project.clone()))

@@ -26,7 +26,7 @@ use crate::model::validate::is_volume_name;
 use crate::model::volume::{VolumeEvent, VolumeId, VolumeIdentity};
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::session_request::Kind;
-use crate::rpc::v1::{EngineVolume, SessionRequest, VolumeRequest};
+use crate::rpc::v1::{EngineVolume, EngineVolumes, SessionRequest, VolumeRequest};
 use crate::state::format::Rule;
 use crate::state::volumes::{CopyId, FoundVolume, HandoverTarget, VolumeChange, VolumeListing};
 use crate::state::{AllocChange, Command, Event, State};
@@ -76,7 +76,8 @@ impl ListingSchedule {
 
     fn follow(&mut self, state: &State) {
         let table = state.volumes();
-        if table.is_empty() && table.awaited().is_empty() {
+        // A move of anonymous volumes has no record of a volume, and may leave staged copies.
+        if table.is_empty() && table.awaited().is_empty() && table.moves().next().is_none() {
             *self = Self::default();
             return;
         }
@@ -104,9 +105,12 @@ impl ListingSchedule {
                 Event::VolumeChanged { name, node, change, .. } => {
                     if matches!(
                         change,
-                        VolumeEvent::Moved | VolumeEvent::MoveFailed | VolumeEvent::MoveCancelled
+                        VolumeEvent::Moved
+                            | VolumeEvent::MoveFailed
+                            | VolumeEvent::MoveCancelled
+                            | VolumeEvent::Chosen
                     ) {
-                        // The new node of the move may have staged copies.
+                        // The node may have staged copies, whose outcome is now known.
                         self.add(node, BATCH_DELAY);
                     }
                     let ids = [false, true].map(|is_process| VolumeId::of_copy(name, is_process).0);
@@ -248,12 +252,20 @@ pub(crate) async fn list(
     node: &NodeName,
     request: VolumeRequest,
 ) -> Result<Vec<EngineVolume>, AgentCallError> {
+    Ok(request_listing(agents, node, request).await?.volumes)
+}
+
+pub(super) async fn request_listing(
+    agents: &dyn SessionOpener,
+    node: &NodeName,
+    request: VolumeRequest,
+) -> Result<EngineVolumes, AgentCallError> {
     let kind = Some(Kind::Volume(request));
     let request = SessionRequest { node: node.to_string(), kind, ..SessionRequest::default() };
     let mut session = agents.open(request).await?;
     let first = timeout(RESPONSE_TIMEOUT, session.from.recv()).await;
     match first.ok().flatten().and_then(|frame| frame.frame) {
-        Some(Frame::Volumes(list)) => Ok(list.volumes),
+        Some(Frame::Volumes(list)) => Ok(list),
         Some(Frame::Error(error)) => Err(AgentCallError::Reported(error.message)),
         _ => Err(AgentCallError::NoResponse),
     }

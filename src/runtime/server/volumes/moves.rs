@@ -20,7 +20,7 @@ use crate::model::name::NodeName;
 use crate::model::node::NodeState;
 use crate::model::time::Timestamp;
 use crate::model::volume::{VolumeId, VolumeIdentity};
-use crate::model::volume_move::{InactiveStatus, MovePhase};
+use crate::model::volume_move::InactiveStatus;
 use crate::planner::volume_moves::{copying_moves, expired_copies, plan_moves};
 use crate::rpc::v1::TransferAction;
 use crate::state::volumes::{MoveChange, MoveStep};
@@ -50,7 +50,7 @@ impl MoveTask {
     /// Whether it is an attempt that has switched, and may still have staged copies to exchange.
     fn has_switched(&self, state: &State) -> bool {
         let Self::Copy(id) = self else { return false };
-        state.volumes().get_move(*id).is_some_and(|one| one.phase == MovePhase::Switched)
+        state.volumes().get_move(*id).is_some_and(|one| one.has_switched())
     }
 }
 

@@ -2,12 +2,12 @@
 //! the space that they need, and their end.
 //!
 //! The state has no record of them. An attempt has its own ones exchanged after its switch. All
-//! others are found by a listing, which follows the end of each move, a node's return and a change
-//! of the leader, and is repeated until they are gone.
+//! others are found by a listing, which follows the end of each move, a choice, a node's return and
+//! a change of the leader, and is repeated until they are gone.
 
 use super::inspection::id_of;
 use super::transfer::{MoveError, SessionOpener, TransferSession, request};
-use crate::model::name::NodeName;
+use crate::model::name::{JobId, NodeName};
 use crate::model::resources::ByteSize;
 use crate::model::volume::{VolumeId, VolumeIdentity};
 use crate::model::volume_move::{MoveOrder, OutdatedTarget, StagedOutcome, VolumeMove};
@@ -97,10 +97,17 @@ pub(super) fn ending_requests(
     for volume in volumes {
         for staged in &volume.staged {
             let id = id_of(volume);
+            // The state knows which replica has an anonymous volume only by its node.
+            let replica = volume.job.parse::<JobId>().ok().zip(volume.replica);
+            let is_current_anonymous =
+                replica.is_some_and(|(job, index)| state.has_anonymous_on(&job, index, node));
             let action = match state.staged_outcome(node, &id, staged.cluster_id, staged.move_id) {
                 StagedOutcome::Open => continue,
-                StagedOutcome::Unknown if staged.sealed => continue,
                 StagedOutcome::Switched => TransferAction::Exchange,
+                StagedOutcome::Unknown if staged.sealed && is_current_anonymous => {
+                    TransferAction::Exchange
+                }
+                StagedOutcome::Unknown if staged.sealed => continue,
                 // Without a seal, it is incomplete or has the old contents.
                 StagedOutcome::Abandoned | StagedOutcome::Unknown => TransferAction::Unstage,
             };

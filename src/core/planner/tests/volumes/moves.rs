@@ -1,13 +1,10 @@
 //! Moves, with the leader's steps taken by hand.
 
-mod outdated;
-
 mod choices;
-mod undo;
-
-mod staging;
-
 mod members;
+mod outdated;
+mod staging;
+mod undo;
 
 use super::*;
 use crate::model::volume_move::{MoveOrder, MovePhase, MoveSource, VolumeMove};
@@ -31,7 +28,7 @@ fn order(from: &str, to: &str) -> MoveOrder {
         bandwidth: None,
         is_for_drain: false,
         overwrite: false,
- replica: None,
+        replica: None,
     }
 }
 

@@ -23,12 +23,41 @@ pub struct CopyChoice {
     pub copies: Vec<VolumeId>,
     /// The jobs that mount them, or have to run beside those.
     pub jobs: BTreeSet<JobId>,
+    pub scope: ChoiceScope,
+}
+
+/// The replicas that get the chosen copies.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ChoiceScope {
+    /// Those of all jobs, also of purged ones.
+    #[default]
+    All,
+    /// Those of the choice's jobs, since other jobs have data of their own.
+    Jobs,
+    /// The replica with this number of the choice's job, since the others have data of their own.
+    Replica(u32),
 }
 
 impl CopyChoice {
     /// The chosen copy of each volume.
     pub fn by_volume(&self) -> BTreeMap<VolumeId, CopyId> {
         self.copies.iter().map(|named| CopyId::parse(named, &self.node)).collect()
+    }
+
+    /// Whether a replica gets the chosen copies.
+    pub fn includes(&self, job: &JobId, index: u32) -> bool {
+        match self.scope {
+            ChoiceScope::All => true,
+            ChoiceScope::Jobs => self.jobs.contains(job),
+            ChoiceScope::Replica(own) => own == index && self.jobs.contains(job),
+        }
+    }
+
+    /// Whether a copy stays with a replica that is not part of the choice.
+    pub fn spares(&self, volume: &Volume, copy: &CopyId) -> bool {
+        volume.users.iter().any(|(job, user)| {
+            user.replicas.iter().any(|(index, own)| own == copy && !self.includes(job, *index))
+        })
     }
 }
 
@@ -73,7 +102,10 @@ impl State {
         let mut found = BTreeMap::new();
         for alloc in on_nodes.chain(of_jobs) {
             let may_return = alloc.status == AllocStatus::Lost && alloc.desired == Desired::Run;
-            if (!alloc.ended() || may_return) && is_displaced(alloc) {
+            if (!alloc.ended() || may_return)
+                && choice.includes(&alloc.job, alloc.index)
+                && is_displaced(alloc)
+            {
                 found.insert(alloc.id, &**alloc);
             }
         }
@@ -92,16 +124,16 @@ impl ApplyContext<'_> {
             let checked = self.state.check_choosable(named, node);
             checked.map_err(|error| Rejected::new(RejectedCode::Conflict, error.to_string()))?;
         }
-        self.settle_moves_for(choice);
+        self.end_moves_for(choice);
         self.stop_displaced(choice);
         self.reactivate_anonymous(choice);
         for named in &choice.copies {
             self.reactivate_copy(node, named, &choice.project);
             let (id, copy) = CopyId::parse(named, node);
-            self.assign_chosen(&id, &copy);
+            self.assign_chosen(choice, &id, &copy);
         }
         for job in &choice.jobs {
-            self.redirect_replicas(job, node, &|_| true);
+            self.redirect_replicas(job, node, &|index| choice.includes(job, index));
         }
         Ok(())
     }
@@ -136,7 +168,7 @@ impl ApplyContext<'_> {
         self.work.add_each(state.volumes.inactive.len(), cost::SCAN);
         let returns = |job: &JobId, index: &u32| {
             let known = state.job(job).and_then(|job| job.volume_nodes.get(index));
-            choice.jobs.contains(job) && known != Some(&choice.node)
+            choice.jobs.contains(job) && choice.includes(job, *index) && known != Some(&choice.node)
         };
         let own = state.volumes.inactive_copies().filter(|(node, named, copy)| {
             **node == choice.node
@@ -148,23 +180,35 @@ impl ApplyContext<'_> {
         }
     }
 
-    fn assign_chosen(&mut self, id: &VolumeId, chosen: &CopyId) {
+    fn assign_chosen(&mut self, choice: &CopyChoice, id: &VolumeId, chosen: &CopyId) {
         let mut lost = self.state.lost_copies(id);
         let Some(volume) = self.state.volumes.get_mut(id) else { return };
-        lost.retain(|copy| volume.is_assigned(copy));
-        for user in volume.users.values_mut() {
-            self.work.add_each(1 + user.replicas.len(), cost::LOOKUP);
-            if BTreeSet::from_iter(user.replicas.values()).len() > 1 {
-                // The job was purged or scaled down. If those replicas return, they must not share.
-                user.replicas.retain(|slot, _| *slot == 0);
+        lost.retain(|copy| volume.is_assigned(copy) && !choice.spares(volume, copy));
+        if let ChoiceScope::Replica(index) = choice.scope {
+            for job in &choice.jobs {
+                volume.users.entry(job.clone()).or_default().replicas.insert(index, chosen.clone());
             }
-            user.replicas.values_mut().for_each(|own| *own = chosen.clone());
+        } else {
+            for (_, user) in volume.users.iter_mut().filter(|(job, _)| choice.includes(job, 0)) {
+                self.work.add_each(1 + user.replicas.len(), cost::LOOKUP);
+                if BTreeSet::from_iter(user.replicas.values()).len() > 1 {
+                    // The job was purged or scaled down. If those replicas return, they must not share.
+                    user.replicas.retain(|slot, _| *slot == 0);
+                }
+                user.replicas.values_mut().for_each(|own| *own = chosen.clone());
+            }
         }
         volume.origin = RecordOrigin::Placement;
         for (other, copy) in &mut volume.copies {
             copy.is_chosen = other == chosen;
             if copy.is_chosen {
                 copy.settle_handover();
+            }
+            // A returned copy of a replica that keeps its own still awaits a choice.
+            let last = copy.last_write.as_ref();
+            let own = last.and_then(|last| volume.users.get(&last.job)?.replicas.get(&last.index));
+            if copy.is_chosen || own.is_none_or(|own| own == chosen) {
+                copy.settle_return();
             }
         }
         // As after a restore, nothing waits for a lost copy any more.

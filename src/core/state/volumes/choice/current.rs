@@ -53,8 +53,10 @@ impl ApplyContext<'_> {
             if newer.series() != newer.identity.id() {
                 // The series of backups is older than the move, and no two copies continue one.
                 record.backup = newer.backup.take();
+                record.own_series = newer.own_series.take();
             }
         }
+        table.recall_history(&id, &copy, &mut record);
         *table.add_copy(&id, project, &copy) = record;
         table.changed = self.stamp.index;
     }

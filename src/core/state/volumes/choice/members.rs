@@ -42,11 +42,18 @@ pub enum CopyChoiceError {
 }
 
 /// A job or a step of it, with the volumes that keep it on a node.
-struct BoundPart<'s> {
-    id: &'s JobId,
-    job: &'s JobSpec,
-    runs_alone: bool,
-    uses: Vec<VolumeUse>,
+pub(super) struct BoundPart<'s> {
+    pub(super) id: &'s JobId,
+    pub(super) job: &'s JobSpec,
+    /// That of the job or the step.
+    pub(super) spec: &'s JobSpec,
+    pub(super) uses: Vec<VolumeUse>,
+}
+
+impl BoundPart<'_> {
+    pub(super) fn mount_of(&self, id: &VolumeId) -> Option<&VolumeUse> {
+        self.uses.iter().find(|mount| mount.id == *id)
+    }
 }
 
 /// Whether the placement rules of two jobs keep all their replicas on one node.
@@ -57,7 +64,10 @@ fn run_together(one: &BoundPart<'_>, other: &BoundPart<'_>) -> bool {
     let is_group = one.id.project == other.id.project
         && one.job.placement.together.is_some()
         && one.job.placement.together == other.job.placement.together;
-    is_group || (one.runs_alone && other.runs_alone && (follows(one, other) || follows(other, one)))
+    is_group
+        || (one.spec.runs_alone()
+            && other.spec.runs_alone()
+            && (follows(one, other) || follows(other, one)))
 }
 
 impl State {
@@ -73,9 +83,42 @@ impl State {
     ) -> Result<CopyChoice, CopyChoiceError> {
         self.check_choosable(named, node)?;
         let (id, _) = CopyId::parse(named, node);
-        let parts = self.bound_parts();
+        let mut parts = self.bound_parts();
+        let mut choice = CopyChoice {
+            project: reader.clone(),
+            node: node.clone(),
+            copies: vec![named.clone()],
+            jobs: BTreeSet::new(),
+            scope: self.spare_pinned(&mut parts, &id, node),
+        };
+        let separate = parts.iter().find(|part| {
+            part.mount_of(&id).is_some_and(|mount| self.has_copy_per_replica(part, mount))
+        });
+        match separate {
+            Some(part) => self.add_replica(&mut choice, named, part, &parts)?,
+            None => self.add_members(&mut choice, named, &parts)?,
+        }
+        choice.copies.iter().try_for_each(|named| self.check_choosable(named, node))?;
+        let task = self
+            .displaced_allocs(&choice)
+            .into_iter()
+            .find(|alloc| !alloc.ended() && self.frameworks.of_job(&alloc.job).is_some());
+        match task {
+            Some(task) => Err(CopyChoiceError::Framework(job_in_words(&task.job, reader))),
+            None => Ok(choice),
+        }
+    }
+
+    /// Adds the jobs that mount the copy `named` or run beside those, with their other volumes.
+    fn add_members(
+        &self,
+        choice: &mut CopyChoice,
+        named: &VolumeId,
+        parts: &[BoundPart<'_>],
+    ) -> Result<(), CopyChoiceError> {
+        let node = &choice.node;
+        let (id, _) = CopyId::parse(named, node);
         let is_outdated = self.volumes.outdated_copy(node, named).is_some();
-        let mut copies = vec![named.clone()];
         let mut missing = Vec::new();
         let mut volumes = BTreeSet::from([id]);
         let mut members: BTreeMap<usize, &BoundPart<'_>> = BTreeMap::new();
@@ -88,16 +131,18 @@ impl State {
             let Some((place, part)) = next else { break };
             members.insert(place, part);
             for mount in &part.uses {
-                let job = job_in_words(part.id, reader);
                 if self.has_copy_per_replica(part, mount) {
-                    let name = mount.id.name.clone();
-                    let project = self.volume_project(&mount.id);
-                    let node = node.clone();
-                    return Err(CopyChoiceError::PerReplica { job, name, node, project });
+                    return Err(self.per_replica_refusal(choice, part, &mount.id));
                 }
                 if volumes.insert(mount.id.clone()) && self.has_kept_data(&mount.id) {
-                    match self.further_copy(&mount.id, node, is_outdated) {
-                        Some(copy) => copies.push(copy),
+                    let job = job_in_words(part.id, &choice.project);
+                    // If the chosen copy is outdated, an outdated one has the data of the same moment.
+                    let further =
+                        self.whole_copies(&mount.id, node).into_iter().min_by_key(|copy| {
+                            self.volumes.outdated_copy(node, copy).is_some() != is_outdated
+                        });
+                    match further {
+                        Some(copy) => choice.copies.push(copy),
                         None => missing.push(format!("volume {} of {job}", mount.id.name)),
                     }
                 }
@@ -109,16 +154,21 @@ impl State {
         if !missing.is_empty() {
             return Err(CopyChoiceError::Apart { node: node.clone(), missing: missing.join(", ") });
         }
-        copies.iter().try_for_each(|named| self.check_choosable(named, node))?;
-        let jobs = members.values().map(|part| part.id.clone()).collect();
-        let choice = CopyChoice { project: reader.clone(), node: node.clone(), copies, jobs };
-        let task = self
-            .displaced_allocs(&choice)
-            .into_iter()
-            .find(|alloc| !alloc.ended() && self.frameworks.of_job(&alloc.job).is_some());
-        match task {
-            Some(task) => Err(CopyChoiceError::Framework(job_in_words(&task.job, reader))),
-            None => Ok(choice),
+        choice.jobs = members.values().map(|part| part.id.clone()).collect();
+        Ok(())
+    }
+
+    pub(super) fn per_replica_refusal(
+        &self,
+        choice: &CopyChoice,
+        part: &BoundPart<'_>,
+        id: &VolumeId,
+    ) -> CopyChoiceError {
+        CopyChoiceError::PerReplica {
+            job: job_in_words(part.id, &choice.project),
+            name: id.name.clone(),
+            node: choice.node.clone(),
+            project: self.volume_project(id),
         }
     }
 
@@ -132,7 +182,9 @@ impl State {
             return Err(CopyChoiceError::NodeDown(node.clone()));
         }
         let (id, _) = CopyId::parse(named, node);
-        let open = self.volumes.moves().filter(|one| one.phase.is_open());
+        // The choice cancels a move back, whose source may be lost.
+        let open =
+            self.volumes.moves().filter(|one| one.phase.is_open() && !one.replaces(node, named));
         let mut moving = open.flat_map(|one| &one.members.volumes);
         if let Some(source) = moving.find(|source| CopyId::parse(source, node).0 == id) {
             // Its switch would give the jobs yet another copy.
@@ -188,17 +240,17 @@ impl State {
                     None => !mount.is_disposable,
                 });
                 if !uses.is_empty() || (has_rules && is_service) {
-                    parts.push(BoundPart { id, job, runs_alone: part.runs_alone(), uses });
+                    parts.push(BoundPart { id, job, spec: part, uses });
                 }
             }
         }
         parts
     }
 
-    fn has_copy_per_replica(&self, part: &BoundPart<'_>, mount: &VolumeUse) -> bool {
+    pub(super) fn has_copy_per_replica(&self, part: &BoundPart<'_>, mount: &VolumeUse) -> bool {
         let user = self.volumes.get(&mount.id).and_then(|volume| volume.users.get(part.id));
         let own = BTreeSet::from_iter(user.into_iter().flat_map(|user| user.replicas.values()));
-        !part.runs_alone && (mount.is_per_replica || own.len() > 1)
+        !part.spec.runs_alone() && (mount.is_per_replica || own.len() > 1)
     }
 
     /// Whether any node has data of a volume, or had it.
@@ -210,16 +262,14 @@ impl State {
             })
     }
 
-    /// The copy that a node has of a further volume. Of several, it is one that is outdated if the
-    /// chosen one is, since those two have the data of the same moment.
-    fn further_copy(&self, id: &VolumeId, node: &NodeName, is_outdated: bool) -> Option<VolumeId> {
+    /// The copies of a volume on a node that can be chosen.
+    pub(super) fn whole_copies(&self, id: &VolumeId, node: &NodeName) -> Vec<VolumeId> {
         let recorded = self.volumes.get(id).into_iter().flat_map(|volume| volume.on(node));
         let recorded = recorded.map(|(copy, _)| id.copy(copy.number));
         let inactive = self.volumes.inactive_copies();
         let inactive =
             inactive.filter(|(at, named, _)| *at == node && CopyId::parse(named, node).0 == *id);
         let inactive = inactive.map(|(_, named, _)| named.clone());
-        let whole = recorded.chain(inactive).filter(|named| self.defect_of(named, node).is_none());
-        whole.min_by_key(|named| self.volumes.outdated_copy(node, named).is_some() != is_outdated)
+        recorded.chain(inactive).filter(|named| self.defect_of(named, node).is_none()).collect()
     }
 }

@@ -2,11 +2,13 @@
 //! their records, so that they never expire, and can be chosen again.
 //!
 //! `members` finds what has to be chosen together, which needs all jobs and so is not done in
-//! `apply`. The undo of a move shares `current` with it. Start at `change`.
+//! `apply`, and `scope` the replicas that keep other copies. The undo of a move shares `current` with
+//! it. Start at `change`.
 
 mod change;
 mod current;
 mod members;
+mod scope;
 
 pub use self::change::CopyChoice;
 pub use self::members::CopyChoiceError;

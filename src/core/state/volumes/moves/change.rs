@@ -82,6 +82,9 @@ impl MoveChange {
     /// The rule that a server needs to apply it.
     pub(in crate::volumes) fn rule(&self) -> Rule {
         match self {
+            Self::Start(order) if order.replica.is_some() => Rule::AnonymousMoves,
+            Self::Start(order) if order.overwrite => Rule::StagedCopies,
+            Self::Survey { .. } => Rule::AnonymousMoves,
             Self::Step { step: MoveStep::Undo(_) | MoveStep::SwitchBack, .. } => Rule::UndoneMoves,
             _ => Rule::VolumeRecords,
         }
@@ -338,13 +341,20 @@ impl ApplyContext<'_> {
         self.announce_move(one, VolumeEvent::MoveSettled);
     }
 
-    /// A move that waits for its replicas would keep them from the node that an operator has chosen.
-    pub(in crate::volumes) fn settle_moves_for(&mut self, choice: &CopyChoice) {
+    /// Ends the moves that would replace the contents of a chosen copy, or keep replicas from its node.
+    pub(in crate::volumes) fn end_moves_for(&mut self, choice: &CopyChoice) {
+        let all = self.state.volumes.moves();
+        let back = all.filter(|one| choice.copies.iter().any(|it| one.replaces(&choice.node, it)));
+        for one in Vec::from_iter(back.cloned()) {
+            let why = format!("the outdated copy on {} was chosen", choice.node);
+            self.enter_phase(one, MovePhase::Cancelled, Some(&why));
+        }
         let chosen = choice.by_volume();
         let waiting = self.state.stopping_moves().filter(|one| {
             let mut volumes = one.members.volumes.iter();
             !one.phase.is_open()
                 && *one.data_node() != choice.node
+                && one.members.replicas.iter().any(|(job, index)| choice.includes(job, *index))
                 && volumes.any(|named| chosen.contains_key(&CopyId::parse(named, &choice.node).0))
         });
         for one in Vec::from_iter(waiting.cloned()) {

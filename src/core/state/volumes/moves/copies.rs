@@ -12,13 +12,15 @@ use crate::model::capability::Capability;
 use crate::model::name::{AllocId, JobId, NodeName};
 use crate::model::node::NodeState;
 use crate::model::time::{Millis, Timestamp};
-use crate::model::volume::{VolumeId, VolumeIdentity};
+use crate::model::volume::{VolumeEvent, VolumeId, VolumeIdentity};
 use crate::model::volume_move::{
-    InactiveCopy, InactiveStatus, MoveMembers, MoveOrder, MovePhase, MoveSource, MovedVolume,
-    OutdatedTarget, StagedOutcome, VolumeMove,
+    InactiveCopy, InactiveStatus, MoveMembers, MoveOrder, MoveSource, MovedVolume, OutdatedTarget,
+    StagedOutcome, VolumeMove,
 };
 use crate::state::format::Rule;
-use crate::state::volumes::{CopyId, FoundVolume, VolumeCopy, VolumeTable};
+use crate::state::volumes::{
+    CopyId, CopyOriginKind, CopyStatus, FoundVolume, VolumeCopy, VolumeTable,
+};
 use crate::state::{ApplyContext, State, cost};
 
 /// After this time, a node that has returned has listed its volumes.
@@ -179,21 +181,32 @@ impl State {
             return StagedOutcome::Open;
         }
         let known = if is_own { self.volumes.get_move(move_id) } else { None };
-        let Some(one) = known else {
-            // No replica gets an inactive copy, so no start depends on the outcome.
-            let is_inactive = self.volumes.inactive_copy(node, volume).is_some();
-            return if is_inactive { StagedOutcome::Abandoned } else { StagedOutcome::Unknown };
-        };
+        // The writes that a recovery has lost may include the switch of an older move.
+        let known = known.filter(|one| one.has_switched() || one.id > self.recovery_number());
+        let Some(one) = known else { return self.assumed_outcome(node, volume) };
         // Several agents may share an engine, and their locks don't exclude each other. The disk of
         // a removed node may return under another name.
         let is_of_other_node = one.order.to != *node && self.node(&one.order.to).is_some();
         if one.phase.is_open() || is_of_other_node {
             StagedOutcome::Open
-        } else if one.phase == MovePhase::Switched && one.has_staged(volume) {
+        } else if one.has_switched() && one.has_staged(volume) {
             StagedOutcome::Switched
         } else {
             StagedOutcome::Abandoned
         }
+    }
+
+    /// The outcome of a move that the state lacks. A sealed copy is whole, and newer than its volume,
+    /// on which no task has started since. So a replica that has the volume gets that data.
+    fn assumed_outcome(&self, node: &NodeName, named: &VolumeId) -> StagedOutcome {
+        if self.volumes.inactive_copy(node, named).is_some() {
+            // No replica gets an inactive copy, so no start depends on the outcome.
+            return StagedOutcome::Abandoned;
+        }
+        let (id, copy) = CopyId::parse(named, node);
+        let is_needed = self.volumes.get(&id).is_some_and(|volume| volume.is_assigned(&copy))
+            || self.holders(&id, &copy).next().is_some();
+        if is_needed { StagedOutcome::Switched } else { StagedOutcome::Unknown }
     }
 
     /// When an outdated copy is removed; none while the copy that replaced it is not known to be
@@ -338,7 +351,7 @@ impl ApplyContext<'_> {
     }
 
     /// Whether a listed volume without a record is an inactive copy, also on the disk of a node
-    /// that had another name.
+    /// that had another name. The duplicate of an outdated one gets its record here.
     pub(in crate::volumes) fn is_inactive(
         &mut self,
         node: &NodeName,
@@ -361,8 +374,31 @@ impl ApplyContext<'_> {
         if !nodes.contains_key(&former.0) {
             all.remove(&former);
             all.insert(key, known);
+        } else if self.state.has(Rule::CopyHistory)
+            && self.state.volumes.outdated_copy(&former.0, &former.1).is_some()
+        {
+            self.record_duplicate(node, listed);
         }
         true
+    }
+
+    /// Without a record, a replica could take the duplicate for a new copy. It is not inactive
+    /// either, since it may have been written to and must not expire, so it awaits a choice.
+    fn record_duplicate(&mut self, node: &NodeName, listed: &FoundVolume) {
+        let copy = CopyId { node: node.clone(), number: listed.number };
+        let record = VolumeCopy {
+            status: CopyStatus::Present,
+            identity: listed.identity.clone(),
+            origin: self.origin_now(CopyOriginKind::Found),
+            has_returned: true,
+            // The current copy may continue the series of backups that has this identity.
+            own_series: listed.identity.id().map(|own| format!("{own}-{:x}", self.stamp.index)),
+            size: listed.size,
+            seen: self.stamp.index,
+            ..VolumeCopy::default()
+        };
+        *self.state.volumes.add_copy(&listed.id, &listed.project, &copy) = record;
+        self.emit_volume(&listed.id, &copy, VolumeEvent::Found);
     }
 }
 

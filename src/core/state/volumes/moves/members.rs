@@ -295,7 +295,7 @@ impl State {
         })
     }
 
-    fn slot_of(&self, alloc: &Allocation) -> u32 {
+    pub(super) fn slot_of(&self, alloc: &Allocation) -> u32 {
         let slot = self.spec_of(alloc).map(|spec| Replica::new(&alloc.job, spec, alloc.index).slot);
         slot.unwrap_or(alloc.index)
     }

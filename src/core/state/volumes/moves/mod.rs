@@ -13,8 +13,8 @@ mod change;
 mod copies;
 mod members;
 mod placement;
-mod undo;
 mod ties;
+mod undo;
 
 pub use self::change::{MoveChange, MoveStep};
 pub use self::undo::STABLE_MIN;

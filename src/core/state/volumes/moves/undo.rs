@@ -20,8 +20,7 @@ use crate::model::volume_move::{
 };
 use crate::state::allocations::truncate;
 use crate::state::format::Rule;
-use crate::state::volumes::CopyId;
-use crate::state::volumes::binding::Replica;
+use crate::state::volumes::{CopyEnd, CopyId};
 use crate::state::{ApplyContext, State, cost};
 
 /// The shortest time for which a replica has to be ready. Without a check, even a task that exits
@@ -40,9 +39,7 @@ impl State {
         one: &'s VolumeMove,
     ) -> impl Iterator<Item = &'s Allocation> {
         self.allocs_on(&one.order.to).map(|alloc| &**alloc).filter(move |alloc| {
-            let spec = self.spec_of(alloc);
-            let slot = spec.map(|spec| Replica::new(&alloc.job, spec, alloc.index).slot);
-            one.members.replicas.contains(&(alloc.job.clone(), slot.unwrap_or(alloc.index)))
+            one.members.replicas.contains(&(alloc.job.clone(), self.slot_of(alloc)))
                 || has_new_copy(one, alloc)
         })
     }
@@ -224,6 +221,9 @@ impl ApplyContext<'_> {
             let Some(mut left) = old else { continue };
             left.identity = copy.target_identity.clone();
             left.replica = copy.replica.clone().zip(Some(AllocId(self.state.next_alloc)));
+            if let InactiveStatus::Outdated { since, .. } = &mut left.status {
+                *since = self.stamp.at;
+            }
             self.work.add(cost::ROW);
             if copy.replica.is_some() {
                 self.state.volumes.inactive.remove(&(from.clone(), copy.source.clone()));
@@ -231,6 +231,8 @@ impl ApplyContext<'_> {
                 self.reactivate_copy(from, &copy.source, project);
                 let (id, old) = CopyId::parse(&copy.source, from);
                 let (_, new) = CopyId::parse(&copy.target, to);
+                let end = CopyEnd::Outdated { to: from.clone(), agent_id: None };
+                self.remember_copy(&id, &new, end);
                 if let Some(volume) = self.state.volumes.get_mut(&id) {
                     volume.reassign(&new, &old, |_| true);
                 }

@@ -111,7 +111,77 @@ fn a_job_is_not_split_and_replicas_keep_their_own_copies() {
 
     let mut site = Site::new(5);
     site.run(with_data("queue", "per_replica: true", "replicas: 3"));
-    assert!(refusal(&site, "n0").contains("queue has a copy of volume data for each replica"));
+    site.register("n3", 1);
+    site.restore_copy("n3");
+    assert!(refusal(&site, "n3").contains("queue has a copy of volume data for each replica"));
+}
+
+#[test]
+fn a_choice_for_one_replica_ends_its_alert_and_restarts_no_other() {
+    for is_returned_chosen in [false, true] {
+        let mut site = Site::new(5);
+        let spread = "replicas: 3, placement: { max_per_node: 1 }";
+        site.run(with_data("queue", "per_replica: true", spread));
+        site.register("n3", 1);
+        site.lose("n0");
+        site.cluster.apply(Command::RemoveNode { node: on("n0").node });
+        assert!(site.reset("n0"));
+        site.register("n0", 1);
+        site.settle();
+        let warning = |site: &Site| {
+            site.cluster.state.return_warning(&data(), &on("n0"), &Default::default())
+        };
+        let others = |site: &Site| {
+            let allocs = site.cluster.running("queue");
+            let others = allocs.iter().filter(|one| ["n1", "n2"].contains(&one.node.as_str()));
+            Vec::from_iter(others.map(|one| one.id))
+        };
+        let before = others(&site);
+        site.choose("n1");
+        assert!(warning(&site).is_some(), "that is the copy of another replica");
+
+        let node = if is_returned_chosen { "n0" } else { "n3" };
+        site.choose(node);
+        site.settle();
+        let mut nodes = site.nodes("queue");
+        nodes.retain(|one| one != "n1" && one != "n2");
+        assert_eq!(nodes, [node]);
+        assert_eq!((warning(&site), others(&site)), (None, before));
+    }
+}
+
+#[test]
+fn a_choice_takes_no_job_from_the_copy_on_the_node_to_which_it_is_pinned() {
+    let mut site = Site::new(5);
+    for (name, node) in [("primary", "n0"), ("standby", "n1")] {
+        let pinned = format!("replicas: 1, placement: {{ require: ['node.name == {node}'] }}");
+        assert_eq!(site.run(with_data(name, "", &pinned)), [node]);
+    }
+    let before = site.cluster.running("primary")[0].id;
+    site.choose("n1");
+    site.settle();
+    assert_eq!(site.cluster.running("primary")[0].id, before);
+
+    // No job is pinned to this node, so the constraints of both have to refuse the choice.
+    site.restore_copy("n2");
+    let choice = site.cluster.state.plan_choice(&data(), &on("n2").node, &Default::default());
+    assert_eq!(choice.unwrap().jobs.len(), 2);
+}
+
+#[test]
+fn the_choice_of_either_copy_ends_the_alert_of_one_that_has_returned() {
+    for node in ["n0", "n1"] {
+        let mut site = running_db();
+        site.lose("n0");
+        site.cluster.apply(Command::RemoveNode { node: on("n0").node });
+        site.restore_copy("n1");
+        site.register("n0", 1);
+        site.settle();
+        site.choose(node);
+        site.settle();
+        let warning = site.cluster.state.return_warning(&data(), &on("n0"), &Default::default());
+        assert_eq!((site.nodes("db"), warning), (vec![node.to_owned()], None));
+    }
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use super::*;
 use crate::model::capability::Capabilities;
 use crate::model::server::Server;
+use crate::model::volume_move::StagedOutcome;
 use crate::state::recovery::RecoveryRequest;
 use crate::state::volumes::CopyOriginKind;
 
@@ -102,4 +103,32 @@ fn a_copy_whose_agent_has_started_a_task_on_it_is_no_longer_outdated() {
         let found = destination(&mut site);
         assert!(found.starts_with(expected), "{found}");
     }
+}
+
+#[test]
+fn a_copy_gets_the_staged_data_of_a_move_without_an_outcome_once_it_is_chosen() {
+    for disaster in DISASTERS {
+        let mut old = moved(before_move(5));
+        old.begin("n1", "n0");
+        let cluster_id = old.cluster.state.cluster_id();
+        let outcome =
+            |site: &Site| site.cluster.state.staged_outcome(&on("n0").node, &data(), cluster_id, 2);
+        let mut site = disaster(old);
+        assert!(destination(&mut site).contains("orch volume use"));
+        assert_eq!(outcome(&site), StagedOutcome::Unknown);
+        site.choose("n0");
+        assert_eq!(outcome(&site), StagedOutcome::Switched);
+    }
+}
+
+#[test]
+fn the_duplicate_of_an_outdated_copy_awaits_a_choice() {
+    let mut site = moved(before_move(5));
+    let identity = site.disks[&on("n0")].clone();
+    site.disks.insert(on("n2"), identity);
+    site.settle();
+    let warning = site.cluster.state.return_warning(&data(), &on("n2"), &Default::default());
+    assert!(warning.unwrap().contains("orch volume use data --node n2"));
+    assert_eq!([site.inactive("n0"), site.inactive("n2")], [Some("outdated"), None]);
+    assert_eq!(site.nodes("db"), ["n1"]);
 }

@@ -83,7 +83,19 @@ fn only_a_known_switch_lets_a_staged_copy_replace_its_volume() {
     assert_eq!(site.nodes("db"), ["n0"]);
     assert_eq!([site.inactive("n0"), site.inactive("n1")], [None, Some("outdated")]);
     assert_eq!(outcome_of(&site, 2), StagedOutcome::Switched);
-    assert_eq!(of_other_cluster(&site), StagedOutcome::Unknown);
+}
+
+#[test]
+fn the_choice_of_an_outdated_copy_cancels_a_move_back_whose_source_is_lost() {
+    let mut site = upgraded_site();
+    site.begin("n1", "n0");
+    site.pause();
+    site.lose("n1");
+    site.choose("n0");
+    site.settle();
+    assert_eq!(site.last_move().phase, MovePhase::Cancelled);
+    assert_eq!(outcome_of(&site, 2), StagedOutcome::Abandoned);
+    assert_eq!(site.nodes("db"), ["n0"]);
 }
 
 #[test]

@@ -2,7 +2,9 @@
 
 use super::*;
 use crate::model::allocation::ReportKind;
-use crate::model::volume_move::MoveUndo;
+use crate::model::capability::Capabilities;
+use crate::model::volume_move::{MoveUndo, StagedOutcome};
+use crate::state::volumes::CopyOriginKind;
 
 fn switched(format: u32, begin: fn(&mut Site)) -> Site {
     let mut site = Site::new(format);
@@ -69,6 +71,31 @@ fn a_move_is_undone_once_its_allocations_have_ended_without_a_start() {
     assert_eq!([site.inactive("n0"), site.inactive("n1")], [None, Some("outdated")]);
     assert!(!site.take(MoveStep::Undo("again".into())));
     assert!(site.cluster.state.check_move(&order("n0", "n1"), None).is_ok());
+
+    let table = site.cluster.state.volumes();
+    let origin = table.get(&data()).unwrap().copies[&on("n0")].origin.clone();
+    assert_eq!(origin.unwrap().kind, CopyOriginKind::Created);
+    let former = table.former_copies(&data());
+    assert_eq!(Vec::from_iter(former.iter().map(|one| one.copy.clone())), [on("n1")]);
+}
+
+#[test]
+fn the_target_of_an_undone_move_back_gets_its_staged_data() {
+    let mut site = switched(5, |site| {
+        site.begin("n0", "n1");
+        site.finish();
+        let mut spec = site.cluster.state.node(&on("n0").node).unwrap().spec.clone();
+        spec.capabilities = Some(Capabilities::of_agent());
+        site.cluster.apply(Command::RegisterNode { spec });
+        site.begin("n1", "n0");
+    });
+    site.fail_start(AllocStatus::Starting);
+    site.report_unstarted(AllocStatus::Stopped);
+    site.lead();
+    assert_eq!(site.nodes("db"), ["n1"]);
+    let state = &site.cluster.state;
+    let outcome = state.staged_outcome(&on("n0").node, &data(), state.cluster_id(), 2);
+    assert_eq!(outcome, StagedOutcome::Switched);
 }
 
 #[test]
