@@ -72,5 +72,6 @@ pub use self::runs::webhooks::Webhooks;
 pub use self::source_remote::source_remote;
 pub use self::sources::SourceReports;
 pub use self::traces::{TraceSpan, Tracer};
-pub use self::volumes::survey_node;
-pub use self::volumes::{MoveError, MoveInspection, SessionOpener, found_volume, inspect_move};
+pub use self::volumes::{
+    MoveError, MoveInspection, SessionOpener, found_volume, inspect_move, survey_node,
+};

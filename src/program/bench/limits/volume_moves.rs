@@ -135,7 +135,7 @@ fn start() -> Command {
         bandwidth: None,
         is_for_drain: false,
         overwrite: false,
- replica: None,
+        replica: None,
     };
     MoveChange::Start(order).into()
 }

@@ -9,12 +9,15 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use super::inspection::{check_containers, id_of, inspect_move, is_anonymous_member, volumes_on};
+use super::inspection::{
+    check_containers, empty_leftovers, id_of, inspect_move, is_anonymous_member, volumes_on,
+};
 use super::moves::VolumeMoves;
 use super::staging::{end_staged, ending_requests, exchange_staged, staged_by};
 use super::transfer::{MoveError, TransferCounts, TransferSession, request, run_pass};
 use crate::limits::MOVE_STALL_MS;
 use crate::model::time::Millis;
+use crate::model::volume::VolumeIdentity;
 use crate::model::volume_move::{MoveOrder, MovePhase, MoveProgress, OutdatedTarget, VolumeMove};
 use crate::planner::NodeImages;
 use crate::planner::volume_moves::{check_fit, check_still_free, is_caught_up};
@@ -51,6 +54,11 @@ pub(super) async fn run(leader: &VolumeMoves, one: &mut VolumeMove) -> Result<()
     let listed = volumes_on(&leader.agents, &state, &to).await?;
     // This frees the space of earlier moves. A receiver refuses a volume for which it has failed.
     let _ = end_staged(&leader.agents, &to, ending_requests(&state, &to, &listed)).await;
+    for empty in empty_leftovers(&leader.agents, &state, &members, &to, &listed).await? {
+        let identity = VolumeIdentity(empty.identity.clone());
+        let discard = request(TransferAction::Discard, &id_of(&empty), &identity);
+        TransferSession::open(&leader.agents, &to, discard).await?;
+    }
     let found =
         inspect_move(&leader.agents, &state, (&one.order, &members, Some(one.id)), true).await?;
     let mut kept = state.outdated_targets(&one.order, &members);

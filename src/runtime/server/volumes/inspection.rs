@@ -50,6 +50,26 @@ pub(super) fn is_anonymous_member(
         && state.volumes().inactive_copy(node, &id_of(volume)).is_none()
 }
 
+/// The empty anonymous volumes that the replicas have left on the new node of a move, among those
+/// that it has `listed`. A replica could get one of them in place of the one that it brings along.
+pub(super) async fn empty_leftovers(
+    agents: &dyn SessionOpener,
+    state: &State,
+    members: &MoveMembers,
+    node: &NodeName,
+    listed: &[EngineVolume],
+) -> Result<Vec<EngineVolume>, MoveError> {
+    let mut own = listed.to_vec();
+    own.retain(|one| !one.mounted && is_anonymous_member(state, members, node, one));
+    if !own.is_empty() {
+        let checked = list_with_contents(agents, node, &[]).await?.anonymous.unwrap_or_default();
+        own.retain(|one| {
+            checked.volumes.iter().any(|it| it.name == one.name && it.has_files == Some(false))
+        });
+    }
+    Ok(own)
+}
+
 /// Refuses a move that would replace a container with files in an anonymous volume of its own.
 /// Containers that were stopped `since` count too.
 pub(super) async fn check_containers(
@@ -97,7 +117,12 @@ pub async fn inspect_move(
     sources.sort_by_key(id_of);
     check_sources(state, order, members, &sources)?;
     check_containers(agents, state, order, members, None).await?;
-    let existing = volumes_on(agents, state, to).await?;
+    let mut existing = volumes_on(agents, state, to).await?;
+    if own.is_none() {
+        // The move removes those when it begins.
+        let empty = empty_leftovers(agents, state, members, to, &existing).await?;
+        existing.retain(|one| !empty.contains(one));
+    }
     let inspect = async |node: &NodeName, id: &VolumeId, host_paths: Vec<String>| {
         let request = request(TransferAction::Inspect, id, &VolumeIdentity::default());
         let request = TransferRequest { sizes, host_paths, ..request };

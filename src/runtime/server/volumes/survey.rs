@@ -4,9 +4,11 @@
 use std::time::Duration;
 
 use futures::future::{BoxFuture, join_all};
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
+use super::listings::request_listing;
 use super::transfer::{MoveError, SessionOpener};
+use crate::ServerHandle;
 use crate::consensus::Consensus;
 use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope};
 use crate::limits::IMAGE_VOLUME_BYTES_MAX;
@@ -18,18 +20,14 @@ use crate::model::time::Timestamp;
 use crate::model::validate::is_volume_name;
 use crate::model::volume::VolumeId;
 use crate::model::volume_survey::{SurveyedVolume, VolumeContents, VolumeLifetime, VolumeSurvey};
-use crate::rpc::v1::session_frame::Frame;
-use crate::rpc::v1::session_request::Kind;
-use crate::rpc::v1::{AnonymousQuery, EngineVolumes, SessionRequest, VolumeRequest};
+use crate::rpc::v1::{AnonymousQuery, EngineVolumes, VolumeRequest};
 use crate::state::volumes::MoveChange;
 use crate::state::{Command, State};
-use crate::{AgentCallError, ServerHandle};
 
 /// Time between two surveys of a node.
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Changes within this time cause one round.
 const BATCH_DELAY: Duration = Duration::from_millis(100);
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Volumes in one survey; further replicas wait until earlier ones have left. Internal.
 const SURVEYED_MAX: usize = 512;
 
@@ -136,20 +134,12 @@ pub(super) async fn list_with_contents(
     node: &NodeName,
     allocs: &[&Allocation],
 ) -> Result<EngineVolumes, MoveError> {
-    let failed = |why: AgentCallError| {
-        MoveError::Interrupted(format!("can't check the anonymous volumes of {node}: {why}"))
-    };
     let allocations = allocs.iter().map(|alloc| alloc.id.0).collect();
     let anonymous = Some(AnonymousQuery { allocations });
-    let kind = Some(Kind::Volume(VolumeRequest { anonymous, ..VolumeRequest::default() }));
-    let request = SessionRequest { node: node.to_string(), kind, ..SessionRequest::default() };
-    let mut session = agents.open(request).await.map_err(|error| failed(error.into()))?;
-    let first = timeout(RESPONSE_TIMEOUT, session.from.recv()).await;
-    match first.ok().flatten().and_then(|frame| frame.frame) {
-        Some(Frame::Volumes(listed)) => Ok(listed),
-        Some(Frame::Error(error)) => Err(failed(AgentCallError::Reported(error.message))),
-        _ => Err(failed(AgentCallError::NoResponse)),
-    }
+    let request = VolumeRequest { anonymous, ..VolumeRequest::default() };
+    request_listing(agents, node, request).await.map_err(|why| {
+        MoveError::Interrupted(format!("can't check the anonymous volumes of {node}: {why}"))
+    })
 }
 
 /// Those of Compose services.

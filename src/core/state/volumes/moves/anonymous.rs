@@ -46,8 +46,8 @@ impl State {
         is_replica && alloc.began_at.is_some() && spec.tasks.iter().any(has_paths)
     }
 
-    /// The allocations of a node whose anonymous volumes end with their containers, and that run.
-    /// Also those that a drain, a move or the loss of the node has ended `since`.
+    /// The allocations of a node whose anonymous volumes end with their containers: those that run
+    /// or were the last to, and those that a drain, a move or the loss of the node has ended `since`.
     pub fn container_volume_allocs(
         &self,
         node: &NodeName,
@@ -57,11 +57,24 @@ impl State {
             let is_evicted = alloc.status == AllocStatus::Lost
                 || matches!(alloc.desired, Desired::Stop(StopReason::Drained | StopReason::Moved));
             let is_recent = since.is_some_and(|since| !alloc.ended() || alloc.changed_at >= since);
-            (alloc.is_active() || (is_evicted && is_recent))
-                && self.spec_of(alloc).is_some_and(|spec| !spec.is_compose())
+            self.spec_of(alloc).is_some_and(|spec| !spec.is_compose())
                 && self.may_have_anonymous(alloc)
+                && (alloc.is_active() || (is_evicted && is_recent) || self.is_last_started(alloc))
         });
         all.collect()
+    }
+
+    /// Whether the container of an allocation has the last files of a replica that may start again,
+    /// as in a stopped service. A new version would not get those on any node.
+    fn is_last_started(&self, alloc: &Allocation) -> bool {
+        let Some(job) = self.job(&alloc.job) else { return false };
+        let is_started =
+            |other: &Allocation| other.index == alloc.index && other.began_at.is_some();
+        !job.purged
+            && job.runs_current(alloc.version)
+            && (job.replicas() == 0 || alloc.index < job.replicas())
+            && self.newest_of(&alloc.job).find(|it| is_started(it)).map(|it| it.id)
+                == Some(alloc.id)
     }
 
     /// Whether the anonymous volumes that a replica of a Compose service has on a node are its

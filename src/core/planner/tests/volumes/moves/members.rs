@@ -156,6 +156,20 @@ fn an_empty_volume_of_a_container_does_not_keep_it() {
 }
 
 #[test]
+fn the_container_of_a_stopped_service_is_checked_until_its_replica_starts_again() {
+    let mut site = Site::with_anonymous(5, "");
+    let checked = |site: &Site| {
+        let allocs = site.cluster.state.container_volume_allocs(&on("n0").node, None);
+        Vec::from_iter(allocs.into_iter().map(|alloc| alloc.id))
+    };
+    let first = site.cluster.running("db")[0].id;
+    site.stop_db();
+    assert_eq!(checked(&site), [first]);
+    site.run(plain("db", NEAR));
+    assert!(!checked(&site).contains(&first));
+}
+
+#[test]
 fn a_job_ties_two_volumes_together_until_it_is_purged() {
     for format in [4, 5] {
         let mut site = Site::new(format);
