@@ -17,6 +17,7 @@ use crate::model::name::{JobId, NodeName};
 use crate::model::node::{Drain, Node, NodeFault, NodeSpec, NodeState};
 use crate::model::reason::Reason;
 use crate::model::time::{Millis, Timestamp};
+use crate::model::volume::VolumeEvent;
 use crate::model::volume_survey::VolumeSurvey;
 
 impl State {
@@ -366,7 +367,13 @@ impl ApplyContext<'_> {
         };
         self.work.add_each(survey.volumes.len(), cost::LOOKUP);
         drain.survey = survey.clone();
-        self.put_node(node, NodeChange::Draining);
+        self.state.insert_node(node);
+        self.emit(Event::VolumeChanged {
+            project: None,
+            name: String::new(),
+            node: name.clone(),
+            change: VolumeEvent::Listed,
+        });
         Ok(Reply::Done)
     }
 

@@ -147,6 +147,7 @@ pub(super) fn later_commands() -> Vec<Command> {
             node: name(),
             copies: vec![crate::model::volume::VolumeId { name: "data".into(), is_process: false }],
             jobs: Default::default(),
+            scope: Default::default(),
         })
         .into(),
         MoveChange::Step { id: 1, epoch: 1, step: MoveStep::Undo("no program".into()) }.into(),

@@ -90,11 +90,6 @@ impl Change for VolumeChange {
             Self::Listed(listing) if listing.volumes.iter().any(|one| one.sent_to.is_some()) => {
                 Rule::CopyHandovers.format()
             }
-            Self::Move(MoveChange::Survey { .. }) => Rule::AnonymousMoves.format(),
-            Self::Move(MoveChange::Start(order)) if order.replica.is_some() => {
-                Rule::AnonymousMoves.format()
-            }
-            Self::Move(MoveChange::Start(order)) if order.overwrite => Rule::StagedCopies.format(),
             Self::Chosen(_) => Rule::ChosenCopies.format(),
             Self::Move(change) => change.rule().format(),
             Self::AnonymousRemoved { .. } => Rule::DroppedVolumes.format(),

@@ -197,14 +197,15 @@ async fn add_unrecorded(
     let mut replicas = Vec::new();
     for id in &choice.jobs {
         let Some(job) = state.job(id) else { continue };
+        let mut homes = job.homes.iter().filter(|(index, _)| choice.includes(id, **index));
         if state.has_home(job.spec())
-            && let Some(home) = job.homes.values().find(|home| **home != choice.node)
+            && let Some((_, home)) = homes.find(|(_, home)| **home != choice.node)
         {
             let job = job_in_words(id, &choice.project);
             missing.push(format!("the host directory or driver's volume of {job} on {home}"));
         }
         for (index, node) in &job.volume_nodes {
-            if *node != choice.node {
+            if *node != choice.node && choice.includes(id, *index) {
                 replicas.push((id.clone(), *index, node.clone()));
             }
         }

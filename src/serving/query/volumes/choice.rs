@@ -47,6 +47,9 @@ pub fn describe(state: &State, choice: &CopyChoice) -> VolumeChoice {
         let Some(volume) = volume else { continue };
         let written_at = moved_at.or_else(|| Some(known?.last_write.as_ref()?.at));
         for (other, copy) in volume.kept_copies().filter(|(other, _)| **other != own) {
+            if choice.spares(volume, other) {
+                continue;
+            }
             if state.copy_status(volume, other).is_gone() {
                 // It was in use, so what was written to it last is lost.
                 leaves_newer_writes |= volume.is_assigned(other);
@@ -120,7 +123,7 @@ pub fn arriving_replicas(state: &State, choice: &CopyChoice) -> BTreeSet<(JobId,
         let Some(job) = state.job(id) else { continue };
         let is_service = matches!(job.spec().kind, JobKind::Service { .. });
         let count = if is_service { job.replicas().max(1) } else { 1 };
-        for index in 0..count {
+        for index in (0..count).filter(|index| choice.includes(id, *index)) {
             let is_there = state.data_node(id, job.spec(), index) == Ok(Some(&choice.node))
                 || state.live_in(id, index).any(|it| it.is_active() && it.node == choice.node);
             if !is_there {
