@@ -28,7 +28,7 @@ const NESTED: [(&str, &str); 20] = [
 ];
 
 /// The tables whose rows are all of one kind.
-const PLAIN: [&str; 5] = ["Anomaly", "Backup", "BackupPlan", "Pool", "Proxy"];
+const PLAIN: [&str; 6] = ["Anomaly", "Backup", "BackupPlan", "DroppedVolume", "Pool", "Proxy"];
 
 /// The row that contains that of a table.
 const SAME_ALERT: &str = "SameAlert";

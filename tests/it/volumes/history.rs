@@ -6,7 +6,7 @@ use crate::support::shell::Shell;
 #[test]
 fn pinned_jobs_get_their_own_copies_and_a_duplicate_is_removed_alone() {
     let mut cluster = Cluster::secure(1);
-    for node in ["n1", "n2", "n3"] {
+    for node in ["n1", "n2"] {
         cluster.agent(node, &["--runtime", "process"]);
     }
     let shell = Shell::admin(&cluster);
@@ -22,10 +22,12 @@ fn pinned_jobs_get_their_own_copies_and_a_duplicate_is_removed_alone() {
     shell.wait("orch status standby | grep 'volume data on n2 began empty'");
     shell.run("orch exec primary -- touch d/rows").ok();
 
+    // The leader lists the volumes of a node when it joins.
+    cluster.add_agent("n3", &["--runtime", "process"]);
     let [live, spare] = ["n1", "n3"]
         .map(|node| cluster.member(node).data_dir.join("volumes").display().to_string());
     shell.run(&format!("mkdir -p {spare}; cp -a {live}/data {live}/.data {spare}")).ok();
-    cluster.restart("n3");
+    cluster.start_member("n3");
     shell.wait("orch volume status data --node n3 | grep 'origin: found at'");
     shell.run("orch volume rm data --node n3").ok();
     shell.run("orch volume status data --node n1").ok().says(&[

@@ -167,8 +167,9 @@ fn postgresql_survives_each_fault_in_each_phase() {
     shell.run("orch stop db --wait").ok();
     cluster.kill(current);
     shell.wait(&format!("orch node remove {current}"));
-    let page = include_str!("../../../src/manual/volumes.md").replace("n1", other);
-    let block = page.split("```").find(|block| block.contains("old.tar.gz")).unwrap();
-    shell.run(&format!("{}orch restart db", block.trim_start_matches("sh"))).ok();
+    let page = include_str!("../../../src/manual/volumes.md");
+    let mut blocks = page.split("```").filter_map(|block| block.strip_prefix("sh\n"));
+    let block = blocks.find(|block| block.contains("orch volume use db-data --node n1")).unwrap();
+    shell.run(&format!("{}orch restart db", block.replace("n1", other))).ok();
     shell.wait("sh sql 'select i from t' | grep -x 1");
 }

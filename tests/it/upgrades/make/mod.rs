@@ -171,6 +171,7 @@ const FILES: [(&str, &str, &[&str]); 4] = [
             "volumes/data/",
             "volumes/.data",
             "volumes/rows/",
+            "volume-directories/",
             "fetched/",
         ],
     ),
