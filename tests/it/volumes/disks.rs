@@ -6,10 +6,10 @@ use crate::support::Cluster;
 use crate::support::shell::Shell;
 
 /// A directory that stands for a disk; unmounted when dropped.
-struct BindMount(String);
+pub(super) struct BindMount(String);
 
 impl BindMount {
-    fn new(shell: &Shell, from: &str, to: &str) -> Self {
+    pub(super) fn new(shell: &Shell, from: &str, to: &str) -> Self {
         shell.run(&format!("mount --bind {from} {to}")).ok();
         Self(to.to_owned())
     }

@@ -4,7 +4,7 @@ use crate::support::Cluster;
 use crate::support::shell::Shell;
 
 /// Runs a command on a terminal, and answers its question.
-fn answering(answer: &str, command: &str) -> String {
+pub(super) fn answering(answer: &str, command: &str) -> String {
     format!("echo {answer} | SHELL=/bin/sh script -qec '{command}' /dev/null")
 }
 

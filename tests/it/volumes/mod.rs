@@ -2,10 +2,11 @@
 
 mod choices;
 mod commands;
-mod history;
-mod move_back;
 mod disks;
 mod dropped;
+mod faults;
+mod history;
+mod move_back;
 mod move_faults;
 mod moves;
 mod procedures;

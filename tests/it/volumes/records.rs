@@ -22,6 +22,14 @@ pub(crate) fn postgres() -> String {
     found.unwrap().display().to_string()
 }
 
+/// The mounts with which a container can run those programs, each followed by a comma.
+pub(super) fn system_mounts() -> String {
+    let system = ["/usr", "/lib", "/lib64", "/etc/passwd"]
+        .into_iter()
+        .filter(|path| std::fs::exists(path).unwrap());
+    system.map(|path| format!("'{path}:{path}:ro', ")).collect()
+}
+
 #[test]
 fn postgresql_keeps_its_rows_or_waits() {
     let engines = [Engine::start(), Engine::start()];
@@ -37,10 +45,7 @@ fn postgresql_keeps_its_rows_or_waits() {
     }
     let shell = Shell::admin(&cluster);
     let bin = postgres();
-    let system = ["/usr", "/lib", "/lib64", "/etc/passwd"]
-        .into_iter()
-        .filter(|path| std::fs::exists(path).unwrap());
-    let system: String = system.map(|path| format!("'{path}:{path}:ro', ")).collect();
+    let system = system_mounts();
     let serve = format!(
         "[ -e /d/pg ] || {bin}/initdb -N -U db /d/pg; exec {bin}/postgres -D /d/pg -k /tmp -h '' -F"
     );
