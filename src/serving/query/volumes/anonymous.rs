@@ -100,8 +100,9 @@ pub(crate) fn drain_warnings(state: &State, node: &Node) -> Vec<String> {
             continue;
         }
         let mut moves = state.volumes().moves();
+        let mut group = spec.placement.together.iter().flat_map(|it| state.group(&id.project, it));
         let stays = state.stays_with_data(id, spec)
-            || state.group_node(id, spec) == Some(name)
+            || group.any(|(member, job)| state.stays_with_data(member, job.spec()))
             || moves.any(|one| one.phase.is_open() && one.members.jobs().contains(id));
         if job.volumes_left_on.as_ref() == Some(name) {
             all.push(format!(
