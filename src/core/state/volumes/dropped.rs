@@ -139,7 +139,7 @@ impl State {
     }
 
     fn with_nodes(&self, id: &JobId, volume: DroppedVolume) -> Option<UnusedData> {
-        let nodes = self.nodes_with_data(id, &volume.old, &volume.replicas);
+        let nodes = self.nodes_with_storage(id, &volume.old, &volume.replicas);
         if nodes.is_empty() {
             return None;
         }
@@ -147,7 +147,7 @@ impl State {
     }
 
     /// The nodes that have the data of a job's volume, or may have it since they are not connected.
-    pub(super) fn nodes_with_data(
+    pub(super) fn nodes_with_storage(
         &self,
         id: &JobId,
         storage: &MountStorage,

@@ -235,7 +235,7 @@ impl State {
             let replicas = self.replicas_with(id, &mount.storage);
             !mount.is_disposable
                 && !current.contains(&mount.storage)
-                && !self.nodes_with_data(id, &mount.storage, &replicas).is_empty()
+                && !self.nodes_with_storage(id, &mount.storage, &replicas).is_empty()
         });
         // The limit bounds the comparisons for a workflow with many steps.
         with_data.take(VOLUMES_MAX).collect()
