@@ -42,19 +42,23 @@ impl JobNodes {
         Self(nodes)
     }
 
-    /// Those that are lost now, or were removed since.
-    pub(super) async fn lost(&self, context: &Context) -> Vec<&str> {
-        if self.0.is_empty() {
-            return Vec::new();
+    /// The nodes of the cluster, if any of these jobs had one and they can be read.
+    pub(super) async fn list(all: &[Self], context: &Context) -> Option<Vec<NodeRow>> {
+        if all.iter().all(|nodes| nodes.0.is_empty()) {
+            return None;
         }
-        let rows = context.client.list::<NodeRow>(ApiCall::get(["nodes"])).await;
-        let lost = self.0.iter().filter(|(name, was_lost)| match &rows {
-            Ok(rows) => {
+        context.client.list::<NodeRow>(ApiCall::get(["nodes"])).await.ok()
+    }
+
+    /// Those that are lost in a list of the cluster's nodes, or were removed before it.
+    pub(super) fn lost(&self, rows: Option<&[NodeRow]>) -> Vec<&str> {
+        let lost = self.0.iter().filter(|(name, was_lost)| match rows {
+            Some(rows) => {
                 let row = rows.iter().find(|row| row.name == **name);
                 row.is_none_or(|row| row.state == NodeRowState::Lost)
             }
             // A token may lack the permission to read nodes.
-            Err(_) => **was_lost,
+            None => **was_lost,
         });
         lost.map(|(name, _)| name.as_str()).collect()
     }

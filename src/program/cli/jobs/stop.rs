@@ -112,14 +112,8 @@ pub(crate) async fn run(args: StopArgs, context: &Context) -> Outcome {
     if !args.wait {
         return Ok(Exit::DONE);
     }
-    let stopped = async {
-        for (id, nodes) in ids.iter().zip(&nodes) {
-            wait_for_job(id, args.purge, nodes, context).await?;
-        }
-        Ok::<Exit, Failure>(Exit::DONE)
-    };
     tokio::select! {
-        outcome = stopped => outcome,
+        outcome = wait_for_jobs(&ids, args.purge, &nodes, context) => outcome,
         _ = tokio::signal::ctrl_c() => {
             Err(Failure::new(Exit::INTERRUPTED, "interrupted; the jobs continue to stop"))
         }
@@ -200,18 +194,41 @@ pub(crate) async fn jobs_in(
 
 /// Waits until the jobs have stopped; with `purge`, until they are gone.
 pub(crate) async fn wait_until_stopped(ids: &[JobId], purge: bool, context: &Context) -> Outcome {
+    let mut nodes = Vec::new();
     for id in ids {
-        wait_for_job(id, purge, &JobNodes::read(id, context).await, context).await?;
+        nodes.push(JobNodes::read(id, context).await);
+    }
+    wait_for_jobs(ids, purge, &nodes, context).await
+}
+
+/// `nodes` are those of each job.
+async fn wait_for_jobs(
+    ids: &[JobId],
+    purge: bool,
+    nodes: &[JobNodes],
+    context: &Context,
+) -> Outcome {
+    for id in ids {
+        wait_for_job(id, purge, context).await?;
+    }
+    // The loss of a node may have ended any of the waits, so the nodes are read after the last one.
+    let rows = JobNodes::list(nodes, context).await;
+    for (id, nodes) in ids.iter().zip(nodes) {
+        let lost = nodes.lost(rows.as_deref());
+        if lost.is_empty() && context.output.is_text() {
+            note(&format!("{id} has stopped"));
+        }
+        for node in lost {
+            warn(&format!(
+                "{id} may still run on {node}, which is lost; it stops there when the agent \
+                 reconnects, or when you shut that host down"
+            ));
+        }
     }
     Ok(Exit::DONE)
 }
 
-async fn wait_for_job(
-    id: &JobId,
-    purge: bool,
-    nodes: &JobNodes,
-    context: &Context,
-) -> Result<(), Failure> {
+async fn wait_for_job(id: &JobId, purge: bool, context: &Context) -> Result<(), Failure> {
     let mut said = None;
     loop {
         let status = match fetch(id, context).await {
@@ -234,16 +251,6 @@ async fn wait_for_job(
             said = Some(left);
         }
         tokio::time::sleep(POLL_INTERVAL).await;
-    }
-    let lost = nodes.lost(context).await;
-    if lost.is_empty() && context.output.is_text() {
-        note(&format!("{id} has stopped"));
-    }
-    for node in lost {
-        warn(&format!(
-            "{id} may still run on {node}, which is lost; it stops there when the agent reconnects, \
-             or when you shut that host down"
-        ));
     }
     Ok(())
 }
