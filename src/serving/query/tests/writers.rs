@@ -44,12 +44,25 @@ fn a_warning_says_whether_writers_share_a_copy_or_wait() {
     };
     let node = alloc.node.clone();
     let agent_id = cluster.state.node(&node).unwrap().agent_id;
-    let command = Command::ReportAllocs { node, agent_id, reports: vec![report] };
+    let command = Command::ReportAllocs { node, agent_id, reports: vec![report.clone()] };
     assert_eq!(command.format(), 5);
     cluster.apply(command);
     assert!(of_status(&cluster).contains("has a MySQL database, so updates are stop-first"));
     assert!(planned(&cluster, "").contains("has a MySQL database, so the service that starts"));
     assert_eq!(planned(&cluster, "writers: many"), "");
+
+    let other = cluster.submit(&file("other", "", ""));
+    cluster.plan();
+    assert!(!of_status(&cluster).contains("both services run"));
+    let second = cluster.state.live_of(&other).next().unwrap();
+    let reports = vec![AllocReport {
+        id: second.id,
+        generation: second.grant.generation,
+        tasks: [("other".parse().unwrap(), TaskState::default())].into(),
+        ..report
+    }];
+    cluster.apply(Command::ReportAllocs { node: alloc.node.clone(), agent_id, reports });
+    assert!(planned(&cluster, "").contains("has a MySQL database, and both services run"));
 }
 
 #[test]

@@ -1,10 +1,12 @@
 //! Warnings about two writers on one copy of a volume: which of them share it, and which will wait.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
+use crate::model::allocation::{AllocStatus, ReportKind};
 use crate::model::capability::Capability;
 use crate::model::job::{JobKind, JobSpec, UpdateStrategy};
-use crate::model::name::JobId;
+use crate::model::name::{JobId, NodeName};
 use crate::model::volume::{VolumeId, VolumeUse};
 use crate::model::writers::{DatabaseKind, WriteMount, WriterPolicy};
 use crate::state::State;
@@ -100,7 +102,17 @@ fn sharing_services<'s>(
     found
 }
 
-/// The warning if an agent runs only one of this job and another service.
+/// The nodes on which a replica of a job runs, and waits for no other writer.
+fn running_nodes<'s>(state: &'s State, id: &JobId) -> BTreeSet<&'s NodeName> {
+    let running = state.live_of(id).filter(|alloc| {
+        alloc.status == AllocStatus::Running
+            && alloc.message.report_kind() != Some(ReportKind::WaitingForJob)
+    });
+    running.map(|alloc| &alloc.node).collect()
+}
+
+/// The warning if this job and another service write to a copy that is meant for one. An agent lets
+/// some of those go on that ran side by side before it knew of their database.
 pub(crate) fn second_writer(state: &State, spec: &JobSpec, id: &VolumeId) -> Option<String> {
     let others = sharing_services(state, spec, id);
     let other = others.iter().find(|other| other.cause.is_some())?;
@@ -109,9 +121,16 @@ pub(crate) fn second_writer(state: &State, spec: &JobSpec, id: &VolumeId) -> Opt
         SoleWriterCause::Exclusive => "",
         SoleWriterCause::Database(_) => ", or set writers: many in either job if sharing is safe",
     };
+    let both_run = matches!(cause, SoleWriterCause::Database(_))
+        && !running_nodes(state, &spec.id()).is_disjoint(&running_nodes(state, other.id));
+    let effect = if both_run {
+        "and both services run, which can corrupt it"
+    } else {
+        "so the service that starts second waits until the other has stopped"
+    };
     Some(format!(
-        "{} writes to volume {} too, which has {}, so the service that starts second waits until \
-         the other has stopped; stop one, or mount the volume read-only{allow}",
+        "{} writes to volume {} too, which has {}, {effect}; stop one, or mount the volume \
+         read-only{allow}",
         job_in_words(other.id, &spec.project),
         id.name,
         cause.in_words()
