@@ -100,6 +100,7 @@ pub(crate) async fn use_volume(
     check_placement(&context, &catalog, &choice, id_of(own)).await?;
     let mut outcome = query::describe(state, &choice);
     let missing = add_unrecorded(&context, state, &choice, &listed, &mut outcome).await;
+    warn_of_skipped(state, &choice, &listed, &mut outcome);
     if !missing.is_empty() {
         let lack = format!("{} lacks {}", node.name, missing.join(", "));
         if !request.allow_empty {
@@ -182,6 +183,45 @@ fn anonymous_of<'v>(
                 || table.outdated_copy(node, &id_of(one)).is_some())
     });
     own.collect()
+}
+
+/// Warns of the outdated anonymous volumes that a choice does not give back, since their replica has
+/// come to the node before, and keeps the new ones that it got then.
+fn warn_of_skipped(
+    state: &ClusterState,
+    choice: &CopyChoice,
+    listed: &[EngineVolume],
+    outcome: &mut VolumeChoice,
+) {
+    let node = &choice.node;
+    let table = state.volumes();
+    for old in listed {
+        let Some((copy, _)) = table.outdated_copy(node, &id_of(old)) else { continue };
+        let Some(((id, index), _)) = &copy.replica else { continue };
+        if !choice.jobs.contains(id) || !choice.includes(id, *index) {
+            continue;
+        }
+        let current = anonymous_of(state, node, listed, (id, *index)).into_iter().find(|one| {
+            one.target == old.target && table.inactive_copy(node, &id_of(one)).is_none()
+        });
+        if current.is_none() && !state.has_anonymous_on(id, *index, node) {
+            continue;
+        }
+        // A replica that is placed gets its new volume when it starts.
+        let new = current.map_or("NEW", |current| current.name.as_str());
+        let explanation =
+            if current.is_some() { "" } else { ", whose name NEW is in orch volume ls" };
+        let JobId { project, name: job } = id;
+        let EngineVolume { name, target, .. } = old;
+        let place = format!("{name}.tar.gz --node {node} -p {project}");
+        outcome.chosen.retain(|one| one.name != *name);
+        outcome.warnings.push(format!(
+            "{id}.{index} has returned to {node} without its files at {target}, which are in the \
+             outdated volume {name}; to replace the contents of its new volume{explanation}: orch \
+             volume save {name} {place} && orch stop {job} -p {project} --wait && orch volume \
+             restore {new} {place} && orch start {job} -p {project}"
+        ));
+    }
 }
 
 /// Adds the anonymous volumes of the jobs to the outcome. Returns, in words, the data without a

@@ -76,14 +76,30 @@ fn the_outdated_copies_can_be_chosen_after_the_source_of_a_move_back_has_died() 
     site.cluster.wait_for_node("n2", "lost");
 
     let choose = "orch volume use shop_data --node n1";
-    site.shell.run(choose).code(4).says(&["--cancel"]);
-    site.shell.run("orch volume move shop_data --cancel").ok();
     site.shows("orch status shop/db", choose);
     site.shell.run(choose).ok().says(&["newer writes"]);
+    site.wait_for_move("cancelled");
     for job in jobs {
         site.has_rows(job, "n1", 1000);
     }
     site.has_no_staged_copy();
+}
+
+#[test]
+#[ignore = "scripts/test --slow volume-faults"]
+fn a_choice_names_the_files_of_a_service_that_has_returned_without_them() {
+    let mut site = DatabaseSite::start(SHORT_TIMEOUT);
+    site.start_application(IMAGE, &[("app", "/www"), ("db", "'data:/www'")]);
+    site.move_and_insert("shop_data", &["shop/app", "shop/db"]);
+    site.kill_host("n2");
+    site.cluster.wait_for_node("n2", "lost");
+    site.shell.run("orch node remove n2").ok();
+    site.has_no_table("shop/app");
+
+    site.shell.run("orch volume use shop_data --node n1 2> warnings").ok();
+    site.has_rows("shop/db", "n1", 1000);
+    site.shell.run("grep -o 'orch volume save .*' warnings > commands; sh commands").ok();
+    site.has_rows("shop/app", "n1", 1000);
 }
 
 #[test]
