@@ -1070,6 +1070,15 @@ export interface components {
             /** @description The first line of the commit's message. */
             subject: string;
         };
+        /** @description A copy in a choice. */
+        ComparedCopy: {
+            /** @description The data that the copy has, in words. */
+            data: string;
+            /** @description The volume's name in the engine. */
+            name: string;
+            /** @description The copy's node. */
+            node: string;
+        };
         /** @description Use, waste, cost and trend of a project. */
         ComparedProject: {
             /**
@@ -1139,18 +1148,37 @@ export interface components {
             /** @description The server's name. */
             server: string;
         };
+        /** @description How and when a copy came to its node. */
+        CopyOriginRow: {
+            /** @description The time when the copy came to its node. */
+            at: components["schemas"]["Time"];
+            /** @description The node from which the copy was moved, or the backup from which it was restored. */
+            from?: string | null;
+            /** @description How the copy came to its node. */
+            kind: components["schemas"]["VolumeCopyOrigin"];
+            /** @description The origin in words. */
+            message: string;
+        };
         /** @description The record of a named volume's copy on one node. */
         CopyRecord: {
             /** @description Whether no job depends on the copy. */
             disposable: boolean;
+            /**
+             * @description The last copies that the volume no longer has, newest first. Only the volume's first row in
+             *     a page has them.
+             */
+            former_copies?: components["schemas"]["FormerCopyRow"][];
             last_backup_at?: components["schemas"]["Time"] | null;
             last_mounted_at?: components["schemas"]["Time"] | null;
             /** @description The replica that last mounted the copy for writing. */
             last_writer?: string | null;
             /** @description Whether the volume has no other copy. */
             only_copy: boolean;
+            origin?: components["schemas"]["CopyOriginRow"] | null;
             /** @description The replicas that stay with the copy, also of purged jobs, for example `shop/db.0`. */
             replicas: string[];
+            /** @description Whether the copy is back after its jobs have continued without it, and awaits a choice. */
+            returned?: boolean;
             /**
              * @description The copy's state. It is `new` before its first use, and `unreachable` while its node is not
              *     connected. With `missing`, `replaced` and `node_removed`, its jobs wait for an operator. No
@@ -1424,12 +1452,15 @@ export interface components {
         DrainVolume: {
             /** @description The volume's progress, or why it can't move. */
             message: string;
-            /** @description The volume's name in the engine. */
+            /**
+             * @description The volume's name in the engine; `REPLICA:PATH` for one that ends with its container, and
+             *     `(anonymous)` for all that have not been checked.
+             */
             name: string;
             plan?: components["schemas"]["MovePlan"] | null;
             /** @description The volume's project. */
             project: string;
-            /** @description The volume's new node; absent if it can't move. */
+            /** @description The volume's new node, or the draining one while it is checked; absent if it can't move. */
             to?: string | null;
         };
         /** @description A request to change whether a node is eligible for new work. */
@@ -1735,6 +1766,33 @@ export interface components {
              */
             size: number;
         };
+        /** @description What was last known of a copy that its volume no longer has. */
+        FormerCopyRow: {
+            /** @description The time since which the volume no longer has the copy. */
+            ended_at: components["schemas"]["Time"];
+            last_mounted_at?: components["schemas"]["Time"] | null;
+            /** @description The replica that last mounted the copy for writing. */
+            last_writer?: string | null;
+            /** @description The copy's history in words. */
+            message: string;
+            /** @description The copy's name in the engine. */
+            name: string;
+            /** @description The copy's node, which may have been removed. */
+            node: string;
+            origin?: components["schemas"]["CopyOriginRow"] | null;
+            /**
+             * Format: int64
+             * @description The size of the copy's files in bytes; absent if they were not measured.
+             */
+            size?: number | null;
+            /** @description Why the volume no longer has the copy. */
+            status: components["schemas"]["FormerCopyState"];
+        };
+        /**
+         * @description Why a volume no longer has a copy.
+         * @enum {string}
+         */
+        FormerCopyState: "moved" | "replaced" | "reset" | "removed";
         /**
          * @description The state of the connection of a Mesos framework.
          * @enum {string}
@@ -1978,7 +2036,7 @@ export interface components {
              * @description The job's current version.
              */
             version: number;
-            /** @description Warnings about what a new number of replicas means for the job's volumes. */
+            /** @description Warnings about what the change means for the job's volumes. */
             warnings?: string[];
         };
         /** @description A job in a list. */
@@ -1997,6 +2055,11 @@ export interface components {
             in_place: boolean;
             /** @description The job's name in its project. */
             job: string;
+            /**
+             * @description The job's named volumes that the cluster has no record of, and that start empty unless their
+             *     node has them already.
+             */
+            new_volumes?: string[];
             /** @description Replicas that would be placed, at once or step by step. */
             placements: components["schemas"]["PlannedPlacement"][];
             /** @description The owning project. */
@@ -2148,6 +2211,8 @@ export interface components {
             source?: components["schemas"]["JobSource"] | null;
             /** @description The current version as a job file, without passwords. */
             spec: Record<string, never>;
+            /** @description Those of the warnings that are only known once a replica has started. */
+            start_warnings?: string[];
             /** @description Fields of the job's app or pod in Marathon's API that are not honoured as they were sent. */
             unmet?: string[];
             unplaced?: components["schemas"]["Unplaced"] | null;
@@ -2216,6 +2281,8 @@ export interface components {
         /** @description The copy of a named volume that replicas of a job have. */
         JobVolume: {
             last_backup_at?: components["schemas"]["Time"] | null;
+            /** @description The node that keeps the copy from before a move, while the job does not come up after it. */
+            moved_from?: string | null;
             /** @description The volume's name in the engine. */
             name: string;
             /** @description The volume's node. */
@@ -2638,9 +2705,11 @@ export interface components {
             id?: number | null;
             /** @description The jobs that are stopped for the last pass, and run on the new node afterwards. */
             jobs: string[];
+            /** @description Why each named volume and job but the requested one has to move. */
+            reasons?: string[];
             /** @description The new node. */
             to: string;
-            /** @description The named volumes; in a dry run, also the anonymous ones. */
+            /** @description The requested volume and the named ones; in a dry run, also all anonymous ones. */
             volumes: components["schemas"]["PlannedVolume"][];
             /** @description Warnings about what stays behind, or delays the move. */
             warnings: string[];
@@ -2653,6 +2722,11 @@ export interface components {
             dry_run?: boolean;
             /** @description The node that has the volume. */
             from: string;
+            /**
+             * @description Whether to write into the outdated copies on the new node. That needs no space beside them,
+             *     but they are lost if the move fails.
+             */
+            overwrite?: boolean;
             /**
              * @description Whether the volume of processes is meant, if containers have one of the same name on the
              *     node.
@@ -2856,6 +2930,8 @@ export interface components {
              */
             capabilities?: string[] | null;
             drain?: components["schemas"]["DrainRow"] | null;
+            /** @description The anonymous volumes that a drain without `move_volumes` leaves behind, or would. */
+            drain_warnings?: string[];
             /** @description The node's allocations that have not ended. */
             placed: components["schemas"]["AllocationRow"][];
             /** @description First and last host port for jobs. */
@@ -4276,12 +4352,12 @@ export interface components {
                 started_at: components["schemas"]["Time"];
                 /**
                  * @description The move's state. `starting` and `done` come after the switch; a move that is `failed` or
-                 *     `cancelled` has not switched.
+                 *     `cancelled` has not switched, and one that is `undone` has switched back.
                  */
                 status: components["schemas"]["VolumeMoveState"];
                 /** @description The new node. */
                 to: string;
-                /** @description The named volumes; the first one was requested. */
+                /** @description The requested volume, and then the other named ones. */
                 volumes: string[];
             }[];
             /** @description The `?cursor=` of the next page; absent on the last page. */
@@ -6365,6 +6441,11 @@ export interface components {
             changed: boolean;
             /** @description The job's name in its project. */
             job: string;
+            /**
+             * @description The job's named volumes that the cluster has no record of, and that start empty unless their
+             *     node has them already.
+             */
+            new_volumes?: string[];
             /** @description The owning project. */
             project: string;
             /**
@@ -6856,6 +6937,23 @@ export interface components {
             /** @description All nodes, by name. */
             nodes: components["schemas"]["NodeUse"][];
         };
+        /** @description A request to give the jobs of a volume its copy on a node. */
+        UseVolume: {
+            /**
+             * @description Whether the jobs may start without the anonymous volumes, host directories and volumes with
+             *     a driver that they have on another node.
+             */
+            allow_empty?: boolean;
+            /** @description Whether to only check the choice, and describe it. */
+            dry_run?: boolean;
+            /** @description The node of the copy. */
+            node: string;
+            /**
+             * @description Whether the volume of processes is meant, if containers have one of the same name on the
+             *     node.
+             */
+            process?: boolean;
+        };
         /** @description The last measured resource usage. */
         Used: {
             /**
@@ -6923,6 +7021,26 @@ export interface components {
          * @enum {string}
          */
         ViewName: "overview" | "jobs" | "job" | "nodes" | "node" | "map" | "imports" | "runs" | "run" | "projects" | "project";
+        /** @description The outcome of a choice, or of its dry run. */
+        VolumeChoice: {
+            /** @description The copies that the jobs get; the first one was requested. */
+            chosen: components["schemas"]["ComparedCopy"][];
+            /** @description The jobs that start or restart on the chosen copies now. */
+            jobs: string[];
+            /** @description Whether a copy that is left has newer writes than the chosen one, or may have. */
+            leaves_newer_writes: boolean;
+            /** @description The other copies of those volumes, which stay until they are removed. */
+            left: components["schemas"]["ComparedCopy"][];
+            /** @description The node on which the jobs run from now on. */
+            node: string;
+            /** @description Warnings about data that the jobs don't get, and about nodes that may still run them. */
+            warnings: string[];
+        };
+        /**
+         * @description How a copy of a volume came to its node.
+         * @enum {string}
+         */
+        VolumeCopyOrigin: "created" | "moved" | "file" | "backup" | "found" | "returned";
         /**
          * @description The state of a copy of a volume.
          * @enum {string}
@@ -6983,19 +7101,19 @@ export interface components {
             started_at: components["schemas"]["Time"];
             /**
              * @description The move's state. `starting` and `done` come after the switch; a move that is `failed` or
-             *     `cancelled` has not switched.
+             *     `cancelled` has not switched, and one that is `undone` has switched back.
              */
             status: components["schemas"]["VolumeMoveState"];
             /** @description The new node. */
             to: string;
-            /** @description The named volumes; the first one was requested. */
+            /** @description The requested volume, and then the other named ones. */
             volumes: string[];
         };
         /**
          * @description The state of a move of volumes.
          * @enum {string}
          */
-        VolumeMoveState: "copying" | "stopping" | "verifying" | "starting" | "done" | "failed" | "cancelled";
+        VolumeMoveState: "copying" | "stopping" | "verifying" | "starting" | "done" | "failed" | "cancelled" | "undone";
         /** @description The volumes of some nodes. */
         VolumePage: {
             /** @description The volumes. A page without any need not be the last. */
@@ -7004,6 +7122,11 @@ export interface components {
             next_cursor?: string | null;
             /** @description The nodes of this page that did not answer. */
             unanswered: components["schemas"]["UnansweredNode"][];
+        };
+        /** @description What submitting a job file would do to the data of its jobs. */
+        VolumePlanReply: {
+            /** @description A warning for each volume whose data a job would no longer get. */
+            warnings: string[];
         };
         /** @description The outcome of a reset. */
         VolumeReset: {
@@ -7040,6 +7163,8 @@ export interface components {
             /** @description The volume's project. */
             project: string;
             record?: components["schemas"]["CopyRecord"] | null;
+            /** @description A warning if a job that does not run now would miss the volume after its removal. */
+            removal_warning?: string | null;
             /**
              * Format: int32
              * @description The number of the replica of an anonymous volume.

@@ -1,0 +1,1 @@
+import{Dn as e}from"./index-BEC5Tr1X.js";e();

@@ -1,1 +1,0 @@
-import{Dn as e}from"./index-DfP2ri8B.js";e();
