@@ -85,7 +85,9 @@ impl DatabaseSite {
     fn kill_host(&mut self, node: &str) {
         self.cluster.kill(node);
         let docker = self.docker(node);
-        self.shell.run(&format!("{docker} kill $({docker} ps --quiet)")).ok();
+        // A container may end by itself before it is killed.
+        let running = format!("$({docker} ps --quiet)");
+        self.shell.wait(&format!("{docker} kill {running}; test -z \"{running}\""));
     }
 
     /// The path of [`SERVER`].
