@@ -68,6 +68,9 @@ fn refusal(order: &LaunchSpec, name: &str, why: &str) -> RuntimeError {
     let remedies = remedies(name, &order.owner.node, &order.job.project, true);
     RuntimeError::VolumeNotReady(
         ReportKind::VolumeMissing,
-        format!("volume {name} {why}; its disk may not be mounted: mount it, or {remedies}"),
+        format!(
+            "volume {name} {why}; its disk may not be mounted, or an old one is mounted over it: \
+             mount or unmount that, or {remedies}"
+        ),
     )
 }

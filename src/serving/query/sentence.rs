@@ -471,6 +471,9 @@ impl SummaryInput<'_> {
             }
             return Some(ReplicaProblem::Dependency(text));
         }
+        if alloc.message.report_kind() == Some(ReportKind::VolumeMissing) {
+            return Some(ReplicaProblem::Volume(format!("{who}: {}", text.unwrap_or_default())));
+        }
         if super::allocation::is_steady(self.state, self.job, alloc) {
             // Why it exited long ago no longer matters.
             return Some(self.not_ready_problem(alloc, &who, &text_of(alloc).unwrap_or_default()));

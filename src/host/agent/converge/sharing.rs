@@ -42,14 +42,19 @@ impl MountWriter<'_> {
         self.alloc.pairs.contains(&pair) || other.alloc.pairs.contains(&pair)
     }
 
-    fn has_same_program(&self, other: &MountWriter<'_>) -> bool {
+    /// Whether the two have the same image, entrypoint and command.
+    pub(super) fn has_same_command(&self, other: &MountWriter<'_>) -> bool {
         let own = self.mount.task;
         let theirs = other.mount.task;
+        own.image().map(|(image, _)| image) == theirs.image().map(|(image, _)| image)
+            && own.entrypoint == theirs.entrypoint
+            && own.command == theirs.command
+    }
+
+    fn has_same_program(&self, other: &MountWriter<'_>) -> bool {
         self.is_same_job(other)
-            || (own.image().map(|(image, _)| image) == theirs.image().map(|(image, _)| image)
-                && own.entrypoint == theirs.entrypoint
-                && own.command == theirs.command
-                && own.environment == theirs.environment)
+            || (self.has_same_command(other)
+                && self.mount.task.environment == other.mount.task.environment)
     }
 
     /// Whether the task runs or is being started, and is meant to go on.

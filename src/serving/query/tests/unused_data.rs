@@ -1,5 +1,7 @@
 //! Versions that would start without the data of their job.
 
+use std::collections::BTreeMap;
+
 use super::{Cluster, one};
 use crate::jobfile::Format;
 use crate::model::allocation::{AllocReport, AllocStatus, Allocation, Health, TaskState};
@@ -8,6 +10,7 @@ use crate::model::name::JobId;
 use crate::model::node::{Node, NodeSpec};
 use crate::model::time::Millis;
 use crate::model::volume::{VolumeId, VolumeIdentity};
+use crate::model::writers::DatabaseKind;
 use crate::planner::{PlanInputs, PlanScope, plan};
 use crate::query::job;
 use crate::query::volumes::{submission, unused_data};
@@ -76,7 +79,7 @@ impl Cluster {
         }
     }
 
-    /// Starts or stops an allocation, as its agent would.
+    /// Starts or stops an allocation, as its agent would. A task with `POSTGRES_DB` has a database.
     fn carry_out(&mut self, alloc: &Allocation) {
         let status = if alloc.is_active() { AllocStatus::Running } else { AllocStatus::Stopped };
         if status == alloc.status {
@@ -86,7 +89,13 @@ impl Cluster {
             reference: ImageRef { id: format!("sha256:{}", "1".repeat(64)), digest: None },
             config: ImageConfig { volumes: vec!["/pg".into()], has_check: false },
         };
+        let environment = &self.state.spec_of(alloc).unwrap().tasks[0].environment;
+        let mut databases = BTreeMap::<u32, DatabaseKind>::new();
+        if environment.contains_key("POSTGRES_DB") {
+            databases.insert(0, DatabaseKind::PostgreSql);
+        }
         let task = TaskState {
+            databases: databases.into(),
             started_at: Some(alloc.created_at),
             image: Some(Box::new(image)),
             ..TaskState::default()
@@ -266,6 +275,25 @@ fn another_path_or_subpath_of_a_volume_with_data_is_named_in_the_plan() {
     assert!(cluster.planned(&with("'data:/e'")).contains("is mounted at /e instead of /d"));
     let part = with("{ source: data, target: /d, volume: { subpath: v2 } }");
     assert!(cluster.planned(&part).contains("at /d (subpath v2) instead of /d"));
+}
+
+#[test]
+fn another_data_directory_of_a_database_is_named_in_the_plan() {
+    let file = |keys: &str| service("db", &format!("image: 'a:1', volumes: ['data:/d'], {keys}"));
+    let cluster = Cluster::running(5, &file("environment: { POSTGRES_DB: a, PGDATA: /d/old }"));
+    for (keys, new) in [
+        ("environment: { PGDATA: /d/new }", "/d/new"),
+        ("environment: { POSTGRES_DB: a }", "the default"),
+        ("command: [mongod, '--dbpath', /d/new]", "/d/new"),
+        ("command: [sh, '-c', 'mysqld --datadir=/d/new --user=a']", "/d/new"),
+    ] {
+        let planned = cluster.planned(&file(keys));
+        let expected = format!("database, but the data directory is {new} instead of /d/old");
+        assert!(planned.contains(&expected), "{keys}: {planned}");
+    }
+    assert_eq!(cluster.planned(&file("environment: { PGDATA: /d/old/ }")), "");
+    let without_database = Cluster::running(5, &with("'data:/d'"));
+    assert_eq!(without_database.planned(&file("environment: { PGDATA: /d/new }")), "");
 }
 
 #[test]

@@ -108,7 +108,8 @@ fn unmounted(state: &State, id: &VolumeId, copy: &CopyId) -> Option<String> {
     let known = state.volumes().get(id)?.copies.get(copy)?;
     (known.is_gone() && state.node(&copy.node).is_some()).then(|| {
         format!(
-            "the disk of volume {} may not be mounted on {}; mount it, and its jobs continue",
+            "the disk of volume {} may not be mounted on {}, or an old one is mounted over it; \
+             mount or unmount that, and its jobs continue",
             id.copy_name(copy.number),
             copy.node
         )

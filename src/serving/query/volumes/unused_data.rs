@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::jobfile::compose::normalize_name;
-use crate::model::job::{JobKind, JobSpec};
+use crate::model::job::{JobKind, JobSpec, TaskSpec};
 use crate::model::name::{JobId, ProjectName};
 use crate::model::volume::{VolumeId, VolumeUse};
 use crate::state::volumes::{MountStorage, UnusedData, VolumeUser};
@@ -42,7 +42,10 @@ pub(crate) fn left_by(state: &State, spec: &JobSpec) -> Vec<String> {
             _ => text,
         }
     });
-    let all = dropped.chain(changed_paths(state, spec)).chain(older_copies(state, spec));
+    let all = dropped
+        .chain(changed_paths(state, spec))
+        .chain(changed_data_directories(state, spec))
+        .chain(older_copies(state, spec));
     all.take(WARNINGS_SHOWN).collect()
 }
 
@@ -160,6 +163,40 @@ fn changed_paths(state: &State, spec: &JobSpec) -> Vec<String> {
         ))
     });
     each.collect()
+}
+
+/// A database's server that is given another directory creates an empty database there.
+fn changed_data_directories(state: &State, spec: &JobSpec) -> BTreeSet<String> {
+    let Some(job) = state.job(&spec.id()) else { return BTreeSet::new() };
+    let before = job.spec().write_mounts(None);
+    let each = before.iter().filter_map(|mount| {
+        let database = job.database_in(mount)?.in_words();
+        let task = spec.tasks.iter().find(|task| task.name == mount.task.name)?;
+        let old = data_directory(mount.task);
+        let new = data_directory(task);
+        if old == new {
+            return None;
+        }
+        Some(format!(
+            "volume {} has {database}, but the data directory is {} instead of {}, so the program \
+             may start without it; set it as before, unless the database is there",
+            mount.directory.volume.name,
+            new.unwrap_or("the default"),
+            old.unwrap_or("the default")
+        ))
+    });
+    each.collect()
+}
+
+/// The value of `--datadir` or `--dbpath`, also in a shell's command line, or else that of `PGDATA`.
+fn data_directory(task: &TaskSpec) -> Option<&str> {
+    let arguments = task.entrypoint.iter().flatten().chain(&task.command);
+    let words = arguments.flat_map(|argument| argument.split([' ', '\t', '\n', '=', '"', '\'']));
+    let mut from_flag = words
+        .filter(|word| !word.is_empty())
+        .skip_while(|word| !matches!(*word, "--datadir" | "--dbpath"));
+    let path = from_flag.nth(1).or_else(|| task.environment.get("PGDATA").map(String::as_str))?;
+    Some(path.trim_end_matches('/'))
 }
 
 /// A job whose copy was removed gets the one that is left.

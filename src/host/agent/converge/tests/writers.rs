@@ -171,6 +171,30 @@ fn only_a_database_or_exclusive_keeps_a_second_service_waiting() {
 }
 
 #[test]
+fn a_service_waits_only_for_a_batch_job_that_runs_its_command_on_a_database() {
+    for (contents, command, mount, waits) in [
+        (POSTGRES, None, "", true),
+        (POSTGRES, Some("dump"), "", false),
+        (POSTGRES, None, "writers: many", false),
+        (CopyContents::Files, None, "", false),
+    ] {
+        let mut batch = writer(1, "db", "", mount);
+        let task = &mut Arc::make_mut(&mut batch.spec).tasks[0];
+        task.environment.insert("TZ".to_owned(), "UTC".to_owned());
+        if let Some(command) = command {
+            task.command = vec![command.to_owned()];
+        }
+        let mut bench = both(Some(contents), batch, other(2));
+        assert_eq!(running(&bench), if waits { vec![1] } else { vec![1, 2] });
+        let message = "db.0 (a1) is its writer; stop it first: orch stop db";
+        assert_eq!(bench.report(2).message.contains(message), waits);
+        bench.order(Vec::new(), vec![(1, 2)]);
+        bench.settle();
+        assert_eq!(running(&bench), [2]);
+    }
+}
+
+#[test]
 fn services_on_different_subpaths_do_not_conflict() {
     let part = |mut order: Assignment, subpath: &str| {
         let mounts = &mut Arc::make_mut(&mut order.spec).tasks[0].options.mounts;
