@@ -101,10 +101,13 @@ impl ApplyContext<'_> {
             return;
         }
         let mut alloc = (**known).clone();
+        // A return before format 5 has no record, and this is the last moment that shows it.
+        self.record_returned_replica(id);
         alloc.desired = Desired::Stop(reason);
         alloc.grant.generation = self.stamp.index;
         self.add_note(&mut alloc, Reason::Stopping { cause: why.clone().into() });
         self.state.put_alloc(alloc);
+        self.record_returned_replica(id);
         self.emit_alloc(id, AllocChange::Stopping, why);
     }
 
@@ -136,6 +139,7 @@ impl ApplyContext<'_> {
             self.record_arrival(&alloc);
         }
         self.state.put_alloc(alloc);
+        self.record_returned_replica(id);
         self.emit_alloc(id, AllocChange::Status, message);
         if status.ended() {
             self.update_batch_outcome(id);

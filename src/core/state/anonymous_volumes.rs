@@ -12,7 +12,7 @@ use std::sync::Arc;
 use super::format::Rule;
 use super::{ApplyContext, State, cost};
 use crate::limits::PURGES_KEPT;
-use crate::model::allocation::{Allocation, Desired};
+use crate::model::allocation::{AllocStatus, Allocation, Desired, StopReason};
 use crate::model::job::{JobKind, JobSpec, TaskSpec};
 use crate::model::name::{AllocId, JobId, NodeName};
 
@@ -24,15 +24,61 @@ impl State {
 
     /// The node with the anonymous volumes of a replica, or else of another job of its group.
     pub fn volume_node(&self, id: &JobId, spec: &JobSpec, index: u32) -> Option<&NodeName> {
-        self.jobs.get(id)?.volume_nodes.get(&index).or_else(|| {
+        let job = self.jobs.get(id)?;
+        let returned = self.returned_replica(id, index).map(|alloc| &alloc.node);
+        let own = returned.or_else(|| self.stopped_after_return(id, index));
+        own.or(job.volume_nodes.get(&index)).or_else(|| {
             let group = (id.project.clone(), spec.placement.together.clone()?);
             let mut members = self.groups.get(&group)?.iter().filter_map(|id| self.jobs.get(id));
             members.find_map(|job| job.volume_nodes.values().next())
         })
     }
+
+    /// The allocation that alone runs a replica, if its anonymous volumes are not on the recorded
+    /// node. It has outlasted a newer one, as after the return of its node or a failed update.
+    pub fn returned_replica(&self, id: &JobId, index: u32) -> Option<&Arc<Allocation>> {
+        let recorded = self.jobs.get(id)?.volume_nodes.get(&index)?;
+        let mut started =
+            self.live_in(id, index).filter(|alloc| alloc.is_active() && alloc.began_at.is_some());
+        let alloc = started.next()?;
+        let has_returned = started.next().is_none()
+            && alloc.node != *recorded
+            && alloc.status == AllocStatus::Running
+            && self.may_have_anonymous(alloc);
+        has_returned.then_some(alloc)
+    }
+
+    /// The node of such an allocation after its stop, in formats that don't record a return.
+    fn stopped_after_return(&self, id: &JobId, index: u32) -> Option<&NodeName> {
+        if self.has(Rule::AnonymousMoves) {
+            return None;
+        }
+        let left = self.jobs.get(id)?.volumes_left_on.as_ref()?;
+        let started =
+            self.allocs_of(id).filter(|alloc| alloc.index == index && alloc.began_at.is_some());
+        let last =
+            started.max_by_key(|alloc| (alloc.is_active(), !alloc.ended(), alloc.changed_at))?;
+        let is_stopped =
+            matches!(last.desired, Desired::Stop(StopReason::Updated | StopReason::JobStopped));
+        (is_stopped && last.node == *left && self.may_have_anonymous(last)).then_some(left)
+    }
 }
 
 impl ApplyContext<'_> {
+    /// Records the node of a replica that an older allocation has taken over again, which no start
+    /// would do.
+    pub(super) fn record_returned_replica(&mut self, id: AllocId) {
+        if !self.state.has(Rule::AnonymousMoves) {
+            return;
+        }
+        let Some(changed) = self.state.allocs.get(&id) else { return };
+        let Some(alloc) = self.state.returned_replica(&changed.job, changed.index).cloned() else {
+            return;
+        };
+        let Some(spec) = self.state.spec_of(&alloc).cloned() else { return };
+        self.record_volume_node(&alloc, &spec);
+    }
+
     /// Records the node of a replica that has started with anonymous volumes.
     pub(super) fn record_volume_node(&mut self, alloc: &Allocation, spec: &JobSpec) {
         let has_volumes = |task: &TaskSpec| {

@@ -49,10 +49,16 @@ pub fn start_warnings(state: &State, job: &Job) -> Vec<String> {
     let of_task =
         |task: &TaskSpec| Some(of_config(state, spec, task, &job.pin(task.image()?.0)?.config));
     let mut warnings: Vec<_> = spec.tasks.iter().filter_map(of_task).flatten().collect();
-    warnings.extend(job.volumes_left_on.iter().map(|node| {
+    warnings.extend(job.volumes_left_on.iter().map(|left| {
+        // Before format 5, the records still have both nodes as they were before a return.
+        let id = spec.id();
+        let outdated = job.volume_nodes.iter().find(|(index, _)| {
+            state.returned_replica(&id, **index).is_some_and(|alloc| alloc.node == *left)
+        });
+        let node = outdated.map_or(left, |(_, node)| node);
         format!(
-            "a replica had to leave {node} and runs without its anonymous volumes, which stay there; \
-             see: orch help volumes"
+            "a replica had to leave {node} and runs without what it wrote to its anonymous volumes \
+             there, which stays on {node}; see: orch help volumes"
         )
     }));
     if spec.is_compose() {

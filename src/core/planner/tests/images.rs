@@ -157,6 +157,34 @@ fn a_group_returns_to_its_anonymous_volumes_unless_their_node_is_lost() {
     assert_eq!(read.job(&id("app")), cluster.state.job(&id("app")));
 }
 
+#[test]
+fn a_replica_that_returns_with_its_node_keeps_its_anonymous_volumes_in_an_update() {
+    for format in [4, 5] {
+        let mut cluster = Cluster::with_images("11", true);
+        cluster.apply(Command::RaiseFormat { format });
+        cluster.run_file("job: db\nimage: a\nreplicas: 1\nlegacy_environment: compose\n");
+        let first = cluster.running("db")[0].clone();
+        cluster.silent.insert(first.node.clone());
+        cluster.now = cluster.now + Millis::from_secs(11);
+        cluster.settle();
+        let other = cluster.running("db")[0].node.clone();
+        assert_ne!(other, first.node);
+
+        cluster.silent.clear();
+        let spec = cluster.state.node(&first.node).unwrap().spec.clone();
+        cluster.command(Command::RegisterNode { spec });
+        assert_eq!(Vec::from_iter(cluster.running("db").iter().map(|it| it.id)), [first.id]);
+        let job = cluster.state.job(&id("db")).unwrap();
+        let recorded = if format == 5 { &first.node } else { &other };
+        assert_eq!(job.volume_nodes.get(&0), Some(recorded));
+
+        cluster.command(Command::RestartJob { job: id("db") });
+        let restarted = cluster.running("db")[0];
+        assert_ne!(restarted.id, first.id);
+        assert_eq!(restarted.node, first.node, "format {format}");
+    }
+}
+
 const CHAIN: &str = "job: db\nimage: a\nreplicas: 2\n---
 job: app\nimage: a\nreplicas: 1\ndepends_on: { db: { restart: true } }\n---
 job: web\nimage: a\nreplicas: 1\ndepends_on: { app: { restart: true } }\n";

@@ -131,6 +131,7 @@ impl ApplyContext<'_> {
         }
         let has_outcome = status.ended() || alloc.grant.attempt.is_some();
         self.state.put_alloc(alloc);
+        self.record_returned_replica(id);
         self.emit_alloc(id, change, &message);
         if has_outcome {
             self.update_batch_outcome(id);

@@ -347,7 +347,7 @@ rules! {
         /// overwrite it.
         StagedCopies,
         /// A move can be for an anonymous volume, and a drain that moves volumes evicts no replica
-        /// that may have files in one.
+        /// that may have files in one. Their node is also recorded when a replica returns to it.
         AnonymousMoves,
         /// A purged job ties no volume of another job into a move, and the refusal of a move names
         /// the links to its cause.

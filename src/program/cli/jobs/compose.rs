@@ -27,11 +27,12 @@ use crate::model::container::COMPOSE_SERVICE_LABEL;
 use crate::model::name::JobId;
 use crate::model::secret::SecretId;
 use crate::output::format::{count, printable};
-use crate::output::note;
+use crate::output::{note, warn};
 use crate::target::ProjectFlag;
 use crate::view::job::JobChanged;
 use crate::view::problem::FieldProblem;
 use crate::view::query::{ReadSpec, StopJob};
+use crate::view::volume::{ListVolumes, VolumePage};
 
 /// Flags for Compose files.
 #[derive(Debug, Clone, Default, Args)]
@@ -168,6 +169,9 @@ pub(crate) async fn handle_orphans(
         if !spec_of(&id, context).await?["labels"][COMPOSE_SERVICE_LABEL].is_string() {
             continue;
         }
+        if let Err(failure) = warn_of_anonymous_volumes(&id, context).await {
+            warn(&format!("can't check whether {id} has anonymous volumes: {}", failure.message));
+        }
         if !remove {
             let name = printable(id.name.as_str());
             note(&format!(
@@ -179,6 +183,37 @@ pub(crate) async fn handle_orphans(
         note(&format!("{id} is stopping: not in the file"));
     }
     Ok(())
+}
+
+/// Names the anonymous volumes of an orphan, since a renamed service starts without them.
+async fn warn_of_anonymous_volumes(id: &JobId, context: &Context) -> Result<(), Failure> {
+    let project = &id.project;
+    let job = id.to_string();
+    let mut query = ListVolumes { project: Some(project.to_string()), ..ListVolumes::default() };
+    loop {
+        let page: VolumePage = context.client.json(ApiCall::get(["volumes"]).query(&query)).await?;
+        for row in page.items.iter().filter(|row| row.used_by.contains(&job)) {
+            let Some(path) = &row.target else { continue };
+            let node = &row.node;
+            warn(&format!(
+                "{id} keeps its anonymous volume at {path} on {node}, which no service of the file \
+                 gets; to copy its files, stop both services, run: orch volume save {} saved.tar.gz \
+                 --node {node} --project {project}, and restore that to the new volume in: orch \
+                 volume ls",
+                row.name
+            ));
+        }
+        if !page.unanswered.is_empty() {
+            warn(&format!(
+                "{id} may keep anonymous volumes on a node that did not answer; no service of the \
+                 file gets those; see: orch volume ls"
+            ));
+        }
+        query.cursor = page.next_cursor;
+        if query.cursor.is_none() {
+            return Ok(());
+        }
+    }
 }
 
 async fn stop(id: &JobId, context: &Context) -> Result<(), Failure> {
