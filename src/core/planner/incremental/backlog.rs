@@ -145,6 +145,17 @@ impl Backlog {
         }
     }
 
+    /// Unblocks the jobs that wait for another writer of a volume.
+    pub(super) fn unblock_waiting_writers(&mut self, state: &State) {
+        for key in self.shapes.keys() {
+            if let ShapeKey::Single(id) = key
+                && state.job(id).is_some_and(|job| !job.awaited_writers.is_empty())
+            {
+                self.active.entry(key.clone()).or_insert(WINDOW);
+            }
+        }
+    }
+
     pub(super) fn unblock_companions(&mut self) {
         self.active.extend(self.with_companions.iter().map(|key| (key.clone(), WINDOW)));
     }

@@ -146,6 +146,10 @@ impl DirtySet {
         if !placed.is_empty() || !changed.is_empty() {
             backlog.unblock_companions();
         }
+        let mut touched = changed.union(&reported).filter_map(|id| state.job(id));
+        if touched.any(|job| job.spec().has_local_data()) {
+            backlog.unblock_waiting_writers(state);
+        }
         for &id in placed.union(&reported) {
             let delay = report_delay(state, id);
             let is_partial = placed.contains(id)

@@ -61,6 +61,8 @@ pub enum VolumeWait {
     Split { volume: String, node: NodeName, other: NodeName },
     /// A job that is about to end still writes to it.
     InUse { volume: String, job: String },
+    /// The writer that it has waited for has yet to start on its copy.
+    WriterFirst { volume: String, job: String },
     /// A move copies the rest.
     Moving { volume: String, to: NodeName },
     /// The copy that it would get, here in words, has returned or is outdated.
@@ -75,7 +77,7 @@ impl VolumeWait {
             Self::Missing { .. } => "volume_missing",
             Self::Choice { .. } | Self::Sent { .. } | Self::Withheld { .. } => "volume_ambiguous",
             Self::Split { .. } => "volumes_apart",
-            Self::InUse { .. } => "volume_in_use",
+            Self::InUse { .. } | Self::WriterFirst { .. } => "volume_in_use",
             Self::Moving { .. } => "volume_moving",
         }
     }
@@ -133,6 +135,11 @@ impl fmt::Display for VolumeWait {
             Self::InUse { volume, job } => {
                 write!(f, "waiting for {job} to end, which still writes to volume {volume}")
             }
+            Self::WriterFirst { volume, job } => write!(
+                f,
+                "waiting for {job} to start, which is the writer of volume {volume}; to take its \
+                 place, stop that job"
+            ),
             Self::Withheld { volume, copy, command } => write!(
                 f,
                 "volume {volume} {copy} may not have the newest data; to use that copy: {command}"
@@ -266,7 +273,10 @@ impl State {
             let node = self.job(id)?.homes.get(&index)?;
             if self.has_home(spec) { Some(node) } else { None }
         };
-        self.node_during_moves(replica, copies.first().map(|(_, copy)| &copy.node).or_else(home))
+        let bound = copies.first().map(|(_, copy)| &copy.node).or_else(home);
+        let node = self.node_during_moves(replica, bound)?;
+        let wait = copies.iter().find_map(|(id, copy)| self.writer_wait(replica, id, copy));
+        wait.map_or(Ok(node), Err)
     }
 
     /// Why the replicas or steps of a job could not start now.

@@ -6,7 +6,7 @@
 //! `handover` covers the moves that those records lack. `history` keeps where copies came from, and
 //! `returns` withholds those that come back. An operator decides among several copies with `choice`,
 //! to which `advice` leads. `dropped` records the data that a new version leaves unused, and
-//! `writers` the databases in volumes. Start at `table`.
+//! `writers` the databases in volumes. `turns` keeps their writers first. Start at `table`.
 
 mod advice;
 mod binding;
@@ -23,6 +23,7 @@ mod recovery;
 mod replicas;
 mod returns;
 mod table;
+mod turns;
 mod writers;
 
 pub use self::binding::{CopyCondition, VolumeWait, job_in_words};

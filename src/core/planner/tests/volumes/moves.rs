@@ -4,6 +4,7 @@ mod choices;
 mod members;
 mod outdated;
 mod staging;
+mod turns;
 mod undo;
 
 use super::*;

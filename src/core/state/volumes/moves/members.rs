@@ -439,6 +439,16 @@ impl State {
         })
     }
 
+    /// Those that a move waits for: all but the ones that wait for another member to stop writing.
+    pub(super) fn expected_services<'s>(
+        &'s self,
+        members: &'s MoveMembers,
+    ) -> impl Iterator<Item = (&'s JobId, u32, &'s JobSpec)> {
+        self.moved_services(members).filter(move |(id, index, _)| {
+            self.awaited_writer(id, *index).is_none_or(|writer| !members.replicas.contains(writer))
+        })
+    }
+
     /// Since when each of those is ready, with its `min_healthy`.
     pub fn ready_members(&self, one: &VolumeMove) -> Vec<(Timestamp, Millis)> {
         let each = self.moved_services(&one.members).filter_map(|(id, index, spec)| {
@@ -450,7 +460,7 @@ impl State {
 
     /// The job of one of those that is not ready.
     pub fn unready_member<'s>(&'s self, one: &'s VolumeMove) -> Option<&'s JobId> {
-        let mut all = self.moved_services(&one.members);
+        let mut all = self.expected_services(&one.members);
         all.find(|(id, index, _)| !self.is_replica_ready(id, *index)).map(|(id, ..)| id)
     }
 }

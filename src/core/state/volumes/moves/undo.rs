@@ -98,7 +98,7 @@ impl State {
         }
         let mut ready = BTreeSet::new();
         let mut others = BTreeSet::new();
-        for (id, index, spec) in self.moved_services(&one.members) {
+        for (id, index, spec) in self.expected_services(&one.members) {
             let is_stable = self.live_in(id, index).any(|alloc| {
                 alloc.available()
                     && alloc.node == one.order.to
@@ -144,7 +144,7 @@ impl State {
         if !self.has(Rule::UndoneMoves) {
             return;
         }
-        one.unready = self.moved_services(&one.members).map(|(id, ..)| id.clone()).collect();
+        one.unready = self.expected_services(&one.members).map(|(id, ..)| id.clone()).collect();
         if !one.unready.is_empty() {
             one.undo = MoveUndo::Possible;
         }

@@ -1,0 +1,123 @@
+//! Keeps the writer of a database ahead of the replicas that wait for it.
+//!
+//! An agent only knows the writers of its own copies. On another node, the replica that starts first
+//! would get the database, so one that has been waiting is placed there after the writer's start.
+
+use std::sync::Arc;
+
+use super::binding::{Replica, VolumeWait, job_in_words};
+use super::table::CopyId;
+use crate::model::allocation::{AllocStatus, Allocation, ReportKind};
+use crate::model::job::JobKind;
+use crate::model::name::JobId;
+use crate::model::volume::VolumeId;
+use crate::state::format::Rule;
+use crate::state::{ApplyContext, Job, State, cost};
+
+fn is_waiting(alloc: &Allocation) -> bool {
+    alloc.message.report_kind() == Some(ReportKind::WaitingForJob)
+}
+
+impl State {
+    fn active_service(&self, id: &JobId) -> Option<&Job> {
+        let job = &**self.job(id)?;
+        (job.active() && matches!(job.spec().kind, JobKind::Service { .. })).then_some(job)
+    }
+
+    /// The replica that this one waits for, if that should still run. It never waits itself, so that
+    /// the waits form no cycle.
+    pub(super) fn awaited_writer(&self, id: &JobId, index: u32) -> Option<&(JobId, u32)> {
+        let awaited = self.job(id)?.awaited_writers.get(&index)?;
+        let (writer, slot) = awaited;
+        let job = self.active_service(writer)?;
+        (*slot < job.replicas() && !job.awaited_writers.contains_key(slot)).then_some(awaited)
+    }
+
+    /// Why a replica is not placed on one of its copies before the writer that it has waited for.
+    pub(super) fn writer_wait(
+        &self,
+        replica: Replica<'_>,
+        id: &VolumeId,
+        copy: &CopyId,
+    ) -> Option<VolumeWait> {
+        let (writer, slot) = self.awaited_writer(replica.job, replica.slot)?;
+        let spec = self.job(writer)?.spec();
+        let user = self.volumes.get(id)?.users.get(writer)?;
+        let competes = [replica.spec, &**spec].into_iter().all(|one| {
+            let uses = self.volume_uses(one);
+            uses.iter().any(|mount| mount.id == *id && mount.writes && !mount.has_many_writers)
+        });
+        if !competes || user.replicas.get(slot) != Some(copy) {
+            return None;
+        }
+        // The agent keeps the order once the writer has started, or both are placed.
+        let is_decided = self.holders(id, copy).filter(|alloc| alloc.is_active()).any(|alloc| {
+            (alloc.job == *writer && alloc.index == *slot && alloc.began_at.is_some())
+                || (alloc.job == *replica.job && alloc.index == replica.slot)
+        });
+        let needs_waiter = spec.needs().any(|other| other == replica.job);
+        let newest = self.newest_of(writer).find(|alloc| alloc.index == *slot);
+        let has_given_up = newest.is_some_and(|alloc| alloc.gave_up);
+        let member = (writer.clone(), *slot);
+        let last_move = self.volumes.moves().rfind(|one| one.members.replicas.contains(&member));
+        let is_late = last_move.is_some_and(|one| {
+            !one.is_active() && *one.data_node() == copy.node && one.unready.contains(writer)
+        });
+        if is_decided || needs_waiter || has_given_up || is_late {
+            return None;
+        }
+        let job = job_in_words(writer, &replica.job.project);
+        Some(VolumeWait::WriterFirst { volume: id.copy_name(copy.number), job })
+    }
+
+    /// The replica of a service that keeps a waiting allocation from its copies.
+    fn writer_before(&self, alloc: &Allocation) -> Option<(JobId, u32)> {
+        let written = alloc.grant.volumes.iter().filter(|grant| grant.writes);
+        let others = written.flat_map(|grant| {
+            let copy = CopyId { node: alloc.node.clone(), number: grant.number };
+            self.holders(&grant.id, &copy)
+                .filter(move |other| other.grant_of(&grant.id).is_some_and(|own| own.writes))
+        });
+        let others = others.filter(|other| {
+            other.is_active()
+                && !is_waiting(other)
+                && (other.job != alloc.job || other.index != alloc.index)
+                && self.active_service(&other.job).is_some()
+        });
+        let writer = others.max_by_key(|other| {
+            let has_database = self.active_service(&other.job).is_some_and(Job::must_stop_first);
+            (other.began_at.is_some(), has_database)
+        })?;
+        Some((writer.job.clone(), writer.index))
+    }
+}
+
+impl ApplyContext<'_> {
+    /// Records the writer that an allocation waits for, until a task of its replica starts.
+    pub(crate) fn record_awaited_writer(&mut self, before: &Allocation, alloc: &Allocation) {
+        if alloc.grant.volumes.is_empty() || !self.state.has(Rule::SingleWriters) {
+            return;
+        }
+        let Some(known) = self.state.active_service(&alloc.job) else { return };
+        let writer = if is_waiting(alloc) {
+            let allocs = self.state.allocs_on(&alloc.node).count();
+            self.work.add_each(allocs * alloc.grant.volumes.len(), cost::LOOKUP);
+            let Some(writer) = self.state.writer_before(alloc) else { return };
+            Some(writer)
+        } else if alloc.status == AllocStatus::Running || alloc.started_at() > before.started_at() {
+            None
+        } else {
+            return;
+        };
+        if known.awaited_writers.get(&alloc.index) == writer.as_ref() {
+            return;
+        }
+        let mut job = known.clone();
+        match writer {
+            Some(writer) => job.awaited_writers.insert(alloc.index, writer),
+            None => job.awaited_writers.remove(&alloc.index),
+        };
+        self.work.add(cost::JOB);
+        self.state.put_job(alloc.job.clone(), Arc::new(job));
+    }
+}
