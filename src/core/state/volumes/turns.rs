@@ -78,33 +78,37 @@ impl State {
             self.holders(&grant.id, &copy)
                 .filter(move |other| other.grant_of(&grant.id).is_some_and(|own| own.writes))
         });
+        // Without a database, the allocation only waits for a dependency or for an end.
+        let has_database = |id: &JobId| self.active_service(id).is_some_and(Job::must_stop_first);
         let others = others.filter(|other| {
             other.is_active()
                 && !is_waiting(other)
                 && (other.job != alloc.job || other.index != alloc.index)
                 && self.active_service(&other.job).is_some()
+                && (has_database(&other.job) || has_database(&alloc.job))
         });
-        let writer = others.max_by_key(|other| {
-            let has_database = self.active_service(&other.job).is_some_and(Job::must_stop_first);
-            (other.began_at.is_some(), has_database)
-        })?;
+        let writer =
+            others.max_by_key(|other| (other.began_at.is_some(), has_database(&other.job)))?;
         Some((writer.job.clone(), writer.index))
     }
 }
 
 impl ApplyContext<'_> {
-    /// Records the writer that an allocation waits for, until a task of its replica starts.
+    /// Records the writer that an allocation waits for, until its replica tries to start a task.
     pub(crate) fn record_awaited_writer(&mut self, before: &Allocation, alloc: &Allocation) {
         if alloc.grant.volumes.is_empty() || !self.state.has(Rule::SingleWriters) {
             return;
         }
         let Some(known) = self.state.active_service(&alloc.job) else { return };
+        let has_tried = alloc.status == AllocStatus::Running
+            || alloc.started_at() > before.started_at()
+            || alloc.tasks.values().any(|task| task.error_kind == Some(ReportKind::NotStarted));
         let writer = if is_waiting(alloc) {
             let allocs = self.state.allocs_on(&alloc.node).count();
             self.work.add_each(allocs * alloc.grant.volumes.len(), cost::LOOKUP);
             let Some(writer) = self.state.writer_before(alloc) else { return };
             Some(writer)
-        } else if alloc.status == AllocStatus::Running || alloc.started_at() > before.started_at() {
+        } else if has_tried {
             None
         } else {
             return;

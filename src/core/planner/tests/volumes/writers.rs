@@ -13,7 +13,7 @@ fn running_db(keys: &str, more: &str) -> Site {
     site
 }
 
-fn report_database(site: &mut Site) {
+pub(super) fn report_database(site: &mut Site) {
     let alloc = site.cluster.running("db")[0].clone();
     site.cluster.report(&alloc, |report| {
         for task in report.tasks.values_mut() {

@@ -6,13 +6,25 @@ use crate::model::allocation::ReportKind;
 /// Lets the planners work. Of the new allocations, only those of `db` may start.
 fn work(site: &mut Site, db_starts: bool) {
     for _ in 0..5 {
-        site.cluster.step(|alloc| {
-            if db_starts && alloc.job.name.as_str() == "db" {
-                AllocStatus::Running
-            } else {
-                alloc.status
+        let plan = site.cluster.plan();
+        site.cluster.fetch(&plan);
+        for command in plan.commands {
+            site.cluster.apply(command);
+        }
+        let state = site.cluster.state.clone();
+        for alloc in state.allocs().filter(|alloc| !alloc.ended()) {
+            if !alloc.is_active() {
+                site.cluster.report(alloc, |report| report.status = AllocStatus::Stopped);
+            } else if db_starts && alloc.job.name.as_str() == "db" {
+                let name = state.spec_of(alloc).unwrap().tasks[0].name.clone();
+                let task = TaskState { started_at: Some(site.cluster.now), ..TaskState::default() };
+                site.cluster.report(alloc, |report| {
+                    report.status = AllocStatus::Running;
+                    report.ready = true;
+                    report.tasks = [(name, task)].into();
+                });
             }
-        });
+        }
     }
 }
 
@@ -21,10 +33,13 @@ fn placed(site: &Site, job: &str) -> Vec<String> {
 }
 
 /// A move to n1 has begun.
-fn waiting() -> Site {
+fn waiting(has_database: bool) -> Site {
     let mut site = Site::new(5);
     assert_eq!(site.run(db("n0")), ["n0"]);
     site.begin("n0", "n1");
+    if has_database {
+        crate::tests::volumes::writers::report_database(&mut site);
+    }
     site.cluster.submit(with_data("app", "", "replicas: 1"));
     work(&mut site, false);
     let app = site.cluster.running("app")[0].clone();
@@ -37,7 +52,10 @@ fn waiting() -> Site {
 }
 
 fn paused() -> Site {
-    let mut site = waiting();
+    pause(waiting(true))
+}
+
+fn pause(mut site: Site) -> Site {
     let source =
         MoveSource { volume: data(), identity: site.disks[&on("n0")].clone(), replica: None };
     assert!(site.take(MoveStep::Prepare(vec![source])) && site.take(MoveStep::Stop));
@@ -71,6 +89,15 @@ fn the_writer_starts_first_after_a_switch_and_the_move_ends_without_the_other() 
 }
 
 #[test]
+fn a_move_waits_for_a_service_that_only_depends_on_the_other_writer() {
+    let mut site = pause(waiting(false));
+    assert!(site.take(switch()));
+    work(&mut site, true);
+    let later = site.cluster.now + Millis(60_000);
+    assert_eq!(plan_moves(&site.cluster.state, later, false), []);
+}
+
+#[test]
 fn the_writer_starts_first_after_an_interruption() {
     let mut site = paused();
     assert!(site.take(MoveStep::Interrupt("the leader has changed".into())));
@@ -90,7 +117,7 @@ fn the_writer_starts_first_after_an_undo() {
 
 #[test]
 fn the_writer_starts_first_on_a_chosen_copy() {
-    let mut site = waiting();
+    let mut site = waiting(true);
     site.cluster.apply(MoveChange::Cancel { id: 1 }.into());
     site.make(&on("n2"));
     let volume = site.found(&on("n2"));
@@ -111,6 +138,7 @@ fn the_wait_ends_with_the_writers_job_or_with_the_move() {
         let mut site = paused();
         assert!(site.take(switch()));
         work(&mut site, false);
+        assert!(placed(&site, "app").is_empty());
         end(&mut site);
         work(&mut site, false);
         assert_eq!(placed(&site, "app"), ["n1"]);
