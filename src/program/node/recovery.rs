@@ -43,8 +43,8 @@ enum RecoverCommandError {
     )]
     MissingEntries(u64),
     #[error(
-        "the data directory lacks the file `signer`, without which its server can't start; put \
-         that back, recover another server, or write a snapshot with --save FILE and restore it"
+        "the data directory lacks the file `signer`, which a recovery needs; put that back, \
+         recover another server, or write a snapshot with --save FILE and restore it"
     )]
     NoSigner,
 }
