@@ -2,6 +2,7 @@
 //! lost; the node returns, and the old task needs long to shut down. A move of its volume fails,
 //! one is undone and one succeeds, and the move back meets each kind of fault. After a lost disk, the
 //! operator chooses the outdated copy. With `writers: exclusive`, a second service waits for it.
+//! A rebalance moves only a service without data.
 //!
 //! `invariants::writers` and `invariants::whole_copies` say what must hold meanwhile. After each
 //! step, the database has to run again, on all its data or on the chosen copy.
@@ -9,6 +10,7 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use orch::model::allocation::{Desired, StopReason};
 use orch::model::name::NodeName;
 use orch::model::node::NodeState;
 use orch::model::volume_move::{MovePhase, MoveUndo};
@@ -19,7 +21,8 @@ use serde_json::{Value, json};
 use super::found;
 use crate::administrator::request_once;
 use crate::agents::{Fleet, HOSTS, host_name};
-use crate::cluster::{Cluster, Setup};
+use crate::cluster::{API, Cluster, Setup, server_addr};
+use crate::http;
 use crate::kernel::HostId;
 use crate::random::FaultRandom;
 use crate::run::RECOVERY_TIMEOUT;
@@ -163,6 +166,7 @@ pub fn run(seed: u64, trace: &Trace) -> Vec<&'static str> {
         this.wait_for_database();
         this.happened.push(step.name());
     }
+    this.rebalance();
     // Without these, the invariants would have had nothing to check.
     let counts = volumes::counts();
     for what in [volumes::SLOW_SHUTDOWNS, volumes::RETURNS] {
@@ -202,6 +206,39 @@ impl VolumeScenario {
         self.wait_for_database();
         self.stop(self.job, false);
         self.job = self.other_job();
+    }
+
+    /// A service without data goes to its preferred node, while the database stays.
+    fn rebalance(&mut self) {
+        let preferred = node_name((data_node() + 1) % HOSTS as usize);
+        let path = format!("/v1/nodes/{preferred}/eligibility");
+        let database = self.fleet.running();
+        self.request("POST", path.clone(), json!({ "eligible": false })).unwrap();
+        self.submit(json!({
+            "job": "web",
+            "replicas": 1,
+            "image": "web:1",
+            "resources": { "cpu": 0.05, "memory": "16Mi" },
+            "placement": { "prefer": [{ format!("node.name == {preferred}"): 100 }] },
+        }));
+        self.until("the service to run", |this| this.fleet.running().len() == 2);
+        self.request("POST", path, json!({ "eligible": true })).unwrap();
+        let is_rebalanced = (0..ATTEMPTS_MAX).any(|_| {
+            // Nothing is moved until the deployment has ended.
+            let api = self.cluster.client(self.client);
+            self.cluster.kernel.run_on(self.client, async move {
+                let request = ("POST", "/v1/rebalance");
+                let _ = http::send(&api, server_addr(0, API), request, b"{}", START_TIME).await;
+            });
+            self.pass(START_TIME);
+            self.read(|state| {
+                state.allocs().any(|alloc| alloc.desired == Desired::Stop(StopReason::Rebalanced))
+            })
+        });
+        assert!(is_rebalanced, "the service has not moved to {preferred}");
+        let running = self.fleet.running();
+        assert!(database.keys().all(|id| running.contains_key(id)), "the database was moved");
+        self.happened.push("stops: rebalanced");
     }
 
     fn move_there_and_back(&mut self) {
