@@ -471,10 +471,13 @@ impl State {
     }
 
     /// A node that has gone down without listing its volumes, and may have the data of one that no
-    /// job is known to have used. The volume or the job's version has to be from the time of that
+    /// job is known to have used. The volume or a version with it has to be from the time of that
     /// node, since a dead one would otherwise hold up every new job with a volume.
     fn node_with_older_copy(&self, replica: Replica<'_>, mount: &VolumeUse) -> Option<&NodeName> {
-        if !self.has(Rule::StrictCopyChoice) || !replica.needs_the_one_copy(mount) {
+        if !self.has(Rule::StrictCopyChoice)
+            || self.volumes.awaited.is_empty()
+            || !replica.needs_the_one_copy(mount)
+        {
             return None;
         }
         if let Some(volume) = self.volumes.get(&mount.id) {
@@ -485,7 +488,10 @@ impl State {
             // An operator has given up its data.
             return None;
         }
-        let submitted_at = self.job(replica.job)?.current().at;
+        let job = self.job(replica.job)?;
+        let has_volume = |spec: &JobSpec| self.volume_uses(spec).iter().any(|it| it.id == mount.id);
+        let first = job.versions.iter().find(|known| has_volume(&known.spec));
+        let submitted_at = first.unwrap_or(job.current()).at;
         let mut awaited = self.volumes.awaited.iter();
         awaited.find(|name| self.node(name).is_some_and(|node| submitted_at < node.state_since))
     }

@@ -70,25 +70,35 @@ impl State {
         Some(VolumeWait::WriterFirst { volume: id.copy_name(copy.number), job })
     }
 
+    /// Whether a service allows no other writer on a volume.
+    fn has_database_in(&self, id: &JobId, volume: &VolumeId) -> bool {
+        let Some(job) = self.active_service(id) else { return false };
+        let named = job.spec().write_mounts(self.isolated_as(id).map(|_| &id.project));
+        let plain = job.spec().write_mounts(None);
+        let mut mounts = named.iter().zip(&plain);
+        mounts.any(|(named, plain)| named.directory.volume == *volume && job.has_one_writer(plain))
+    }
+
     /// The replica of a service that keeps a waiting allocation from its copies.
     fn writer_before(&self, alloc: &Allocation) -> Option<(JobId, u32)> {
-        let written = alloc.grant.volumes.iter().filter(|grant| grant.writes);
-        let others = written.flat_map(|grant| {
+        let mut others = Vec::new();
+        for grant in alloc.grant.volumes.iter().filter(|grant| grant.writes) {
             let copy = CopyId { node: alloc.node.clone(), number: grant.number };
-            self.holders(&grant.id, &copy)
-                .filter(move |other| other.grant_of(&grant.id).is_some_and(|own| own.writes))
-        });
-        // Without a database, the allocation only waits for a dependency or for an end.
-        let has_database = |id: &JobId| self.active_service(id).is_some_and(Job::must_stop_first);
-        let others = others.filter(|other| {
-            other.is_active()
-                && !is_waiting(other)
-                && (other.job != alloc.job || other.index != alloc.index)
-                && self.active_service(&other.job).is_some()
-                && (has_database(&other.job) || has_database(&alloc.job))
-        });
-        let writer =
-            others.max_by_key(|other| (other.began_at.is_some(), has_database(&other.job)))?;
+            for other in self.holders(&grant.id, &copy) {
+                let has_database = self.has_database_in(&other.job, &grant.id);
+                // Without a database, the allocation only waits for a dependency or for an end.
+                if (has_database || self.has_database_in(&alloc.job, &grant.id))
+                    && other.grant_of(&grant.id).is_some_and(|own| own.writes)
+                    && other.is_active()
+                    && !is_waiting(other)
+                    && (other.job != alloc.job || other.index != alloc.index)
+                    && self.active_service(&other.job).is_some()
+                {
+                    others.push(((other.began_at.is_some(), has_database), other));
+                }
+            }
+        }
+        let writer = others.into_iter().max_by_key(|(rank, _)| *rank).map(|(_, other)| other)?;
         Some((writer.job.clone(), writer.index))
     }
 }

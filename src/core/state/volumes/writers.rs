@@ -18,12 +18,15 @@ impl Job {
 
     /// Whether a volume allows only one writer, whatever the job's update policy says.
     pub fn must_stop_first(&self) -> bool {
-        let has_one_writer = |mount: &WriteMount<'_>| match mount.policy {
+        self.spec().write_mounts(None).iter().any(|mount| self.has_one_writer(mount))
+    }
+
+    pub(super) fn has_one_writer(&self, mount: &WriteMount<'_>) -> bool {
+        match mount.policy {
             WriterPolicy::One => self.database_in(mount).is_some(),
             WriterPolicy::Many => false,
             WriterPolicy::Exclusive => true,
-        };
-        self.spec().write_mounts(None).iter().any(has_one_writer)
+        }
     }
 
     /// Like [`JobSpec::order`], as far as the job's volumes allow it.

@@ -95,6 +95,8 @@ fn a_node_that_is_down_since_the_upgrade_may_have_the_data_of_an_older_job() {
     site.register("n3", 1);
     site.settle();
     site.assert_waits("db", &["waiting for n0 to list its volumes"]);
+    site.run(pinned("db", "n3", "", "replicas: 1, environment: { A: b }"));
+    site.assert_waits("db", &["waiting for n0 to list its volumes"]);
     site.cluster.apply(Command::RemoveNode { node: on("n0").node });
     site.settle();
     assert_eq!(site.nodes("db"), ["n3"]);
