@@ -15,6 +15,7 @@ use super::machine::AllocReconciler;
 use super::task::Op;
 use super::writers::MountWriter;
 use crate::model::allocation::TaskPhase;
+use crate::model::image::repository;
 use crate::model::name::{AllocId, JobId};
 use crate::model::time::{Millis, Timestamp};
 use crate::model::volume::VolumeId;
@@ -39,22 +40,23 @@ impl MountWriter<'_> {
 
     pub(super) fn is_paired_with(&self, other: &MountWriter<'_>) -> bool {
         let pair = self.pair_with(other);
-        self.alloc.pairs.contains(&pair) || other.alloc.pairs.contains(&pair)
+        let was_paired = self.alloc.pairs.contains(&pair) || other.alloc.pairs.contains(&pair);
+        // An update may have given one of them the program of the other.
+        was_paired && !self.has_same_program(other)
     }
 
-    /// Whether the two have the same image, entrypoint and command.
+    /// Whether the two have the same image, whatever its tag, and the same entrypoint and command.
     pub(super) fn has_same_command(&self, other: &MountWriter<'_>) -> bool {
         let own = self.mount.task;
         let theirs = other.mount.task;
-        own.image().map(|(image, _)| image) == theirs.image().map(|(image, _)| image)
+        own.image().map(|(image, _)| repository(image))
+            == theirs.image().map(|(image, _)| repository(image))
             && own.entrypoint == theirs.entrypoint
             && own.command == theirs.command
     }
 
     fn has_same_program(&self, other: &MountWriter<'_>) -> bool {
-        self.is_same_job(other)
-            || (self.has_same_command(other)
-                && self.mount.task.environment == other.mount.task.environment)
+        self.is_same_job(other) || self.has_same_command(other)
     }
 
     /// Whether the task runs or is being started, and is meant to go on.

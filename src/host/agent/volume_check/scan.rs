@@ -67,8 +67,7 @@ pub(crate) fn directory_key(path: &Path) -> io::Result<String> {
     Ok(format!("{}-{}", facts.ino(), born.unwrap_or_default().as_nanos()))
 }
 
-/// Whether a tree has a regular file or a link outside of the `ignored` relative paths, and of what
-/// `fsck` has recovered.
+/// Whether a tree has a regular file or a link outside of the `ignored` relative paths.
 ///
 /// # Errors
 /// It can't be read.
@@ -85,7 +84,7 @@ pub(crate) fn has_files(top: &Path, ignored: &[PathBuf]) -> io::Result<bool> {
             let entry = entry?;
             let path = directory.join(entry.file_name());
             let kind = entry.file_type()?;
-            if ignored.contains(&path) || entry.file_name() == "lost+found" {
+            if ignored.contains(&path) {
                 continue;
             }
             count += 1;
@@ -148,7 +147,8 @@ pub(super) fn scan(path: &Path, known: BTreeSet<String>) -> io::Result<Directory
             key: if is_in_memory { MEMORY_TYPE.to_owned() } else { global_key(&path)? },
             is_root: roots.contains(relative),
             // A directory that can't be read is not known to be empty.
-            has_files: has_files(&path, &[]).unwrap_or(true),
+            // What `fsck` has recovered does not show that this is the disk with the data.
+            has_files: has_files(&path, &["lost+found".into()]).unwrap_or(true),
         };
         found.insert(relative.clone(), facts);
     }

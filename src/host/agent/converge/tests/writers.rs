@@ -354,6 +354,9 @@ fn a_pair_from_before_the_upgrade_shares_its_database_through_a_reboot_and_updat
         bench.settle();
         reboot(&mut bench);
         assert_eq!(running(&bench), [3, 4]);
+        stop_for_update(&mut bench, 4, vec![writer(6, "backup", SERVICE, "")]);
+        bench.settle();
+        assert_eq!(running(&bench), [3], "the backup has become a second server");
     }
 }
 
