@@ -175,8 +175,6 @@ fn a_busy_leader_with_a_slow_disk_causes_no_election() {
     let term = value(&cluster, "s1", "orch_raft_term");
     cluster.add_agent("sim", &["--simulate", "1000", "--cpu", "64", "--memory", "256Gi"]);
     cluster.start_member("sim");
-    // Real nodes don't take the servers' CPUs.
-    cluster.process("sim").lower_priority();
     for number in 0..JOBS {
         cluster.submit(&format!(
             "job: web-{number}\nreplicas: {REPLICAS}\ncommand: [serve]\n\

@@ -43,15 +43,6 @@ impl Process {
             .unwrap_or_else(|error| panic!("signal to {}: {error}", self.name));
     }
 
-    /// Gives its threads the lowest priority.
-    pub fn lower_priority(&self) {
-        for thread in std::fs::read_dir(format!("/proc/{}/task", self.id())).unwrap() {
-            let id = thread.unwrap().file_name().to_string_lossy().parse().unwrap();
-            // A thread may have ended meanwhile.
-            let _ = rustix::process::setpriority_process(Pid::from_raw(id), 19);
-        }
-    }
-
     /// `kill -9`, and waits for the end.
     pub fn kill(&mut self) {
         let _ = self.child.kill();
