@@ -9,12 +9,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
+use orch::jute::Op;
+use orch::jute::request::SetDataRequest;
 use serde_json::json;
 
 use self::browser::{drive, drive_also_to};
 use crate::support::git_server::GitServer;
 use crate::support::provider::Provider;
 use crate::support::zookeeper::{Options, ZooKeeper};
+use crate::support::zookeeper_client::Client;
 use crate::support::{Cluster, LONG, wait_until};
 
 /// Its steps take no time; a person approves.
@@ -251,11 +254,14 @@ fn a_migration_is_watched() {
     thread::scope(|scope| {
         scope.spawn(|| {
             let address = zookeeper.client_address(0);
-            let mut writer =
-                crate::support::zookeeper_client::Client::connect(address, 30_000).unwrap();
+            let mut writer = Client::connect(address, 10_000).unwrap();
             writer.create("/watched", b"", 0);
+            let request = SetDataRequest { path: "/watched", data: Some(b"x"), version: -1 };
             while !over.load(Ordering::Relaxed) {
-                writer.set("/watched", Some(b"x")).unwrap();
+                // This client sends no pings, so ZooKeeper ends its session if one write stalls.
+                if writer.call(Op::SetData, &request).is_err() {
+                    writer = Client::connect(address, 10_000).unwrap();
+                }
                 thread::sleep(Duration::from_millis(20));
             }
         });
