@@ -17,6 +17,7 @@ use orch::state::{Command, Reply, Request, snapshot};
 use orch::view::reason::Render;
 use tempfile::TempDir;
 use tokio::net::TcpListener;
+use tokio::runtime::Builder;
 use tokio::task::JoinHandle;
 use tonic::transport::Server;
 use tonic::transport::server::TcpIncoming;
@@ -184,6 +185,36 @@ async fn one_server_founds_a_cluster_and_finds_everything_again() {
     let (index_now, sum_now) = again.consensus.checksum_now().await.unwrap();
     assert!(index_now > index && sum_now != sum);
     again.shutdown().await;
+}
+
+#[test]
+fn a_leader_whose_threads_are_busy_is_replaced_only_if_they_stay_so() {
+    let runtime = || Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
+    let busy = runtime();
+    let idle = runtime();
+    let dirs: Vec<TempDir> = (0..3).map(|_| TempDir::new().unwrap()).collect();
+    let leader = busy.block_on(open(dirs[0].path(), "s1", &[], fast()));
+    let join = [leader.addr.clone()];
+    let second = idle.block_on(open(dirs[1].path(), "s2", &join, fast()));
+    let third = idle.block_on(open(dirs[2].path(), "s3", &join, fast()));
+    idle.block_on(eventually("two voters follow", async || {
+        leader.roles().await.iter().filter(|(_, role)| *role == "follower").count() == 2
+    }));
+    let term = leader.consensus.leadership().borrow().term;
+
+    // That is longer than the lease and an election timeout together.
+    let consensus = leader.consensus.clone();
+    let written = busy.spawn(async move {
+        std::thread::sleep(Duration::from_millis(2500));
+        consensus.propose_one_in_term(term, put("key", "value")).await
+    });
+    idle.block_on(written).unwrap().unwrap();
+    assert_eq!(second.consensus.leadership().borrow().term, term);
+
+    let (resume, hang) = std::sync::mpsc::channel::<()>();
+    busy.spawn(async move { hang.recv() });
+    idle.block_on(eventually("another server leads", async || second.leads() || third.leads()));
+    drop(resume);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -75,6 +75,8 @@ pub(super) struct Core {
     pub(super) readers: mpsc::Sender<PendingRead>,
     pub(super) fatal: watch::Sender<Option<String>>,
     pub(super) health: watch::Sender<MemberHealth>,
+    /// The last term in which this server has begun to transfer leadership; 0: none.
+    pub(super) transferred_term: AtomicU64,
     /// Whether readiness was checked since the last probe of the disk.
     pub(super) is_health_requested: AtomicBool,
     /// Notified to probe the disk.
@@ -138,6 +140,11 @@ impl Core {
 
     pub(super) fn is_leader(&self) -> bool {
         self.raft_metrics(|metrics| metrics.state == ServerState::Leader)
+    }
+
+    /// Whether this server leads other voters.
+    pub(super) fn has_followers(&self) -> bool {
+        self.is_leader() && self.membership().voter_ids().count() > 1
     }
 
     /// The newest view.

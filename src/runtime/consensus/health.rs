@@ -39,8 +39,8 @@ pub(super) async fn run(core: Arc<Core>) {
     let mut disk = DiskWatch::default();
     while ticks.tick(&core).await {
         disk.observe(core.log.write_counts());
-        let has_followers = core.is_leader() && core.membership().voter_ids().count() > 1;
-        if disk.needs_probe(has_followers || core.is_health_requested.load(Ordering::Relaxed)) {
+        let is_requested = core.is_health_requested.load(Ordering::Relaxed);
+        if disk.needs_probe(core.has_followers() || is_requested) {
             core.is_health_requested.store(false, Ordering::Relaxed);
             core.disk_probe.notify_one();
         }

@@ -7,7 +7,8 @@ use tokio::time::Instant;
 
 use super::backlog;
 use super::handle::{Consensus, ProposeError};
-use super::proposer::not_written;
+use super::peers::CallError;
+use super::proposer::{RETRY_DELAY, not_written};
 use crate::limits::REQUEST_BYTES_MAX;
 use crate::state::codec::BatchWriter;
 use crate::state::{Rejected, Reply, Request};
@@ -98,6 +99,12 @@ impl Consensus {
             let count = writer.len();
             let deadline = Instant::now() + core.tuning().propose_deadline;
             let outcome = core.write_in(Some(term), writer.finish().into(), deadline).await;
+            // Raft accepts no writes while a majority's answers are late. A caller would take that
+            // for the end of the term, and disconnect its agents.
+            if matches!(outcome, Err(CallError::NotDone(_))) && core.may_be_busy(term) {
+                tokio::time::sleep(RETRY_DELAY).await;
+                continue;
+            }
             let (index, replies) = outcome.map_err(not_written)?;
             if replies.len() != count {
                 let message = "the number of replies does not match the requests".to_owned();

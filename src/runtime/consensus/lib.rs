@@ -13,6 +13,7 @@ use orch_state as state;
 
 pub mod limits;
 mod backlog;
+mod busy_leader;
 mod channels;
 mod clock_watch;
 mod cluster;

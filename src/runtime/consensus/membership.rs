@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver as _;
@@ -483,6 +484,7 @@ impl Core {
         let target = target.map_err(|error| CallError::Refused(error.to_string()))?;
         tracing::info!(to = %target.name, "transferring leadership");
         let own_vote = self.raft_metrics(|metrics| metrics.vote);
+        self.transferred_term.store(own_vote.leader_id.term, Ordering::Relaxed);
         call_raft(self.raft.trigger().transfer_leader(target.id)).await?;
         let mut leadership = self.leadership.clone();
         let taken = leadership

@@ -26,7 +26,7 @@ use crate::state::codec::{BatchWriter, restamp};
 use crate::state::{Rejected, Reply};
 
 /// Delay before a request is retried while there is no leader.
-const RETRY_DELAY: Duration = Duration::from_millis(25);
+pub(super) const RETRY_DELAY: Duration = Duration::from_millis(25);
 
 /// A request in flight.
 pub(super) struct PendingProposal {

@@ -181,6 +181,7 @@ impl Consensus {
                 history: history.clone(),
             };
             let id = storage.identity.server_id;
+            let transport = network.clone();
             let raft = async {
                 let raft = Raft::new(id, raft_config, network, log.clone(), state_machine).await?;
                 // Until Raft answers, its metrics show no members and nothing applied.
@@ -227,6 +228,7 @@ impl Consensus {
                 readers,
                 fatal: watch::Sender::new(None),
                 health: watch::Sender::new(MemberHealth::default()),
+                transferred_term: AtomicU64::new(0),
                 is_health_requested: AtomicBool::new(false),
                 disk_probe: Notify::new(),
                 calls: CallResults::new(),
@@ -252,6 +254,7 @@ impl Consensus {
             core.tasks.spawn(proposer::run(core.clone(), proposed));
             core.tasks.spawn(reader::run(core.clone(), reading));
             core.tasks.spawn(fast_failover::run(core.clone()));
+            core.tasks.spawn(super::busy_leader::run(core.clone(), transport));
             core.tasks.spawn(history::run(core.clone()));
             core.tasks.spawn(health::run(core.clone()));
             core.tasks.spawn(health::hand_over(core.clone()));

@@ -216,7 +216,7 @@ impl PeerConnection {
     }
 
     /// Sends a message on the open stream, and waits for its answer.
-    async fn send_heartbeat(
+    pub(super) async fn send_heartbeat(
         &mut self,
         rpc: &AppendEntriesRequest<TypeConfig>,
     ) -> Result<StreamAppendResult<TypeConfig>, RpcError> {

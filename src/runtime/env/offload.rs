@@ -5,9 +5,9 @@
 use std::any::Any;
 use std::io;
 
-use futures::future::BoxFuture;
-use tokio::runtime::Handle;
-use tokio::sync::mpsc;
+use futures::future::{BoxFuture, select};
+use tokio::runtime::{Builder, Handle};
+use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 
 /// Where long computations run, so that they don't block other tasks.
@@ -54,6 +54,30 @@ impl Offload {
             all.push(item);
         }
         Ok(work(&mut all.into_iter()))
+    }
+
+    /// Runs `work` on a thread with timers and sockets of its own, so that no other task delays it.
+    /// It ends when the returned future is dropped.
+    ///
+    /// # Errors
+    /// The thread can't start, or `work` panicked.
+    pub async fn run_isolated(
+        self,
+        work: impl Future<Output = ()> + Send + 'static,
+    ) -> io::Result<()> {
+        if self == Self::Inline {
+            work.await;
+            return Ok(());
+        }
+        let (_awaited, dropped) = oneshot::channel::<()>();
+        let isolated = move || {
+            let runtime = Builder::new_current_thread().enable_all().build()?;
+            runtime.block_on(select(Box::pin(work), dropped));
+            // A lookup of a name may still wait.
+            runtime.shutdown_background();
+            Ok(())
+        };
+        self.run(isolated).await?
     }
 
     /// Starts work that sometimes waits for other tasks.
