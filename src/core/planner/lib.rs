@@ -76,6 +76,8 @@ pub struct PlanInputs {
     pub suspect: BTreeSet<NodeName>,
     /// Replacements that are being prepared; none: all images are where they are needed.
     pub replacements: Option<Replacements>,
+    /// Cluster time has jumped, and the clocks of servers or agents don't agree with it yet.
+    pub is_time_in_doubt: bool,
 }
 
 /// Replicas of a job that can't be placed now.

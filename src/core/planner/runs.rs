@@ -106,9 +106,9 @@ fn plan_schedules(pass: &mut Pass<'_>, id: &JobId, job: &Job) {
                 let before = planned.and_then(|planned| planned.next).map(|next| next - Millis(1));
                 (None, Vec::new(), schedule.next(before.map_or(now, |before| before.min(now))))
             }
-            // It was planned before cluster time was set back.
+            // It was planned before cluster time was set back, and the times since then are due.
             Some(planned) if skips_a_time(schedule, planned.next, now) => {
-                (planned.next, Vec::new(), schedule.next(now))
+                (planned.next, Vec::new(), schedule.next(planned.at.map_or(now, |at| at.min(now))))
             }
             Some(planned) => {
                 let Some(next) = planned.next else { continue };
@@ -139,12 +139,13 @@ fn plan_schedules(pass: &mut Pass<'_>, id: &JobId, job: &Job) {
 }
 
 /// Until when a schedule waits at least, because a wrong clock may have caused a gap and a run can't
-/// be undone. A short gap is usually downtime, so it only leaves the time that NTP needs.
+/// be undone. A short gap is usually downtime, so unless clocks contradict it, it only leaves the
+/// time that NTP needs.
 fn held_until(pass: &Pass<'_>, schedule: &Schedule) -> Option<Timestamp> {
     let now = pass.inputs.now;
     let held = pass.state.held_gaps(now);
     let until = held.seen_at()? + Millis(SCHEDULE_HOLD_MS);
-    if held.length().0 > LONG_GAP_MS {
+    if pass.inputs.is_time_in_doubt || held.length().0 > LONG_GAP_MS {
         return Some(now + HOLD_CHECK_INTERVAL);
     }
     // A schedule that makes up for nothing would lose its run by waiting.

@@ -134,6 +134,7 @@ impl Cluster {
             node_timeout,
             suspect: self.suspect.clone(),
             replacements: successors,
+            is_time_in_doubt: false,
         };
         let scope = PlanScope { all: true, ..PlanScope::default() };
         let kept = plan_with(&mut self.view.borrow_mut(), &self.state, &inputs, &scope);

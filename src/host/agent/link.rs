@@ -610,6 +610,7 @@ impl LeaderStream {
         };
         stats.start_millis = std::mem::take(&mut link.starts);
         stats.allocs.clone_from(&link.allocs);
+        stats.clock_ms = link.clock.now().0;
         let heartbeat = Heartbeat { sequence: self.sequence, stats: Some(stats) };
         let message = Some(from_agent::Message::Heartbeat(heartbeat));
         let _ = self.to_leader.try_send(FromAgent { message });

@@ -85,6 +85,10 @@ pub(super) fn warnings(
         }
     };
     let jump = state.held_gaps(context.consensus.state_time()).warning().map(|sentence| {
+        let sentence = match context.consensus.clock_doubt() {
+            Some(doubt) => format!("{sentence}; {doubt}"),
+            None => sentence,
+        };
         let why = "if the servers were not down that long, correct their clocks before then, and \
                    check again";
         warning("time jump", sentence, why, "orch server ls")

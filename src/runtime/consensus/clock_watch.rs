@@ -1,6 +1,6 @@
 //! Compares clocks with cluster time. Every server warns in the log while its own differs. The leader
 //! writes entries when it is idle, so that a gap shows, and decides what a held gap was
-//! (`state/time_gaps`): downtime if a majority of the clocks keep agreeing with cluster time, and a
+//! (`state/time_gaps`): downtime if the clocks leave no doubt for a while (`clock_doubt`), and a
 //! wrong clock if all go back. After a start of all servers, it also follows clocks that NTP advances.
 
 use std::collections::BTreeSet;
@@ -10,6 +10,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::background::Ticker;
+use super::clock_doubt::{ClockDoubt, ClockEvidence};
 use super::core::Core;
 use super::peers::{PeerCall, PeerReply};
 use crate::fault;
@@ -69,6 +70,7 @@ async fn follow_gaps(core: &Core) {
     let mut leadership = core.leadership.clone();
     let mut ticks = Ticker::every(CHECK_INTERVAL);
     let mut logged = None;
+    let mut logged_doubt: Option<ClockDoubt> = None;
     let mut is_start_marked = false;
     let mut read_at: Option<Instant> = None;
     loop {
@@ -82,6 +84,7 @@ async fn follow_gaps(core: &Core) {
         }
         let is_ready = leadership.borrow().ready;
         if !is_ready {
+            *core.clock_evidence.lock() = ClockEvidence::default();
             continue;
         }
         let state = core.view().state;
@@ -102,16 +105,26 @@ async fn follow_gaps(core: &Core) {
                 "{warning}; if the servers were not down that long, correct their clocks before then"
             );
         }
+        if end.is_none() {
+            *core.clock_evidence.lock() = ClockEvidence::default();
+        }
         let is_due = read_at.is_none_or(|at| at.elapsed() >= START_CHECK_INTERVAL);
         if end.is_some() || (is_due && state.has_recent_start(core.state_time())) {
             read_at = Some(Instant::now());
-            settle_gaps(core).await;
+            let doubt = settle_gaps(core).await;
+            if let Some(new @ (ClockDoubt::Servers | ClockDoubt::Agents(_))) = &doubt
+                && doubt != logged_doubt
+            {
+                tracing::warn!("cluster time has jumped; {new}");
+            }
+            logged_doubt = doubt;
         }
     }
 }
 
 /// Sets cluster time or ends the hold of gaps, if the clocks show how long the servers were down.
-async fn settle_gaps(core: &Core) {
+/// Returns the doubt that is left.
+async fn settle_gaps(core: &Core) -> Option<ClockDoubt> {
     // Read first, so that the command is refused if cluster time is set meanwhile.
     let now = core.state_time();
     let state = core.view().state;
@@ -123,6 +136,11 @@ async fn settle_gaps(core: &Core) {
     let clocks = futures::future::join_all(asked).await;
     let hold = Millis(fault::number("EXPIRY_HOLD_MS", EXPIRY_HOLD_MS));
     let is_hold_over = held.seen_at().is_some_and(|at| now.since(at) >= hold);
+    let doubt = if held.span().is_some() {
+        core.clock_evidence.lock().update(&state, &clocks)
+    } else {
+        None
+    };
     match ClockVerdict::of(&clocks, held.length()) {
         ClockVerdict::Advanced(by) if state.has_recent_start(now) => {
             if core.write_one(Command::SetTime { from: now, to: now + by }).await.is_ok() {
@@ -133,7 +151,7 @@ async fn settle_gaps(core: &Core) {
                 );
             }
         }
-        ClockVerdict::Advanced(_) | ClockVerdict::NotBehind if is_hold_over => {
+        ClockVerdict::Advanced(_) | ClockVerdict::Unchanged if is_hold_over && doubt.is_none() => {
             let confirms = held.span().map(|(_, to)| to);
             if core.write_one(Command::MarkTime { confirms, started_at: None }).await.is_ok() {
                 tracing::info!("the clocks still agree with cluster time; expiry continues");
@@ -145,10 +163,12 @@ async fn settle_gaps(core: &Core) {
                     "cluster time was {} the corrected clocks, and was set back",
                     ahead_or_behind(by.0.cast_signed())
                 );
+                return None;
             }
         }
-        ClockVerdict::Advanced(_) | ClockVerdict::NotBehind | ClockVerdict::Unknown => {}
+        ClockVerdict::Advanced(_) | ClockVerdict::Unchanged => {}
     }
+    doubt
 }
 
 /// By how many milliseconds a server's clock is ahead of cluster time, if it says so.
@@ -171,9 +191,8 @@ enum ClockVerdict {
     Advanced(Millis),
     /// All are at least this far behind, and the held gaps explain that.
     Corrected(Millis),
-    /// A majority is ahead, or behind by less than a gap.
-    NotBehind,
-    Unknown,
+    /// The clocks give no reason to set cluster time.
+    Unchanged,
 }
 
 impl ClockVerdict {
@@ -184,7 +203,7 @@ impl ClockVerdict {
         known.sort_unstable();
         let majority = clocks.len() / 2 + 1;
         if known.len() < majority {
-            return Self::Unknown;
+            return Self::Unchanged;
         }
         let gap = TIME_GAP_MS.cast_signed();
         if known[0] > gap {
@@ -201,7 +220,7 @@ impl ClockVerdict {
         {
             return Self::Corrected(Millis(behind));
         }
-        if known[known.len() - majority] >= -gap { Self::NotBehind } else { Self::Unknown }
+        Self::Unchanged
     }
 }
 
@@ -217,19 +236,11 @@ mod tests {
     }
 
     #[test]
-    fn only_a_majority_of_the_clocks_confirms_a_gap() {
-        assert_eq!(verdict(&[Some(0), Some(-HOUR), Some(5)]), ClockVerdict::NotBehind);
-        assert_eq!(verdict(&[Some(0), Some(-HOUR / 10), None]), ClockVerdict::NotBehind);
-        assert_eq!(verdict(&[Some(0), Some(-HOUR), None]), ClockVerdict::Unknown);
-        assert_eq!(verdict(&[Some(0), None, None]), ClockVerdict::Unknown);
-    }
-
-    #[test]
     fn stale_clocks_do_not_set_cluster_time_back() {
         let stale = Some(-9 * HOUR);
-        assert_eq!(verdict(&[Some(0), stale, stale]), ClockVerdict::Unknown);
-        assert_eq!(verdict(&[None, stale, stale]), ClockVerdict::Unknown);
-        assert_eq!(verdict(&[Some(-9 * HOUR - HOUR / 10)]), ClockVerdict::Unknown);
+        assert_eq!(verdict(&[Some(0), stale, stale]), ClockVerdict::Unchanged);
+        assert_eq!(verdict(&[None, stale, stale]), ClockVerdict::Unchanged);
+        assert_eq!(verdict(&[Some(-9 * HOUR - HOUR / 10)]), ClockVerdict::Unchanged);
         let corrected = ClockVerdict::Corrected(Millis::from_secs(3600));
         assert_eq!(verdict(&[Some(-HOUR)]), corrected);
         assert_eq!(verdict(&[Some(-HOUR), stale, stale]), corrected);
@@ -239,7 +250,7 @@ mod tests {
     fn cluster_time_only_advances_as_far_as_every_clock_that_responds() {
         let advanced = ClockVerdict::Advanced(Millis::from_secs(3600));
         assert_eq!(verdict(&[Some(HOUR), Some(9 * HOUR), None]), advanced);
-        assert_eq!(verdict(&[Some(HOUR), Some(HOUR), Some(0)]), ClockVerdict::NotBehind);
-        assert_eq!(verdict(&[Some(HOUR), None, None]), ClockVerdict::Unknown);
+        assert_eq!(verdict(&[Some(HOUR), Some(HOUR), Some(0)]), ClockVerdict::Unchanged);
+        assert_eq!(verdict(&[Some(HOUR), None, None]), ClockVerdict::Unchanged);
     }
 }

@@ -13,6 +13,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use super::clock_doubt::ClockEvidence;
 use super::config::{Config, Tuning};
 use super::controller::ControllerErrors;
 use super::declared::Declaration;
@@ -98,6 +99,7 @@ pub(super) struct Core {
     pub(super) env: Env,
     /// Shared with the transport, which sends it to the other servers.
     pub(super) time: Arc<StateTime>,
+    pub(super) clock_evidence: Mutex<ClockEvidence>,
     pub(super) metrics: Metrics,
     /// Returned with this server's status.
     pub(super) controller_errors: ControllerErrors,

@@ -15,6 +15,7 @@ pub mod limits;
 mod backlog;
 mod busy_leader;
 mod channels;
+mod clock_doubt;
 mod clock_watch;
 mod cluster;
 mod commit_notices;
@@ -61,6 +62,7 @@ pub mod types;
 mod apply_observer;
 
 pub use self::apply_observer::ApplyObserver;
+pub use self::clock_doubt::ClockDoubt;
 pub use self::config::{Config, OpenError, StartError, Tuning};
 pub use self::handle::{
     CommittedReply, Consensus, Consistency, Leadership, MemberStatus, ProposeError, ReadError, View,

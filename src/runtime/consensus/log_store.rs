@@ -48,6 +48,10 @@ const PURGED: &str = "purged";
 const IDENTITY: &str = "identity";
 /// The number of the last sync.
 const SYNCED: &str = "synced";
+/// The key of the end marks in the journal.
+const MARK_KEY: &str = "mark_key";
+/// Such a mark. sled only gets it when the journal is replayed, and it is never read from there.
+const MARK: &str = "mark";
 /// A frame is split into records of this size, each with the key (first index, part): a leaf of
 /// sled's tree has up to 17 records and must stay below a quarter of a segment. Larger records
 /// would become sled "blobs", separate files that sled neither syncs nor always removes.

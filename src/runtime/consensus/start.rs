@@ -243,6 +243,7 @@ impl Consensus {
                 controller_errors: ControllerErrors::new(env.clock.clone(), metrics.clone()),
                 discovery: Discovery::new(env.clock.random()),
                 old_servers: OldServers::default(),
+                clock_evidence: Mutex::default(),
                 join_refusal: watch::Sender::new(None),
                 env,
                 time,

@@ -191,6 +191,26 @@ fn one_start_with_a_wrong_clock_deletes_nothing() {
 }
 
 #[test]
+fn a_jump_that_the_clock_of_an_agent_contradicts_is_not_confirmed() {
+    let mut cluster = Cluster::secure(1);
+    cluster.agent("n1", &["--runtime", "process"]);
+    cluster.orch(&["topic", "create", "orders", "--keep", "1h"]).ok();
+    cluster.orch(&["topic", "publish", "orders", "unread"]).ok();
+
+    cluster.set_clock(DAY);
+    cluster.set_environment("s1", HOLD, Some("0"));
+    cluster.restart("s1");
+    let warning = "the clocks of nodes such as n1 show no such jump";
+    logs(&cluster, "s1", warning);
+    warns(&cluster, "s1", &["server", "ls"], &[warning]);
+
+    cluster.set_clock(0);
+    cluster.restart("s1");
+    logs(&cluster, "s1", "ahead of the corrected clocks, and was set back");
+    assert_eq!(messages(&cluster), 1);
+}
+
+#[test]
 fn a_cluster_that_was_off_for_months_comes_back_by_itself() {
     let mut cluster = server_with_message();
     for node in ["n1", "n2"] {
@@ -208,6 +228,7 @@ fn a_cluster_that_was_off_for_months_comes_back_by_itself() {
     cluster.spawn("n1");
     logs(&cluster, "n1", "this node's certificate could not be renewed");
     cluster.set_environment("s1", HOLD, Some("0"));
+    cluster.set_environment("s1", "ORCH_TEST_AGENT_CLOCK_WAIT_MS", Some("0"));
     cluster.start_member("s1");
     cluster.spawn("n2");
     cluster.spawn("p1");

@@ -266,6 +266,39 @@ fn a_schedule_keeps_its_next_time_when_a_wrong_clock_is_corrected() {
 }
 
 #[test]
+fn a_schedule_waits_while_clocks_contradict_a_short_gap() {
+    let cluster = scheduled_after_gap(1);
+    let fires = |is_time_in_doubt| {
+        let now = cluster.now + Millis::from_secs(600);
+        let inputs = PlanInputs { now, is_time_in_doubt, ..PlanInputs::default() };
+        let scope = PlanScope { all: true, ..PlanScope::default() };
+        let commands = plan(&cluster.state, &inputs, &scope).commands;
+        commands.iter().any(|command| matches!(command, Command::ChangeRuns(_)))
+    };
+    assert!(fires(false));
+    assert!(!fires(true));
+}
+
+#[test]
+fn a_time_that_passed_while_the_clock_was_wrong_runs_after_the_correction() {
+    let hours = |count: u64| Millis::from_secs(count * 3600);
+    // The clock is 36 hours ahead, and is corrected after the first real midnight.
+    let mut cluster = scheduled_after_gap(2);
+    assert_eq!(runs_after(&mut cluster, 120), 1);
+    let end = cluster.now + hours(14);
+    while cluster.now < end {
+        cluster.now = cluster.now + Millis(crate::limits::TIME_MARK_MS);
+        cluster.apply(Command::MarkTime { confirms: None, started_at: None });
+    }
+    cluster.apply(Command::SetTime { from: end, to: end - hours(36) });
+    cluster.now = end - hours(36);
+    // The first pass plans the schedule again.
+    assert_eq!(runs_after(&mut cluster, 0), 1);
+    assert_eq!(runs_after(&mut cluster, 0), 2);
+    assert_eq!(runs_after(&mut cluster, 0), 2);
+}
+
+#[test]
 fn a_lost_node_outlasts_a_gap_in_cluster_time_until_that_is_confirmed() {
     let mut cluster = Cluster::new(5);
     cluster.apply(Command::RaiseFormat { format: crate::state::format::FORMAT });

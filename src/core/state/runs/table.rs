@@ -363,6 +363,10 @@ impl RunTable {
             Some((run.cell(*step, *cell)?.due?, id.clone(), *step, *cell))
         });
         self.timers = timers.collect();
+        change_each(&mut self.jobs, |of_job| {
+            let planned = Arc::make_mut(of_job).planned.values_mut();
+            shift_all(planned.filter_map(|planned| planned.at.as_mut()), by);
+        });
         change_each(&mut self.large, |large| {
             let all = std::mem::take(large).into_iter();
             *large =

@@ -35,6 +35,9 @@ pub struct NextScheduled {
     pub version: u64,
     /// The next time; none: there is none.
     pub next: Option<Timestamp>,
+    /// When it was planned, if cluster time had a gap before and so may have been wrong.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub at: Option<Timestamp>,
 }
 
 /// The secret with which programs start runs of a workflow.
@@ -326,8 +329,9 @@ impl ApplyContext<'_> {
         {
             return refused("its runs have started already");
         }
+        let at = self.state.gaps_until(self.stamp.at).next().map(|_| self.stamp.at);
         self.state.runs.change_job(id, |of_job| {
-            of_job.planned.insert(index, NextScheduled { version, next });
+            of_job.planned.insert(index, NextScheduled { version, next, at });
             // Those of triggers that the job does not have any more.
             of_job.planned.retain(|_, planned| planned.version == version);
         });

@@ -3,11 +3,16 @@
 //! sled takes damage for a torn last write and silently drops what follows it, and a journal can't
 //! detect that its end is missing. So each sync has a number, kept with the data and, once the sync
 //! is done, here: if the log is opened and ends at a lower one, acknowledged writes are missing.
+//!
+//! That file is not synced, so each record of the journal also has the mark of the sync before it.
+//! A record is only begun when that sync is done, so a torn write never shows too high a number.
 
 use std::fs::File;
-use std::io;
+use std::io::{self, BufRead as _};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
+
+use serde::{Deserialize, Serialize};
 
 use crate::fault::{self, Point};
 
@@ -43,14 +48,38 @@ impl EndMark {
     /// # Errors
     /// Of the file system.
     pub(super) fn record(&self, number: u64) -> io::Result<()> {
-        let number = number.to_be_bytes();
-        let mut bytes = [0; BYTES];
-        bytes[..8].copy_from_slice(&number);
-        bytes[8..].copy_from_slice(&crc32fast::hash(&number).to_be_bytes());
         fault::point(Point::MarkWrite);
-        self.0.write_all_at(&bytes, 0)?;
+        self.0.write_all_at(&encode(number), 0)?;
         fault::point(Point::MarkWritten);
         Ok(())
+    }
+}
+
+/// Random bytes that precede each mark in the journal. Marks behind damage can only be found by a
+/// search, which must not take the value of a client for one.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub(super) struct EndMarkKey(u64);
+
+impl EndMarkKey {
+    pub(super) fn random() -> Self {
+        // The search stops at each occurrence of the first byte, and files are padded with zeros.
+        Self(crate::clock::random() | (1 << 63))
+    }
+
+    /// The mark that the sync with that number is done.
+    pub(super) fn mark(self, number: u64) -> Vec<u8> {
+        [self.0.to_be_bytes().as_slice(), encode(number).as_slice()].concat()
+    }
+
+    /// The highest number of the marks anywhere in `bytes`, or 0.
+    pub(super) fn highest_in(self, mut bytes: &[u8]) -> u64 {
+        let [first, others @ ..] = self.0.to_be_bytes();
+        let mut highest = 0;
+        while bytes.skip_until(first).is_ok_and(|skipped| skipped > 0) {
+            let mark = bytes.strip_prefix(others.as_slice()).and_then(|rest| rest.first_chunk());
+            highest = highest.max(mark.and_then(parse).unwrap_or(0));
+        }
+        highest
     }
 }
 
@@ -64,6 +93,14 @@ pub(super) fn read(dir: &Path) -> io::Result<Option<u64>> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error),
     }
+}
+
+fn encode(number: u64) -> [u8; BYTES] {
+    let number = number.to_be_bytes();
+    let mut bytes = [0; BYTES];
+    bytes[..8].copy_from_slice(&number);
+    bytes[8..].copy_from_slice(&crc32fast::hash(&number).to_be_bytes());
+    bytes
 }
 
 fn parse(bytes: &[u8; BYTES]) -> Option<u64> {

@@ -19,6 +19,7 @@ use std::path::Path;
 
 use super::blocks::{BlockFile, next_block};
 use super::changes::Changes;
+use super::end_mark::EndMarkKey;
 use crate::env::disk::sync_directory;
 use crate::fault::{self, Point};
 use crate::limits::{LOG_JOURNAL_BYTES, LOG_JOURNAL_STEP_BYTES};
@@ -155,6 +156,18 @@ impl JournalFile {
 /// The size at which the journal switches to the other file.
 fn bytes_max() -> u64 {
     fault::number("JOURNAL_BYTES", LOG_JOURNAL_BYTES)
+}
+
+/// The last sync that the open journal in `dir` shows to be done, also behind damaged records.
+///
+/// # Errors
+/// Of the file system.
+pub(super) fn highest_mark(dir: &Path, key: EndMarkKey) -> io::Result<u64> {
+    let mut highest = 0;
+    for name in FILES {
+        highest = highest.max(key.highest_in(&std::fs::read(dir.join(name))?));
+    }
+    Ok(highest)
 }
 
 /// The records of both files in `dir` by their numbers, without changing or creating a file. A

@@ -12,14 +12,14 @@ use bytes::Bytes;
 
 use super::changes::Changes;
 use super::checkpointer::{Checkpointer, Sled};
-use super::end_mark::EndMark;
-use super::journal::Journal;
+use super::end_mark::{EndMark, EndMarkKey};
+use super::journal::{self, Journal};
 use super::large::{self, FramePosition, LargeFiles};
 use super::spacers::{self, Spacers};
 use super::writer::{FrameInfo, LogStoreWriter, Records, Syncer, panicked, to_io};
 use super::{
-    COMMITTED, IDENTITY, LOG, LogOpenError, LogStore, META, PURGED, SYNCED, SyncHandle, VOTE,
-    decode_meta, encode_meta, parse_key, read_frame,
+    COMMITTED, IDENTITY, LOG, LogOpenError, LogStore, MARK_KEY, META, PURGED, SYNCED, SyncHandle,
+    VOTE, decode_meta, encode_meta, parse_key, read_frame,
 };
 use crate::consensus::directory::make_private;
 use crate::consensus::log_disk::{LoadedLog, ServerIdentity};
@@ -112,6 +112,12 @@ fn open(dir: &Path, new_id: u64, metrics: Metrics) -> Result<OpenedLog, OpenFail
     let of_sled = get(&meta, SYNCED)?.unwrap_or(0);
     let (journal, found) = Journal::open(dir, of_sled)?;
     let synced = of_sled + found.len() as u64;
+    let known_key: Option<EndMarkKey> = get(&meta, MARK_KEY)?;
+    let noted = match known_key {
+        Some(key) => noted.max(journal::highest_mark(dir, key)?),
+        // The log is new, or from a release whose records have no marks.
+        None => noted,
+    };
     if synced < noted {
         let lost = noted - synced;
         return Err(format!("acknowledged writes are missing at the end ({lost} in all)").into());
@@ -131,6 +137,11 @@ fn open(dir: &Path, new_id: u64, metrics: Metrics) -> Result<OpenedLog, OpenFail
         catch_unwind(AssertUnwindSafe(|| replay_journal(found, synced, &mut sled)))
             .unwrap_or_else(|_| Err(panicked().into()))?;
         fault::point(Point::HandOverFlushed);
+    }
+    let mark_key = known_key.unwrap_or_else(EndMarkKey::random);
+    if known_key.is_none() {
+        meta.insert(MARK_KEY, encode_meta(&mark_key)?)?;
+        meta.flush()?;
     }
     // The journal is overwritten from here on, even if the last process stopped right after a flush
     // of sled.
@@ -174,7 +185,7 @@ fn open(dir: &Path, new_id: u64, metrics: Metrics) -> Result<OpenedLog, OpenFail
         sled.sync.sync()?;
         large::remove(large.take_unreferenced())?;
     }
-    let syncs = Syncer { journal, large, mark, number: synced };
+    let syncs = Syncer { journal, large, mark, mark_key, number: synced };
     let checkpointer = Checkpointer::start(sled)?;
     let writer = LogStoreWriter::new(log, checkpointer, syncs, records, dir.to_owned(), metrics);
     Ok(OpenedLog { store: LogStore { writer }, loaded, identity })

@@ -7,7 +7,7 @@ use openraft::storage::{RaftLogReader, RaftLogStorage, RaftLogStorageExt};
 use tempfile::TempDir;
 
 use super::changes::Changes;
-use super::end_mark::EndMark;
+use super::end_mark::{EndMark, EndMarkKey};
 use super::frame::frame_of_one;
 use super::journal::Journal;
 use super::large::{FramePosition, LargeFiles};
@@ -555,6 +555,38 @@ async fn the_end_of_a_journal_is_only_missing_if_it_was_acknowledged() {
     assert_eq!(damage(lost.path()), "acknowledged writes are missing at the end (1 in all)");
     std::fs::remove_file(lost.path().join("journal")).unwrap();
     assert_eq!(damage(lost.path()), "acknowledged writes are missing at the end (2 in all)");
+}
+
+#[tokio::test]
+async fn a_destroyed_head_is_damage_unless_it_is_that_of_the_last_write() {
+    let dir = TempDir::new().unwrap();
+    let early = TempDir::new().unwrap();
+    open(dir.path()).unwrap().0.close().await.unwrap();
+    copied(dir.path(), false, early.path());
+    let (mut log, _) = open(dir.path()).unwrap();
+    // The value of a client can't pass for a mark.
+    let payload = Payload::Normal(Batch(EndMarkKey::random().mark(1000).into()));
+    let written = [entry(0, 5), entry(1, 5), Entry { log_id: log_id(2), payload }];
+    for one in &written {
+        log.blocking_append([one.clone()]).await.unwrap();
+    }
+    let whole = std::fs::read(dir.path().join("journal")).unwrap();
+    // As after a power failure: neither sled nor the file `synced` knows of these writes.
+    let destroy_head = |record: usize| {
+        let length = |at: usize| u32::from_be_bytes(whole[at + 4..at + 8].try_into().unwrap());
+        let at = (0..record).fold(0, |at: usize, _| at + 16 + length(at) as usize);
+        let mut bytes = whole.clone();
+        bytes[at..at + 16].fill(0);
+        std::fs::write(early.path().join("journal"), bytes).unwrap();
+    };
+    destroy_head(0);
+    assert_eq!(damage(early.path()), "acknowledged writes are missing at the end (2 in all)");
+    destroy_head(1);
+    assert_eq!(damage(early.path()), "acknowledged writes are missing at the end (1 in all)");
+    destroy_head(2);
+    let (log, found) = found_in(early.path()).await;
+    assert_eq!(found, written[..2]);
+    assert_eq!(reopened(early.path(), log).await.1, written[..2]);
 }
 
 /// That a sync is done is noted behind the answer.

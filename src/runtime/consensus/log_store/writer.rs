@@ -13,13 +13,13 @@ use tokio::sync::mpsc::error::TryRecvError;
 
 use super::changes::Changes;
 use super::checkpointer::Checkpointer;
-use super::end_mark::EndMark;
+use super::end_mark::{EndMark, EndMarkKey};
 use super::frame::frame_of_one;
 use super::journal::Journal;
 use super::large::{FramePosition, LargeFiles, is_large};
 use super::spacers::Spacers;
 use super::{
-    COMMITTED, FrameWriter, IDENTITY, PART_BYTES, PURGED, VOTE, encode_meta, key, read_frame,
+    COMMITTED, FrameWriter, IDENTITY, MARK, PART_BYTES, PURGED, VOTE, encode_meta, key, read_frame,
     remedy,
 };
 use crate::consensus::log_disk::{Completion, LogJob, LogOp};
@@ -44,6 +44,7 @@ pub(super) struct Syncer {
     pub(super) journal: Journal,
     pub(super) large: LargeFiles,
     pub(super) mark: EndMark,
+    pub(super) mark_key: EndMarkKey,
     /// The number of the last sync.
     pub(super) number: u64,
 }
@@ -289,6 +290,7 @@ impl LogStoreWriter {
         if record.is_empty() {
             return Ok(());
         }
+        record.put_meta(MARK, self.syncs.mark_key.mark(self.syncs.number));
         if !self.syncs.journal.fits(&record) {
             self.checkpoint()?;
         }

@@ -25,6 +25,7 @@ use crate::model::capability::Capabilities;
 use crate::model::name::{AllocId, NodeName};
 use crate::model::node::{NodeSpec, NodeState};
 use crate::model::reason::Reason;
+use crate::model::time::Timestamp;
 use crate::planner::NodeImages;
 use crate::rpc::v1::from_agent;
 use crate::rpc::v1::to_agent::Message;
@@ -302,6 +303,10 @@ impl AgentReader {
                 let mut stats = heartbeat.stats;
                 if let Some(stats) = &mut stats {
                     self.record_fault(std::mem::take(&mut stats.fault));
+                    if stats.clock_ms > 0 {
+                        let clock = Timestamp(stats.clock_ms);
+                        self.inner.consensus.record_agent_clock(&self.node, clock);
+                    }
                 }
                 self.record_capabilities();
                 for millis in stats.iter().flat_map(|s| &s.start_millis).take(HEARTBEAT_STARTS_MAX)

@@ -60,6 +60,8 @@ impl BackupController {
                         .on(&plan.id),
                 )
             }));
+            // A snapshot with a wrong time would later be taken for the newest.
+            let due = if consensus.clock_doubt().is_some() { Vec::new() } else { due };
             for command in due {
                 if let Err(error) = consensus.propose(command.into()).await {
                     context.failed(format!("can't begin a backup: {error}"));
