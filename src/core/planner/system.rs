@@ -14,6 +14,7 @@ use super::scheduler::{NodeRefusal, PlacementRequest, PreparedNodes, refusal_whe
 use crate::model::allocation::{AllocStatus, Allocation, StopReason};
 use crate::model::name::{JobId, NodeName};
 use crate::model::node::Node;
+use crate::state::volumes::VolumeWait;
 use crate::state::{Job, State};
 
 /// The allocations of the job on a node.
@@ -53,6 +54,9 @@ pub(super) fn plan<'s>(pass: &mut Pass<'s>, id: &'s JobId, job: &'s Job) {
             node.is_schedulable() && refusal_when_empty(pass.state, job.spec(), node).is_none();
         let copy = copies.get(&node.name);
         if !fits || copy.is_some_and(|copy| !copy.live.is_empty()) {
+            continue;
+        }
+        if pass.state.system_volume_wait(id, job.spec(), &node.name).is_some() {
             continue;
         }
         let turned_down = copy.and_then(|copy| copy.refused);
@@ -123,10 +127,12 @@ pub(super) fn is_skipped(state: &State, id: &JobId, job: &Job, node: &Node) -> b
     let last = here().filter(|alloc| !alloc.was_rejected()).last();
     let left = node.resources.minus(state.node_use(&node.name).resources);
     let full = left.lacks(job.spec().reserved()).is_some();
+    let wait = state.system_volume_wait(id, job.spec(), &node.name);
+    let awaits_choice = wait.is_some_and(|wait| !matches!(wait, VolumeWait::Listing { .. }));
     match last {
         Some(last) if was_stopped_for_update(last) => false,
         Some(last) if last.gave_up => true,
-        _ => full,
+        _ => full || awaits_choice,
     }
 }
 
@@ -149,7 +155,9 @@ fn stop_unfit(pass: &mut Pass<'_>, job: &Job, copies: &BTreeMap<&NodeName, NodeA
             )
         });
         for alloc in &copy.live {
-            if alloc.is_active() && !fits && job.runs_current(alloc.version) {
+            let is_unfit = (!fits && job.runs_current(alloc.version))
+                || pass.state.has_withheld_copy(alloc, job.spec());
+            if alloc.is_active() && is_unfit {
                 pass.stop(alloc.id, StopReason::NodeUnfit);
             }
         }

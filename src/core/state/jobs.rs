@@ -604,6 +604,7 @@ impl ApplyContext<'_> {
             spec = self.accept_again(&spec)?;
         }
         job.volumes_left_on = None;
+        self.dismiss_renames(id, &job);
         self.push_version(id, &mut job, spec, JobChange::Restarted, None);
         Ok(Reply::Job { version: job.current().version, changed: true })
     }
@@ -756,6 +757,7 @@ impl ApplyContext<'_> {
         }
         self.work.add(cost::JOB);
         self.work.add_each(job.versions.len(), work::of(job.spec()) / 2);
+        self.record_purposes(id, &job);
         self.state.runs.remove_job(id);
         self.state.anomalies.remove_job(id);
         self.state.budgets.remove_job(id);

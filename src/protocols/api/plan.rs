@@ -66,9 +66,14 @@ pub(super) async fn plan_jobs(
     let timeout = ("the plan", "plan fewer jobs or replicas at once");
     let changes = images::changes(&context, &view.state, &specs, query.pull).await?;
     let state = (*view.state).clone();
+    let reader = caller.clone();
     let planned = work_queues::read(&context.work.dry_runs, timeout, move |cancellation| {
-        let mut copy = DryRun { state, now, cancellation: cancellation.clone() };
-        Ok((copy.plan_file(&specs, &changes)?, specs))
+        let mut copy = DryRun { state: state.clone(), now, cancellation: cancellation.clone() };
+        let mut plans = copy.plan_file(&specs, &changes)?;
+        for (plan, spec) in plans.iter_mut().zip(&specs) {
+            plan.warnings.extend(rename_warnings(&reader, &state, spec, &specs));
+        }
+        Ok((plans, specs))
     });
     let (mut jobs, specs) = planned.await?;
     for ((plan, spec), ignored) in jobs.iter_mut().zip(&specs).zip(ignored) {
@@ -107,9 +112,26 @@ pub(super) async fn plan_volumes(
     let state = view.state;
     check_jobs(&caller, &state, Verb::Read, &specs)?;
     let warnings = blocking(&context, move || {
-        specs.iter().flat_map(|spec| unused_data::of_version(&state, spec)).collect::<Vec<_>>()
+        let mut all = Vec::new();
+        for spec in &specs {
+            all.extend(unused_data::of_version(&state, spec));
+            all.extend(rename_warnings(&caller, &state, spec, &specs));
+        }
+        all
     });
     Ok(Indexed(view.applied_index, VolumePlanReply { warnings: warnings.await? }))
+}
+
+/// The warnings for a job that may be a renamed one, as far as the caller may see the former one.
+pub(super) fn rename_warnings(
+    caller: &Caller,
+    state: &ClusterState,
+    spec: &JobSpec,
+    file: &[JobSpec],
+) -> Vec<String> {
+    unused_data::of_new_job(state, spec, file, &|project| {
+        caller.may(Permission::new(Verb::Read, Kind::Job), Some(project))
+    })
 }
 
 /// Plans a command that makes `spec` the next version of a stored job.

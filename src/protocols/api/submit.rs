@@ -7,6 +7,7 @@ use axum::extract::{FromRequest, Request, State};
 use axum::{Extension, Json};
 
 use super::images::{self, ImageChanges};
+use super::plan::rename_warnings;
 use super::view::job::{SubmitReply, SubmittedJob};
 use super::view::query::{ConsistencyChoice, Submit, WriteHeaders};
 use crate::control::admission::{MissingSecret, admit};
@@ -157,6 +158,7 @@ pub(super) async fn submit_jobs(
         )
         .into());
     }
+    let reader = caller.clone();
     let checked = context.work.parse(bytes, move || {
         match state.find_cycle(&jobs.iter().collect::<Vec<_>>()) {
             Some(circle) => Err(Problem::invalid(cycle_message(&circle))),
@@ -166,6 +168,7 @@ pub(super) async fn submit_jobs(
                         workflow_warnings::warnings(&state, job, &jobs),
                         network_warnings::warnings(&state, job, &jobs),
                         volume_warnings::warnings(&state, job, &jobs),
+                        rename_warnings(&reader, &state, job, &jobs),
                     ]
                     .concat()
                 };

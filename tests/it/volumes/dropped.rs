@@ -40,5 +40,17 @@ fn a_terminal_is_asked_and_a_script_is_warned_before_a_job_loses_its_volume() {
     assert!(!status.stdout.contains(warning), "{status}");
 
     shell.run("orch runs start dump").ok();
+    shell.write(
+        "copy.yaml",
+        "{ job: copy, trigger: { cron: '0 0 1 1 *' }, command: [touch, d/rows], volumes: ['own:d'] }",
+    );
+    let renamed = "volume new on n1 has data, but is replaced by volume own";
+    let second = shell.run("orch plan copy.yaml").ok();
+    assert!(!second.stdout.contains(renamed) && !second.stderr.contains(renamed), "{second}");
+    shell.run("orch stop dump").ok();
+    shell.run("orch plan copy.yaml").ok().says(&[renamed]);
+    shell.run(&answering("no", "orch run copy.yaml")).code(4).says(&[renamed]);
+    shell.run("orch run copy.yaml").ok().says(&[renamed]);
+    shell.run("orch run dump.yaml").ok();
     shell.run("orch volume rm new").ok().says(&["warning: dump mounts volume new in its runs"]);
 }

@@ -7,7 +7,9 @@ use crate::model::allocation::{AllocStatus, Desired};
 use crate::model::job::JobSpec;
 use crate::model::node::NodeState;
 use crate::model::time::Timestamp;
-use crate::sources::{ItemContent, ItemWrite, PreviewStep, SourceAction, SyncFence, SyncStep};
+use crate::sources::{
+    ItemContent, ItemWrite, PreviewStep, SourceAction, SyncFence, SyncStep, WriteAction,
+};
 use crate::volumes::VolumeWait;
 use crate::{Command, Reply, State};
 
@@ -99,6 +101,63 @@ fn a_task_of_a_framework_waits_for_a_node_that_has_not_listed_its_volumes() {
         let reply = format!("{:?}", apply(&mut state, [launch.into()]));
         assert_eq!(reply.contains("waiting for n2 to list its volumes"), waits, "{reply}");
     }
+}
+
+#[test]
+fn a_task_of_a_framework_waits_for_a_node_that_was_lost_before_format_4() {
+    for has_run in [false, true] {
+        let mut state = State::default();
+        let mut spec = crate::model::node::Node::example("n2").spec;
+        spec.version = "0.4.0".into();
+        let lose = Command::SetNodeState {
+            node: spec.name.clone(),
+            agent_id: spec.agent_id,
+            state: NodeState::Lost,
+            reason: "silent".into(),
+        };
+        let remove = Command::RemoveNode { node: spec.name.clone() };
+        let register_new = Command::RegisterNode { spec };
+        apply(&mut state, [Command::RaiseFormat { format: 3 }, register("n1"), register_new]);
+        apply(&mut state, [frameworks::subscribe(Some("f"))]);
+        let epoch = state.frameworks().find("f").unwrap().epoch;
+        let launch = |state: &mut State, task: &str, node: &str| {
+            let spec = with_data("job: my-batch");
+            let tasks = vec![TaskLaunch { id: task.into(), node: node.parse().unwrap(), spec }];
+            let launch = FrameworkChange::Launch { job: id("my-batch"), epoch, tasks };
+            format!("{:?}", apply(state, [launch.into()]))
+        };
+        if has_run {
+            launch(&mut state, "first", "n2");
+            let statuses = [AllocStatus::Running, AllocStatus::Complete];
+            apply(&mut state, statuses.map(|status| started("n2", 1, "my-batch", status)));
+        }
+        apply(&mut state, [lose, Command::RaiseFormat { format: 5 }]);
+        let reply = launch(&mut state, "second", "n1");
+        assert!(reply.contains("waiting for n2 to list its volumes"), "{reply}");
+        apply(&mut state, [remove]);
+        assert!(launch(&mut state, "second", "n1").contains("Ok("));
+    }
+}
+
+#[test]
+fn a_commit_that_renames_a_job_with_its_volume_leaves_a_record() {
+    let mut state = cluster();
+    apply(&mut state, [Command::RaiseFormat { format: 5 }]);
+    let epoch = state.stamp().index + 2;
+    let step = |write: ItemWrite| {
+        let step = SyncStep::Write(1, vec![write]);
+        SourceAction::Step(SyncFence { term: 1, epoch }, step).on(&previews::parent())
+    };
+    let old = ItemWrite::put(ItemContent::Job(with_data("job: old, replicas: 1")));
+    let prune =
+        ItemWrite { key: old.key.clone(), action: WriteAction::Prune, digest: 0, checked: None };
+    apply(&mut state, sources::changes(epoch).drain(..3).chain([step(old)]));
+    apply(&mut state, [place("old", 1, 0, "n1"), started("n1", 1, "old", AllocStatus::Running)]);
+    let new = read("{ job: db, replicas: 1, image: a, volumes: ['new:/d'] }", Format::Yaml);
+    apply(&mut state, [step(ItemWrite::put(ItemContent::Job(new.unwrap().remove(0).into())))]);
+    assert!(state.jobs_with_dropped_volumes().next().is_none());
+    apply(&mut state, [step(prune)]);
+    assert_eq!(state.unused_data(&id("db")).len(), 1);
 }
 
 #[test]

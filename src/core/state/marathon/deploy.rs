@@ -75,6 +75,12 @@ impl ApplyContext<'_> {
         let before = deploy.writes.iter().map(|write| (write.id.clone(), write.before.clone()));
         self.begin_plan(PlanRecord { plan: plan.clone(), before: before.collect(), groups });
         deploy.writes.iter().try_for_each(|write| self.apply_write(write))?;
+        if deploy.writes.iter().any(|write| write.if_version == 0) {
+            let at = self.stamp.at;
+            for write in deploy.writes.iter().filter(|write| write.after.is_none()) {
+                self.record_successors(&write.job, &|job| job.created_at == at);
+            }
+        }
         deploy.declares.iter().try_for_each(|declare| self.declare(declare))?;
         self.advance_plan(plan.number);
         Ok(())

@@ -200,6 +200,15 @@ impl ApplyContext<'_> {
             let message = format!("source {id} owns too much; divide it");
             return Err(Rejected::new(RejectedCode::TooLarge, message));
         }
+        if let ItemKey::Job(name) = key
+            && matches!(write.action, WriteAction::Prune | WriteAction::Orphan)
+            && let Some(commit) = self.commit.clone()
+        {
+            self.record_successors(&id.job(name), &|job| {
+                let first = job.version(1).and_then(|first| first.commit.as_ref());
+                first.is_some_and(|own| own.id == commit.id)
+            });
+        }
         if let Some(command) = write.command(self.state, id) {
             self.execute(&command)?;
         }

@@ -9,6 +9,10 @@ use crate::model::volume::VolumeId;
 use crate::state::State;
 use crate::state::format::Rule;
 
+/// The usual cause of a copy that its node no longer has. The other remedies follow it.
+pub(super) const UNMOUNTED_DISK: &str =
+    "its disk may not be mounted, or an old one is mounted over it: mount or unmount that, or ";
+
 /// The command always names the project, since the shell may have another as its default.
 pub(super) fn use_command(name: &str, node: &str, project: &ProjectName) -> String {
     format!("orch volume use {name} --node {node} -p {project}")
@@ -21,6 +25,7 @@ impl VolumeWait {
             Self::Choice { volume, command: None, .. } => {
                 format!("{self}, or remove the others: orch volume rm {volume} --node NODE")
             }
+            Self::Missing { .. } => self.to_string().replacen(UNMOUNTED_DISK, "", 1),
             _ => self.to_string(),
         }
     }

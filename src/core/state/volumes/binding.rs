@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use super::advice::use_command;
+use super::advice::{UNMOUNTED_DISK, use_command};
 use super::table::{CopyId, CopyStatus, RecordOrigin, Volume, VolumeUser};
 use crate::model::allocation::Allocation;
 use crate::model::job::{JobKind, JobSpec, VolumeSource};
@@ -103,7 +103,8 @@ impl fmt::Display for VolumeWait {
                     }
                     _ => write!(f, "volume {volume} is missing on {node}"),
                 }?;
-                write!(f, "; {remedies}")
+                let hint = if *status == CopyCondition::NodeRemoved { "" } else { UNMOUNTED_DISK };
+                write!(f, "; {hint}{remedies}")
             }
             Self::Choice { volume, copies, more, command } => {
                 write!(f, "volume {volume} has several copies: {}", copies.join("; "))?;
@@ -473,7 +474,11 @@ impl State {
     /// A node that has gone down without listing its volumes, and may have the data of one that no
     /// job is known to have used. The volume or a version with it has to be from the time of that
     /// node, since a dead one would otherwise hold up every new job with a volume.
-    fn node_with_older_copy(&self, replica: Replica<'_>, mount: &VolumeUse) -> Option<&NodeName> {
+    pub(super) fn node_with_older_copy(
+        &self,
+        replica: Replica<'_>,
+        mount: &VolumeUse,
+    ) -> Option<&NodeName> {
         if !self.has(Rule::StrictCopyChoice)
             || self.volumes.awaited.is_empty()
             || !replica.needs_the_one_copy(mount)
@@ -655,6 +660,12 @@ impl State {
             let first = volume.on(node).next();
             first.is_some_and(|(_, copy)| copy.is_disposable) && replica.spec.is_from_marathon()
         };
+        let has_outdated = |volume: &Volume| {
+            volume.on(node).next().is_some_and(|(copy, known)| {
+                volume.outdated_since(copy).is_some()
+                    || (known.may_be_outdated() && !volume.is_assigned(copy))
+            })
+        };
         let grant = |mount: VolumeUse| {
             let own = bound.iter().find(|(id, copy)| *id == mount.id && copy.node == *node);
             let number = match (own, self.volumes.get(&mount.id)) {
@@ -662,7 +673,10 @@ impl State {
                 (None, Some(volume)) if is_bound && (mount.is_per_replica || is_wiped(volume)) => {
                     self.free_number(replica, &mount, volume, node)
                 }
-                (None, Some(_)) if is_bound => self.usable_number(replica, &mount.id, node),
+                // A system job gets a further copy too, as it does beside one that a move has left.
+                (None, Some(volume)) if is_bound || has_outdated(volume) => {
+                    self.usable_number(replica, &mount.id, node)
+                }
                 (None, _) => self.volumes.shared_number(&mount.id, node),
             };
             VolumeGrant { id: mount.id, number, writes: mount.writes, expected: None }

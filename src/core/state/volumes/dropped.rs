@@ -2,7 +2,7 @@
 //!
 //! They are recorded when the version is created, which every way to change a job does. The record
 //! outlasts later versions and the job itself, and ends when the volume is removed or used again.
-//! `mounts` finds them.
+//! `mounts` finds them, and `renames` those of a job that had another name.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -32,6 +32,9 @@ pub struct DroppedVolume {
     pub(super) is_known_empty: bool,
     /// The replicas whose anonymous volume was not removed yet.
     pub(super) replicas: BTreeSet<u32>,
+    /// The job that had the old volume, if this one seems to continue it under another name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub former_job: Option<JobId>,
 }
 
 /// A dropped volume, with the nodes that have its data now.
@@ -89,7 +92,7 @@ impl DroppedVolumeTable {
         self.all.get(id).map(Vec::as_slice).unwrap_or_default()
     }
 
-    fn set(&mut self, id: &JobId, volumes: Vec<DroppedVolume>) {
+    pub(super) fn set(&mut self, id: &JobId, volumes: Vec<DroppedVolume>) {
         if volumes.is_empty() {
             self.all.remove(id);
         } else {
@@ -125,7 +128,7 @@ impl State {
     /// The data that a job has left, and that no other service works with.
     pub fn unused_data(&self, id: &JobId) -> Vec<UnusedData> {
         let unused = self.dropped_volumes.of(id).iter().filter(|one| match &one.old {
-            MountStorage::Named(volume) => !self.is_written_by_service(volume),
+            MountStorage::Named(volume) => self.writing_services(volume).is_empty(),
             _ => true,
         });
         unused.filter_map(|one| self.with_nodes(id, one.clone())).collect()
@@ -138,7 +141,7 @@ impl State {
         dropped.into_iter().filter_map(|one| self.with_nodes(&id, one)).collect()
     }
 
-    fn with_nodes(&self, id: &JobId, volume: DroppedVolume) -> Option<UnusedData> {
+    pub(super) fn with_nodes(&self, id: &JobId, volume: DroppedVolume) -> Option<UnusedData> {
         let nodes = self.nodes_with_storage(id, &volume.old, &volume.replicas);
         if nodes.is_empty() {
             return None;
@@ -169,13 +172,16 @@ impl State {
         }
     }
 
-    fn is_written_by_service(&self, id: &VolumeId) -> bool {
+    pub(super) fn writing_services(&self, id: &VolumeId) -> Vec<&JobId> {
         let users = self.volumes.get(id).into_iter().flat_map(|volume| &volume.users);
         let services = users.filter(|(_, user)| user.is_service);
-        services.filter_map(|(job, _)| self.job(job)).any(|job| {
+        let writes = |job: &Job| {
             job.active()
+                && !job.is_switched_off()
                 && self.volume_uses(job.spec()).iter().any(|one| one.id == *id && one.writes)
-        })
+        };
+        let jobs = services.map(|(job, _)| job);
+        jobs.filter(|job| self.job(job).is_some_and(|job| writes(job))).collect()
     }
 }
 
@@ -190,7 +196,10 @@ impl ApplyContext<'_> {
             self.work.add_each(self.state.volumes.all.len(), cost::LOOKUP);
         }
         self.work.add_each(spec.named_volumes().count(), cost::ROW);
-        let dropped = self.state.find_dropped(job, spec);
+        let mut dropped = self.state.find_dropped(job, spec);
+        if dropped.is_empty() {
+            dropped = self.renamed_volumes(spec);
+        }
         if dropped.is_empty() && self.state.dropped_volumes.of(&id).is_empty() {
             return;
         }

@@ -2,12 +2,27 @@
 //! only a task beside another may begin a new copy.
 
 use super::binding::{Replica, VolumeWait};
-use super::table::RecordOrigin;
+use super::table::{CopyStatus, RecordOrigin, Volume};
 use crate::model::job::JobSpec;
 use crate::model::name::{JobId, NodeName};
 use crate::model::volume::VolumeUse;
 use crate::state::State;
 use crate::state::format::Rule;
+
+impl Volume {
+    /// Another node on which a task has run before format 4, while no copy is known to have data.
+    /// Such a task has no replica number, so its copy only counts once that node has listed it.
+    fn unlisted_task_node(&self, node: &NodeName) -> Option<&NodeName> {
+        if self.origin != RecordOrigin::Upgrade || self.kept_copies().next().is_some() {
+            return None;
+        }
+        let assumed = self.copies.iter().filter(|(_, copy)| {
+            copy.status == CopyStatus::New && !copy.is_disposable && copy.origin.is_none()
+        });
+        let nodes: Vec<_> = assumed.map(|(copy, _)| &copy.node).collect();
+        if nodes.contains(&node) { None } else { nodes.first().copied() }
+    }
+}
 
 impl State {
     fn is_further_writer(&self, job: &JobId, mount: &VolumeUse) -> bool {
@@ -42,7 +57,13 @@ impl State {
                 return None;
             }
             let is_further = self.is_further_writer(job, &mount);
-            let awaited = if is_further { None } else { self.awaited_node(is_doubtful) };
+            let awaited = if is_further {
+                None
+            } else {
+                self.awaited_node(is_doubtful)
+                    .or_else(|| record?.unlisted_task_node(node))
+                    .or_else(|| self.node_with_older_copy(replica, &mount))
+            };
             let node = awaited.or_else(|| self.returning_node(&mount.id))?.clone();
             Some(VolumeWait::Listing { volume: mount.id.name, node })
         })

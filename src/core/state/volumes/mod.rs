@@ -5,8 +5,9 @@
 //! takes copies to other nodes, and `recovery` makes the records after an upgrade or a restore.
 //! `handover` covers the moves that those records lack. `history` keeps where copies came from, and
 //! `returns` withholds those that come back. An operator decides among several copies with `choice`,
-//! to which `advice` leads. `dropped` records the data that a new version leaves unused, and
-//! `writers` the databases in volumes. `turns` keeps their writers first. Start at `table`.
+//! to which `advice` leads. `dropped` records the data that a new version leaves unused, with
+//! `renames` for new jobs, and `writers` the databases in volumes. `turns` keeps their writers first.
+//! `frameworks` and `system` cover the jobs that no copy binds to a node. Start at `table`.
 
 mod advice;
 mod binding;
@@ -20,8 +21,10 @@ mod mounts;
 mod moves;
 mod pinned;
 mod recovery;
+mod renames;
 mod replicas;
 mod returns;
+mod system;
 mod table;
 mod turns;
 mod writers;

@@ -151,6 +151,7 @@ impl State {
                 new: new.storage.clone(),
                 is_known_empty,
                 replicas: self.replicas_with(&id, &old.storage),
+                former_job: None,
             });
         }
         dropped

@@ -73,10 +73,14 @@ impl VolumeTable {
 impl State {
     /// A ready node that may have a copy to withhold, and has not listed its volumes yet.
     pub(super) fn returning_node(&self, id: &VolumeId) -> Option<&NodeName> {
+        self.returning_nodes(id).next()
+    }
+
+    pub(super) fn returning_nodes(&self, id: &VolumeId) -> impl Iterator<Item = &NodeName> {
         let former = self.volumes.former_copies(id).iter().filter(|former| former.is_unlisted);
         let known = self.volumes.get(id).into_iter().flat_map(|volume| &volume.copies);
         let known = known.filter(|(_, copy)| copy.is_unlisted).map(|(copy, _)| &copy.node);
-        former.map(|former| &former.copy.node).chain(known).find(|name| {
+        former.map(|former| &former.copy.node).chain(known).filter(move |name| {
             self.node(name).is_some_and(|it| it.state == NodeState::Ready && it.lists_volumes())
         })
     }

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::handover::CopyHandover;
 use super::history::{CopyOrigin, FormerCopy};
+use super::renames::MountPurpose;
 use crate::model::backup::CopyBackup;
 use crate::model::name::{JobId, NodeName, ProjectName};
 use crate::model::time::Timestamp;
@@ -133,6 +134,9 @@ pub struct VolumeUser {
     pub has_many_writers: bool,
     /// The copy of each replica.
     pub replicas: BTreeMap<u32, CopyId>,
+    /// Only set once the job is deleted, since its specification has it until then.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) purpose: Option<MountPurpose>,
 }
 
 impl VolumeUser {

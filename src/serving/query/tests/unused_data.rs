@@ -139,7 +139,9 @@ impl Cluster {
     }
 
     fn planned(&self, file: &str) -> String {
-        unused_data::of_version(&self.state, &one(file, Format::Yaml)).join("\n")
+        let spec = one(file, Format::Yaml);
+        let renamed = unused_data::of_new_job(&self.state, &spec, &[], &|_| true);
+        [unused_data::of_version(&self.state, &spec), renamed].concat().join("\n")
     }
 
     fn status_warnings(&self) -> String {
@@ -253,7 +255,7 @@ fn a_job_that_was_purged_is_compared_with_the_records_of_volumes() {
         let expected = format!("volume shop_{name} on n0 {REPLACED} volume store_{name},");
         assert!(planned.contains(&expected), "{planned}");
     }
-    assert_eq!(cluster.planned(&service("other", "image: 'a:1', volumes: ['own:/d']")), "");
+    assert_eq!(cluster.planned(&service("other", "image: 'b:1', volumes: ['own:/d']")), "");
 }
 
 #[test]
@@ -354,4 +356,53 @@ fn a_constraint_for_the_node_of_a_spare_copy_leads_to_a_choice_and_not_to_a_move
     assert!(planned(&cluster).contains("orch volume move data --to NODE -p default --node n0"));
     cluster.restore_copy("data", "n1");
     assert!(planned(&cluster).contains("orch volume use data --node n1 -p default"));
+}
+
+#[test]
+fn a_job_that_is_renamed_with_its_volume_is_warned_and_a_second_database_is_not() {
+    let renamed = service("db", "image: 'docker.io/a:2', volumes: ['new:/d']");
+    for purge in [false, true] {
+        let mut cluster =
+            Cluster::running(5, &service("old", "image: 'a:1', volumes: ['data:/d']"));
+        assert_eq!(cluster.planned(&renamed), "");
+        cluster.apply(Command::StopJob { job: "old".parse().unwrap(), purge });
+        cluster.converge();
+        for other in ["'new:/e'", "'new:/d:ro'", "'data:/d'", "'new:/d', 'data:/e'"] {
+            assert_eq!(cluster.planned(&with(other)), "", "{other}");
+        }
+        let expected = format!(
+            "volume data on n0 {REPLACED} volume new, which starts empty; this job may be old under"
+        );
+        assert!(cluster.planned(&renamed).contains(&expected), "{}", cluster.planned(&renamed));
+        cluster.deploy(&renamed);
+        assert!(cluster.status_warnings().contains(&expected));
+        assert_eq!(cluster.planned(&service("third", "image: 'a:1', volumes: ['own:/d']")), "");
+        cluster.apply(Command::RestartJob { job: db() });
+        assert!(!cluster.has_dropped());
+    }
+}
+
+#[test]
+fn a_compose_service_is_compared_with_orphans_and_with_its_namesake_in_another_project() {
+    let file = |name: &str, volume: &str, keys: &str| {
+        let usual = format!("image: 'a:1', legacy_environment: compose, volumes: ['{volume}:/pg']");
+        service(name, &format!("{usual}, {keys}"))
+    };
+    let first = file("db", "data", "");
+    let mut cluster = Cluster::running(5, &first);
+    let second = file("pg", "new", "");
+    assert!(cluster.planned(&second).contains(REPLACED));
+    let both = [&first, &second].map(|text| one(text, Format::Yaml));
+    assert!(unused_data::of_new_job(&cluster.state, &both[1], &both, &|_| true).is_empty());
+
+    let moved = file("db", "store_data", "project: store");
+    assert_eq!(cluster.planned(&moved), "");
+    cluster.purge_db();
+    assert!(cluster.planned(&moved).contains("run the file with --project default"));
+    let spec = one(&moved, Format::Yaml);
+    assert!(unused_data::of_new_job(&cluster.state, &spec, &[], &|_| false).is_empty());
+    let unrelated = file("db", "blog_data", "project: blog, environment: { NAME: blog }");
+    assert_eq!(cluster.planned(&unrelated), "");
+    cluster.submit(&moved);
+    assert!(!cluster.has_dropped());
 }

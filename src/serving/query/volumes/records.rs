@@ -10,6 +10,7 @@ use crate::model::job::{JobKind, JobSpec};
 use crate::model::name::JobId;
 use crate::model::volume::{VolumeId, VolumeUse, remedies};
 use crate::model::workflow::StepAction;
+use crate::planner::scheduler::refusal_when_empty;
 use crate::state::volumes::{CopyCondition, CopyId, Volume};
 use crate::state::{Job, State};
 use crate::view::time::Time;
@@ -136,6 +137,24 @@ fn unchecked(state: &State, id: &VolumeId, copy: &CopyId) -> Option<String> {
     ))
 }
 
+/// The nodes on which a system job has no replica because of a volume.
+fn waiting_nodes(state: &State, id: &JobId, spec: &JobSpec) -> Vec<String> {
+    if spec.kind != JobKind::System || !spec.has_local_data() {
+        return Vec::new();
+    }
+    let used: BTreeSet<_> = state.live_of(id).map(|alloc| &alloc.node).collect();
+    let free = state.nodes().filter(|node| {
+        !used.contains(&node.name)
+            && node.is_schedulable()
+            && refusal_when_empty(state, spec, node).is_none()
+    });
+    let each = free.filter_map(|node| {
+        let wait = state.system_volume_wait(id, spec, &node.name)?;
+        Some(format!("no replica starts on {}: {wait}", node.name))
+    });
+    each.take(SHOWN).collect()
+}
+
 /// The volumes of a job and of its steps.
 fn uses_of(state: &State, spec: &JobSpec) -> Vec<VolumeUse> {
     let mut uses = state.volume_uses(spec);
@@ -157,6 +176,7 @@ pub(crate) fn of_job(state: &State, id: &JobId, job: &Job) -> (Vec<JobVolume>, V
     if job.active() {
         warnings.extend(overlapping_update(state, job.spec()));
         warnings.extend(unenforced(state, id, job.spec()));
+        warnings.extend(waiting_nodes(state, id, job.spec()));
     }
     // The message of a replica that waits names the other writer, and the same remedies.
     let is_waiting = state

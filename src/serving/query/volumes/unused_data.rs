@@ -28,6 +28,19 @@ pub fn of_version(state: &State, spec: &JobSpec) -> Vec<String> {
     left_by(state, spec).into_iter().map(|text| format!("job {id}: {text}")).collect()
 }
 
+/// The warnings for a new job that seems to continue another, with the other jobs of its `file`.
+/// `orch run` asks for these too. `may_read` limits the other projects that they name.
+pub fn of_new_job(
+    state: &State,
+    spec: &JobSpec,
+    file: &[JobSpec],
+    may_read: &dyn Fn(&ProjectName) -> bool,
+) -> Vec<String> {
+    let id = spec.id();
+    let left = state.data_left_by_rename(spec, file, may_read).into_iter().take(WARNINGS_SHOWN);
+    left.map(|data| format!("job {id}: {}", with_remedy(&id, &data))).collect()
+}
+
 /// The data that a job would not get with this as its next version.
 pub(crate) fn left_by(state: &State, spec: &JobSpec) -> Vec<String> {
     let id = spec.id();
@@ -51,7 +64,15 @@ pub(crate) fn left_by(state: &State, spec: &JobSpec) -> Vec<String> {
 
 /// The warnings for the status of a job.
 pub(crate) fn of_job(state: &State, id: &JobId, job: &Job) -> Vec<String> {
-    let dropped = state.unused_data(id).into_iter().map(|data| with_remedy(id, &data));
+    let dropped = state.unused_data(id).into_iter().map(|data| {
+        let text = with_remedy(id, &data);
+        match data.volume.former_job {
+            Some(_) => {
+                format!("{text}; if the jobs are unrelated, this ends with: orch restart {id}")
+            }
+            None => text,
+        }
+    });
     dropped.chain(older_copies(state, job.spec())).take(WARNINGS_SHOWN).collect()
 }
 
@@ -68,6 +89,14 @@ pub fn new_volumes(state: &State, spec: &JobSpec) -> Vec<String> {
 }
 
 fn with_remedy(id: &JobId, data: &UnusedData) -> String {
+    let former = data.volume.former_job.as_ref();
+    if let Some(former) = former.filter(|former| former.project != id.project) {
+        return format!(
+            "{data}; if this is {former} in a renamed project, keep its data: run the file with \
+             --project {}",
+            former.project
+        );
+    }
     let project = if id.project == ProjectName::default() {
         String::new()
     } else {
@@ -95,9 +124,11 @@ fn with_remedy(id: &JobId, data: &UnusedData) -> String {
     let is_anonymous = |storage: &MountStorage| matches!(storage, MountStorage::Anonymous(_));
     let has_placeholder = is_anonymous(&data.volume.old) || is_anonymous(&data.volume.new);
     let names = if has_placeholder { "; orch volume ls shows NAME" } else { "" };
+    let cause = former.map(|job| format!("this job may be {job} under a new name; "));
+    let cause = cause.unwrap_or_default();
     format!(
-        "{data}; to keep the data, mount the old volume again{copy}; if the data is no longer \
-         needed there: orch volume rm {old}{names}"
+        "{data}; {cause}to keep the data, mount the old volume again{copy}; if the data is no \
+         longer needed there: orch volume rm {old}{names}"
     )
 }
 

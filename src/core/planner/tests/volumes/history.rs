@@ -159,3 +159,31 @@ fn a_disk_that_may_be_the_original_or_its_duplicate_replaces_neither() {
     site.settle();
     site.assert_waits("db", &["was on n0, which was removed"]);
 }
+
+#[test]
+fn a_system_job_leaves_a_returned_copy_alone_until_the_choice() {
+    let mut site = with_db();
+    assert_eq!(site.run(with_data("each", "", "per: node")).len(), 3);
+    let runs_on_n0 =
+        |site: &Site| site.cluster.running("each").iter().any(|it| it.node.as_str() == "n0");
+    remove_node(&mut site, "n0");
+    site.restore_copy("n1");
+    site.register("n0", 1);
+    site.work();
+    assert!(!runs_on_n0(&site), "n0 has not listed its volumes");
+    site.settle();
+    assert!(warning(&site, "n0").is_some() && !runs_on_n0(&site));
+    site.choose("n1");
+    site.settle();
+    assert!(runs_on_n0(&site));
+}
+
+#[test]
+fn the_wait_for_a_missing_copy_names_its_disk() {
+    let mut site = with_db();
+    site.reinstall("n0");
+    site.settle();
+    let spec = db("n0");
+    let wait = site.cluster.state.data_node(&spec.id(), &spec, 0).unwrap_err();
+    assert!(wait.to_string().contains("is missing on n0; its disk may not be mounted"), "{wait}");
+}

@@ -132,3 +132,14 @@ fn the_duplicate_of_an_outdated_copy_awaits_a_choice() {
     assert_eq!([site.inactive("n0"), site.inactive("n2")], [Some("outdated"), None]);
     assert_eq!(site.nodes("db"), ["n1"]);
 }
+
+#[test]
+fn a_system_job_gets_its_own_copy_beside_an_outdated_one() {
+    for disaster in DISASTERS {
+        let mut site = disaster(moved(before_move(5)));
+        assert_eq!(destination(&mut site), "n1");
+        let spec = with_data("each", "", "per: node");
+        let grants = site.cluster.state.volume_grants(&spec.id(), &spec, 0, &on("n0").node);
+        assert_eq!(grants.unwrap()[0].number, 1);
+    }
+}

@@ -1,0 +1,275 @@
+//! Finds the volume that a new job leaves behind if the job and its volume were renamed together.
+//!
+//! No name connects the two jobs. So a new job counts as the successor of one that has left, if both
+//! run the same program with a volume at the same path, and no other service has that volume. A job
+//! that continues to run has no successor, since the new one may be a second database.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::Xxh3;
+
+use super::dropped::{DroppedVolume, UnusedData};
+use super::history::CopyOriginKind;
+use super::mounts::MountStorage;
+use super::table::VolumeCopy;
+use crate::limits::VOLUMES_MAX;
+use crate::model::image::{normalized, repository};
+use crate::model::job::{JobKind, JobSpec, TaskSpec};
+use crate::model::name::{JobId, ProjectName};
+use crate::model::source::ItemKey;
+use crate::model::time::Timestamp;
+use crate::model::volume::VolumeId;
+use crate::state::format::Rule;
+use crate::state::{ApplyContext, Job, State, cost};
+
+/// What a job keeps in a volume, apart from all names that a user chooses.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct MountPurpose {
+    /// The repository of the task's image, or the program of a process.
+    program: String,
+    target: String,
+    /// A hash of the task's environment.
+    environment: u64,
+}
+
+impl MountPurpose {
+    fn new(task: &TaskSpec, target: &str) -> Self {
+        let program = match task.image() {
+            Some((image, _)) => repository(&normalized(image)).to_owned(),
+            None => task.command.first().cloned().unwrap_or_default(),
+        };
+        let mut hash = Xxh3::new();
+        for text in task.environment.iter().flat_map(|(name, value)| [name, value]) {
+            hash.update(text.as_bytes());
+            hash.update(&[0]);
+        }
+        Self { program, target: target.to_owned(), environment: hash.digest() }
+    }
+}
+
+/// A volume with data to which only jobs that have left have written.
+struct LeftVolume<'s> {
+    id: &'s VolumeId,
+    job: &'s JobId,
+    purpose: MountPurpose,
+    written_at: Option<Timestamp>,
+}
+
+impl LeftVolume<'_> {
+    fn is_continued_by(&self, spec: &JobSpec, purpose: &MountPurpose) -> bool {
+        // Many applications have a database of the same image, so another project needs more evidence.
+        let is_related = self.job.project == spec.project
+            || (self.job.name == spec.name && self.purpose.environment == purpose.environment);
+        is_related
+            && self.purpose.program == purpose.program
+            && Path::new(&self.purpose.target) == Path::new(&purpose.target)
+    }
+}
+
+impl Job {
+    /// Whether a user has stopped it, or has scaled it to zero.
+    pub(super) fn is_switched_off(&self) -> bool {
+        let spec = self.spec();
+        self.stopped || (spec.kind == JobKind::Service { replicas: 0 } && spec.autoscale.is_none())
+    }
+}
+
+impl State {
+    /// The data that a new job would leave behind, if it continues a job with another name. `file`
+    /// has the jobs that are submitted with it. A Compose service may also continue one of another
+    /// project, since its directory names that; `may_read` limits those projects.
+    pub fn data_left_by_rename(
+        &self,
+        spec: &JobSpec,
+        file: &[JobSpec],
+        may_read: &dyn Fn(&ProjectName) -> bool,
+    ) -> Vec<UnusedData> {
+        let id = spec.id();
+        if !self.may_be_renamed(spec) || !self.data_left_by(spec).is_empty() {
+            return Vec::new();
+        }
+        let in_file: BTreeSet<_> = file.iter().map(JobSpec::id).collect();
+        let has_left = |other: &JobId| {
+            if other.project != id.project {
+                return spec.is_compose() && self.has_left(other) && may_read(&other.project);
+            }
+            // `orch run` stops the orphans of a Compose file only after its submission.
+            let is_orphan =
+                spec.is_compose() && self.job(other).is_some_and(|job| job.spec().is_compose());
+            !in_file.contains(other) && (is_orphan || self.has_left(other))
+        };
+        let mut left = self.left_volumes(&has_left);
+        let mounted: BTreeSet<_> =
+            file.iter().flat_map(|job| self.volume_uses(job)).map(|mount| mount.id).collect();
+        left.retain(|old| !mounted.contains(old.id));
+        let renamed = self.find_renamed(spec, &left);
+        renamed.into_iter().filter_map(|one| self.with_nodes(&id, one)).collect()
+    }
+
+    fn may_be_renamed(&self, spec: &JobSpec) -> bool {
+        spec.named_volumes().next().is_some() && self.job(&spec.id()).is_none_or(|job| job.purged)
+    }
+
+    fn has_left(&self, id: &JobId) -> bool {
+        let owner = self.sources.owner(&id.project, &ItemKey::Job(id.name.clone()));
+        owner.is_some_and(|(_, item)| item.orphaned)
+            || self.job(id).is_none_or(|job| job.is_switched_off())
+    }
+
+    /// The volumes in which a job keeps data that has a record.
+    fn mount_purposes(&self, spec: &JobSpec) -> Vec<(VolumeId, MountPurpose)> {
+        let isolated = self.isolated_as(&spec.id()).map(|_| &spec.project);
+        let mounts =
+            spec.all_tasks().flat_map(|task| task.volumes.iter().map(move |mount| (task, mount)));
+        let each = mounts.filter_map(|(task, mount)| {
+            let how = task.options.mounts.get(&mount.target);
+            if mount.read_only || how.is_some_and(|how| how.disposable || how.has_driver()) {
+                return None;
+            }
+            Some((task.volume_of(mount, isolated)?, MountPurpose::new(task, &mount.target)))
+        });
+        each.take(VOLUMES_MAX).collect()
+    }
+
+    /// The volumes of the jobs that have left, without those that have an active successor.
+    fn left_volumes(&self, has_left: &dyn Fn(&JobId) -> bool) -> Vec<LeftVolume<'_>> {
+        let active = self
+            .jobs_with_dropped_volumes()
+            .filter(|id| self.job(id).is_some_and(|job| job.active()));
+        let replaced: BTreeSet<_> =
+            active.flat_map(|id| self.dropped_volumes.of(id)).map(|one| &one.old).collect();
+        let mut left = Vec::new();
+        for (id, volume) in self.volumes.all() {
+            let users = volume.users.iter().filter(|(job, user)| user.writes && has_left(job));
+            for (job, user) in users {
+                let purpose = match self.job(job) {
+                    Some(known) => {
+                        let mut all = self.mount_purposes(known.spec()).into_iter();
+                        all.find(|(own, _)| own == id).map(|(_, purpose)| purpose)
+                    }
+                    None => user.purpose.clone(),
+                };
+                if let Some(purpose) = purpose
+                    && !replaced.contains(&MountStorage::Named(id.clone()))
+                    && self.writing_services(id).into_iter().all(has_left)
+                    && volume
+                        .kept_copies()
+                        .any(|(copy, _)| !self.copy_status(volume, copy).is_gone())
+                {
+                    let writes = volume.copies.values().filter_map(|copy| copy.last_write.as_ref());
+                    let written_at = writes.map(|last| last.at).max();
+                    left.push(LeftVolume { id, job, purpose, written_at });
+                }
+            }
+        }
+        left
+    }
+
+    /// Whether a volume has no data from before a job.
+    fn begins_with(&self, id: &VolumeId, job: &JobId) -> bool {
+        let job = self.job(job).filter(|job| !job.purged);
+        let is_own = |copy: &VolumeCopy| {
+            copy.origin.as_ref().zip(job).is_some_and(|(origin, job)| {
+                origin.kind == CopyOriginKind::Created && origin.at >= job.created_at
+            })
+        };
+        self.volumes.get(id).is_none_or(|volume| {
+            !volume.has_driver && volume.kept_copies().all(|(_, copy)| is_own(copy))
+        })
+    }
+
+    /// For each empty volume of a job, the one that it replaces.
+    fn find_renamed(&self, spec: &JobSpec, left: &[LeftVolume<'_>]) -> Vec<DroppedVolume> {
+        let id = spec.id();
+        let mounts = self.mount_purposes(spec);
+        let mut renamed: Vec<DroppedVolume> = Vec::new();
+        for (new, purpose) in mounts.iter().filter(|(new, _)| self.begins_with(new, &id)) {
+            let candidates = left.iter().filter(|old| {
+                old.is_continued_by(spec, purpose) && mounts.iter().all(|(own, _)| own != old.id)
+            });
+            let best = candidates
+                .max_by_key(|old| (old.purpose.environment == purpose.environment, old.written_at));
+            let Some(best) = best else { continue };
+            let old = MountStorage::Named(best.id.clone());
+            if renamed.iter().all(|one| one.old != old) {
+                let mut options = spec.all_tasks().flat_map(|task| task.options.mounts.values());
+                renamed.push(DroppedVolume {
+                    old,
+                    new: MountStorage::Named(new.clone()),
+                    is_known_empty: self.volumes.awaited.is_empty()
+                        && !options.any(|how| how.external),
+                    replicas: BTreeSet::new(),
+                    former_job: Some(best.job.clone()),
+                });
+            }
+        }
+        renamed
+    }
+}
+
+impl ApplyContext<'_> {
+    /// The volumes that a new job replaces. Those of other projects are not recorded, since the
+    /// job's status would show them to readers who may not see those.
+    pub(super) fn renamed_volumes(&self, spec: &JobSpec) -> Vec<DroppedVolume> {
+        let state = &*self.state;
+        if !state.may_be_renamed(spec) {
+            return Vec::new();
+        }
+        self.work.add_each(state.volumes.all.len(), cost::LOOKUP);
+        let left = state.left_volumes(&|job| job.project == spec.project && state.has_left(job));
+        self.work.add_each(left.len(), cost::JOB);
+        state.find_renamed(spec, &left)
+    }
+
+    /// Follows a commit or a deployment that removes a job, once it has created the new ones.
+    pub(crate) fn record_successors(&mut self, former: &JobId, is_new: &dyn Fn(&Job) -> bool) {
+        let state = &*self.state;
+        let has_volumes = |job: &Job| job.spec().named_volumes().next().is_some();
+        if !state.has(Rule::DroppedVolumes)
+            || state.job(former).is_some_and(|job| !has_volumes(job))
+        {
+            return;
+        }
+        self.work.add_each(state.volumes.all.len(), cost::LOOKUP);
+        let left = state.left_volumes(&|job| job == former);
+        let mut found = Vec::new();
+        for (id, job) in state.jobs_of(&former.project) {
+            self.work.add(cost::SCAN);
+            if id != former && is_new(job) {
+                self.work.add(cost::ROW);
+                found.push((id.clone(), state.find_renamed(job.spec(), &left)));
+            }
+        }
+        for (id, renamed) in found.into_iter().filter(|(_, renamed)| !renamed.is_empty()) {
+            let mut own = self.state.dropped_volumes.of(&id).to_vec();
+            own.retain(|earlier| renamed.iter().all(|one| one.old != earlier.old));
+            own.extend(renamed);
+            self.state.dropped_volumes.set(&id, own);
+        }
+    }
+
+    /// Keeps what a stopped job had in its volumes, before its specification is deleted.
+    pub(crate) fn record_purposes(&mut self, id: &JobId, job: &Job) {
+        if !job.stopped || !self.state.has(Rule::DroppedVolumes) {
+            return;
+        }
+        for (volume, purpose) in self.state.mount_purposes(job.spec()) {
+            self.work.add(cost::ROW);
+            let volume = self.state.volumes.get_mut(&volume);
+            if let Some(user) = volume.and_then(|volume| volume.users.get_mut(id)) {
+                user.purpose = Some(purpose);
+            }
+        }
+    }
+
+    /// An operator restarts a running job, and so accepts that it continues no other.
+    pub(crate) fn dismiss_renames(&mut self, id: &JobId, job: &Job) {
+        if job.active() {
+            let mut own = self.state.dropped_volumes.of(id).to_vec();
+            own.retain(|one| one.former_job.is_none());
+            self.state.dropped_volumes.set(id, own);
+        }
+    }
+}

@@ -1,0 +1,53 @@
+//! The volumes of system jobs. Each replica uses the copy of its node, except one with another job's
+//! data that may be outdated: it would serve that data, or change what an operator chooses from.
+
+use super::binding::{Replica, VolumeWait};
+use super::table::CopyId;
+use crate::model::allocation::Allocation;
+use crate::model::job::JobSpec;
+use crate::model::name::{JobId, NodeName};
+use crate::model::volume::VolumeGrant;
+use crate::state::State;
+
+impl State {
+    /// Why a system job may start no replica on a node.
+    pub fn system_volume_wait(
+        &self,
+        id: &JobId,
+        spec: &JobSpec,
+        node: &NodeName,
+    ) -> Option<VolumeWait> {
+        let replica = Replica::new(id, spec, 0);
+        self.grants_on(replica, node).iter().find_map(|grant| {
+            if self.returning_nodes(&grant.id).any(|other| other == node) {
+                let volume = grant.id.name.clone();
+                return Some(VolumeWait::Listing { volume, node: node.clone() });
+            }
+            self.system_copy_wait(replica, grant, node)
+        })
+    }
+
+    /// Whether an allocation of a system job has a copy that was withheld after its start.
+    pub fn has_withheld_copy(&self, alloc: &Allocation, spec: &JobSpec) -> bool {
+        let replica = Replica::new(&alloc.job, spec, 0);
+        alloc.grant.volumes.iter().any(|grant| {
+            let wait = self.system_copy_wait(replica, grant, &alloc.node);
+            matches!(wait, Some(VolumeWait::Withheld { .. }))
+        })
+    }
+
+    fn system_copy_wait(
+        &self,
+        replica: Replica<'_>,
+        grant: &VolumeGrant,
+        node: &NodeName,
+    ) -> Option<VolumeWait> {
+        let copy = CopyId { node: node.clone(), number: grant.number };
+        let volume = self.volumes.get(&grant.id)?;
+        let known = volume.copies.get(&copy)?;
+        let is_own = volume.users.is_empty()
+            && known.last_write.as_ref().is_some_and(|last| last.job == *replica.job);
+        // A copy that is gone can't be chosen, so that its wait would not end.
+        if is_own || known.is_gone() { None } else { self.copy_wait(replica, &grant.id, &copy) }
+    }
+}
