@@ -1,5 +1,6 @@
 //! Backups: what is saved to which restic repository and when, and how the last runs have ended.
 
+mod losses;
 mod snapshots;
 mod target;
 
@@ -8,6 +9,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::losses::{BackupLosses, SavedSize, VolumeLoss};
 pub use self::snapshots::{BackupItem, BackupItemKind, BackupRetention, BackupSnapshot};
 pub use self::target::{BackupTarget, S3Location};
 use super::access::KeyId;
@@ -107,6 +109,9 @@ pub struct BackupPlan {
     pub runs: Vec<BackupRun>,
     /// The start and the duration of the last run without an error.
     pub last_success: Option<(Timestamp, Millis)>,
+    /// The volumes that have lost most of their data; empty below format 5.
+    #[serde(default, skip_serializing_if = "BackupLosses::is_empty")]
+    pub losses: BackupLosses,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

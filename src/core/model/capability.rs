@@ -57,6 +57,8 @@ pub enum Capability {
     StagesCopies,
     /// The agent starts no second writer on a database, or on a copy with `writers: exclusive`.
     EnforcesWriters,
+    /// The agent leaves the snapshots that the leader names when it removes expired ones.
+    KeepsSnapshots,
 }
 
 impl Capability {
@@ -84,7 +86,7 @@ impl Capability {
             Self::DefaultWorkingDir | Self::ChecksVolumes | Self::LabelsCanaries => {
                 is_none_of(&["0.1.", "0.2.", "0.3."])
             }
-            Self::StagesCopies | Self::EnforcesWriters => false,
+            Self::StagesCopies | Self::EnforcesWriters | Self::KeepsSnapshots => false,
         }
     }
 

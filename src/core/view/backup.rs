@@ -85,6 +85,26 @@ pub struct BackupRow {
     pub volumes: Vec<BackupVolumeRow>,
     /// Warnings about what the backup does not protect.
     pub warnings: Vec<String>,
+    /// The volumes that have lost most of their data; each is in `warnings` too.
+    #[serde(default)]
+    pub losses: Vec<BackupLossRow>,
+}
+
+/// A volume that has lost most of its data. Its last full snapshot does not expire.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct BackupLossRow {
+    /// The volume's name in the engine.
+    pub volume: String,
+    /// The node that last saved the volume.
+    pub node: String,
+    /// The ID of the volume's last full snapshot.
+    pub snapshot: String,
+    /// The time of that snapshot.
+    pub snapshot_at: Time,
+    /// The volume's size in that snapshot, in bytes.
+    pub bytes_before: u64,
+    /// The volume's size in the first snapshot that shows the loss, in bytes.
+    pub bytes_after: u64,
 }
 
 open_enum! {
@@ -122,7 +142,7 @@ pub struct BackupRunRow {
     pub pause_ms: u64,
     /// The run's first errors.
     pub errors: Vec<String>,
-    /// A warning about what the run has left for a later one.
+    /// A warning about a loss of data, or about what the run has left for a later one.
     pub warning: Option<String>,
 }
 
@@ -215,6 +235,16 @@ pub struct BackupRestored {
 pub struct BackupProject {
     /// The project [default: default; for the list: all].
     pub project: Option<String>,
+}
+
+/// Parameters for beginning a run.
+#[derive(Debug, Clone, Serialize, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct RunBackup {
+    /// The backup's project [default: default].
+    pub project: Option<String>,
+    /// A volume in `losses` whose loss is intended, so that its earlier snapshots can expire.
+    pub accept_loss: Option<String>,
 }
 
 /// Parameters for removing a snapshot.

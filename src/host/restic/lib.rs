@@ -7,12 +7,14 @@
 
 mod backend;
 mod lock;
+mod losses;
 mod messages;
 mod outcome;
 mod restore;
 mod save;
 mod store;
 mod tasks;
+mod trees;
 
 use std::io::{self, Write as _};
 use std::sync::mpsc;

@@ -1,6 +1,6 @@
 //! Opens the repository, takes the lock that a task needs, and lists or removes snapshots.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +19,8 @@ use crate::backend::StoreBackend;
 use crate::outcome::{CHECK, library_error};
 use crate::save::{BACKUP_TAG, SaveSource};
 use crate::store::SharedStore;
-use crate::{lock, restore, save};
+use crate::trees::SnapshotTrees;
+use crate::{lock, losses, restore, save};
 
 const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
 /// For a snapshot whose job has been paused already.
@@ -41,7 +42,10 @@ pub(crate) fn run(store: &SharedStore, key: &str, task: WorkerTask) -> io::Resul
     match task {
         WorkerTask::Serve => return Err(io::ErrorKind::InvalidInput.into()),
         WorkerTask::List | WorkerTask::Open { .. } => {
-            reply = WorkerReply { key: serde_json::to_string(&key)?, ..list(store, &repository)? };
+            reply = WorkerReply {
+                key: serde_json::to_string(&key)?,
+                ..list(store, &repository)?.reply
+            };
         }
         WorkerTask::Check { read_data } => {
             lock(false, LOCK_TIMEOUT)?;
@@ -61,15 +65,12 @@ pub(crate) fn run(store: &SharedStore, key: &str, task: WorkerTask) -> io::Resul
             let _ = lock(false, LOCK_TIMEOUT);
             restore::run(repository, &snapshot, &item, &into)?;
         }
-        WorkerTask::Expire { backup, retention, current, now } => {
+        WorkerTask::Expire { backup, retention, current, now, kept } => {
             let expired = || {
-                let WorkerReply { mut snapshots, damaged, .. } = list(store, &repository)?;
-                if damaged > 0 {
-                    return Err(io::Error::other(format!("a snapshot is damaged; {CHECK}")));
-                }
-                snapshots.retain(|one| one.backup == backup);
-                let expired = retention.expired(&snapshots, &current, now);
-                Ok(Vec::from_iter(expired.iter().map(|one| one.id.clone())))
+                let snapshots = of_backup(list(store, &repository)?.reply, &backup)?;
+                let mut expired = retention.expired(&snapshots, &current, now);
+                expired.retain(|one| !kept.contains(&one.id));
+                io::Result::Ok(Vec::from_iter(expired.iter().map(|one| one.id.clone())))
             };
             if !expired()?.is_empty() {
                 match lock(true, Duration::ZERO) {
@@ -84,8 +85,22 @@ pub(crate) fn run(store: &SharedStore, key: &str, task: WorkerTask) -> io::Resul
             lock(true, LOCK_TIMEOUT)?;
             remove(&repository, &[id])?;
         }
+        WorkerTask::FindLosses(query) => {
+            let listed = list(store, &repository)?;
+            let snapshots = of_backup(listed.reply, &query.backup)?;
+            let trees = SnapshotTrees::new(repository, listed.by_id)?;
+            reply.losses = losses::find(trees, &snapshots, &query)?;
+        }
     }
     Ok(reply)
+}
+
+/// Fails unless all snapshots of the backup are known.
+fn of_backup(listed: WorkerReply, backup: &str) -> io::Result<Vec<BackupSnapshot>> {
+    if listed.damaged > 0 {
+        return Err(io::Error::other(format!("a snapshot is damaged; {CHECK}")));
+    }
+    Ok(listed.snapshots.into_iter().filter(|one| one.backup == backup).collect())
 }
 
 fn open(
@@ -124,7 +139,14 @@ fn open(
     repository.init(credentials, &KeyOptions::default(), &config).map_err(library_error)
 }
 
-fn list(store: &SharedStore, repository: &OpenRepository) -> io::Result<WorkerReply> {
+/// The snapshots that orch has made.
+struct SnapshotListing {
+    reply: WorkerReply,
+    by_id: BTreeMap<String, SnapshotFile>,
+}
+
+fn list(store: &SharedStore, repository: &OpenRepository) -> io::Result<SnapshotListing> {
+    let mut by_id = BTreeMap::new();
     let mut reply = WorkerReply::default();
     let mut unread = BTreeSet::new();
     let ids = Vec::from_iter(repository.list::<SnapshotId>().map_err(library_error)?);
@@ -138,6 +160,7 @@ fn list(store: &SharedStore, repository: &OpenRepository) -> io::Result<WorkerRe
         if let Some(backup) = backup
             && !items.is_empty()
         {
+            by_id.insert(id.clone(), file.clone());
             reply.snapshots.push(BackupSnapshot {
                 id,
                 backup: backup.to_owned(),
@@ -152,7 +175,7 @@ fn list(store: &SharedStore, repository: &OpenRepository) -> io::Result<WorkerRe
         reply.damaged += u64::from(store.read(&format!("snapshots/{id}"), None)?.is_some());
     }
     reply.snapshots.sort_by(|one, other| (other.at, &other.id).cmp(&(one.at, &one.id)));
-    Ok(reply)
+    Ok(SnapshotListing { reply, by_id })
 }
 
 /// A new snapshot refers to all data that the index has, and needs a key file to be restored.

@@ -5,12 +5,12 @@
 //! is a directory of another host, the rest of its input and its output are connected to a worker
 //! there. It stops when its input ends, so also when its parent is killed.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::process::Stdio;
 
 use bytes::{Bytes, BytesMut};
-use orch_model::backup::{BackupItem, BackupRetention, BackupSnapshot, S3Location};
+use orch_model::backup::{BackupItem, BackupRetention, BackupSnapshot, S3Location, VolumeLoss};
 use orch_model::time::{Millis, Timestamp};
 use orch_model::volume::VolumeIdentity;
 use serde::{Deserialize, Serialize};
@@ -68,9 +68,41 @@ pub enum WorkerTask {
     /// Restores an item, under its name, into an empty directory.
     Restore { snapshot: String, item: BackupItem, into: PathBuf },
     /// Removes the expired snapshots of a backup, and the data that only they have.
-    Expire { backup: String, retention: BackupRetention, current: BTreeSet<String>, now: Timestamp },
+    Expire {
+        backup: String,
+        retention: BackupRetention,
+        current: BTreeSet<String>,
+        now: Timestamp,
+        /// The IDs of snapshots that stay. An agent without `KeepsSnapshots` ignores them.
+        #[serde(default)]
+        kept: BTreeSet<String>,
+    },
     /// The same for one snapshot.
     Forget(String),
+    /// Compares the snapshots of each volume. Only servers run it, since older agents can't.
+    FindLosses(LossQuery),
+}
+
+/// The snapshots that are compared to find losses.
+#[derive(Default, Serialize, Deserialize)]
+pub struct LossQuery {
+    /// The backup that has made them.
+    pub backup: String,
+    /// The time before which snapshots are left out, by series.
+    pub accepted: BTreeMap<String, Timestamp>,
+    /// The time of the snapshot that a copy was just restored from, by series.
+    pub restored: BTreeMap<String, Timestamp>,
+    pub now: Timestamp,
+}
+
+/// The result of comparing snapshots.
+#[derive(Default, Serialize, Deserialize)]
+pub struct LossFindings {
+    pub open: Vec<VolumeLoss>,
+    /// The losses whose data is back in the newest snapshot.
+    pub repaired: Vec<VolumeLoss>,
+    /// The IDs of the snapshots that must not expire.
+    pub kept: BTreeSet<String>,
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -83,6 +115,8 @@ pub struct WorkerReply {
     pub uploaded_bytes: u64,
     pub pause: Millis,
     pub warning: Option<String>,
+    #[serde(default)]
+    pub losses: LossFindings,
 }
 
 impl WorkerReply {

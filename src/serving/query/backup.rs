@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::model::backup::{
     BackupItem, BackupPlan, BackupRun, BackupScope, BackupSnapshot, BackupSpec, BackupTarget,
+    VolumeLoss,
 };
 use crate::model::job::{JobKind, MountOptions, VolumeSource};
 use crate::model::schedule::Recurrence;
@@ -13,8 +14,8 @@ use crate::query::volumes::records::copy_state;
 use crate::state::backups::BackupSource;
 use crate::state::{Job, State};
 use crate::view::backup::{
-    BackupRow, BackupRunRow, BackupRunState, BackupSettings, BackupSnapshotRow, BackupState,
-    BackupVolumeRow, RestoreBackup,
+    BackupLossRow, BackupRow, BackupRunRow, BackupRunState, BackupSettings, BackupSnapshotRow,
+    BackupState, BackupVolumeRow, RestoreBackup,
 };
 use crate::view::time::Time;
 use crate::view::volume::matches_name;
@@ -69,6 +70,17 @@ fn run_row(BackupRun { id, started_at, ended_at, report, .. }: &BackupRun) -> Ba
     }
 }
 
+fn loss_row(loss: &VolumeLoss) -> BackupLossRow {
+    BackupLossRow {
+        volume: loss.volume.clone(),
+        node: loss.node.clone(),
+        snapshot: loss.snapshot.clone(),
+        snapshot_at: Time(loss.at),
+        bytes_before: loss.before.bytes,
+        bytes_after: loss.after.bytes,
+    }
+}
+
 /// Something else that a job may write data to.
 fn unsaved(state: &State, job: &Job, saved: &BTreeSet<&VolumeId>) -> Option<String> {
     let mounts =
@@ -102,7 +114,8 @@ fn unsaved(state: &State, job: &Job, saved: &BTreeSet<&VolumeId>) -> Option<Stri
 
 fn warnings(state: &State, plan: &BackupPlan, sources: &[BackupSource]) -> Vec<String> {
     let spec = &plan.spec;
-    let mut all = Vec::new();
+    let losses = plan.losses.open.iter();
+    let mut all = Vec::from_iter(losses.map(|loss| format!("{loss}; {}", loss.remedy(&plan.id))));
     if let BackupTarget::Directory { node, path } = &spec.target
         && let Some(own) = sources.iter().find(|source| source.copy.node == *node)
     {
@@ -192,6 +205,7 @@ pub fn row(state: &State, plan: &BackupPlan, now: Timestamp) -> BackupRow {
         runs: plan.runs.iter().map(run_row).collect(),
         volumes,
         warnings: warnings(state, plan, &sources),
+        losses: plan.losses.open.iter().map(loss_row).collect(),
     }
 }
 

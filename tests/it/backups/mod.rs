@@ -4,6 +4,7 @@ mod containers;
 mod disaster;
 mod faults;
 mod lifecycle;
+mod losses;
 mod rules;
 
 use serde_json::Value;

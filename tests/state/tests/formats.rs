@@ -126,6 +126,7 @@ fn scenarios() -> impl Iterator<Item = Scenario> {
 pub(super) fn later_commands() -> Vec<Command> {
     let name = || "n1".parse().unwrap();
     let capabilities = Capabilities::of_agent();
+    let backup = BackupId { project: Default::default(), name: "nightly".parse().unwrap() };
     vec![
         Command::SetNodeCapabilities { node: name(), version: "0.5.0".into(), capabilities },
         ProxyChange::SetCapabilities(name(), Some(Capabilities::of_proxy())).into(),
@@ -152,6 +153,9 @@ pub(super) fn later_commands() -> Vec<Command> {
         .into(),
         MoveChange::Step { id: 1, epoch: 1, step: MoveStep::Undo("no program".into()) }.into(),
         MoveChange::Step { id: 1, epoch: 1, step: MoveStep::SwitchBack }.into(),
+        BackupAction::Compared { run: 1, open: vec![Default::default()], repaired: Vec::new() }
+            .on(&backup),
+        BackupAction::AcceptLoss("data".into()).on(&backup),
     ]
 }
 

@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 use crate::limits::{BACKUP_RETRIES_MAX, BACKUP_RUNS_KEPT, PROJECT_BACKUPS_MAX};
 use crate::model::access::KeyId;
 use crate::model::backup::{
-    BackupEvent, BackupId, BackupPlan, BackupReport, BackupRun, BackupScope, BackupSpec, CopyBackup,
+    BackupEvent, BackupId, BackupPlan, BackupReport, BackupRun, BackupScope, BackupSpec,
+    CopyBackup, VolumeLoss,
 };
 use crate::model::certificate::RawBytes;
 use crate::model::name::{BackupName, ProjectName};
@@ -54,6 +55,14 @@ pub enum BackupAction {
     },
     /// Replaces the first ciphertext with the second.
     Reseal(RawBytes, RawBytes),
+    /// A run has compared the snapshots in the repository.
+    Compared {
+        run: u64,
+        open: Vec<VolumeLoss>,
+        repaired: Vec<VolumeLoss>,
+    },
+    /// Like `Run`, after it has accepted the losses of the volume with this name.
+    AcceptLoss(String),
 }
 
 /// A copy of a volume that is in the repository now.
@@ -77,7 +86,12 @@ impl Change for BackupChange {
     }
 
     fn format(&self) -> u32 {
-        Rule::VolumeBackups.format()
+        match self.action {
+            BackupAction::Compared { .. } | BackupAction::AcceptLoss(_) => {
+                Rule::BackupLosses.format()
+            }
+            _ => Rule::VolumeBackups.format(),
+        }
     }
 
     fn base_work(&self, state: &State) -> u64 {
@@ -109,8 +123,27 @@ impl Change for BackupChange {
                 context.emit_backup(id, BackupEvent::Removed, "");
                 return Ok(Reply::Done);
             }
-            BackupAction::Run if running.is_some() => return conflict("is running; wait for it"),
+            BackupAction::Run | BackupAction::AcceptLoss(_) if running.is_some() => {
+                return conflict("is running; wait for it");
+            }
             BackupAction::Run => context.start_backup(&mut plan, 0),
+            BackupAction::AcceptLoss(volume) => {
+                let accepted =
+                    Vec::from_iter(plan.losses.open.extract_if(.., |loss| loss.volume == *volume));
+                if accepted.is_empty() {
+                    let status = id.command("status");
+                    let why = format!(
+                        "backup {id} has found no loss of volume {volume:?}; see: {status}"
+                    );
+                    return Err(Rejected::new(RejectedCode::Conflict, why));
+                }
+                accepted.iter().for_each(|loss| plan.losses.accept(loss));
+                context.start_backup(&mut plan, 0);
+            }
+            BackupAction::Compared { run, open, repaired } if running == Some(*run) => {
+                repaired.iter().for_each(|loss| plan.losses.accept(loss));
+                plan.losses.open.clone_from(open);
+            }
             BackupAction::Due { after, retry } => {
                 let last = plan.runs.first().map(|run| run.id);
                 if !plan.is_paused && running.is_none() && last == *after {
@@ -132,7 +165,10 @@ impl Change for BackupChange {
             }
             BackupAction::Damaged => plan.damaged_at = Some(context.stamp.index),
             BackupAction::Reseal(from, to) if plan.sealed == *from => plan.sealed = to.clone(),
-            BackupAction::Put { .. } | BackupAction::Report { .. } | BackupAction::Reseal(..) => {}
+            BackupAction::Put { .. }
+            | BackupAction::Report { .. }
+            | BackupAction::Reseal(..)
+            | BackupAction::Compared { .. } => {}
         }
         let run = plan.running().map(|run| run.id).filter(|run| *run == context.stamp.index);
         context.state.backup_plans.put_row(Arc::new(plan));
@@ -158,6 +194,8 @@ impl ApplyContext<'_> {
         let spec = spec.clone();
         let sealed = sealed.clone();
         let damaged_at = known.as_ref().and_then(|known| known.damaged_at);
+        let losses = known.as_ref().filter(|known| known.spec.target.is_same(&spec.target));
+        let losses = losses.map(|known| known.losses.clone()).unwrap_or_default();
         let is_same =
             |it: &BackupSpec| it.target.is_same(&spec.target) && it.volumes == spec.volumes;
         if let Some(known) = known.filter(|known| is_same(&known.spec)) {
@@ -172,6 +210,7 @@ impl ApplyContext<'_> {
             damaged_at,
             runs: Vec::new(),
             last_success: None,
+            losses,
         };
         if start {
             self.start_backup(&mut plan, 0);
@@ -251,6 +290,11 @@ impl Table for BackupPlanTable {
             let runs = runs.flat_map(|run| run.ended_at.iter_mut().chain([&mut run.started_at]));
             let last = plan.last_success.as_mut().map(|(at, _)| at);
             runs.chain(last).chain([&mut plan.created_at]).for_each(|at| *at = by.apply(*at));
+            // Snapshots keep their times, so a later time would also accept later losses.
+            let checked = plan.losses.open.iter_mut().map(|loss| &mut loss.checked_at);
+            for at in plan.losses.accepted.values_mut().chain(checked) {
+                *at = by.apply(*at).min(*at);
+            }
         });
     }
 

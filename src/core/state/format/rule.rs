@@ -325,6 +325,8 @@ rules! {
         KeysAcrossCallers,
         /// The state stores a digest of the log entries that have led to it.
         LogDigest,
+        /// A backup records the volumes that have lost most of their data, and the accepted losses.
+        BackupLosses,
         /// A long time without a log entry is recorded, and ends no deadline until it is confirmed.
         TimeGaps,
         /// The state stores the last certificate of each agent and proxy.

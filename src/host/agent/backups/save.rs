@@ -53,7 +53,12 @@ pub(super) async fn run(
             cancel: CancellationToken::new(),
         };
         *directories = group.directories().await?;
-        let Some(max_pause) = max_pause else { return worker.run().await };
+        let Some(max_pause) = max_pause else {
+            let reply = worker.run().await?;
+            // A disk may have been unmounted before the worker has read it.
+            group.directories().await?;
+            return Ok(reply);
+        };
         let watch = async {
             worker.output.closed().await;
             group.cancel.cancel();
@@ -63,6 +68,8 @@ pub(super) async fn run(
             pause = group.copy(&top, directories, max_pause) => pause?,
             never = watch => never,
         };
+        // A disk may have been unmounted during the last pass.
+        group.directories().await?;
         Ok(WorkerReply { pause, ..worker.run().await? })
     };
     let saved = save.await;

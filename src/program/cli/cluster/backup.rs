@@ -71,6 +71,9 @@ enum BackupVerb {
         /// Cancel the run that is in progress
         #[arg(long, conflicts_with = "detach")]
         cancel: bool,
+        /// Accept that this volume has lost its data, so that its earlier snapshots can expire
+        #[arg(long, value_name = "VOLUME", conflicts_with = "cancel")]
+        accept_loss: Option<String>,
     },
     /// Restore a volume, or fetch the cluster's snapshot and keyring
     Restore(Box<restore::RestoreBackupArgs>),
@@ -133,8 +136,12 @@ pub(crate) async fn run(args: BackupArgs, context: &Context) -> Outcome {
             context.client.send(backup.call(Method::POST, &["cancel"])).await?;
             done(format!("cancelled the run of backup {}", backup.name))?;
         }
-        BackupVerb::Run { backup, detach, .. } => {
-            let written = context.client.json(backup.call(Method::POST, &["run"])).await?;
+        BackupVerb::Run { backup, detach, accept_loss, .. } => {
+            let mut call = backup.call(Method::POST, &["run"]);
+            if let Some(volume) = &accept_loss {
+                call = call.parameter("accept_loss", volume);
+            }
+            let written = context.client.json(call).await?;
             finish(&backup, written, detach, context).await?;
         }
         BackupVerb::Restore(args) => restore::run(*args, context).await?,
@@ -177,7 +184,12 @@ async fn finish(
     let run = row.runs.iter().find(|run| run.id == id);
     let run = run.ok_or_else(|| Failure::failed("the run was replaced by another"))?;
     let others = run.errors.iter().skip(1);
-    row.warnings.iter().chain(&run.warning).chain(others).for_each(|text| warn(&printable(text)));
+    // The backup's warnings repeat a loss, with its remedy.
+    let own = run
+        .warning
+        .iter()
+        .filter(|own| !row.warnings.iter().any(|it| it.starts_with(own.as_str())));
+    row.warnings.iter().chain(own).chain(others).for_each(|text| warn(&printable(text)));
     if let Some(error) = run.errors.first() {
         let why = format!("backup {} failed: {}", row.name, printable(error));
         return Err(Failure::failed(why).hint(backup.status_command()));

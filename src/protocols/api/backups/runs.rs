@@ -14,7 +14,7 @@ use crate::model::backup::BackupId;
 use crate::model::name::BackupName;
 use crate::query::backup::row;
 use crate::state::backups::BackupAction;
-use crate::view::backup::{BackupProject, BackupRow, BackupWritten};
+use crate::view::backup::{BackupProject, BackupRow, BackupWritten, RunBackup};
 use crate::view::query::WriteHeaders;
 
 pub(crate) const ROUTES: &[Route] = &[
@@ -83,17 +83,19 @@ async fn change(
 /// Begins a run now, and resumes the schedule of a paused backup. Needs `exec:job` too.
 #[utoipa::path(
     post, path = "/v1/backups/{name}/run", tag = "backups",
-    params(("name" = String, Path, description = "The backup's name"), BackupProject, WriteHeaders),
+    params(("name" = String, Path, description = "The backup's name"), RunBackup, WriteHeaders),
     responses((status = 200, body = BackupWritten)),
 )]
 pub(crate) async fn run_backup(
     State(context): State<Context>,
     Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<BackupName>,
-    Params(query): Params<BackupProject>,
+    Params(RunBackup { project, accept_loss }): Params<RunBackup>,
     key: IdempotencyKey,
 ) -> Result<Json<BackupWritten>, ProblemResponse> {
-    Ok(Json(change(&context, &caller, key, id_of(name, &query)?, BackupAction::Run).await?))
+    let id = id_of(name, &BackupProject { project })?;
+    let action = accept_loss.map_or(BackupAction::Run, BackupAction::AcceptLoss);
+    Ok(Json(change(&context, &caller, key, id, action).await?))
 }
 
 /// Cancels the run in progress, which then counts as failed. Needs `exec:job` too.

@@ -17,7 +17,7 @@ use crate::model::name::BackupName;
 use crate::model::project::ISOLATED_VOLUME;
 use crate::model::volume::VolumeId;
 use crate::query::backup::{RestoreChoice, choose_restore, snapshot_rows};
-use crate::rpc::backup::{VolumeStep, WorkerReply, WorkerTask};
+use crate::rpc::backup::{LossQuery, VolumeStep, WorkerReply, WorkerTask};
 use crate::server::backups::{BackupRepository, BackupRepositoryError};
 use crate::state::State as ClusterState;
 use crate::state::backups::BackupAction;
@@ -67,7 +67,7 @@ pub(crate) async fn list_backup_snapshots(
 }
 
 /// Removes a snapshot with its data, unless it is the last one of this cluster or of a copy that
-/// it knows. Needs `exec:job` too.
+/// it knows, or the last full one of a volume. Needs `exec:job` too.
 #[utoipa::path(
     delete, path = "/v1/backups/{name}/snapshots", tag = "backups",
     params(("name" = String, Path, description = "The backup's name"), RemoveBackupSnapshot),
@@ -86,6 +86,14 @@ pub(crate) async fn remove_backup_snapshot(
     let _permit = context.work.backup_worker().await?;
     let (repository, WorkerReply { snapshots, .. }) = open(&context, &plan).await?;
     let snapshot = BackupSnapshot::find(&snapshots, &id).map_err(Problem::conflict)?;
+    if let Some(loss) = plan.losses.open.iter().find(|loss| loss.snapshot == snapshot.short_id()) {
+        let volume = &loss.volume;
+        let run = plan.id.command("run");
+        return Err(Problem::conflict(format!(
+            "snapshot {id} is the last full one of {volume}; first: {run} --accept-loss {volume}"
+        ))
+        .into());
+    }
     let current = context.newest().await?.state.current_series();
     let now = context.consensus.state_time();
     let past = Vec::from_iter(snapshots.iter().filter(|one| !one.is_ahead_of(now)).cloned());
@@ -179,6 +187,31 @@ fn check_group(
     Ok(())
 }
 
+/// The warning for a restore of the last snapshot, if an earlier one has data that it lacks.
+async fn loss_warning(
+    context: &Context,
+    repository: &BackupRepository<'_>,
+    plan: &BackupPlan,
+    choice: &RestoreChoice<'_>,
+) -> Option<String> {
+    let mut losses = plan.losses.open.clone();
+    // The records of a paused backup may be older than the repository.
+    if plan.is_paused {
+        let query = LossQuery {
+            backup: choice.snapshot.backup.clone(),
+            accepted: plan.losses.accepted.clone(),
+            now: context.consensus.state_time(),
+            ..LossQuery::default()
+        };
+        match repository.read(WorkerTask::FindLosses(query)).await {
+            Ok(reply) => losses = reply.losses.open,
+            Err(why) => return Some(format!("can't check for a fuller snapshot: {why}")),
+        }
+    }
+    let loss = losses.iter().find(|loss| loss.series == choice.item.series)?;
+    Some(format!("{loss}; for that, add --snapshot {} --replace", loss.snapshot))
+}
+
 /// Restores a volume on any node, in place of a lost copy or under another name. It ends when the
 /// volume is complete; until then, nothing changes. Needs `exec:job` too.
 #[utoipa::path(
@@ -220,6 +253,10 @@ pub(crate) async fn restore_backup(
         check_group(&state, &plan, &choice)?;
     }
     drop(state);
+    let loss = match request.snapshot {
+        Some(_) => None,
+        None => loss_warning(&context, &repository, &plan, &choice).await,
+    };
     let RestoreChoice { snapshot, item, warning, .. } = choice;
     let project = item.project.to_string();
     let is_process = item.kind == BackupItemKind::ProcessVolume;
@@ -259,6 +296,7 @@ pub(crate) async fn restore_backup(
         is_restored: true,
     };
     let mut volume = restore.record(&context, &caller, is_same.then_some(from)).await?;
-    volume.warning = volume.warning.or(warning);
+    let warnings = loss.into_iter().chain(volume.warning.take().or(warning));
+    volume.warning = warnings.reduce(|first, second| format!("{first}; {second}"));
     Ok(Json(BackupRestored { volume, snapshot: snapshot.into() }))
 }

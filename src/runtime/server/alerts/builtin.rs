@@ -145,6 +145,12 @@ pub const RULES: &[BuiltinRule] = {
             State(backups::late),
             "a backup has had no successful run since its time",
         ),
+        warning(
+            "BackupDataLost",
+            0,
+            State(backups::data_lost),
+            "a backup has saved a volume that has lost most of its data",
+        ),
         warning("OutOfMemory", 0, State(jobs::oom_kills), "a task was killed for memory"),
         page("JobDown", 30, State(jobs::down), "a service or system job has no ready replica"),
         warning(

@@ -1,7 +1,7 @@
 //! One run of a backup. A volume that fails does not keep others from being saved, but nothing
 //! expires after a run with an error.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures::StreamExt as _;
 
@@ -14,16 +14,21 @@ use crate::model::backup::{
     BackupItem, BackupItemKind, BackupPlan, BackupReport, BackupScope, BackupSnapshot,
     BackupTarget, CopyBackup,
 };
+use crate::model::capability::Capability;
 use crate::model::name::{JobId, NodeName, ProjectName};
 use crate::model::ownership::{ClusterName, NameKind};
-use crate::rpc::backup::{VolumeStep, WorkerReply, WorkerTask};
+use crate::model::time::Timestamp;
+use crate::rpc::backup::{LossFindings, LossQuery, VolumeStep, WorkerReply, WorkerTask};
 use crate::rpc::v1::VolumeRequest;
 use crate::secrets::vault::VaultError;
 use crate::state::backups::{BackupAction, BackupSource, SavedCopy, consistency_groups};
+use crate::state::format::Rule;
 use crate::volumes::{found_volume, list};
 
 /// Groups of volumes that a run saves at a time.
 const GROUPS_IN_FLIGHT: usize = 2;
+/// Losses that a run records. The snapshots of further ones stay too, and a later run records them.
+const LOSSES_RECORDED: usize = 64;
 
 /// Why a run has failed, or has not saved a group of volumes.
 #[derive(Debug, thiserror::Error)]
@@ -56,6 +61,8 @@ enum BackupRunError {
     Record(ProposeError),
     #[error("saved, but can't remove old snapshots: {0}")]
     Expire(BackupRepositoryError),
+    #[error("saved, but can't compare the volumes with their earlier snapshots: {0}")]
+    Compare(BackupRepositoryError),
     /// The backup was removed during the run.
     #[error("cancelled")]
     Cancelled,
@@ -117,27 +124,87 @@ impl BackupAttempt<'_> {
         self.repository
             .run(WorkerTask::Check { read_data: self.plan.damaged_at.is_some() }, None)
             .await?;
+        // Saving a copy replaces the record of its restore.
+        let restored = self.restored_series();
         let (current, mut node) = match spec.scope {
             BackupScope::Cluster => self.save_cluster(report).await?,
             BackupScope::Project | BackupScope::AllProjects => self.save_volumes(report).await?,
         };
-        if !report.errors.is_empty() || current.is_empty() {
+        if current.is_empty() {
+            return Ok(());
+        }
+        let kept = match spec.scope {
+            BackupScope::Cluster => BTreeSet::new(),
+            BackupScope::Project | BackupScope::AllProjects => {
+                self.find_losses(restored, report).await?
+            }
+        };
+        if !report.errors.is_empty() {
             return Ok(());
         }
         if let (Some(node), BackupTarget::Directory { node: own, .. }) = (&mut node, &spec.target) {
             node.clone_from(own);
         }
+        // An older agent would remove the kept snapshots, so this server does its work.
+        let can_keep = |name: &NodeName| {
+            self.controller.state().node(name).is_some_and(|it| it.can(Capability::KeepsSnapshots))
+        };
+        let node = node.filter(|name| kept.is_empty() || can_keep(name));
         // It may have been raised during the run.
         let retention =
             self.controller.state().backup_plans().get(&self.plan.id).map(|it| it.spec.retention);
         let backup = self.plan.id.to_string();
         let retention = retention.ok_or(BackupRunError::Cancelled)?;
         let now = self.controller.state().confirmed_time(now);
-        let task = WorkerTask::Expire { backup, retention, current, now };
+        let task = WorkerTask::Expire { backup, retention, current, now, kept };
         let reply = self.repository.run(task, node.as_ref().map(|it| (it, VolumeStep::None))).await;
         let reply = reply.map_err(BackupRunError::Expire)?;
-        report.warning = reply.warning.as_deref().map(one_line);
+        if report.warning.is_none() {
+            report.warning = reply.warning.as_deref().map(one_line);
+        }
         Ok(())
+    }
+
+    /// For each copy that was restored since its last backup, the time of that snapshot.
+    fn restored_series(&self) -> BTreeMap<String, Timestamp> {
+        let sources = self.controller.state().backup_sources(self.plan);
+        let backups = sources.iter().filter_map(|source| source.record.backup.as_ref());
+        backups.filter(|last| last.is_restored).map(|last| (last.series.clone(), last.at)).collect()
+    }
+
+    /// Reports the volumes that have lost their data, and returns the snapshots that must stay.
+    async fn find_losses(
+        &self,
+        restored: BTreeMap<String, Timestamp>,
+        report: &mut BackupReport,
+    ) -> Result<BTreeSet<String>, BackupRunError> {
+        let consensus = self.controller.vault.consensus();
+        let query = LossQuery {
+            backup: self.plan.id.to_string(),
+            accepted: self.plan.losses.accepted.clone(),
+            restored,
+            now: consensus.state_time(),
+        };
+        let reply = self.repository.run(WorkerTask::FindLosses(query), None).await;
+        let LossFindings { mut open, mut repaired, kept } =
+            reply.map_err(BackupRunError::Compare)?.losses;
+        open.truncate(LOSSES_RECORDED);
+        repaired.truncate(LOSSES_RECORDED);
+        // Any program with the repository's key can write these texts.
+        for loss in open.iter_mut().chain(&mut repaired) {
+            loss.series = one_line(&loss.series);
+            loss.node = one_line(&loss.node);
+        }
+        report.warning = open.first().map(|loss| one_line(&loss.to_string()));
+        let state = self.controller.state();
+        let known = state.backup_plans().get(&self.plan.id).ok_or(BackupRunError::Cancelled)?;
+        let has_changed = known.losses.open != open || !repaired.is_empty();
+        if has_changed && state.has(Rule::BackupLosses) {
+            let command =
+                BackupAction::Compared { run: self.run, open, repaired }.on(&self.plan.id);
+            consensus.propose(command.into()).await.map_err(BackupRunError::Record)?;
+        }
+        Ok(kept)
     }
 
     fn new_snapshot(&self, host: &str) -> BackupSnapshot {

@@ -64,6 +64,9 @@ impl AuditDetails for VolumeChange {
 
 impl AuditDetails for BackupChange {
     fn audit_details(&self) -> Value {
+        if let BackupAction::AcceptLoss(volume) = &self.action {
+            return json!({ "accept_loss": volume });
+        }
         // Otherwise the path says all, or no request proposes it.
         let BackupAction::Put { spec, .. } = &self.action else { return Value::Null };
         json!({

@@ -8,7 +8,7 @@ use crate::output::format::{age, age_or_dash, bytes, count, job_name, or_dash, p
 use crate::output::{Cell, warn};
 use crate::view::Page;
 use crate::view::backup::{
-    BackupProject, BackupRow, BackupRunRow, BackupSnapshots, BackupVolumeRow,
+    BackupLossRow, BackupProject, BackupRow, BackupRunRow, BackupSnapshots, BackupVolumeRow,
 };
 use crate::view::time::Time;
 use crate::view::volume::VolumeCopyState;
@@ -54,6 +54,12 @@ pub(crate) async fn overview(project: Option<String>, context: &Context) -> Stri
     // Servers of older releases don't have the route.
     for row in fetch(project, context).await.unwrap_or_default() {
         lines.push(head_line(&row, context));
+        lines.extend(row.losses.iter().take(VOLUMES_SHOWN).map(|loss| {
+            let BackupLossRow { volume, node, snapshot, .. } = loss;
+            format!(
+                "  warning: volume {volume} on {node} has lost data; snapshot {snapshot} has it"
+            )
+        }));
         lines.extend(
             row.volumes.iter().take(VOLUMES_SHOWN).map(|one| volume_line(one, context.output.now)),
         );

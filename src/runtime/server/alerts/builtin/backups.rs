@@ -14,6 +14,27 @@ pub(super) fn late(input: &RuleInput) -> Vec<Condition> {
     })
 }
 
+pub(super) fn data_lost(input: &RuleInput) -> Vec<Condition> {
+    let mut all = Vec::new();
+    for plan in input.state.backup_plans().all() {
+        let id = &plan.id;
+        all.extend(plan.losses.open.iter().map(|loss| {
+            of_backup(plan).with("volume", &loss.volume).with("snapshot", &loss.snapshot).describe(
+                &format!("backup {id}: {loss}"),
+                &format!("Check the volume, and {}", loss.remedy(id)),
+                &id.command("status"),
+            )
+        }));
+    }
+    all
+}
+
+fn of_backup(plan: &BackupPlan) -> Condition {
+    let id = &plan.id;
+    let own = (plan.spec.scope == BackupScope::Project).then(|| Condition::of_project(&id.project));
+    own.unwrap_or_default().with("backup", id.name.as_str())
+}
+
 fn each_backup(
     input: &RuleInput,
     problem: &dyn Fn(&BackupPlan) -> Option<String>,
@@ -21,9 +42,7 @@ fn each_backup(
     let each = input.state.backup_plans().all().filter_map(|plan| {
         let id = &plan.id;
         let problem = problem(plan)?;
-        let own =
-            (plan.spec.scope == BackupScope::Project).then(|| Condition::of_project(&id.project));
-        Some(own.unwrap_or_default().with("backup", id.name.as_str()).describe(
+        Some(of_backup(plan).describe(
             &format!("backup {id} {problem}"),
             &format!("Remove the cause, then: {}", id.command("run")),
             &id.command("status"),

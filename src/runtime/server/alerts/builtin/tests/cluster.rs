@@ -3,7 +3,7 @@
 use super::super::cluster::{expiring_hosts, failing_servers};
 use super::*;
 use crate::consensus::{MemberFault, MemberStatus};
-use crate::model::backup::{BackupId, BackupReport, BackupSpec};
+use crate::model::backup::{BackupId, BackupReport, BackupSpec, VolumeLoss};
 use crate::model::certificate::{Certificate, CertificateOrigin, IssuanceFailure, RawBytes};
 use crate::model::project::SettingsPatch;
 use crate::model::quota::Measure;
@@ -181,6 +181,22 @@ fn a_snapshot_is_due_each_day_once_there_are_jobs() {
     s.apply(Command::SetTime { from, to });
     s.now = to;
     s.all_quiet();
+}
+
+#[test]
+fn a_loss_of_data_outlasts_failed_runs_until_it_is_accepted() {
+    let mut s = Scenario::new(&["n1"]);
+    s.apply(Command::RaiseFormat { format: 5 });
+    let id = BackupId { project: Default::default(), name: "nightly".parse().unwrap() };
+    let spec = BackupSpec::example().into();
+    s.apply(BackupAction::Put { spec, sealed: RawBytes(Vec::new()), start: true }.on(&id));
+    let run = s.state.backup_plans().get(&id).unwrap().runs[0].id;
+    let open = vec![VolumeLoss { volume: "data".into(), ..VolumeLoss::default() }];
+    s.apply(BackupAction::Compared { run, open, repaired: Vec::new() }.on(&id));
+    s.apply(BackupAction::Cancel.on(&id));
+    assert!(s.fires("BackupDataLost").annotations["action"].ends_with("--accept-loss data"));
+    s.apply(BackupAction::AcceptLoss("data".into()).on(&id));
+    s.quiet("BackupDataLost");
 }
 
 #[test]

@@ -1,0 +1,47 @@
+//! Volumes that lose their data, with a retention that would keep only the last snapshot.
+
+use super::{BackupSite, SERVICE};
+use crate::support::SmallDisk;
+
+#[test]
+fn the_last_full_snapshot_stays_until_the_loss_is_accepted_or_repaired() {
+    let site = BackupSite::start();
+    site.cluster.submit(&format!(
+        "{{ job: pair, replicas: 1, {SERVICE}, command: sleep 999, \
+         volumes: [{{ source: rows, target: r }}, {{ source: wal, target: w }}], \
+         placement: {{ prefer: [{{ 'node.name == n1': 100 }}] }} }}"
+    ));
+    site.wait("orch exec pair -- true; orch status pair | grep -c 'on n1, present' | grep -x 2");
+    let run = |lines: &str| site.run(&format!("{lines} -o json")).ok().json()["losses"].take();
+    let init = "mkdir $V/data/base; seq 12 | (cd $V/data/base; split -l 1); seq 9999 > $V/data/log";
+    site.run(&format!("{init}; echo row > $V/data/base/table; cp -a $V/data copy")).ok();
+    site.run("seq 99999 > $V/wal/f; head -c 10K /dev/urandom > $V/rows/f").ok();
+    site.run("put --keep 0s --keep-last 1").ok();
+
+    // `rows` shrinks in two steps beside the larger `wal`, and `data` is initialised again.
+    assert_eq!(run("truncate -s 7K $V/rows/f; orch backup run b"), serde_json::json!([]));
+    site.run(&format!("truncate -s 4K $V/rows/f; rm -r $V/data/*; {init}; orch backup run b"))
+        .ok()
+        .says(&["rows on n1 has lost most", "data on n1 has none of", "--accept-loss rows"]);
+    site.wait("orch alert ls | grep BackupDataLost");
+
+    // The repository is the only record, and new data is not the lost data.
+    site.run("orch backup rm b -y; put --keep 0s --keep-last 1").ok();
+    site.run("orch backup restore b rows --as trial").ok().says(&["has lost most"]);
+    let losses = run("head -c 20K /dev/urandom > $V/rows/f; orch backup run b");
+    assert_eq!(losses.as_array().unwrap().len(), 2, "{losses}");
+    let loss = losses.as_array().unwrap().iter().find(|one| one["volume"] == "rows").unwrap();
+    let full = loss["snapshot"].as_str().unwrap();
+    site.run(&format!("restic dump {full} /rows/f | wc -c | grep -x 10240")).ok();
+    site.run(&format!("orch backup rm b --snapshot {full} -y")).code(4).says(&["--accept-loss"]);
+    site.run("orch backup run b --accept-loss wal").code(4).says(&["no loss"]);
+
+    let losses = run("cp -a copy/. $V/data; orch backup run b --accept-loss rows");
+    assert_eq!(losses, serde_json::json!([]));
+    assert!(!site.snapshots().iter().any(|id| id == full));
+
+    // The volume's disk is not mounted, so an empty directory is in its place.
+    let volume = site.cluster.member("n1").data_dir.join("volumes/data");
+    let _empty = SmallDisk::mount(&volume, "1m");
+    site.run("orch backup run b").code(1).says(&["volume data on n1: missing or replaced"]);
+}
