@@ -6,7 +6,7 @@ use super::allocation::Allocation;
 use super::job::{
     JobKind, JobSpec, MountOptions, TaskRuntime, TaskSpec, VolumeMount, VolumeSource,
 };
-use super::name::{NodeName, ProjectName};
+use super::name::{JobId, NodeName, ProjectName};
 use super::project::ISOLATED_VOLUME;
 use super::sparse::static_default;
 
@@ -105,6 +105,16 @@ pub struct VolumeGrant {
     pub writes: bool,
     /// The identity of the copy, which has to exist and be this one; none: it may be created.
     pub expected: Option<VolumeIdentity>,
+    /// The services beside which the replica has written to its former copy.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub shares_with: Vec<JobId>,
+}
+
+impl VolumeGrant {
+    /// The grant of a copy that may be created.
+    pub fn new(id: VolumeId, number: u32, writes: bool) -> Self {
+        Self { id, number, writes, expected: None, shares_with: Vec::new() }
+    }
 }
 
 static_default!(Vec<VolumeGrant>, Vec::new());

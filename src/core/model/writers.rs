@@ -6,6 +6,7 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
+use super::image::repository;
 use super::job::{JobKind, JobSpec, MountOptions, TaskSpec, UpdateOrder, UpdateStrategy};
 use super::name::ProjectName;
 use super::sparse::static_default;
@@ -136,6 +137,14 @@ impl JobSpec {
 }
 
 impl TaskSpec {
+    /// Whether two tasks have the same image, whatever its tag, and the same entrypoint and command.
+    pub fn has_same_command(&self, other: &Self) -> bool {
+        self.image().map(|(image, _)| repository(image))
+            == other.image().map(|(image, _)| repository(image))
+            && self.entrypoint == other.entrypoint
+            && self.command == other.command
+    }
+
     /// Whether one of its mounts has `writers: exclusive`.
     pub fn has_exclusive_mount(&self) -> bool {
         self.options.mounts.values().any(|how| how.exclusive_writer)

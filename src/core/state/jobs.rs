@@ -91,9 +91,6 @@ pub struct Job {
     /// The databases that agents have found since it was last started, by the name of the volume.
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     pub databases: OrdMap<String, DatabaseKind>,
-    /// For each replica that waits for another writer of its volume, that writer's job and number.
-    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
-    pub awaited_writers: OrdMap<u32, (JobId, u32)>,
     /// When it was first submitted.
     pub created_at: Timestamp,
     /// The last change by a user.
@@ -392,7 +389,6 @@ impl ApplyContext<'_> {
                 exceptions: None,
                 version_floor: None,
                 databases: OrdMap::new(),
-                awaited_writers: OrdMap::new(),
                 created_at: at,
                 changed_at: at,
             };
@@ -491,7 +487,6 @@ impl ApplyContext<'_> {
             job.stable = None;
             // Its volumes may have other contents now.
             job.databases.clear();
-            job.awaited_writers.clear();
         }
         job.retain_databases(&spec);
         let other_writers =

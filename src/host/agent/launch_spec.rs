@@ -494,6 +494,7 @@ mod tests {
             number: 0,
             writes: true,
             expected: None,
+            shares_with: Vec::new(),
         });
         let assignment = Assignment {
             id: AllocId(7),

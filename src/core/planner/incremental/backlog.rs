@@ -145,11 +145,13 @@ impl Backlog {
         }
     }
 
-    /// Unblocks the jobs that wait for another writer of a volume.
+    /// Unblocks the jobs that may wait for another writer of a volume.
     pub(super) fn unblock_waiting_writers(&mut self, state: &State) {
         for key in self.shapes.keys() {
             if let ShapeKey::Single(id) = key
-                && state.job(id).is_some_and(|job| !job.awaited_writers.is_empty())
+                && state
+                    .job(id)
+                    .is_some_and(|job| job.spec().parts().any(|part| state.may_await_writer(part)))
             {
                 self.active.entry(key.clone()).or_insert(WINDOW);
             }

@@ -123,7 +123,7 @@ impl ApplyContext<'_> {
         spec.iter().for_each(|spec| self.record_mounts(&before, &alloc, spec));
         self.record_arrival(&alloc);
         spec.iter().for_each(|spec| self.record_databases(&before, &alloc, spec));
-        self.record_awaited_writer(&before, &alloc);
+        spec.iter().for_each(|spec| self.record_turns(&before, &alloc, spec));
         self.record_exits(&before, &alloc);
         if let Some(error) = alloc.node_fault()
             && before.node_fault().is_none()

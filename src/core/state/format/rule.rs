@@ -356,8 +356,8 @@ rules! {
         MoveTies,
         /// The state stores the volumes with data that a version has replaced by empty storage.
         DroppedVolumes,
-        /// A mount can have `writers: exclusive`, agents' reports have the databases in volumes, and
-        /// agents get new orders when `writers` changes.
+        /// A mount can have `writers: exclusive`, agents' reports have the databases in volumes, the
+        /// records have their holders, and agents get new orders when `writers` changes.
         SingleWriters,
     }
 }

@@ -61,7 +61,7 @@ pub enum VolumeWait {
     Split { volume: String, node: NodeName, other: NodeName },
     /// A job that is about to end still writes to it.
     InUse { volume: String, job: String },
-    /// The writer that it has waited for has yet to start on its copy.
+    /// The last writer of its copy has yet to start on it again.
     WriterFirst { volume: String, job: String },
     /// A move copies the rest.
     Moving { volume: String, to: NodeName },
@@ -276,8 +276,7 @@ impl State {
         };
         let bound = copies.first().map(|(_, copy)| &copy.node).or_else(home);
         let node = self.node_during_moves(replica, bound)?;
-        let wait = copies.iter().find_map(|(id, copy)| self.writer_wait(replica, id, copy));
-        wait.map_or(Ok(node), Err)
+        self.writer_wait(replica, &copies).map_or(Ok(node), Err)
     }
 
     /// Why the replicas or steps of a job could not start now.
@@ -679,7 +678,7 @@ impl State {
                 }
                 (None, _) => self.volumes.shared_number(&mount.id, node),
             };
-            VolumeGrant { id: mount.id, number, writes: mount.writes, expected: None }
+            VolumeGrant::new(mount.id, number, mount.writes)
         };
         let mut grants: Vec<_> = uses.into_iter().map(grant).collect();
         self.expect_identities(&mut grants, node);

@@ -83,8 +83,7 @@ impl State {
     /// The grants of a replica from before format 4, when a node had one copy of a volume.
     fn first_copies(&self, spec: &JobSpec) -> Vec<VolumeGrant> {
         let uses = self.volume_uses(spec).into_iter();
-        uses.map(|one| VolumeGrant { id: one.id, number: 0, writes: one.writes, expected: None })
-            .collect()
+        uses.map(|one| VolumeGrant::new(one.id, 0, one.writes)).collect()
     }
 
     /// Records the copies that a replica from before format 4 may have made on a node.

@@ -98,9 +98,11 @@ impl ApplyContext<'_> {
         index: u32,
         node: &NodeName,
     ) -> Vec<VolumeGrant> {
-        let mut grants = self.state.grants_on(Replica::new(id, spec, index), node);
-        for (mount, grant) in self.state.volume_uses(spec).iter().zip(&grants) {
+        let replica = Replica::new(id, spec, index);
+        let mut grants = self.state.grants_on(replica, node);
+        for (mount, grant) in self.state.volume_uses(spec).iter().zip(&mut grants) {
             let copy = CopyId { node: node.clone(), number: grant.number };
+            grant.shares_with = self.state.former_sharers(replica, &mount.id, &copy);
             self.interrupt_reader(node, &mount.id.copy(grant.number));
             let is_substitute = !mount.is_per_replica
                 && self.state.volumes.inactive_copy(node, &mount.id).is_some();

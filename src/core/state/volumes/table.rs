@@ -137,6 +137,18 @@ pub struct VolumeUser {
     /// Only set once the job is deleted, since its specification has it until then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) purpose: Option<MountPurpose>,
+    /// The replicas that are holders of their copy: no other service has taken it from them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) turns: BTreeMap<u32, WriterTurn>,
+}
+
+/// The last run of a replica of a service as the writer of a volume.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct WriterTurn {
+    /// The copy that it ran on, which a move or a choice may have replaced since.
+    pub(super) copy: CopyId,
+    /// The copy had a database, or `writers: exclusive`.
+    pub(super) has_database: bool,
 }
 
 impl VolumeUser {

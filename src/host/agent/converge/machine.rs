@@ -260,7 +260,7 @@ impl AllocReconciler {
         self.dirty.insert(id);
         let Some(alloc) = self.allocs.get_mut(&id) else {
             let mut alloc = Alloc::new(assignment);
-            alloc.pairs = self.pairs_of(&alloc.assignment.spec.id());
+            alloc.pairs = self.pairs_of(&alloc.assignment);
             self.running_strays.retain(|key, _| key.alloc != id);
             // An agent that has lost its records adopts the tasks that it finds running.
             for (name, task) in &mut alloc.tasks {

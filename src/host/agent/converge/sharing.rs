@@ -3,8 +3,9 @@
 //!
 //! If the earlier one may have just created it, the later one is stopped, and waits. Otherwise
 //! nothing shows which of them is the server, and a wait could keep that one down for good. Two
-//! servers don't last on one directory, so such a pair goes on sharing, through restarts and updates.
-//! Two services with the same program never do, since either can be the one that runs.
+//! servers don't last on one directory, so such a pair goes on sharing, through restarts, updates
+//! and moves. Two services with the same program never do, since either can be the one that runs, and
+//! neither do a service and a batch job that runs its command.
 
 use std::collections::BTreeSet;
 
@@ -14,8 +15,7 @@ use super::alloc::Alloc;
 use super::machine::AllocReconciler;
 use super::task::Op;
 use super::writers::MountWriter;
-use crate::model::allocation::TaskPhase;
-use crate::model::image::repository;
+use crate::model::allocation::{Assignment, TaskPhase};
 use crate::model::name::{AllocId, JobId};
 use crate::model::time::{Millis, Timestamp};
 use crate::model::volume::VolumeId;
@@ -45,18 +45,8 @@ impl MountWriter<'_> {
         was_paired && !self.has_same_program(other)
     }
 
-    /// Whether the two have the same image, whatever its tag, and the same entrypoint and command.
-    pub(super) fn has_same_command(&self, other: &MountWriter<'_>) -> bool {
-        let own = self.mount.task;
-        let theirs = other.mount.task;
-        own.image().map(|(image, _)| repository(image))
-            == theirs.image().map(|(image, _)| repository(image))
-            && own.entrypoint == theirs.entrypoint
-            && own.command == theirs.command
-    }
-
     fn has_same_program(&self, other: &MountWriter<'_>) -> bool {
-        self.is_same_job(other) || self.has_same_command(other)
+        self.is_same_job(other) || self.mount.task.has_same_command(other.mount.task)
     }
 
     /// Whether the task runs or is being started, and is meant to go on.
@@ -74,6 +64,10 @@ impl MountWriter<'_> {
     fn yields_to(&self, other: &MountWriter<'_>, now: Timestamp) -> bool {
         let own_start = self.start_time(now);
         let other_start = other.start_time(now);
+        if self.can_hold() != other.can_hold() && now >= own_start.min(other_start) + TRIAL_TIME {
+            // Either may have created it, so the batch job leaves it to the service.
+            return other.can_hold();
+        }
         let is_later =
             (other_start, other.alloc.assignment.id) < (own_start, self.alloc.assignment.id);
         let may_be_creator =
@@ -142,10 +136,19 @@ impl AllocReconciler {
         }
     }
 
-    /// The pairs that a new allocation of a job takes over. They end with the last record of both jobs.
-    pub(super) fn pairs_of(&self, job: &JobId) -> BTreeSet<SharingPair> {
+    /// The pairs of a new allocation: those that its job has here, which end with the last record of
+    /// both jobs, and those that it had on its former copies.
+    pub(super) fn pairs_of(&self, assignment: &Assignment) -> BTreeSet<SharingPair> {
+        let job = assignment.spec.id();
         let kept = self.allocs.values().filter(|alloc| !alloc.gone);
         let all = kept.flat_map(|alloc| &alloc.pairs);
-        all.filter(|pair| pair.jobs.contains(job)).cloned().collect()
+        let mut pairs: BTreeSet<_> = all.filter(|pair| pair.jobs.contains(&job)).cloned().collect();
+        for grant in assignment.grant.volumes.iter() {
+            pairs.extend(grant.shares_with.iter().map(|other| SharingPair {
+                volume: grant.id.copy(grant.number),
+                jobs: [job.clone(), other.clone()].into(),
+            }));
+        }
+        pairs
     }
 }

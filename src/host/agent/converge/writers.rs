@@ -4,7 +4,7 @@
 //!   still write to the copy.
 //! - A database, or a copy with `writers: exclusive`, has one holder among the services: the
 //!   allocation that writes to it, or else the last one that did, while that is about to restart or
-//!   to be replaced. A service also waits while a batch job runs its command there.
+//!   to be replaced. A batch job that runs the command of a service counts as one beside it.
 //!
 //! The holder follows from the recorded tasks, so a restart of the agent changes nothing. An
 //! allocation gets all its copies or none, so that two never wait for each other. `scans` finds the
@@ -94,7 +94,10 @@ impl MountWriter<'_> {
             WriterPolicy::Many => true,
             WriterPolicy::Exclusive => false,
         };
-        self.can_hold() && other.can_hold() && !may_share
+        let are_servers = (self.can_hold() && other.can_hold())
+            || self.is_run_as_batch_by(other)
+            || other.is_run_as_batch_by(self);
+        are_servers && !may_share
     }
 
     /// Whether a batch job runs the command of this service, and so is a server too. A dump or a
@@ -102,9 +105,7 @@ impl MountWriter<'_> {
     fn is_run_as_batch_by(&self, other: &MountWriter<'_>) -> bool {
         self.can_hold()
             && matches!(other.alloc.assignment.spec.kind, JobKind::Batch { .. })
-            && other.may_write()
-            && self.has_same_command(other)
-            && self.policy_beside(other) != WriterPolicy::Many
+            && self.mount.task.has_same_command(other.mount.task)
     }
 
     /// Whether the other task has to end before this one starts, whatever is in the copy.
@@ -232,10 +233,7 @@ impl AllocReconciler {
         };
         // An earlier service has left the directory empty, so its replacement will too.
         let stays_empty = !own.alloc.writer.has_new_copy && others.iter().any(has_ended);
-        others.retain(|other| {
-            own.is_run_as_batch_by(other)
-                || (own.competes_with(other) && self.holds(other, own.alloc, now))
-        });
+        others.retain(|other| own.competes_with(other) && self.holds(other, own.alloc, now));
         others.iter().find_map(|other| {
             let directory = own.mount.directory.shared_with(&other.mount.directory)?;
             let conflict = match self.scan_since(directory, since) {

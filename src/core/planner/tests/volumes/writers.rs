@@ -74,6 +74,26 @@ fn a_canary_that_waits_for_the_old_version_fails_its_deployment() {
 }
 
 #[test]
+fn below_format_5_a_start_first_update_shows_why_its_agent_holds_it_back() {
+    let mut site = Site::new(4);
+    site.run(with_data("db", "", START_FIRST));
+    restart(&mut site);
+    assert_eq!(versions(&mut site), [1, 2]);
+    let message = "volume data has a PostgreSQL database; update it with order: stop-first";
+    let new = site.cluster.running("db")[1].clone();
+    site.cluster.report(&new, |report| {
+        report.status = AllocStatus::Starting;
+        report.kind = Some(ReportKind::WaitingForJob);
+        report.message = message.to_owned();
+    });
+    let state = &site.cluster.state;
+    let job = state.job(&new.job).unwrap();
+    let deployment = state.latest_deployment(job).unwrap();
+    let waits = crate::progress::progress(state, site.cluster.now, job, deployment).waits;
+    assert_eq!(waits.unwrap().what, format!("db.0 to become ready ({message})"));
+}
+
+#[test]
 fn a_change_of_writers_reaches_the_agent_from_format_5_on() {
     for (format, is_sent) in [(4, false), (5, true)] {
         let mut site = Site::new(format);

@@ -50,7 +50,7 @@ fn backup(id: u64) -> Assignment {
 fn on_used_copy(mut order: Assignment) -> Assignment {
     let id = VolumeId { name: "data".to_owned(), is_process: true };
     let expected = Some(Default::default());
-    order.grant.volumes.push(VolumeGrant { id, number: 0, writes: true, expected });
+    order.grant.volumes.push(VolumeGrant { expected, ..VolumeGrant::new(id, 0, true) });
     order
 }
 
@@ -142,10 +142,15 @@ fn only_a_database_or_exclusive_keeps_a_second_service_waiting() {
     };
     let in_shop = changed(|spec| spec.project = "shop".parse().unwrap());
     let reader = changed(|spec| spec.tasks[0].volumes[0].read_only = true);
+    let mut dump = writer(2, "backup", "", "");
+    Arc::make_mut(&mut dump.spec).tasks[0].command = vec!["dump".to_owned()];
     for (contents, mount, second, message) in [
         (files, "", other(2), ""),
         (files, "", writer(2, "db", START_FIRST, ""), ""),
-        (postgres, "", writer(2, "backup", "", ""), ""),
+        (postgres, "", dump, ""),
+        (files, "", writer(2, "once", "", ""), ""),
+        (postgres, "", writer(2, "once", "", "writers: many"), ""),
+        (postgres, "", writer(2, "once", "", ""), "db.0 (a1) is its writer"),
         (postgres, "", reader, ""),
         (postgres, "", with("writers: many"), ""),
         (postgres, "writers: many", other(2), ""),
@@ -191,6 +196,54 @@ fn a_service_waits_only_for_a_batch_job_that_runs_its_command_on_a_database() {
         bench.order(Vec::new(), vec![(1, 2)]);
         bench.settle();
         assert_eq!(running(&bench), [2]);
+    }
+}
+
+#[test]
+fn of_a_batch_server_and_a_service_on_an_empty_copy_one_gets_the_database() {
+    let batch = |id| writer(id, "once", "", "");
+    for (first, second, after, winner) in [
+        (db(1), batch(2), 0, 1),
+        (batch(1), db(2), 0, 1),
+        (db(1), batch(2), 200_000, 1),
+        (batch(1), db(2), 200_000, 2),
+    ] {
+        let mut bench = both(Some(CopyContents::Empty), first, second);
+        bench.pass(after);
+        assert_eq!(running(&bench), [1, 2]);
+        bench.world.disk.0 = Some(POSTGRES);
+        bench.pass(70_000);
+        assert_eq!(running(&bench), [winner]);
+        let waiting = bench.report(3 - winner);
+        assert_eq!(waiting.status, AllocStatus::Starting);
+        assert!(waiting.message.contains("has a PostgreSQL database"), "{}", waiting.message);
+    }
+}
+
+#[test]
+fn a_batch_server_keeps_its_database_between_attempts() {
+    let mut batch = writer(1, "once", "", "");
+    Arc::make_mut(&mut batch.spec).restart = service(1, 1).spec.restart.clone();
+    let mut bench = both(Some(POSTGRES), batch, db(2));
+    for _ in 0..2 {
+        bench.die(key(1, "web"), exit(1));
+        bench.pass(5000);
+        assert_eq!(running(&bench), [1]);
+    }
+    bench.die(key(1, "web"), exit(0));
+    assert_eq!(running(&bench), [2]);
+}
+
+#[test]
+fn a_pair_goes_on_sharing_on_its_next_copy_unless_it_has_one_program() {
+    for (first, expected) in [(backup(1), vec![1, 2]), (writer(1, "backup", SERVICE, ""), vec![1])]
+    {
+        let mut first = on_used_copy(first);
+        first.grant.volumes[0].shares_with = vec!["db".parse().unwrap()];
+        let mut bench = both(Some(POSTGRES), first, db(2));
+        assert_eq!(running(&bench), expected);
+        reboot(&mut bench);
+        assert_eq!(running(&bench), expected);
     }
 }
 
