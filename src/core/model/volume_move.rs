@@ -88,7 +88,7 @@ pub enum StagedOutcome {
     Switched,
     /// The volume keeps its contents.
     Abandoned,
-    /// The state lacks the outcome of the move, and no replica has the volume so far.
+    /// The state lacks the outcome of the move, so that only an operator can end it.
     Unknown,
 }
 

@@ -17,9 +17,23 @@ pub struct UseVolume {
     /// a driver that they have on another node.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub allow_empty: bool,
+    /// What to keep, if the node has both an outdated copy and the data of a move back whose outcome
+    /// the cluster has lost. Without this, the choice of such a copy is refused.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lost_move: Option<LostMoveEnd>,
     /// Whether to only check the choice, and describe it.
     #[serde(default)]
     pub dry_run: bool,
+}
+
+/// How a move back ends whose outcome the cluster has lost.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum LostMoveEnd {
+    /// The data of the move replaces the outdated contents.
+    Finish,
+    /// The outdated contents stay, and the data of the move is deleted.
+    Cancel,
 }
 
 /// The outcome of a choice, or of its dry run.

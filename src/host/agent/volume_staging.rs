@@ -112,7 +112,8 @@ pub(super) fn remove_all(volume: &Path) -> io::Result<()> {
 pub(super) async fn wait_for_exchange(name: &str, since: Instant) -> Result<(), RuntimeError> {
     if since.elapsed() > EXCHANGE_TIMEOUT {
         let text = format!(
-            "waiting for a move to put its data into volume {name}; see: orch volume moves"
+            "waiting for a move to put its data into volume {name}; if orch volume moves shows \
+             none under way, choose a copy: orch volume use {name} --node NODE"
         );
         return Err(RuntimeError::VolumeNotReady(ReportKind::WaitingForJob, text));
     }

@@ -73,5 +73,6 @@ pub use self::source_remote::source_remote;
 pub use self::sources::SourceReports;
 pub use self::traces::{TraceSpan, Tracer};
 pub use self::volumes::{
-    MoveError, MoveInspection, SessionOpener, found_volume, inspect_move, survey_node,
+    MoveError, MoveInspection, SessionOpener, end_lost_move, found_volume, inspect_move,
+    lost_move_of, survey_node,
 };

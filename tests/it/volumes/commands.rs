@@ -83,6 +83,33 @@ fn a_volume_comes_back_as_it_was_and_only_for_its_project() {
 }
 
 #[test]
+fn a_restore_leaves_the_old_or_the_new_contents_at_any_time() {
+    let key = format!("whole{}", std::process::id());
+    let (_volumes, mut cluster, shell) = start(&key, "");
+    let data = cluster.member("n1").data_dir.display().to_string();
+    let run = |lines: &str| shell.run(&lines.replace("KEY", &key).replace("DATA", &data));
+    run("orch exec shop/db touch saved; orch volume save KEY db.tgz; orch stop shop/db --wait")
+        .ok();
+    let files = run("docker volume inspect -f '{{.Mountpoint}}' shop_KEY").ok().stdout;
+    let files = files.trim();
+    // The file beside the contents would go with a removal of the volume.
+    run(&format!("touch {files}/later {files}/../kept; orch volume restore KEY db.tgz")).ok();
+    assert_eq!(run(&format!("rm {files}/../kept; ls {files}")).ok().stdout, "saved\n");
+
+    // An agent that can't exchange directories has died while it filled the volume.
+    cluster.kill("n1");
+    run(&format!(
+        "docker ps -aq -f volume=shop_KEY | xargs -r docker rm; mv {files}/saved {files}/part; \
+         to=DATA/restores/shop_KEY; mkdir -p $to; cp db.tgz $to/archive.tar.gz; \
+         docker volume inspect -f '{{{{json .Labels}}}}' shop_KEY > $to/labels.json"
+    ))
+    .ok();
+    cluster.start_member("n1");
+    shell.wait(&format!("[ ! -e {data}/restores/shop_{key} ]"));
+    assert_eq!(run(&format!("ls {files}")).ok().stdout, "saved\n");
+}
+
+#[test]
 fn a_pause_ends_with_its_client_or_agent_and_restarts_nothing() {
     let key = format!("paused{}", std::process::id());
     let check = "healthcheck: { test: [CMD, 'true'], interval: 200ms, timeout: 30s, retries: 1 }";

@@ -1,5 +1,8 @@
 //! A move back leaves the outdated copy whole until its switch.
 
+use std::os::unix::fs::MetadataExt as _;
+use std::time::UNIX_EPOCH;
+
 use crate::support::shell::Shell;
 use crate::support::{Cluster, SmallDisk};
 
@@ -9,6 +12,13 @@ trap 'while [ -e $SHARED/hold ]; do sleep 0.1; done; exit' TERM
 echo $ORCH_NODE $(cat db/rows) >> $SHARED/starts
 while :; do sleep 0.1; done
 ";
+
+/// How a seal names a directory.
+fn directory_key(path: &str) -> String {
+    let facts = std::fs::metadata(path).expect("a directory");
+    let born = facts.created().ok().and_then(|at| at.duration_since(UNIX_EPOCH).ok());
+    format!("{}-{}", facts.ino(), born.unwrap_or_default().as_nanos())
+}
 
 #[test]
 fn an_outdated_copy_stays_whole_until_the_switch_of_a_move_back() {
@@ -48,6 +58,7 @@ fn an_outdated_copy_stays_whole_until_the_switch_of_a_move_back() {
     shell.run("orch volume save db-data old.tar.gz --node n1").ok();
     assert_eq!(shell.run("tar -xOf old.tar.gz volume/rows").ok().stdout, "old\n");
     shell.run("orch volume rm db-data --node n1").code(4).says(&["is being moved"]);
+    let staged = shell.run(&format!("ls -d {one}/...staged-*")).ok().stdout;
 
     // The move ends while the agent that has received it is down.
     cluster.kill("n1");
@@ -63,4 +74,22 @@ fn an_outdated_copy_stays_whole_until_the_switch_of_a_move_back() {
     shell.run(&format!("grep -x 'n1 old' {shared}/starts")).code(1);
     shell.run("orch volume moves -o json | jq -e '.[0].sent < 10000'").ok();
     shell.wait(&is_clean);
+
+    // The node has the sealed data of a move of another cluster, as after the restore of a snapshot.
+    shell.run("orch stop db --wait").ok();
+    let lost = format!("{}/1-1", staged.trim());
+    for (flag, rows) in [("--cancel-move", "new\n"), ("--finish-move", "moved\n")] {
+        // No listing may find it without its seal, since it would be removed then.
+        shell.run(&format!("mkdir -p {one}/...new/1-1/contents")).ok();
+        let seal = ["...new/1-1", "db-data"].map(|path| directory_key(&format!("{one}/{path}")));
+        let write = format!("echo moved > contents/rows; printf '{}' > seal", seal.join(" "));
+        shell
+            .run(&format!("cd {one}/...new/1-1; {write}; mv -T {one}/...new {}", staged.trim()))
+            .ok();
+        let choose = "orch volume use db-data --node n1";
+        shell.run(choose).code(4).says(&["--finish-move", "--cancel-move"]);
+        shell.run(&format!("{choose} {flag} --dry-run; [ -e {lost}/seal ]")).ok();
+        shell.run(&format!("{choose} {flag}; [ ! -e {lost} ]")).ok();
+        assert_eq!(shell.run(&format!("cat {one}/db-data/rows")).ok().stdout, rows);
+    }
 }

@@ -1,5 +1,5 @@
-//! The words that lead an operator to `orch volume use`. None of them names the removal of a copy,
-//! since the operator may not know yet which one has the data.
+//! The words that lead an operator to `orch volume use`. None of them names the removal of a copy
+//! as the way to choose, since the operator may not know yet which one has the data.
 
 use super::binding::VolumeWait;
 use super::table::CopyId;
@@ -75,7 +75,9 @@ impl State {
         }
         format!(
             "{node} has another copy of volume {name}, which a move does not overwrite; choose \
-             another node, or continue with that copy instead: {command}"
+             another node; or, if that copy is not needed, delete it to let the move proceed: orch \
+             volume rm {name} --node {node} -p {}; or continue with that copy instead: {command}",
+            self.volume_project(id)
         )
     }
 }

@@ -174,6 +174,7 @@ impl Docker {
     ) -> Result<Vec<(ListedTask, Option<i64>)>, RuntimeError> {
         let list = self.engine.list(true, size, &owned_by(owner, &[])).await?;
         super::temporary::remove_abandoned(&self.engine, &list).await;
+        self.resume_restores(owner);
         self.remove_unused_warm(&list).await;
         let found = list.into_iter().filter_map(|container| {
             let labels = container.labels?;
@@ -410,12 +411,13 @@ impl Runtime for Docker {
         order: &'a LaunchSpec,
         reuse: Option<&'a str>,
     ) -> RuntimeFuture<'a, String> {
-        if let Some(step) = &order.step
-            && order.spec.options.step.warm
-        {
-            return self.start_warm(order, step).boxed();
-        }
         async move {
+            self.check_restored(order).await?;
+            if let Some(step) = &order.step
+                && order.spec.options.step.warm
+            {
+                return self.start_warm(order, step).boxed().await;
+            }
             let member = self.cluster_member(order).await?;
             if let Some(handle) = reuse
                 && create::has_same_paths(&self.engine, handle, order, &self.settings.allowed)

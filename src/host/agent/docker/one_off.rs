@@ -80,6 +80,7 @@ impl Docker {
     ) -> Result<(), RuntimeError> {
         let engine = &self.engine;
         let mut body = create::checked_body(engine, order, &self.settings.allowed).await?;
+        self.check_restored(order).await?;
         volume_check::check(self, order).await?;
         owners::prepare_volumes(engine, order).await?;
         wait_for_exchanges(engine, &body).await?;

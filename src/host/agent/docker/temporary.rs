@@ -31,10 +31,12 @@ fn active() -> MutexGuard<'static, BTreeSet<String>> {
 pub(super) struct CleanupActions {
     /// Containers to unpause.
     pub(super) paused: Vec<String>,
-    /// A volume to remove, since it is incomplete.
+    /// A volume to remove, since it is incomplete. Only earlier releases set it.
     pub(super) volume: Option<String>,
     /// An image to remove.
     pub(super) image: Option<String>,
+    /// A restore writes to the container's volume, and may put that in the place of another.
+    pub(super) is_restore: bool,
 }
 
 impl CleanupActions {
@@ -145,8 +147,9 @@ impl Docker {
         }
         let listed = self.engine.list(true, false, &owned_by(owner, &[])).await;
         for container in listed.unwrap_or_default() {
-            // A restore may still succeed. What fails here is left to the next agent.
-            if let Some(cleanup) = cleanup_of(&container).filter(|one| one.volume.is_none()) {
+            // A restore may still succeed, and must not lose files before its exchange. What fails
+            // here is left to the next agent.
+            if let Some(cleanup) = cleanup_of(&container).filter(|one| !one.is_restore) {
                 let _ = cleanup.run(&self.engine, name_of(&container)).await;
             }
         }

@@ -77,6 +77,7 @@ impl ProcessRuntime {
         super::pause::resume_all(&dir)?;
         let program = program.unwrap_or_else(|| OWN_PROGRAM.into());
         let volumes = ProcessVolumes::new(dir.parent().unwrap_or(&dir));
+        volumes.remove_spares();
         Ok(Self { dir, volumes, program, started: broadcast::channel(AGENT_QUEUE_MAX).0 })
     }
 

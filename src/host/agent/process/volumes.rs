@@ -51,6 +51,19 @@ impl ProcessVolumes {
         Ok(spare)
     }
 
+    /// Removes what the restores and removals of an earlier agent have left.
+    pub(super) fn remove_spares(&self) {
+        for entry in fs::read_dir(&self.0).into_iter().flatten().flatten() {
+            let name = entry.file_name();
+            let volume = name.to_str().and_then(|name| name.strip_prefix(".."));
+            if volume.is_some_and(is_volume_name)
+                && let Err(error) = remove_tree(&entry.path())
+            {
+                tracing::warn!(%error, "can't remove {}", entry.path().display());
+            }
+        }
+    }
+
     /// The ID and the project of a directory, with [`IDENTITIES`] held. Its file has a line for each
     /// directory that has had the name, so that one which returns, as with its disk, is recognized.
     fn identity(&self, name: &str, project: &str) -> io::Result<(String, String)> {

@@ -75,7 +75,7 @@ fn check_volumes(node: &NodeName, volumes: &[DrainVolume]) -> Result<(), Failure
         "" => Ok(()),
         names => {
             Err(Failure::failed(format!("the drain of {node} is incomplete for volume {names}"))
-                .hint("orch volume move NAME --to NODE"))
+                .hint("the command beside the volume, or else: orch volume move NAME --to NODE"))
         }
     }
 }

@@ -8,6 +8,7 @@ use axum::{Extension, Json};
 
 use super::catalog::VolumeCatalog;
 use super::list::{node_named, on_node};
+use super::lost_move;
 use super::single::own_records;
 use crate::control::{Caller, Context, Problem, blocking};
 use crate::http::extract::{IdempotencyKey, JsonBody, Params, PathParam};
@@ -21,6 +22,7 @@ use crate::model::volume_move::{MoveMembers, MoveOrder};
 use crate::planner::volume_moves::check_fit;
 use crate::query::volumes::choice as query;
 use crate::rpc::v1::EngineVolume;
+use crate::server::lost_move_of;
 use crate::state::State as ClusterState;
 use crate::state::format::Rule;
 use crate::state::volumes::{CopyChoice, VolumeChange, job_in_words};
@@ -41,8 +43,8 @@ fn lost_data(name: &str, node: &NodeName) -> Problem {
 }
 
 /// Gives the jobs of a volume its copy on a node, with that node's copies of their other volumes.
-/// Jobs that run on another copy restart. Deletes nothing. Needs `write:job` in the projects of all
-/// those jobs.
+/// Jobs that run on another copy restart. Deletes nothing, except with `lost_move`. Needs
+/// `write:job` in the projects of all those jobs.
 #[utoipa::path(
     post, path = "/v1/volumes/{name}/use", tag = "volumes",
     params(("name" = String, Path, description = "The volume's name in the engine"), MoveProject, WriteHeaders),
@@ -81,6 +83,19 @@ pub(crate) async fn use_volume(
         }
         return Err(Problem::not_found("volume", format!("{name} on {}", node.name)).into());
     };
+    if !own.job.is_empty() && lost_move_of(state, &node.name, own).is_some() {
+        // Its service may have no named volume, and waits for this one.
+        let mut outcome = VolumeChoice {
+            node: node.name.to_string(),
+            chosen: Vec::new(),
+            left: Vec::new(),
+            jobs: Vec::new(),
+            leaves_newer_writes: false,
+            warnings: Vec::new(),
+        };
+        lost_move::end(&context, state, &node.name, &[own], &request, &mut outcome).await?;
+        return Ok(Json(outcome));
+    }
     if !own.job.is_empty() {
         let why =
             "an anonymous volume follows the named ones of its application; choose one of those";
@@ -109,6 +124,8 @@ pub(crate) async fn use_volume(
         }
         outcome.warnings.push(format!("{lack}; the jobs start without that data, which stays"));
     }
+    let volumes = lost_move::chosen_volumes(&choice, &listed);
+    lost_move::end(&context, state, &node.name, &volumes, &request, &mut outcome).await?;
     if !request.dry_run {
         context.propose(&caller, key, VolumeChange::Chosen(choice).into()).await?;
     }

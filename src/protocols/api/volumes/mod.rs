@@ -4,6 +4,7 @@
 pub(super) mod catalog;
 mod choice;
 pub(super) mod list;
+mod lost_move;
 pub(super) mod moves;
 pub(super) mod single;
 

@@ -143,7 +143,11 @@ impl SentAssignments {
         pieces: &mut OrderChunks,
     ) -> Result<(), CodecError> {
         let order = LastSentOrder::of(state, alloc);
-        if self.last_sent.insert(alloc.id, order) == Some(order) {
+        let is_sent = self.last_sent.insert(alloc.id, order) == Some(order);
+        if (is_sent || alloc.ended()) && awaits_no_replacement(state, alloc) {
+            pieces.stop(alloc.id, alloc.grant.generation, Vec::new(), false);
+        }
+        if is_sent {
             return Ok(());
         }
         match order {
@@ -174,10 +178,24 @@ pub(crate) fn has_canaries(state: &State, id: &JobId) -> bool {
 
 /// Whether the job of an allocation that is being stopped keeps running, and so keeps its volumes.
 fn job_continues(state: &State, alloc: &Allocation) -> bool {
-    alloc.desired != Desired::Stop(StopReason::JobStopped)
-        && state.job(&alloc.job).is_some_and(|job| {
-            job.active() && !matches!(job.kind(), JobKind::Service { replicas: 0 })
-        })
+    alloc.desired != Desired::Stop(StopReason::JobStopped) && !has_stopped(state, &alloc.job)
+}
+
+/// Whether a job is meant to run no replica.
+pub(crate) fn has_stopped(state: &State, id: &JobId) -> bool {
+    state
+        .job(id)
+        .is_none_or(|job| !job.active() || matches!(job.kind(), JobKind::Service { replicas: 0 }))
+}
+
+/// Whether the agent may keep the volumes of an allocation for a replacement that will not come,
+/// since the job has stopped after the allocation. A further stop order ends that.
+pub(crate) fn awaits_no_replacement(state: &State, alloc: &Allocation) -> bool {
+    alloc.grant.volumes.iter().any(|grant| grant.writes)
+        && alloc.status != AllocStatus::Lost
+        && alloc.desired != Desired::Run
+        && alloc.desired != Desired::Stop(StopReason::JobStopped)
+        && has_stopped(state, &alloc.job)
 }
 
 /// The assignment of an allocation that was adopted.

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
-use super::dispatch::{SentAssignments, has_canaries};
+use super::dispatch::{SentAssignments, awaits_no_replacement, has_canaries, has_stopped};
 use super::encoder::AssignmentEncoder;
 use super::pacing::DispatchQueue;
 use super::reports::{self, NodeReports};
@@ -326,6 +326,16 @@ impl AgentHub {
                         Event::DeploymentChanged { job, .. } if has_canaries(state, job) => {
                             for alloc in state.live_of(job) {
                                 if let Some(agent_stream) = self.streams.get_mut(&alloc.node) {
+                                    agent_stream.enqueue(&mut self.queue);
+                                    agent_stream.changed.push(alloc.id);
+                                }
+                            }
+                        }
+                        Event::JobChanged { job, .. } if has_stopped(state, job) => {
+                            for alloc in state.allocs_of(job) {
+                                if awaits_no_replacement(state, alloc)
+                                    && let Some(agent_stream) = self.streams.get_mut(&alloc.node)
+                                {
                                     agent_stream.enqueue(&mut self.queue);
                                     agent_stream.changed.push(alloc.id);
                                 }

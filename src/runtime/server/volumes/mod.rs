@@ -15,6 +15,7 @@ pub use self::inspection::{MoveInspection, inspect_move};
 pub use self::listings::found_volume;
 pub(crate) use self::listings::{VolumeListings, list};
 pub(crate) use self::moves::VolumeMoves;
+pub use self::staging::{end_lost_move, lost_move_of};
 pub(crate) use self::survey::DrainSurveys;
 pub use self::survey::survey_node;
 pub use self::transfer::{MoveError, SessionOpener};

@@ -3,11 +3,12 @@
 //!
 //! The state has no record of them. An attempt has its own ones exchanged after its switch. All
 //! others are found by a listing, which follows the end of each move, a choice, a node's return and
-//! a change of the leader, and is repeated until they are gone.
+//! a change of the leader, and is repeated until they are gone. A sealed one whose move has no known
+//! outcome stays until an operator's choice says what to keep.
 
 use super::inspection::id_of;
 use super::transfer::{MoveError, SessionOpener, TransferSession, request};
-use crate::model::name::{JobId, NodeName};
+use crate::model::name::NodeName;
 use crate::model::resources::ByteSize;
 use crate::model::volume::{VolumeId, VolumeIdentity};
 use crate::model::volume_move::{MoveOrder, OutdatedTarget, StagedOutcome, VolumeMove};
@@ -97,26 +98,52 @@ pub(super) fn ending_requests(
     for volume in volumes {
         for staged in &volume.staged {
             let id = id_of(volume);
-            // The state knows which replica has an anonymous volume only by its node.
-            let replica = volume.job.parse::<JobId>().ok().zip(volume.replica);
-            let is_current_anonymous =
-                replica.is_some_and(|(job, index)| state.has_anonymous_on(&job, index, node));
             let action = match state.staged_outcome(node, &id, staged.cluster_id, staged.move_id) {
                 StagedOutcome::Open => continue,
                 StagedOutcome::Switched => TransferAction::Exchange,
-                StagedOutcome::Unknown if staged.sealed && is_current_anonymous => {
-                    TransferAction::Exchange
-                }
                 StagedOutcome::Unknown if staged.sealed => continue,
                 // Without a seal, it is incomplete or has the old contents.
                 StagedOutcome::Abandoned | StagedOutcome::Unknown => TransferAction::Unstage,
             };
-            let identity = VolumeIdentity(volume.identity.clone());
-            requests
-                .push(TransferRequest { staged: Some(*staged), ..request(action, &id, &identity) });
+            requests.push(ending_request(action, volume, *staged));
         }
     }
     requests
+}
+
+fn ending_request(
+    action: TransferAction,
+    volume: &EngineVolume,
+    staged: StagedCopy,
+) -> TransferRequest {
+    let identity = VolumeIdentity(volume.identity.clone());
+    TransferRequest { staged: Some(staged), ..request(action, &id_of(volume), &identity) }
+}
+
+/// The sealed copy of a listed volume, if the state lacks the outcome of its move.
+pub fn lost_move_of(state: &State, node: &NodeName, volume: &EngineVolume) -> Option<StagedCopy> {
+    volume.staged.iter().copied().find(|one| {
+        let outcome = state.staged_outcome(node, &id_of(volume), one.cluster_id, one.move_id);
+        one.sealed && outcome == StagedOutcome::Unknown
+    })
+}
+
+/// Has a node exchange such copies with their volumes, or else remove them.
+///
+/// # Errors
+/// The agent has not confirmed that for each.
+pub async fn end_lost_move(
+    agents: &dyn SessionOpener,
+    node: &NodeName,
+    copies: &[(&EngineVolume, StagedCopy)],
+    is_exchanged: bool,
+) -> Result<(), MoveError> {
+    let action = if is_exchanged { TransferAction::Exchange } else { TransferAction::Unstage };
+    let mut requests = Vec::new();
+    for (volume, staged) in copies {
+        requests.push(ending_request(action, volume, *staged));
+    }
+    end_staged(agents, node, requests).await
 }
 
 /// Sends all of them, also if one fails.

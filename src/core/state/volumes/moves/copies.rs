@@ -14,8 +14,8 @@ use crate::model::node::NodeState;
 use crate::model::time::{Millis, Timestamp};
 use crate::model::volume::{VolumeEvent, VolumeId, VolumeIdentity};
 use crate::model::volume_move::{
-    InactiveCopy, InactiveStatus, MoveMembers, MoveOrder, MoveSource, MovedVolume, OutdatedTarget,
-    StagedOutcome, VolumeMove,
+    InactiveCopy, InactiveStatus, MoveMembers, MoveOrder, MovePhase, MoveSource, MovedVolume,
+    OutdatedTarget, StagedOutcome, VolumeMove,
 };
 use crate::state::format::Rule;
 use crate::state::volumes::{
@@ -181,9 +181,18 @@ impl State {
             return StagedOutcome::Open;
         }
         let known = if is_own { self.volumes.get_move(move_id) } else { None };
-        // The writes that a recovery has lost may include the switch of an older move.
-        let known = known.filter(|one| one.has_switched() || one.id > self.recovery_number());
-        let Some(one) = known else { return self.assumed_outcome(node, volume) };
+        // The writes that a recovery has lost may include the switch of an older move, unless that was
+        // cancelled: the recovery itself only lets moves fail.
+        let known = known.filter(|one| {
+            one.has_switched()
+                || one.phase == MovePhase::Cancelled
+                || one.id > self.recovery_number()
+        });
+        let Some(one) = known else {
+            // A switch would have ended the record of the outdated copy.
+            let is_outdated = self.volumes.inactive_copy(node, volume).is_some();
+            return if is_outdated { StagedOutcome::Abandoned } else { StagedOutcome::Unknown };
+        };
         // Several agents may share an engine, and their locks don't exclude each other. The disk of
         // a removed node may return under another name.
         let is_of_other_node = one.order.to != *node && self.node(&one.order.to).is_some();
@@ -194,19 +203,6 @@ impl State {
         } else {
             StagedOutcome::Abandoned
         }
-    }
-
-    /// The outcome of a move that the state lacks. A sealed copy is whole, and newer than its volume,
-    /// on which no task has started since. So a replica that has the volume gets that data.
-    fn assumed_outcome(&self, node: &NodeName, named: &VolumeId) -> StagedOutcome {
-        if self.volumes.inactive_copy(node, named).is_some() {
-            // No replica gets an inactive copy, so no start depends on the outcome.
-            return StagedOutcome::Abandoned;
-        }
-        let (id, copy) = CopyId::parse(named, node);
-        let is_needed = self.volumes.get(&id).is_some_and(|volume| volume.is_assigned(&copy))
-            || self.holders(&id, &copy).next().is_some();
-        if is_needed { StagedOutcome::Switched } else { StagedOutcome::Unknown }
     }
 
     /// When an outdated copy is removed; none while the copy that replaced it is not known to be

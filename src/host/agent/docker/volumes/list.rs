@@ -126,6 +126,7 @@ impl Docker {
             },
         };
         let is_dated = !found.is_empty() && has_creation_times(engine).await?;
+        let pending = self.pending_restores().await?;
         let mut volumes = Vec::new();
         let mut directories = BTreeMap::new();
         for one in found {
@@ -134,6 +135,10 @@ impl Docker {
                 one["CreatedAt"] = Value::from(created);
             }
             let Some(mut volume) = describe(&one, owner, is_dated) else { continue };
+            if pending.contains_key(&volume.name) {
+                // Its partial contents must not be used, saved or moved.
+                continue;
+            }
             volume.staged = staged_of(&one).await?;
             if let Some(path) = one["Mountpoint"].as_str() {
                 directories.insert(volume.name.clone(), PathBuf::from(path));

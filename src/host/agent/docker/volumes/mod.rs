@@ -1,8 +1,8 @@
 //! Lists, saves, restores and removes the engine's volumes for `orch volume`.
 //!
 //! Only moves and backups (`store`) need a volume's directory, which an agent in a container or
-//! without root can't reach; a listing reads it if it can. For saves and restores, the engine copies
-//! files from and to a container that mounts the volume, and is never started.
+//! without root can't reach; a listing and a restore use it if they can. For saves and restores, the
+//! engine copies files from and to a container that mounts the volume, and is never started.
 //!
 //! Start at [`VolumeOperation`].
 
@@ -11,6 +11,7 @@ mod list;
 mod mounts;
 mod operation;
 mod pause;
+mod pending;
 mod restore;
 mod save;
 mod store;

@@ -1,28 +1,35 @@
 //! Replaces a volume with the contents of a verified file, or with a directory from a backup.
 //!
-//! Engines can neither rename nor empty a volume. So the file is first unpacked into a temporary
-//! one, which shows that it fits and is accepted, and only then is the old volume removed.
+//! The new contents are written to a temporary volume, and one rename exchanges the directories of
+//! the two. An agent that can't do that has to remove the volume, since engines can neither rename
+//! nor empty one. It does so only when the file is known to fit, and `pending` has it on disk.
 
-use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::Seek as _;
 use std::path::PathBuf;
 
 use bollard::models::VolumeCreateRequest;
-use rustix::fs::{CWD, RenameFlags, renameat_with};
+use rustix::fs::{CWD, RenameFlags, renameat_with, syncfs};
 use serde_json::Value;
 use tokio_util::sync::CancellationToken;
 
 use super::VolumeOperation;
+use super::pending::VolumeLabels;
 use crate::agent::docker::engine::error;
-use crate::agent::docker::temporary::CleanupActions;
+use crate::agent::docker::temporary::{CleanupActions, TemporaryContainer};
 use crate::agent::docker::{files, owners};
 use crate::agent::runtime::RuntimeError;
 use crate::agent::volume_store::{VolumeStore as _, blocking, check_removable};
 use crate::env::disk::sync_directory;
 
+/// Another handle of a file, at its beginning.
+fn rewound(file: &File) -> Result<File, RuntimeError> {
+    let file = file.try_clone().and_then(|mut file| file.rewind().map(|()| file));
+    file.map_err(|error| RuntimeError::Failed(error.to_string()))
+}
+
 impl VolumeOperation {
-    /// `cancel` has an effect until the old volume is removed.
+    /// `cancel` has an effect until the old contents are replaced.
     pub(crate) async fn restore(
         &self,
         file: &File,
@@ -31,35 +38,117 @@ impl VolumeOperation {
         let failed = |error: RuntimeError, outcome: &str| {
             RuntimeError::Failed(format!("can't restore volume {}: {error}; {outcome}", self.name))
         };
+        let unchanged = |error: RuntimeError| failed(error, "nothing was changed");
         let _lock = self.lock().await?;
+        let pending = self.docker.pending_restore(&self.name);
+        let earlier = pending.labels().await?;
         let existing = self.inspect().await?;
+        let is_new = earlier.is_none() && existing.is_none();
         let mut labels = self.new_labels();
-        let mut outcome = "nothing was changed";
-        if let Some(existing) = existing {
+        if let Some(earlier) = earlier {
+            labels = earlier;
+        } else if let Some(existing) = existing {
+            if self.try_exchange(file, cancel).await.map_err(unchanged)? {
+                return Ok(());
+            }
             let kept = existing["Labels"].as_object().into_iter().flatten();
             labels
                 .extend(kept.filter_map(|(key, text)| Some((key.clone(), text.as_str()?.into()))));
-            self.unpack(file, None).await.map_err(|error| failed(error, outcome))?;
+            self.check_unmounted().await?;
+            self.remove_containers().await?;
+        }
+        pending.begin(rewound(file)?, labels).await.map_err(unchanged)?;
+        let Err(error) = self.refill().await else { return Ok(()) };
+        if is_new && matches!(self.inspect().await, Ok(None)) && pending.end().await.is_ok() {
+            return Err(unchanged(error));
+        }
+        self.docker.resume_restores(&self.owner);
+        Err(failed(error, "its node keeps the file and tries again, and its jobs wait until then"))
+    }
+
+    /// Unpacks the file into a temporary volume. Returns whether this volume has got its directory.
+    async fn try_exchange(
+        &self,
+        file: &File,
+        cancel: &CancellationToken,
+    ) -> Result<bool, RuntimeError> {
+        let container = self.mount_for_restore(None).await?;
+        let replace = async {
+            self.unpack(file, &container).await?;
             if cancel.is_cancelled() {
                 return Err(RuntimeError::Cancelled);
             }
+            let exchange = async {
+                let new = self.directory_of(&container).await?;
+                let written = new.clone();
+                blocking(move || Ok(syncfs(File::open(written)?)?)).await?;
+                self.exchange(new).await
+            };
+            let exchanged = exchange.await;
+            if let Err(error) = &exchanged {
+                tracing::debug!(volume = self.name, %error, "can't exchange a volume's directory");
+            }
+            Ok(exchanged.is_ok())
+        };
+        let replaced = replace.await;
+        // Otherwise the next listing removes it.
+        let _ = container.remove(self.engine()).await;
+        replaced
+    }
+
+    /// Makes the volume again from the file of its pending restore, if it has one. The caller has the
+    /// lock.
+    pub(super) async fn refill(&self) -> Result<(), RuntimeError> {
+        let pending = self.docker.pending_restore(&self.name);
+        let Some(labels) = pending.labels().await? else { return pending.end().await };
+        let file = pending.archive().await?;
+        if self.inspect().await?.is_some() {
             self.remove_locked().await?;
-            outcome = "its old contents are removed, so restore it again before its job starts";
         }
         let fill = async {
             self.create(labels).await?;
-            self.unpack(file, Some(&self.name)).await
+            let container = self.mount_for_restore(Some(&self.name)).await?;
+            let unpacked = self.unpack(&file, &container).await;
+            unpacked.and(container.remove(self.engine()).await)
         };
-        fill.await.map_err(|error| failed(error, outcome))
+        if let Err(error) = fill.await {
+            // The partial contents may have filled the disk.
+            let _ = self.remove_locked().await;
+            return Err(error);
+        }
+        // The engine syncs nothing, and its directory may be out of reach.
+        let sync = || {
+            rustix::fs::sync();
+            Ok(())
+        };
+        blocking(sync).await?;
+        pending.end().await
     }
 
-    fn new_labels(&self) -> BTreeMap<String, String> {
+    async fn mount_for_restore(
+        &self,
+        volume: Option<&str>,
+    ) -> Result<TemporaryContainer, RuntimeError> {
+        self.mount(volume, CleanupActions { is_restore: true, ..CleanupActions::default() }).await
+    }
+
+    /// The directory of a container's temporary volume.
+    async fn directory_of(&self, container: &TemporaryContainer) -> Result<PathBuf, RuntimeError> {
+        let found: Value =
+            self.engine().get(&format!("/containers/{}/json", container.name)).await?;
+        let name = found["Mounts"][0]["Name"].as_str();
+        let name =
+            name.ok_or_else(|| RuntimeError::Failed("the engine has made no volume".into()))?;
+        Ok(self.docker.directory(Some(name)).await?.path)
+    }
+
+    fn new_labels(&self) -> VolumeLabels {
         let mut labels = owners::volume_labels(&self.owner, &self.project);
         labels.insert(owners::LABEL_PROJECT.to_owned(), self.project.clone());
         labels
     }
 
-    async fn create(&self, labels: BTreeMap<String, String>) -> Result<(), RuntimeError> {
+    async fn create(&self, labels: VolumeLabels) -> Result<(), RuntimeError> {
         let request = VolumeCreateRequest {
             name: Some(self.name.clone()),
             labels: Some(labels.into_iter().collect()),
@@ -77,15 +166,12 @@ impl VolumeOperation {
         &self,
         fill: impl FnOnce(PathBuf) -> F,
     ) -> Result<(), E> {
-        let container = self.mount(None, CleanupActions::default()).await?;
+        let container = self.mount_for_restore(None).await?;
         let replace = async {
-            let found: Value =
-                self.engine().get(&format!("/containers/{}/json", container.name)).await?;
-            let name = found["Mounts"][0]["Name"].as_str();
-            let name =
-                name.ok_or_else(|| RuntimeError::Failed("the engine has made no volume".into()))?;
-            let new = fill(self.docker.directory(Some(name)).await?.path).await?;
-            Ok::<_, E>(self.exchange(new).await?)
+            let new = fill(self.directory_of(&container).await?).await?;
+            self.exchange(new).await?;
+            // An earlier restore must not replace these contents.
+            Ok::<_, E>(self.docker.pending_restore(&self.name).end().await?)
         };
         let replaced = replace.await;
         // Otherwise the next listing removes it.
@@ -101,6 +187,7 @@ impl VolumeOperation {
         }
         let exchange = async {
             let old = self.docker.directory(Some(&self.name)).await?.path;
+            self.docker.keep_identity(&self.name).await?;
             blocking(move || {
                 std::fs::create_dir_all(&old)?;
                 check_removable(&old)?;
@@ -116,18 +203,12 @@ impl VolumeOperation {
         exchanged
     }
 
-    /// Unpacks the file into a new volume, which is removed if that fails.
-    async fn unpack(&self, file: &File, volume: Option<&str>) -> Result<(), RuntimeError> {
-        let file = file.try_clone().and_then(|mut file| file.rewind().map(|()| file));
-        let file = file.map_err(|error| RuntimeError::Failed(error.to_string()))?;
-        let cleanup =
-            CleanupActions { volume: volume.map(str::to_owned), ..CleanupActions::default() };
-        let mut container = self.mount(volume, cleanup).await?;
+    async fn unpack(
+        &self,
+        file: &File,
+        container: &TemporaryContainer,
+    ) -> Result<(), RuntimeError> {
         // From the root, so that the volume's own directory gets its owner and mode too.
-        let unpacked = files::unpack(self.engine(), &container.name, "/", file.into()).await;
-        if unpacked.is_ok() {
-            container.cleanup.volume = None;
-        }
-        unpacked.and(container.remove(self.engine()).await)
+        files::unpack(self.engine(), &container.name, "/", rewound(file)?.into()).await
     }
 }

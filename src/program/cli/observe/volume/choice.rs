@@ -13,7 +13,7 @@ use crate::model::name::NodeName;
 use crate::output::format::printable;
 use crate::output::{note, warn};
 use crate::target::ProjectFlag;
-use crate::view::volume_choice::{UseVolume, VolumeChoice};
+use crate::view::volume_choice::{LostMoveEnd, UseVolume, VolumeChoice};
 use crate::view::volume_move::MoveProject;
 
 #[derive(Debug, Args)]
@@ -36,6 +36,12 @@ pub(super) struct UseArgs {
     /// Start the jobs even without the anonymous volumes and host directories of their old node
     #[arg(long)]
     allow_empty: bool,
+    /// If the cluster has lost a move back to the node: replace the outdated copy with its data
+    #[arg(long, conflicts_with = "cancel_move")]
+    finish_move: bool,
+    /// If the cluster has lost a move back to the node: delete its data, and use the outdated copy
+    #[arg(long)]
+    cancel_move: bool,
     /// Only check it, and show what would change
     #[arg(long)]
     dry_run: bool,
@@ -52,9 +58,14 @@ pub(super) async fn run(args: UseArgs, context: &Context) -> Result<(), Failure>
     scope.check_explicit(&args.name, &volume)?;
     let query = MoveProject { project: Some(volume.project.clone()) };
     let allow_empty = args.allow_empty;
+    let lost_move = if args.finish_move {
+        Some(LostMoveEnd::Finish)
+    } else {
+        args.cancel_move.then_some(LostMoveEnd::Cancel)
+    };
     let call = |dry_run: bool| {
         let node = volume.node.clone();
-        let request = UseVolume { node, process: volume.process, allow_empty, dry_run };
+        let request = UseVolume { node, process: volume.process, allow_empty, lost_move, dry_run };
         ApiCall::new(Method::POST, ["volumes", &volume.name, "use"])
             .query(&query)
             .hint("orch server ls; servers of release 0.4.0 can't choose a copy")

@@ -10,6 +10,7 @@ use crate::model::job::{JobKind, JobSpec, TaskRuntime, TaskSpec};
 use crate::model::name::JobId;
 use crate::model::node::{Node, NodeSpec, NodeState};
 use crate::model::time::Timestamp;
+use crate::model::volume::{VolumeGrant, VolumeId};
 use crate::state::{Adoption, Command, Event, Placement, Placements, Stamp};
 
 const REPLICAS: u32 = 6;
@@ -294,6 +295,29 @@ fn only_what_changed_is_sent() {
     cluster.apply(Command::StopJob { job: "web".parse().expect("a valid name"), purge: false });
     cluster.step(&Step::Stop(0));
     assert!(!cluster.changes(&mut sent)[0].stop[0].job_continues);
+}
+
+#[test]
+fn an_ended_writer_is_stopped_again_when_its_job_stops() {
+    let mut cluster = Cluster::new();
+    cluster.place(0);
+    cluster.step(&Step::Stop(0));
+    cluster.step(&Step::Report(0, AllocStatus::Stopped));
+    let mut alloc = Allocation::clone(cluster.state.alloc(AllocId(1)).expect("an allocation"));
+    let id = VolumeId { name: "data".to_owned(), is_process: true };
+    alloc.grant.volumes = vec![VolumeGrant { id, number: 0, writes: true, expected: None }].into();
+    let mut sent = SentAssignments::default();
+    let mut orders = |state: &State| {
+        let mut pieces = OrderChunks::default();
+        let mut encoder = AssignmentEncoder::default();
+        sent.update(state, &alloc, &mut encoder, &mut pieces).expect("encodes");
+        pieces.finish()
+    };
+    assert_eq!(orders(&cluster.state), []);
+    cluster.apply(Command::StopJob { job: "web".parse().expect("a valid name"), purge: false });
+    let generation = alloc.grant.generation;
+    let stop = vec![v1::StopOrder { alloc: 1, generation, ..Default::default() }];
+    assert_eq!(orders(&cluster.state), [v1::Orders { stop, ..Default::default() }]);
 }
 
 #[test]

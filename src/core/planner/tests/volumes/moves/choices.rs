@@ -96,6 +96,23 @@ fn no_copy_is_chosen_during_a_move_and_no_incomplete_one_after_it() {
 }
 
 #[test]
+fn a_drain_names_the_removal_of_a_spare_copy_that_blocks_it() {
+    let mut site = running_db();
+    site.restore_copy("n1");
+    site.cluster.apply(Command::SetEligibility { node: on("n2").node, eligible: false });
+    site.drain("n0");
+    let state = &site.cluster.state;
+    let left = drained_volumes(state, state.node(&on("n0").node).unwrap(), true).next().unwrap();
+    let why = left.order.unwrap_err();
+    assert!(why.contains("orch volume rm data --node n1 -p default"), "{why}");
+
+    site.disks.remove(&on("n1"));
+    site.cluster.apply(VolumeChange::Removed { id: data(), copy: on("n1") }.into());
+    site.lead();
+    assert_eq!(site.last_move().order.to.as_str(), "n1");
+}
+
+#[test]
 fn a_job_is_not_split_and_replicas_keep_their_own_copies() {
     let mut site = Site::new(5);
     let near = "placement: { prefer: [{ 'node.name == n0': 100 }] }";

@@ -106,7 +106,7 @@ fn a_copy_whose_agent_has_started_a_task_on_it_is_no_longer_outdated() {
 }
 
 #[test]
-fn a_copy_gets_the_staged_data_of_a_move_without_an_outcome_once_it_is_chosen() {
+fn a_choice_does_not_stand_for_the_switch_of_a_move_without_an_outcome() {
     for disaster in DISASTERS {
         let mut old = moved(before_move(5));
         old.begin("n1", "n0");
@@ -117,8 +117,23 @@ fn a_copy_gets_the_staged_data_of_a_move_without_an_outcome_once_it_is_chosen() 
         assert!(destination(&mut site).contains("orch volume use"));
         assert_eq!(outcome(&site), StagedOutcome::Unknown);
         site.choose("n0");
-        assert_eq!(outcome(&site), StagedOutcome::Switched);
+        assert_eq!(outcome(&site), StagedOutcome::Unknown);
     }
+}
+
+#[test]
+fn a_move_back_that_a_choice_has_cancelled_stays_so_after_a_recovery() {
+    let mut site = before_move(5);
+    let mut spec = site.cluster.state.node(&on("n0").node).unwrap().spec.clone();
+    spec.capabilities = Some(Capabilities::of_agent());
+    site.cluster.apply(Command::RegisterNode { spec });
+    let mut site = moved(site);
+    site.begin("n1", "n0");
+    site.pause();
+    site.choose("n0");
+    let state = recovered(site).cluster.state;
+    let outcome = state.staged_outcome(&on("n0").node, &data(), state.cluster_id(), 2);
+    assert_eq!(outcome, StagedOutcome::Abandoned);
 }
 
 #[test]
