@@ -59,6 +59,7 @@ pub fn run(trace: &Trace) {
     let mut steps: Vec<fn(&mut Scenario)> = vec![
         Scenario::start_beside,
         Scenario::replace_all,
+        Scenario::replace_hung,
         Scenario::renumber,
         Scenario::move_last_follower,
         Scenario::start_copy,
@@ -184,6 +185,21 @@ impl Scenario {
                 self.cluster.crash(old, true);
             }
         }
+    }
+
+    /// The disk of a follower hangs, and its server keeps answering.
+    fn replace_hung(&mut self) {
+        let leader = self.cluster.leader();
+        let place = self.voters.iter().position(|host| Some(*host) != leader).unwrap();
+        let old = self.voters[place];
+        self.cluster.servers[old].disk.hang();
+        self.check();
+        let new = self.spare(1)[0];
+        self.list(self.voters.iter().copied().chain([new]));
+        self.cluster.rejoin(new);
+        self.voters[place] = new;
+        self.wait_for_voters();
+        self.cluster.lose_disk(old);
     }
 
     fn copy_disk(&mut self, from: usize, to: usize) {

@@ -241,7 +241,10 @@ fn lack_capacity(pass: &Pass<'_>, id: &JobId, job: &Job, missing: &[u32]) -> boo
         Ok(home) => {
             home.is_some_and(|home| !state.node(home).is_some_and(|node| node.is_schedulable()))
         }
-        Err(wait) => matches!(wait, VolumeWait::Missing { .. } | VolumeWait::Moving { .. }),
+        Err(wait) => matches!(
+            wait,
+            VolumeWait::Missing { .. } | VolumeWait::Unreported { .. } | VolumeWait::Moving { .. }
+        ),
     };
     // Without local data, all replicas have the same choice of nodes.
     let lacks_capacity = |index: &u32| {

@@ -15,7 +15,7 @@ use super::config::StartError;
 use super::core::Core;
 use super::handle::Consensus;
 use super::membership::{CATCH_UP_ENTRIES, Change, is_voter};
-use super::peers::{CallError, PeerCall, PeerReply};
+use super::peers::{CallError, MemberFault, PeerCall, PeerReply};
 use super::types::{Member, StoredMembership};
 use crate::model::reason::legacy::{self, STANDBY};
 use crate::model::server::{Founders, Server};
@@ -95,7 +95,10 @@ impl Core {
         let asked = self.members().into_iter().map(|server| async move {
             let status = match self.call_peer(&server, PeerCall::Status, true, STATUS_TIMEOUT).await
             {
-                Ok(PeerReply::Status(status)) => Some(status),
+                // A server whose disk hangs still answers, but acknowledges no entry.
+                Ok(PeerReply::Status(status)) if status.fault != Some(MemberFault::DiskStalled) => {
+                    Some(status)
+                }
                 _ => None,
             };
             (server, status)

@@ -115,15 +115,24 @@ fn a_volume_that_has_moved_to_a_later_node_does_not_start_on_its_old_copy() {
     cluster.agent("n1", &["--runtime", "process"]);
     cluster.submit("job: db\ncommand: sleep 600\nreplicas: 1\nvolumes: ['v:d']\n");
     running(&cluster, "db");
+    // The node for this job joins in the lost writes.
+    let late = |name: &str, rule: &str| {
+        format!(
+            "job: {name}\ncommand: sleep 600\nreplicas: 1\nvolumes: ['{name}:d']\n\
+             placement: {{ require: ['{rule}'] }}\n"
+        )
+    };
+    cluster.submit(&late("queue", "node.name == n2"));
     let data = cluster.member("s1").data_dir.clone();
     let copy = cluster.path().join("copy");
     cluster.stop("s1");
     assert!(Command::new("cp").arg("-a").args([&data, &copy]).status().unwrap().success());
     cluster.start_member("s1");
     cluster.agent("n2", &["--runtime", "process"]);
-    wait_until("n1 to list the volume", LONG, || {
+    running(&cluster, "queue");
+    wait_until("the nodes to list their volumes", LONG, || {
         let listed = cluster.orch(&["volume", "ls"]);
-        let is_listed = listed.code == 0 && listed.stdout.contains("present");
+        let is_listed = listed.code == 0 && listed.stdout.matches("present").count() == 2;
         if is_listed { Ok(()) } else { Err(listed.stdout + &listed.stderr) }
     });
     cluster.orch(&["volume", "move", "v", "--to", "n2"]).ok();
@@ -133,13 +142,21 @@ fn a_volume_that_has_moved_to_a_later_node_does_not_start_on_its_old_copy() {
     std::fs::rename(&copy, &data).unwrap();
     recover(&cluster, &["--switched-off"]).ok();
     cluster.start_member("s1");
-    let status_says = |cluster: &Cluster, wanted: &str| {
+    let status_says = |cluster: &Cluster, job: &str, wanted: &str| {
         wait_until(wanted, LONG, || {
-            let status = cluster.orch(&["status", "db"]).stdout;
+            let status = cluster.orch(&["status", job]).stdout;
             if status.contains(wanted) { Ok(()) } else { Err(status) }
         });
     };
-    status_says(&cluster, "a move has sent it to n2");
+    status_says(&cluster, "db", "a move has sent it to n2");
+    status_says(&cluster, "queue", "orch volume reset queue -p default");
+    let plan = cluster.orch(&["plan", &cluster.job_file(&late("new", "node.name == n1"))]);
+    plan.says(&["a node that the cluster has forgotten"]);
+    cluster.orch(&["volume", "reset", "new"]).says(&["volume new not found"]);
+    cluster.orch(&["volume", "reset", "queue", "-p", "default"]).ok();
+    cluster.submit(&late("queue", "node.name == n1"));
+    running(&cluster, "queue");
     cluster.start_member("n2");
-    status_says(&cluster, "has several copies");
+    status_says(&cluster, "db", "has several copies");
+    status_says(&cluster, "queue", "volume queue has returned on n2");
 }

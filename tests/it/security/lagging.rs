@@ -1,5 +1,12 @@
 //! A server that lags behind refuses nothing that it can't check.
 
+use std::sync::Arc;
+
+use rcgen::{
+    BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, date_time_ymd,
+};
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use serde_json::{Value, json};
 
 use super::nats::{self, Client};
@@ -10,6 +17,39 @@ const MESOS: u16 = 5050;
 const CHRONOS: u16 = 4400;
 /// The token `old` has the permission only by a role that s3 has missed.
 const VARIABLES: &str = "/v1/variables?project=lab";
+/// No issuer has its claim `iss`, which only the newest state can show.
+const JWT: &str = "eyJhbGciOiJSUzI1NiJ9.eyJpc3MiOiJjaSJ9.c2lnbmF0dXJl";
+
+/// Adds an issuer of client certificates. Returns a client of s3 with a certificate of it that ends
+/// in that year.
+fn certified_client(cluster: &Cluster, issuer: &str, until: i32) -> Http {
+    let mut settings = CertificateParams::default();
+    settings.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    let authority = CertifiedIssuer::self_signed(settings, KeyPair::generate().unwrap()).unwrap();
+    let file = cluster.path().join(format!("{issuer}.pem"));
+    std::fs::write(&file, authority.pem()).unwrap();
+    cluster.orch(&["issuer", "put", issuer, "--client-ca", file.to_str().unwrap()]).ok();
+
+    let mut settings = CertificateParams::default();
+    settings.distinguished_name.push(DnType::CommonName, "ann");
+    settings.not_after = date_time_ymd(until, 1, 1);
+    let key = KeyPair::generate().unwrap();
+    let chain = vec![settings.signed_by(&key, &authority).unwrap().der().clone()];
+    let key = PrivateKeyDer::Pkcs8(key.serialize_der().into());
+    let mut roots = rustls::RootCertStore::empty();
+    let trusted = std::fs::read(cluster.login("s1").unwrap().0).unwrap();
+    for certificate in CertificateDer::pem_slice_iter(&trusted) {
+        roots.add(certificate.unwrap()).unwrap();
+    }
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let tls = rustls::ClientConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_root_certificates(roots)
+        .with_client_auth_cert(chain, key)
+        .unwrap();
+    cluster.http("s3").with_token(None).with_tls(tls)
+}
 
 fn create_token(cluster: &Cluster, request: &Value) -> String {
     let created = cluster.http("s1").json("POST", "/v1/tokens", request).ok().value();
@@ -41,6 +81,7 @@ fn a_server_that_has_missed_a_token_or_a_role_answers_no_leader() {
     cluster.orch(&["project", "create", "shop"]).ok();
     let old =
         create_token(&cluster, &json!({ "name": "old", "project": "shop", "role": "viewer" }));
+    let expired = certified_client(&cluster, "known", 2001);
     // A server's disk learns with the next entry that one is committed.
     cluster.orch(&["project", "create", "lab"]).ok();
     cluster.orch(&["var", "put", "a", "b"]).ok();
@@ -48,6 +89,7 @@ fn a_server_that_has_missed_a_token_or_a_role_answers_no_leader() {
     cluster.stop("s3");
     let new = create_token(&cluster, &json!({ "name": "new", "role": "admin" }));
     cluster.orch(&["role", "bind", "admin", "token:old", "-p", "lab"]).ok();
+    let certified = certified_client(&cluster, "missed", 2999);
     cluster.kill("s1");
     cluster.kill("s2");
     cluster.spawn("s3");
@@ -72,6 +114,9 @@ fn a_server_that_has_missed_a_token_or_a_role_answers_no_leader() {
         (known.clone(), "GET", VARIABLES),
         (known.clone(), "GET", "/v1/can?verb=write&kind=job&project=lab"),
         (port(&cluster, MESOS, &old), "GET", "/metrics/snapshot"),
+        (api.with_token(Some(JWT)), "GET", "/v1/whoami"),
+        (certified.clone(), "GET", "/v1/whoami"),
+        (expired, "GET", "/v1/whoami"),
         // The token `everybody`, or an issuer of client certificates, may have been created.
         (api.with_token(None), "GET", "/v1/jobs"),
     ];
@@ -106,6 +151,8 @@ fn a_server_that_has_missed_a_token_or_a_role_answers_no_leader() {
     cluster.start_member("s1");
     orch(&new, &["var", "put", "a", "c"]).ok();
     known.get(VARIABLES).ok();
+    assert!(certified.get("/v1/whoami").ok().text().contains("missed/ann"));
+    assert_eq!(cluster.http("s1").with_token(Some(JWT)).get("/v1/whoami").status, 401);
     assert_eq!(known.get("/v1/variables?project=default").status, 403);
     assert_eq!(api.with_token(None).get("/v1/jobs").status, 401);
     let wrong = api.with_token(Some("orch_wrong"));

@@ -4,6 +4,7 @@ mod backups;
 mod first_copies;
 mod handovers;
 mod history;
+mod lost_writes;
 mod moves;
 mod writers;
 

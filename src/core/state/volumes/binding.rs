@@ -51,6 +51,8 @@ impl CopyCondition {
 pub enum VolumeWait {
     /// This node has to list its volumes first.
     Listing { volume: String, node: NodeName },
+    /// A node that a recovery or restore has left out may have its copy.
+    Unreported { volume: String, project: ProjectName },
     /// Its copy is gone.
     Missing { volume: String, project: ProjectName, node: NodeName, status: CopyCondition },
     /// It has several copies, each in words, and none is the job's.
@@ -73,7 +75,7 @@ impl VolumeWait {
     /// The API's `reason_code`.
     pub fn code(&self) -> &'static str {
         match self {
-            Self::Listing { .. } => "volume_unknown",
+            Self::Listing { .. } | Self::Unreported { .. } => "volume_unknown",
             Self::Missing { .. } => "volume_missing",
             Self::Choice { .. } | Self::Sent { .. } | Self::Withheld { .. } => "volume_ambiguous",
             Self::Split { .. } => "volumes_apart",
@@ -90,6 +92,12 @@ impl fmt::Display for VolumeWait {
                 f,
                 "waiting for {node} to list its volumes, since it may have {volume}; check its \
                  agent and its engine, or if it is gone for good: orch node remove {node}"
+            ),
+            Self::Unreported { volume, project } => write!(
+                f,
+                "volume {volume} may have a copy that no node has reported, on a node that the \
+                 cluster has forgotten in its recovery or restore; start the agent of that node, or \
+                 continue without that copy: orch volume reset {volume} -p {project}"
             ),
             Self::Missing { volume, project, node, status } => {
                 let remedies =
@@ -166,7 +174,7 @@ impl<'r> Replica<'r> {
     }
 
     /// Whether all replicas of its job have the same copy.
-    fn needs_the_one_copy(&self, mount: &VolumeUse) -> bool {
+    pub(super) fn needs_the_one_copy(&self, mount: &VolumeUse) -> bool {
         let placement = &self.spec.placement;
         // An empty copy is of no use to a reader. With `with`, it follows another job instead.
         let is_reader = !mount.writes && placement.with.is_empty();
@@ -307,6 +315,11 @@ impl State {
                 if self.begins_second_copy(replica, &mount, volume, &copies) {
                     copies.clear();
                 }
+            }
+            if copies.is_empty()
+                && let Some(wait) = self.unreported_wait(replica, &mount)
+            {
+                return Err(wait);
             }
             choices.push((copies, mount));
         }

@@ -26,7 +26,7 @@ pub enum VolumeChange {
     Restored { node: NodeName, volume: FoundVolume },
     /// An operator has removed a copy.
     Removed { id: VolumeId, copy: CopyId },
-    /// An operator gives up the data of copies that are gone.
+    /// An operator gives up the data of copies that are gone; without any, of unreported ones.
     Reset { id: VolumeId, copies: Vec<CopyId> },
     /// A move to another node.
     Move(MoveChange),
@@ -128,11 +128,18 @@ impl Change for VolumeChange {
                 context.record_anonymous_removal(job, *replica, target);
             }
             Self::Removed { id, copy } => {
+                context.prune_unreported();
                 context.release_copy(&copy.node, id.copy(copy.number));
                 context.record_removal(id, copy);
             }
+            Self::Reset { id, copies }
+                if copies.is_empty() && context.state.has(Rule::CopyHandovers) =>
+            {
+                context.reset_unreported(id);
+            }
             Self::Reset { id, copies } => {
                 context.state.check_reset(id, copies)?;
+                context.prune_unreported();
                 copies.iter().for_each(|copy| context.reset_copy(id, copy));
             }
         }
@@ -256,6 +263,7 @@ impl ApplyContext<'_> {
             self.record_found(&id, listed, origin);
         }
         self.renew_volume_grants(node);
+        self.prune_unreported();
         let was_awaited = self.state.volumes.awaited.remove(node).is_some();
         if was_unlisted || (was_awaited && self.state.awaited_node(false).is_none()) {
             let change = VolumeEvent::Listed;
@@ -278,6 +286,7 @@ impl ApplyContext<'_> {
         // In a shared series, the backup of a duplicate could be restored as that of its original.
         let series = listed.identity.id().map(|own| format!("{own}-{:x}", self.stamp.index));
         let found = self.origin_now(CopyOriginKind::Found);
+        let is_late = !has_twin && self.state.volumes.has_continued(&listed.id);
         let volume = self.state.volumes.record(&listed.id, &listed.project, origin);
         volume.has_driver = false;
         let is_cache = volume.is_cache();
@@ -289,6 +298,8 @@ impl ApplyContext<'_> {
             self.recognize_former(id, listed, former);
         } else if let Some(lost) = lost {
             self.recognize_disk(&listed.id, &lost, id);
+        } else if is_late {
+            self.mark_returned(&listed.id, id);
         }
         self.record_handover(id, listed);
         self.emit_volume(&listed.id, id, VolumeEvent::Found);

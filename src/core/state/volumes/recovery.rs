@@ -168,6 +168,7 @@ impl ApplyContext<'_> {
                     self.put_former(&id, former);
                 }
             }
+            self.record_lost_writes();
         }
         let awaited = self.state.volumes.awaited.iter();
         let known = awaited.filter(|node| self.state.node(node).is_some()).cloned().collect();
@@ -197,6 +198,7 @@ impl ApplyContext<'_> {
         for id in table.all.clone().keys() {
             table.get_mut(id).into_iter().for_each(|volume| volume.doubt(&absent));
         }
+        self.record_lost_writes();
     }
 
     /// Stops an allocation of a snapshot, unless its copies are still those of its replica.

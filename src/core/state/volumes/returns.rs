@@ -260,7 +260,7 @@ impl ApplyContext<'_> {
         }
     }
 
-    fn mark_returned(&mut self, id: &VolumeId, copy: &CopyId) {
+    pub(super) fn mark_returned(&mut self, id: &VolumeId, copy: &CopyId) {
         let origin = self.origin_now(CopyOriginKind::Returned);
         let Some(volume) = self.state.volumes.get_mut(id) else { return };
         if volume.is_cache() {

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::handover::CopyHandover;
 use super::history::{CopyOrigin, FormerCopy};
+use super::lost_writes::UnreportedVolume;
 use super::renames::MountPurpose;
 use crate::model::backup::CopyBackup;
 use crate::model::name::{JobId, NodeName, ProjectName};
@@ -250,6 +251,8 @@ pub struct VolumeTable {
     pub(super) former_clusters: Vec<u64>,
     /// The log index at which an operator last changed a copy; older listings are void.
     pub(super) changed: u64,
+    pub(super) writes_lost_at: Option<Timestamp>,
+    pub(super) unreported: OrdMap<VolumeId, UnreportedVolume>,
     by_node: OrdSet<(NodeName, VolumeId)>,
     pub(super) moves: OrdMap<u64, Arc<VolumeMove>>,
     pub(super) last_move: u64,
@@ -271,6 +274,8 @@ pub(crate) enum VolumeRow {
     LastMove(u64),
     Inactive((NodeName, VolumeId), InactiveCopy),
     Former(VolumeId, Arc<Vec<FormerCopy>>),
+    WritesLost(Timestamp),
+    Unreported(VolumeId, UnreportedVolume),
 }
 
 impl VolumeTable {
@@ -437,6 +442,12 @@ impl Table for VolumeTable {
                 self.inactive.iter().map(|(at, one)| VolumeRow::Inactive(at.clone(), one.clone())),
             )
             .chain(self.former.iter().map(|(id, all)| VolumeRow::Former(id.clone(), all.clone())))
+            .chain(self.writes_lost_at.map(VolumeRow::WritesLost))
+            .chain(
+                self.unreported
+                    .iter()
+                    .map(|(id, one)| VolumeRow::Unreported(id.clone(), one.clone())),
+            )
     }
 
     fn put_row(&mut self, row: VolumeRow) {
@@ -453,6 +464,8 @@ impl Table for VolumeTable {
             VolumeRow::LastMove(id) => self.last_move = id,
             VolumeRow::Inactive(key, copy) => drop(self.inactive.insert(key, copy)),
             VolumeRow::Former(id, all) => drop(self.former.insert(id, all)),
+            VolumeRow::WritesLost(at) => self.writes_lost_at = Some(at),
+            VolumeRow::Unreported(id, one) => drop(self.unreported.insert(id, one)),
         }
     }
 
@@ -469,6 +482,7 @@ impl Table for VolumeTable {
                 self.inactive.insert(key, copy);
             }
         }
+        shift_all(&mut self.writes_lost_at, by);
         change_each(&mut self.former, |all| {
             shift_all(Arc::make_mut(all).iter_mut().map(|former| &mut former.ended_at), by);
         });

@@ -230,21 +230,25 @@ async fn reset(name: &str, scope: &VolumeScope, context: &Context) -> Result<(),
             .is_none_or(|one| !row.is_lost() && one.status != VolumeCopyState::Replaced)
     };
     rows.sort_by_key(|row| (is_there(row), row.name != name));
-    let volume = rows.first().ok_or_else(|| not_found(name))?;
-    scope.check_explicit(name, volume)?;
+    // A volume of which no node has reported a copy has no row.
+    let volume = rows.first();
+    if let Some(volume) = volume {
+        scope.check_explicit(name, volume)?;
+    }
     let query = ResetVolume {
-        project: Some(volume.project.clone()),
+        project: volume.map(|row| row.project.clone()).or_else(|| scope.project.name()),
         node: scope.node.as_ref().map(ToString::to_string),
     };
-    let call = ApiCall::new(Method::POST, ["volumes", &volume.name, "reset"]).query(&query);
-    let reset: VolumeReset = context.client.json(call).await?;
+    let full_name = volume.map_or(name, |row| row.name.as_str());
+    let call = ApiCall::new(Method::POST, ["volumes", full_name, "reset"]).query(&query);
+    let reset = context.client.json::<VolumeReset>(call).await.map_err(|failure| {
+        if failure.exit == Exit::NOT_FOUND { not_found(name) } else { failure }
+    })?;
     reset.warning.iter().for_each(|text| warn(text));
     context.output.value(&reset, || {
-        format!(
-            "reset volume {} on {}; its jobs no longer wait for it",
-            reset.name,
-            reset.nodes.join(", ")
-        )
+        let on = if reset.nodes.is_empty() { "" } else { " on " };
+        let nodes = reset.nodes.join(", ");
+        format!("reset volume {}{on}{nodes}; its jobs no longer wait for it", reset.name)
     })
 }
 

@@ -1,7 +1,7 @@
 //! Has nodes list their volumes, and records what differs: after an upgrade or a restore, when a
 //! node connects, when a replica with a volume starts, ends or misses it, and from time to time.
 //!
-//! Asks no node while the cluster has no volume.
+//! Asks no node while the cluster has no volume, unless it may have forgotten one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -77,7 +77,8 @@ impl ListingSchedule {
     fn follow(&mut self, state: &State) {
         let table = state.volumes();
         // A move of anonymous volumes has no record of a volume, and may leave staged copies.
-        if table.is_empty() && table.awaited().is_empty() && table.moves().next().is_none() {
+        let is_unused = table.is_empty() && table.moves().next().is_none();
+        if is_unused && table.awaited().is_empty() && table.writes_lost_at().is_none() {
             *self = Self::default();
             return;
         }
@@ -147,8 +148,8 @@ impl Controller for VolumeListings {
                 let due: Vec<_> = due.take(NODES_IN_FLIGHT - asked.len()).collect();
                 for (name, _) in due {
                     // Replicas start when the last awaited node has answered. A node that joined in
-                    // the writes that a recovery has undone is not awaited, and has to be first:
-                    // no other node knows of a volume that was created there.
+                    // the writes that a recovery has undone is not awaited. It should be first, so
+                    // that a job which a source submits again finds its volume there.
                     if now < connected_at
                         && state.recovery().is_some()
                         && state.volumes().awaited().contains(&name)
@@ -332,7 +333,9 @@ fn recorded(state: &State, node: &NodeName, volumes: Vec<EngineVolume>) -> Vec<F
         // Several agents may share an engine.
         let is_elsewhere = is_ours
             && volume.node.parse().is_ok_and(|own| own != *node && state.node(&own).is_some());
-        let is_wanted = is_ours || record.is_some() || named.contains_key(id.name.as_str());
+        let unreported = table.unreported_project(&id);
+        let is_named = unreported.is_some() || named.contains_key(id.name.as_str());
+        let is_wanted = is_ours || record.is_some() || is_named;
         if !is_volume_name(&volume.name)
             || !volume.job.is_empty()
             || !(is_known || (is_wanted && !is_elsewhere))
@@ -342,6 +345,7 @@ fn recorded(state: &State, node: &NodeName, volumes: Vec<EngineVolume>) -> Vec<F
         let claim = state.ownership().get(&ClusterName::new(NameKind::Volume, &id.name));
         let project = if is_ours { volume.creator.parse().ok() } else { None };
         let project = project.or_else(|| claim.map(|claim| claim.owner.clone()));
+        let project = project.or_else(|| unreported.cloned());
         let project =
             project.or_else(|| named.get(id.name.as_str()).map(|project| (*project).clone()));
         let sent_to = unknown_move(state, &volume);
