@@ -17,6 +17,8 @@ pub(super) enum LockKey {
     Volume(String),
     /// The anonymous volumes of a job.
     Job(String),
+    /// The container through which a volume is probed.
+    Probe(String),
     /// The pause of a container.
     Container(String),
     /// The file that records the directories of a volume.

@@ -16,7 +16,7 @@ use super::event::Event;
 use super::runtime::Runtime;
 use super::session_permit::ContainerPermit;
 use super::sessions::{AgentSession, SessionFailure, detached, disconnected};
-use super::volume_check::DirectoryRecords;
+use super::volume_check::{DirectoryRecords, ProbeMoment, probe_volume};
 use super::volume_handovers::HandoverStore;
 use crate::archive::volume;
 use crate::limits::{VOLUME_RESTORE_FREE_BYTES, VOLUME_STALL_MS};
@@ -24,6 +24,22 @@ use crate::model::validate::is_volume_name;
 use crate::model::volume::VolumeId;
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::{EngineVolumes, Opened, SessionFrame, VolumeAction, VolumeRequest};
+
+/// How long the listing of one volume waits for its probe.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Probes a volume of the engine in the background.
+fn spawn_probe(access: &VolumeAccess, name: String) -> tokio::task::JoinHandle<()> {
+    let runtime = access.runtimes.get("docker").cloned();
+    let owner = access.owner.clone();
+    tokio::spawn(async move {
+        if let Some(runtime) = runtime
+            && let Err(error) = probe_volume(&*runtime, &owner, &name, ProbeMoment::BeforeUse).await
+        {
+            tracing::warn!(volume = name, %error, "can't check the contents of a volume");
+        }
+    })
+}
 
 fn unknown_operation() -> SessionFailure {
     SessionFailure::refused("unknown volume operation".to_owned())
@@ -121,6 +137,11 @@ impl AgentSession {
                 "the Docker engine does not answer".to_owned(),
             ));
         }
+        // A save must not take an emptied volume for the data.
+        if !request.process && !request.name.is_empty() {
+            let probe = spawn_probe(&access, request.name.clone());
+            let _ = tokio::time::timeout(PROBE_TIMEOUT, probe).await;
+        }
         let mut volumes = Vec::new();
         for (_, runtime) in
             access.runtimes.iter().filter(|(name, _)| !request.process || **name == "process")
@@ -132,6 +153,10 @@ impl AgentSession {
         }
         let records = DirectoryRecords::new(&access.data_dir, self.offload);
         for volume in &volumes {
+            // The next listing shows whether its disk has returned.
+            if request.name.is_empty() && !volume.process && !volume.emptied_from.is_empty() {
+                spawn_probe(&access, volume.name.clone());
+            }
             // A volume without an identity was not scanned.
             if !volume.identity.is_empty() {
                 let id = VolumeId { name: volume.name.clone(), is_process: volume.process };

@@ -1,15 +1,17 @@
-//! Keeps a task from starting on an empty volume in place of the one with its data.
+//! Keeps a task from starting on an empty or outdated volume in place of the one with its data.
 //!
 //! The runtimes list each volume with an identity, which `records` changes if the directory with the
 //! files is not there, as when its disk is not mounted.
 
 mod history;
+mod probe;
 mod records;
 mod scan;
 
+pub(crate) use self::probe::{ProbeMoment, VolumeProbe};
 pub(crate) use self::records::DirectoryRecords;
-pub(crate) use self::scan::{directory_key, has_files, mounts_in};
-use super::launch_spec::LaunchSpec;
+pub(crate) use self::scan::{RECOVERED_FILES, directory_key, has_files, is_reachable, mounts_in};
+use super::launch_spec::{LaunchSpec, TaskOwner};
 use super::runtime::{Runtime, RuntimeError};
 use super::volume_staging::exchanged_volume;
 use crate::model::allocation::ReportKind;
@@ -20,6 +22,45 @@ use crate::model::volume::{VolumeIdentity, remedies};
 /// # Errors
 /// One is not, or that can't be found out.
 pub(super) async fn check(runtime: &dyn Runtime, order: &LaunchSpec) -> Result<(), RuntimeError> {
+    for name in order.expected_volumes.keys() {
+        probe_volume(runtime, &order.owner, name, ProbeMoment::BeforeUse).await?;
+    }
+    check_identities(runtime, order).await
+}
+
+/// Like [`check`], for a start that is checked again later: only a refusal is worth a probe.
+///
+/// # Errors
+/// As for [`check`].
+pub(super) async fn check_early(
+    runtime: &dyn Runtime,
+    order: &LaunchSpec,
+) -> Result<(), RuntimeError> {
+    match check_identities(runtime, order).await {
+        Err(RuntimeError::VolumeNotReady(ReportKind::VolumeMissing, _)) => {
+            check(runtime, order).await
+        }
+        checked => checked,
+    }
+}
+
+/// Updates the record of a volume whose directory no listing can scan.
+///
+/// # Errors
+/// The volume can no longer be read.
+pub(super) async fn probe_volume(
+    runtime: &dyn Runtime,
+    owner: &TaskOwner,
+    name: &str,
+    moment: ProbeMoment,
+) -> Result<(), RuntimeError> {
+    match runtime.volume_store() {
+        Some(store) => store.probe_volume(owner, name, moment).await,
+        None => Ok(()),
+    }
+}
+
+async fn check_identities(runtime: &dyn Runtime, order: &LaunchSpec) -> Result<(), RuntimeError> {
     // The other volumes are new, disposable or without a record, and may be created.
     for (name, expected) in &order.expected_volumes {
         // An error refuses the start too, since the volume may be gone.
@@ -55,7 +96,11 @@ pub(super) async fn record_start(
         {
             tracing::warn!(volume = volume.name, %error, "can't record the directory of a volume");
         }
-        records.set_in_use(&volume, true).await;
+        records.record_start(&volume).await;
+        let probed = probe_volume(runtime, &order.owner, &volume.name, ProbeMoment::AfterStart);
+        if let Err(error) = probed.await {
+            tracing::warn!(volume = volume.name, %error, "can't record the contents of a volume");
+        }
     }
 }
 

@@ -18,7 +18,7 @@ use tokio::sync::mpsc;
 use super::launch_spec::TaskOwner;
 use super::locks::{self, LockKey};
 use super::runtime::{RuntimeError, RuntimeFuture};
-use super::volume_check::mounts_in;
+use super::volume_check::{ProbeMoment, mounts_in};
 use super::volume_staging::{StagingDirectory, staged_bytes};
 use crate::rpc::v1::{StagedCopy, TransferRequest, VolumeFacts};
 
@@ -78,6 +78,16 @@ pub trait VolumeStore: Send + Sync {
     ) -> RuntimeFuture<'a, ()>;
 
     fn remove_volume<'a>(&'a self, name: &'a str) -> RuntimeFuture<'a, ()>;
+
+    /// Updates the record of a volume whose directory no listing can scan.
+    fn probe_volume<'a>(
+        &'a self,
+        _: &'a TaskOwner,
+        _name: &'a str,
+        _: ProbeMoment,
+    ) -> RuntimeFuture<'a, ()> {
+        Box::pin(async { Ok(()) })
+    }
 
     fn lock_volume(&self, name: &str) -> BoxFuture<'static, VolumeLock> {
         locks::exclusive(LockKey::Volume(name.to_owned())).map(|guard| Arc::new(guard) as _).boxed()

@@ -1,9 +1,15 @@
-//! A job does not start on the empty directory below a disk that is not mounted.
+//! A job does not start on the directory below a disk that is not mounted.
 
+use std::io::{self, Read as _, Write as _};
+use std::net::Shutdown;
+use std::os::unix::net::{UnixListener, UnixStream};
+use std::path::Path;
 use std::process::Command;
+use std::thread;
 
-use crate::support::Cluster;
+use crate::support::docker::{Volumes, docker, require_image, wait_for_removal};
 use crate::support::shell::Shell;
+use crate::support::{Cluster, program};
 
 /// A directory that stands for a disk; unmounted when dropped.
 pub(super) struct BindMount(String);
@@ -21,13 +27,58 @@ impl Drop for BindMount {
     }
 }
 
-#[test]
-fn a_process_waits_for_the_disk_to_which_its_files_were_moved() {
+/// Relays a socket to the engine, and removes a volume just before a container that expects it is
+/// created.
+fn relay_and_remove(socket: &Path, volume: String) {
+    let listener = UnixListener::bind(socket).unwrap();
+    thread::spawn(move || {
+        for agent in listener.incoming().flatten() {
+            let volume = volume.clone();
+            thread::spawn(move || relay(agent, &volume));
+        }
+    });
+}
+
+fn relay(mut agent: UnixStream, volume: &str) -> io::Result<()> {
+    let host = std::env::var("DOCKER_HOST").unwrap_or_default();
+    let socket = host.strip_prefix("unix://").unwrap_or("/var/run/docker.sock");
+    let mut engine = UnixStream::connect(socket)?;
+    let mut from = engine.try_clone()?;
+    let mut to = agent.try_clone()?;
+    thread::spawn(move || {
+        let _ = io::copy(&mut from, &mut to);
+        to.shutdown(Shutdown::Both)
+    });
+    let mut buffer = vec![0; 1 << 16];
+    while let Ok(length @ 1..) = agent.read(&mut buffer) {
+        let text = String::from_utf8_lossy(&buffer[..length]);
+        if text.contains("orch.unexpected") && text.contains(volume) {
+            let filter = format!("volume={volume}");
+            for id in docker(&["ps", "--all", "--quiet", "--filter", &filter]).unwrap().lines() {
+                // The agent may be removing it too.
+                let _ = docker(&["rm", "--force", id]);
+                wait_for_removal(&format!("/containers/{id}/json"));
+            }
+            docker(&["volume", "rm", volume]).unwrap();
+        }
+        engine.write_all(&buffer[..length])?;
+    }
+    engine.shutdown(Shutdown::Both)
+}
+
+/// A server that soon notices when a disk returns.
+fn quick_server() -> Cluster {
     let mut cluster = Cluster::empty();
     cluster.set_secure(true);
     cluster.add_server("s1", &[]);
     cluster.set_environment("s1", "ORCH_TEST_MISSING_VOLUME_MS", Some("200"));
     cluster.start_member("s1");
+    cluster
+}
+
+#[test]
+fn a_process_waits_for_the_disk_to_which_its_files_were_moved() {
+    let mut cluster = quick_server();
     cluster.agent("n1", &["--runtime", "process"]);
     let shell = Shell::admin(&cluster);
     let volume = cluster.member("n1").data_dir.join("volumes/data").display().to_string();
@@ -53,7 +104,73 @@ fn a_process_waits_for_the_disk_to_which_its_files_were_moved() {
     shell.wait("orch status db | grep 'may not be mounted'");
     shell.run(&format!("[ ! -e {volume}/starts ]")).ok();
 
-    let _disk = BindMount::new(&shell, "disk", &volume);
+    let disk = BindMount::new(&shell, "disk", &volume);
     has_starts(3);
+
+    // The files are copied to a further disk, and stay on the first.
+    shell.run("orch stop db --wait; cp -a disk next").ok();
+    let next = BindMount::new(&shell, "next", &volume);
+    shell.run("orch restart db --detach").ok();
+    has_starts(4);
+    shell.run("orch stop db --wait").ok();
+    drop(next);
+    shell.run("orch restart db --detach").ok();
+    shell.wait("orch status db | grep 'may be outdated: orch volume reset data --node n1'");
+    has_starts(3);
+    shell.run("orch volume reset data").ok();
+    has_starts(4);
     shell.run("orch stop db --purge --wait").ok();
+    drop(disk);
+}
+
+#[test]
+fn a_container_waits_for_a_removed_volume_and_for_a_disk_that_its_agent_cannot_reach() {
+    let name = format!("disk{}", std::process::id());
+    let _volumes = Volumes(name.clone());
+    let mut cluster = quick_server();
+    let image = require_image();
+    let socket = cluster.path().join("engine");
+    let gone = format!("{name}gone");
+    relay_and_remove(&socket, gone.clone());
+    cluster.agent("n1", &["--runtime", "docker", "--docker-socket", socket.to_str().unwrap()]);
+    let shell = Shell::admin(&cluster);
+    for (job, volume) in [("db", &name), ("gone", &gone)] {
+        cluster.submit(&format!(
+            "job: {job}\nreplicas: 1\nimage: {image}\nshutdown_delay: 0s\nstop_signal: SIGKILL\n\
+             update: {{ min_healthy: 0s }}\nvolumes: ['{volume}:/db']\n\
+             command: [sh, -c, 'echo >> /db/starts; exec sleep 999']\n"
+        ));
+    }
+    // The engine makes the removed volume again, which the agent undoes.
+    cluster.wait_healthy("gone", 1);
+    shell.wait(&format!("orch volume status {gone} | grep 'n1: present'"));
+    shell.run("orch stop gone --wait; orch restart gone --detach").ok();
+    shell.wait("orch status gone | grep 'is missing on n1'");
+    wait_for_removal(&format!("/volumes/{gone}"));
+
+    let root = shell.run("docker info --format '{{.DockerRootDir}}'").ok().stdout;
+    let volumes = format!("{}/volumes", root.trim());
+    let data = format!("{volumes}/{name}/_data");
+    shell.wait(&format!("test -s {data}/starts; orch volume status {name} | grep 'n1: present'"));
+    shell.run(&format!("orch stop db --wait; mkdir disk; mv {data}/starts disk")).ok();
+    let disk = BindMount::new(&shell, "disk", &data);
+    shell.run(&format!("! orch volume rm {name}")).ok().says(&["unmount it first"]);
+
+    // As in a container, the agent has nothing at the path of the engine's volumes.
+    cluster.stop("n1");
+    let script = "mount -t tmpfs none \"$0\" && exec \"$@\"";
+    let wrapper = ["--mount", "sh", "-c", script, volumes.as_str(), program().to_str().unwrap()];
+    cluster.arguments("n1").splice(..0, wrapper.map(str::to_owned));
+    cluster.set_binary("n1", Some("unshare".into()));
+    cluster.start_member("n1");
+    shell.run("orch restart db --detach").ok();
+    shell.wait("[ $(wc -l < disk/starts) = 2 ]");
+    shell.run("orch stop db --wait").ok();
+
+    drop(disk);
+    shell.run("orch restart db --detach").ok();
+    shell.wait("orch status db | grep 'may not be mounted'");
+    shell.run(&format!("[ ! -e {data}/starts ]")).ok();
+    let _disk = BindMount::new(&shell, "disk", &data);
+    shell.wait("[ $(wc -l < disk/starts) = 3 ]");
 }

@@ -84,7 +84,7 @@ impl EventLoop {
             let began = Instant::now();
             let checked = match (&order, &runtime) {
                 (Some(order), Some(runtime)) => {
-                    match volume_check::check(&**runtime, order).await {
+                    match volume_check::check_early(&**runtime, order).await {
                         Ok(()) => check_foreign_writers(&**runtime, order, &job).await,
                         Err(error) => Err(error),
                     }

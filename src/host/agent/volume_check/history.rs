@@ -2,17 +2,42 @@
 //!
 //! Labels and identity files are beside the data, and stay when its disk is not mounted. So an empty
 //! directory in place of one with files gets an identity of its own. It keeps that when it gets
-//! files, since those may be a part of a copy, or the new data after a reset. Any other new
-//! directory continues the identity, since an operator has moved the files there.
+//! files, since those may be a part of a copy, or the new data after a reset. The same holds for a
+//! directory with files that the volume has left behind. Any other new directory continues the
+//! identity, since an operator has moved the files there.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::scan::{DirectoryMap, TOP};
+use super::probe::{ProbeMoment, VolumeProbe};
+use super::scan::{DirectoryFacts, DirectoryMap, TOP, file_time};
 use crate::model::volume::VolumeIdentity;
 
 const VERSIONS_KEPT: usize = 16;
+const FORMER_KEYS_KEPT: usize = 16;
+
+/// The directory that the last task has found at a path.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct DirectoryUse {
+    directory: DirectoryFacts,
+    /// When that task started, as a [`file_time`].
+    started: Duration,
+    /// The keys of the directories that earlier tasks have found there.
+    former: Vec<String>,
+}
+
+impl DirectoryUse {
+    /// Whether the path now has a directory that the volume has left, or one below a mount point.
+    /// A disk that only has new numbers, or was cloned, is neither.
+    fn is_reverted_to(&self, now: &DirectoryFacts) -> bool {
+        let last = &self.directory;
+        now.key != last.key
+            && (last.is_root || now.is_root)
+            && (self.former.contains(&now.key) || now.mount_depth < last.mount_depth)
+    }
+}
 
 /// The directories that have one identity.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -21,15 +46,49 @@ pub(super) struct DirectoryVersion {
     label: VolumeIdentity,
     /// The identity that is reported in place of that.
     pub(super) identity: Option<VolumeIdentity>,
-    /// The identity whose files it lacks, until it has its own.
+    /// The identity whose files it lacks, until it gets files or a task.
     pub(super) emptied_from: Option<VolumeIdentity>,
     /// A task may have written files since the last scan.
     is_in_use: bool,
     /// In these, `has_files` stays true when a directory is emptied.
     directories: DirectoryMap,
+    #[serde(default)]
+    uses: BTreeMap<String, DirectoryUse>,
+    /// What a later probe is compared with.
+    #[serde(default)]
+    probe: Option<VolumeProbe>,
 }
 
 impl DirectoryVersion {
+    fn new(label: &VolumeIdentity) -> Self {
+        Self { label: label.clone(), ..Self::default() }
+    }
+
+    fn record_use(&mut self) {
+        for (path, directory) in &self.directories {
+            let known = self.uses.entry(path.clone()).or_default();
+            let last = std::mem::replace(&mut known.directory, directory.clone());
+            known.started = file_time();
+            if last.key != directory.key && !last.key.is_empty() {
+                known.former.insert(0, last.key);
+                known.former.truncate(FORMER_KEYS_KEPT);
+            }
+        }
+    }
+
+    /// Whether a directory has files that were left behind. Those that an operator has put back
+    /// since the last start are not.
+    fn is_outdated_in(
+        &self,
+        found: &DirectoryMap,
+        has_entry_before: impl Fn(&str, Duration) -> bool,
+    ) -> bool {
+        self.uses.iter().any(|(path, last)| {
+            found.get(path).is_some_and(|now| now.has_files && last.is_reverted_to(now))
+                && has_entry_before(path.as_str(), last.started)
+        })
+    }
+
     fn is_shown_by(&self, found: &DirectoryMap) -> bool {
         let mut all = self.directories.iter();
         all.all(|(path, known)| found.get(path).is_some_and(|now| now.key == known.key))
@@ -61,15 +120,14 @@ impl DirectoryVersion {
         found
     }
 
-    /// The version of the empty directories that have taken the place of this one's.
+    /// The version of the empty or outdated directories that have taken the place of this one's.
     fn emptied(&self, label: &VolumeIdentity, found: DirectoryMap) -> Self {
         let id = format!("{:016x}", crate::clock::random());
         Self {
-            label: label.clone(),
             identity: Some(VolumeIdentity::assigned(&id)),
             emptied_from: Some(self.identity.as_ref().unwrap_or(label).clone()),
-            is_in_use: false,
             directories: self.own_directories(found),
+            ..Self::new(label)
         }
     }
 
@@ -83,7 +141,12 @@ impl DirectoryVersion {
             }
             now.has_files |= had_files;
         }
-        Self { directories: found, ..self }
+        self.directories = found;
+        // Tasks may have used the first directories before they had a record.
+        if self.uses.is_empty() {
+            self.record_use();
+        }
+        self
     }
 }
 
@@ -110,19 +173,78 @@ impl DirectoryHistory {
         self.versions.iter().rfind(|version| !version.label.differs_from(label))
     }
 
-    /// Records a scan.
-    pub(super) fn observe(&mut self, label: &VolumeIdentity, found: DirectoryMap) {
+    /// The position of the last version that lacks no files.
+    fn with_data(&self, label: &VolumeIdentity) -> Option<usize> {
+        let mut all = self.versions.iter();
+        all.rposition(|one| !one.label.differs_from(label) && one.emptied_from.is_none())
+    }
+
+    /// Records a scan. `has_entry_before` gets the relative path of a directory.
+    pub(super) fn observe(
+        &mut self,
+        label: &VolumeIdentity,
+        found: DirectoryMap,
+        has_entry_before: impl Fn(&str, Duration) -> bool,
+    ) {
         let is_own = |version: &DirectoryVersion| !version.label.differs_from(label);
         let same = self.versions.iter().rposition(|one| is_own(one) && one.is_shown_by(&found));
-        let with_data =
-            self.versions.iter().rposition(|it| is_own(it) && it.emptied_from.is_none());
-        let current = match same.or(with_data) {
-            Some(index) if self.versions[index].is_emptied_in(&found) => {
+        let current = match same.or(self.with_data(label)) {
+            Some(index)
+                if self.versions[index].is_emptied_in(&found)
+                    || self.versions[index].is_outdated_in(&found, &has_entry_before) =>
+            {
                 self.versions[index].emptied(label, found)
             }
             Some(index) => self.versions.remove(index).updated(found),
-            None => DirectoryVersion { label: label.clone(), ..Default::default() }.updated(found),
+            None => DirectoryVersion::new(label).updated(found),
         };
+        self.push(current);
+    }
+
+    /// The last probe of the directory with the data, if that is still of use.
+    pub(super) fn last_probe(&self, listed: &VolumeIdentity) -> Option<VolumeProbe> {
+        self.versions[self.with_data(&self.label_of(listed))?].probe
+    }
+
+    fn label_of(&self, listed: &VolumeIdentity) -> VolumeIdentity {
+        let version = self.versions.iter().find(|one| one.identity.as_ref() == Some(listed));
+        version.map_or(listed, |one| &one.label).clone()
+    }
+
+    /// Records a probe of the volume that was listed with this identity.
+    pub(super) fn observe_probe(
+        &mut self,
+        listed: &VolumeIdentity,
+        probe: VolumeProbe,
+        moment: ProbeMoment,
+    ) {
+        let label = self.label_of(listed);
+        let with_data = self.with_data(&label);
+        if moment == ProbeMoment::BeforeUse
+            && let Some(index) = with_data
+            && let Some(last) = self.versions[index].probe
+            && probe.is_newly_empty(last)
+        {
+            if self.current(&label).is_some_and(|one| one.emptied_from.is_some()) {
+                return;
+            }
+            if probe.is_unchanged_since(last) {
+                let emptied = self.versions[index].emptied(&label, DirectoryMap::new());
+                self.push(emptied);
+                return;
+            }
+        }
+        let mut current = match with_data {
+            Some(index) => self.versions.remove(index),
+            None => DirectoryVersion::new(&label),
+        };
+        // A new container gives an empty volume the times of the directory in its image.
+        let is_lasting = probe.has_files() || moment == ProbeMoment::AfterStart;
+        current.probe = is_lasting.then_some(probe);
+        self.push(current);
+    }
+
+    fn push(&mut self, current: DirectoryVersion) {
         if self.versions.len() >= VERSIONS_KEPT {
             let empty = self.versions.iter().position(|one| one.emptied_from.is_some());
             self.versions.remove(empty.unwrap_or_default());
@@ -145,11 +267,22 @@ impl DirectoryHistory {
         }
     }
 
+    /// Records that a task has started on the current directories, which now have the data.
+    pub(super) fn record_start(&mut self) {
+        if let Some(current) = self.versions.last_mut() {
+            current.is_in_use = true;
+            current.emptied_from = None;
+            current.record_use();
+        }
+    }
+
     /// Lets the next directory continue the current identity, even if it is empty.
     pub(super) fn accept_next(&mut self) {
         if let Some(current) = self.versions.last_mut() {
             current.emptied_from = None;
             current.directories.clear();
+            current.uses.clear();
+            current.probe = None;
         }
     }
 
@@ -169,20 +302,26 @@ impl DirectoryHistory {
 
 #[cfg(test)]
 mod tests {
-    use super::super::scan::DirectoryFacts;
     use super::*;
 
     /// The identity after a scan. Each word is `PATH=KEY`, with `+` if that has files; a key in
-    /// capitals is that of a plain subdirectory.
+    /// capitals is that of a plain subdirectory, and one that begins with `disk` is on a mounted one.
+    /// The word `stale` says that the files are from before the last start, `start` that a task
+    /// starts after the scan.
     fn observe(history: &mut DirectoryHistory, words: &str) -> String {
-        let found = words.split(' ').map(|word| {
+        let found = words.split(' ').filter(|word| word.contains('=')).map(|word| {
             let (path, rest) = word.split_once('=').unwrap();
             let key = rest.trim_end_matches('+').to_owned();
             let is_root = key == key.to_lowercase();
-            (path.to_owned(), DirectoryFacts { key, is_root, has_files: rest.ends_with('+') })
+            let has_files = rest.ends_with('+');
+            let mount_depth = usize::from(key.starts_with("disk"));
+            (path.to_owned(), DirectoryFacts { key, is_root, has_files, mount_depth })
         });
         let label = VolumeIdentity::assigned("data");
-        history.observe(&label, found.collect());
+        history.observe(&label, found.collect(), |_, _| words.contains("stale"));
+        if words.contains("start") {
+            history.record_start();
+        }
         history.current(&label).unwrap().identity.clone().unwrap_or(label).0
     }
 
@@ -211,6 +350,57 @@ mod tests {
         // The empty one gets files, and both keep their identities.
         assert_eq!(identities(&["=disk+", "=old", "=old+", "=disk+", "=old+"]), "abbab");
         assert_eq!(identities(&["=disk+", "=old", "=old+", "=next+", "=old"]), "abbbc");
+    }
+
+    #[test]
+    fn files_that_were_left_behind_are_another_volume() {
+        let used = "=disk+ start";
+        let below = "=old+ stale";
+        assert_eq!(identities(&["=old+", used, below, "=old+", "=disk+ stale"]), "aabba");
+        // The disk was mounted before the first scan, or at a subdirectory.
+        assert_eq!(identities(&["=disk+", below]), "ab");
+        assert_eq!(identities(&["=top+", "=top+ pg=disk+ start", "=top+ pg=A+ stale"]), "aab");
+        // The former disk is mounted in place of the new one.
+        assert_eq!(identities(&[used, "=disk2+ start", "=disk+ stale"]), "aab");
+        // After a reset they are the data, also on a further disk.
+        assert_eq!(identities(&[used, below, "=old+ start", "=disk2+", "=disk+"]), "abbba");
+    }
+
+    #[test]
+    fn files_that_were_put_back_or_never_outdated_stay_the_same_volume() {
+        assert_eq!(identities(&["=old+", "=disk+ start", "=old+"]), "aaa");
+        assert_eq!(identities(&["=old+", "=disk+", "=old+ stale"]), "aaa");
+        // The disk is cloned, or has new numbers.
+        assert_eq!(identities(&["=disk+ start", "=disk2+ stale"]), "aa");
+    }
+
+    /// Whether a volume counts as another after each probe. A probe has its time, and the time of the
+    /// last change if the volume is empty.
+    fn replaced(probes: &[(ProbeMoment, u64, Option<u64>)]) -> Vec<bool> {
+        let label = VolumeIdentity::assigned("data");
+        let mut history = DirectoryHistory::default();
+        let mut listed = label.clone();
+        let mut results = Vec::new();
+        for &(moment, at, empty_since) in probes {
+            history.observe_probe(&listed, VolumeProbe { at, empty_since }, moment);
+            listed = history.current(&label).unwrap().identity.clone().unwrap_or(label.clone());
+            results.push(listed != label);
+        }
+        results
+    }
+
+    #[test]
+    fn a_probe_tells_a_missing_disk_from_a_volume_that_its_program_has_emptied() {
+        use ProbeMoment::{AfterStart, BeforeUse};
+        let full = (BeforeUse, 10, None);
+        let below = (BeforeUse, 20, Some(5));
+        let touched = (BeforeUse, 30, Some(25));
+        assert_eq!(replaced(&[full, below, touched, full]), [false, true, true, false]);
+        // The container that is then created sets the time back, whether it starts or not.
+        assert_eq!(replaced(&[full, touched, (BeforeUse, 40, Some(1))]), [false; 3]);
+        // The disk was still empty just after the first start.
+        assert_eq!(replaced(&[(AfterStart, 10, Some(1)), below]), [false, true]);
+        assert_eq!(replaced(&[(AfterStart, 10, Some(5)), below]), [false; 2]);
     }
 
     #[test]

@@ -10,7 +10,8 @@ use std::path::{Path, PathBuf};
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::history::DirectoryHistory;
-use super::scan::{global_key, scan};
+use super::probe::{ProbeMoment, VolumeProbe};
+use super::scan::{global_key, has_entry_before, scan};
 use crate::agent::locks::{self, LockKey};
 use crate::env::Offload;
 use crate::env::disk::{replace, sync_directory};
@@ -109,7 +110,10 @@ impl DirectoryRecords {
                 if let Ok(store) = global_key(directory.ancestors().nth(2).unwrap_or(&directory)) {
                     history.observe_store(store);
                 }
-                history.observe(&scanned_label, found);
+                // Files that can't be read, as those of a rootless engine, are not known to be new.
+                history.observe(&scanned_label, found, |path, time| {
+                    has_entry_before(&directory.join(path), time).unwrap_or(true)
+                });
             }
         };
         let history = self.change(&id, observe).await?;
@@ -118,6 +122,34 @@ impl DirectoryRecords {
             volume.identity = current.identity.clone().unwrap_or(label).0;
         }
         Ok(())
+    }
+
+    /// The probe with which the next one of a volume with this identity is compared.
+    ///
+    /// # Errors
+    /// Its record can't be read.
+    pub(crate) async fn last_probe(
+        &self,
+        volume: &VolumeId,
+        listed: &VolumeIdentity,
+    ) -> io::Result<Option<VolumeProbe>> {
+        Ok(self.change(volume, |_| {}).await?.last_probe(listed))
+    }
+
+    /// Records a probe, from which the next listings have their identity.
+    pub(crate) async fn record_probe(
+        &self,
+        volume: &VolumeId,
+        listed: VolumeIdentity,
+        probe: VolumeProbe,
+        moment: ProbeMoment,
+    ) {
+        self.update(volume, move |history| history.observe_probe(&listed, probe, moment)).await;
+    }
+
+    /// Records that a task has started on a volume that was just listed.
+    pub(super) async fn record_start(&self, volume: &VolumeId) {
+        self.update(volume, DirectoryHistory::record_start).await;
     }
 
     /// Records whether a task can write to a volume that was just listed.
@@ -203,6 +235,31 @@ mod tests {
         let volume = VolumeId { name: "db".into(), is_process: false };
         fs::write(DirectoryRecords::new(dir, Offload::Inline).path(&volume), "{").unwrap();
         assert!(listed(dir, true).await.is_err());
+    }
+
+    #[tokio::test]
+    async fn a_directory_that_the_volume_has_left_does_not_pass_with_its_old_files() {
+        let dir = tempfile::tempdir().unwrap();
+        let dir = dir.path();
+        let data = dir.join("db/_data");
+        let fill = || {
+            fs::create_dir_all(&data).unwrap();
+            fs::write(data.join("rows"), "1").unwrap();
+        };
+        fill();
+        listed(dir, true).await.unwrap();
+        fs::rename(&data, dir.join("old")).unwrap();
+        fill();
+        assert_eq!(listed(dir, true).await.unwrap().identity, LABEL);
+        let volume = VolumeId { name: "db".into(), is_process: false };
+        DirectoryRecords::new(dir, Offload::Inline).record_start(&volume).await;
+
+        fs::rename(&data, dir.join("disk")).unwrap();
+        fs::rename(dir.join("old"), &data).unwrap();
+        assert_ne!(listed(dir, true).await.unwrap().identity, LABEL);
+        fs::rename(&data, dir.join("old")).unwrap();
+        fs::rename(dir.join("disk"), &data).unwrap();
+        assert_eq!(listed(dir, true).await.unwrap().identity, LABEL);
     }
 
     #[tokio::test]

@@ -7,7 +7,7 @@ use std::fs;
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::time::UNIX_EPOCH;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use serde::{Deserialize, Serialize};
 
@@ -19,15 +19,21 @@ const ENTRIES_SEARCHED: usize = 4096;
 const TRANSIENT_TYPES: [&str; 7] =
     ["overlay", "fuse", "squashfs", "proc", "sysfs", "devtmpfs", "devpts"];
 const MEMORY_TYPE: &str = "tmpfs";
+/// What `fsck` has recovered does not show that a disk is the one with the data.
+pub(crate) const RECOVERED_FILES: &str = "lost+found";
 
 /// A volume's own directory, or one in it where a disk is or was mounted.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct DirectoryFacts {
     /// Distinguishes it from others that have had its path; empty if it does not exist.
     pub(super) key: String,
     /// It is the volume's own directory or a mount point, so that no program replaces it.
     pub(super) is_root: bool,
     pub(super) has_files: bool,
+    /// The number of components in the mount point of its file system, which falls when that is
+    /// not mounted.
+    #[serde(default)]
+    pub(super) mount_depth: usize,
 }
 
 /// The directories of a volume, by their relative paths.
@@ -99,6 +105,34 @@ pub(crate) fn has_files(top: &Path, ignored: &[PathBuf]) -> io::Result<bool> {
     Ok(false)
 }
 
+/// The time since 1970 on the clock from which files get their times.
+pub(super) fn file_time() -> Duration {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
+}
+
+/// Whether a directory has an entry that was last written, copied or moved before `time`. No copy
+/// keeps the time of that change, unlike that of the contents.
+///
+/// # Errors
+/// It can't be read.
+pub(super) fn has_entry_before(directory: &Path, time: Duration) -> io::Result<bool> {
+    for entry in fs::read_dir(directory)?.take(ENTRIES_SEARCHED) {
+        let entry = entry?;
+        let facts = entry.metadata()?;
+        let changed = Duration::from_secs(facts.ctime().unsigned_abs())
+            + Duration::from_nanos(facts.ctime_nsec().unsigned_abs());
+        if changed < time && entry.file_name() != RECOVERED_FILES {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Whether the agent can scan a volume's directory.
+pub(crate) fn is_reachable(path: &Path) -> bool {
+    scan(path, BTreeSet::new()).is_ok()
+}
+
 /// Like [`directory_key`], but also among file systems: the top directories of two new ones can have
 /// the same inode and creation time.
 pub(super) fn global_key(path: &Path) -> io::Result<String> {
@@ -119,19 +153,20 @@ pub(super) fn scan(path: &Path, known: BTreeSet<String>) -> io::Result<Directory
             if error.kind() == io::ErrorKind::NotFound
                 && path.parent().is_some_and(Path::is_dir) =>
         {
-            let absent = DirectoryFacts { key: String::new(), is_root: true, has_files: false };
+            let absent = DirectoryFacts { is_root: true, ..DirectoryFacts::default() };
             return Ok(DirectoryMap::from([(TOP.to_owned(), absent)]));
         }
         top => top?,
     };
     let mut roots = BTreeSet::from([TOP.to_owned()]);
     let mut in_memory = BTreeSet::new();
-    for MountEntry { point, kind } in mounts_in(&top)? {
+    let mounts = mounts_in(Path::new("/"))?;
+    for MountEntry { point, kind } in &mounts {
         let Some(relative) = point.strip_prefix(&top).ok().and_then(Path::to_str) else { continue };
         if !TRANSIENT_TYPES.contains(&kind.as_str()) {
             roots.insert(relative.to_owned());
         }
-        if kind == MEMORY_TYPE && relative != TOP {
+        if kind.as_str() == MEMORY_TYPE && relative != TOP {
             in_memory.insert(relative.to_owned());
         }
     }
@@ -143,12 +178,13 @@ pub(super) fn scan(path: &Path, known: BTreeSet<String>) -> io::Result<Directory
         }
         // A subdirectory in memory, as for temporary files, is new and empty after each reboot.
         let is_in_memory = in_memory.contains(relative);
+        let above = mounts.iter().filter(|mount| path.starts_with(&mount.point));
         let facts = DirectoryFacts {
             key: if is_in_memory { MEMORY_TYPE.to_owned() } else { global_key(&path)? },
             is_root: roots.contains(relative),
             // A directory that can't be read is not known to be empty.
-            // What `fsck` has recovered does not show that this is the disk with the data.
-            has_files: has_files(&path, &["lost+found".into()]).unwrap_or(true),
+            has_files: has_files(&path, &[RECOVERED_FILES.into()]).unwrap_or(true),
+            mount_depth: above.map(|mount| mount.point.components().count()).max().unwrap_or(0),
         };
         found.insert(relative.clone(), facts);
     }

@@ -106,15 +106,24 @@ fn from_backup(state: &State, id: &VolumeId, copy: &CopyId) -> Option<String> {
 
 /// The first thing to check if a node no longer has a copy.
 fn unmounted(state: &State, id: &VolumeId, copy: &CopyId) -> Option<String> {
-    let known = state.volumes().get(id)?.copies.get(copy)?;
-    (known.is_gone() && state.node(&copy.node).is_some()).then(|| {
-        format!(
-            "the disk of volume {} may not be mounted on {}, or an old one is mounted over it; \
-             mount or unmount that, and its jobs continue",
-            id.copy_name(copy.number),
-            copy.node
-        )
-    })
+    let volume = state.volumes().get(id)?;
+    if !volume.copies.get(copy)?.is_gone() || state.node(&copy.node).is_none() {
+        return None;
+    }
+    let name = id.copy_name(copy.number);
+    let node = &copy.node;
+    let mut text = format!(
+        "the disk of volume {name} may not be mounted on {node}, or an old one is mounted over it; \
+         mount or unmount that, and its jobs continue"
+    );
+    if state.copy_status(volume, copy) == CopyCondition::Replaced {
+        text += &format!(
+            "; or continue with the files that are there now, which may be outdated: orch volume \
+             reset {name} --node {node} -p {}",
+            volume.project
+        );
+    }
+    Some(text)
 }
 
 fn scattered(state: &State, id: &VolumeId, volume: &Volume) -> Option<String> {

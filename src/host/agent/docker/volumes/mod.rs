@@ -12,6 +12,7 @@ mod mounts;
 mod operation;
 mod pause;
 mod pending;
+mod probe;
 mod restore;
 mod save;
 mod store;

@@ -7,6 +7,7 @@ use http::Method;
 use serde_json::Value;
 use tokio::sync::OwnedRwLockWriteGuard;
 
+use super::probe::PROBE_PREFIX;
 use crate::agent::docker::client::Client as Engine;
 use crate::agent::docker::engine::{Docker, LABEL_JOB};
 use crate::agent::docker::temporary::{CleanupActions, TemporaryContainer, name_of};
@@ -67,15 +68,20 @@ impl VolumeOperation {
         if let Some(job) = volume["Labels"][LABEL_JOB].as_str() {
             guards.push(locks::exclusive(LockKey::Job(job.to_owned())).await);
         }
+        guards.push(locks::exclusive(LockKey::Probe(self.name.clone())).await);
         Ok(guards)
     }
 
-    /// The containers that mount it; with `all`, also stopped ones.
+    /// The containers that mount it; with `all`, also stopped ones. That of a probe does not count,
+    /// since [`Self::lock`] waits for its end.
     pub(super) async fn containers(
         &self,
         all: bool,
     ) -> Result<Vec<ContainerSummary>, RuntimeError> {
-        self.engine().list(all, false, &[("volume".to_owned(), vec![self.name.clone()])]).await
+        let filters = [("volume".to_owned(), vec![self.name.clone()])];
+        let mut containers = self.engine().list(all, false, &filters).await?;
+        containers.retain(|one| !name_of(one).starts_with(PROBE_PREFIX));
+        Ok(containers)
     }
 
     pub(super) fn task_of(&self, container: &ContainerSummary) -> Option<&TaskView> {
@@ -136,7 +142,17 @@ impl VolumeOperation {
         source: Option<&str>,
         cleanup: CleanupActions,
     ) -> Result<TemporaryContainer, RuntimeError> {
-        let name = format!("orch-volume-{:016x}", self.clock.random());
+        self.mount_as("orch-volume", source, cleanup).await
+    }
+
+    /// Like [`Self::mount`], with this start of the container's name.
+    pub(super) async fn mount_as(
+        &self,
+        prefix: &str,
+        source: Option<&str>,
+        cleanup: CleanupActions,
+    ) -> Result<TemporaryContainer, RuntimeError> {
+        let name = format!("{prefix}-{:016x}", self.clock.random());
         let mount = Mount {
             target: Some(format!("/{DIRECTORY}")),
             source: source.map(str::to_owned),

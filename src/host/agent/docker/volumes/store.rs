@@ -15,6 +15,7 @@ use crate::agent::docker::engine::{Docker, LABEL_CLUSTER, LABEL_NODE, error};
 use crate::agent::docker::owners::{LABEL_CREATOR, LABEL_IDENTITY};
 use crate::agent::launch_spec::TaskOwner;
 use crate::agent::runtime::{RuntimeError, RuntimeFuture};
+use crate::agent::volume_check::ProbeMoment;
 use crate::agent::volume_staging::{staged_copies, wait_for_exchange};
 use crate::agent::volume_store::{
     VolumeDirectory, VolumeStore, blocking, check_removable, no_access,
@@ -149,6 +150,15 @@ impl VolumeStore for Docker {
             };
             self.engine.create_volume(request).await.map(drop).map_err(error)
         })
+    }
+
+    fn probe_volume<'a>(
+        &'a self,
+        owner: &'a TaskOwner,
+        name: &'a str,
+        moment: ProbeMoment,
+    ) -> RuntimeFuture<'a, ()> {
+        Box::pin(self.probe_unreachable(owner, name, moment))
     }
 
     fn keep_identity<'a>(&'a self, name: &'a str) -> RuntimeFuture<'a, ()> {

@@ -1,0 +1,40 @@
+//! What an agent learns through the engine about a volume whose directory it can't reach.
+//!
+//! The engine shows no inodes or mounts, but it shows times. A program that empties a directory
+//! changes its time, while the directory below a mount point has not changed since it was hidden.
+
+use serde::{Deserialize, Serialize};
+
+/// When a volume is probed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ProbeMoment {
+    /// The result decides whether this is the volume with the data.
+    BeforeUse,
+    /// A task has just started on it, so that the result is only recorded.
+    AfterStart,
+}
+
+/// The result of a probe. Its times are milliseconds since 1970 on the engine's host.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct VolumeProbe {
+    /// A time just before the volume was read.
+    pub(crate) at: u64,
+    /// The last change of any of its directories; none if it has files.
+    pub(crate) empty_since: Option<u64>,
+}
+
+impl VolumeProbe {
+    pub(crate) fn has_files(self) -> bool {
+        self.empty_since.is_none()
+    }
+
+    /// Whether it is empty, and not as it was at an earlier probe.
+    pub(super) fn is_newly_empty(self, earlier: Self) -> bool {
+        !self.has_files() && self.empty_since != earlier.empty_since
+    }
+
+    /// Whether it was already empty at the time of an earlier probe.
+    pub(super) fn is_unchanged_since(self, earlier: Self) -> bool {
+        self.empty_since.is_some_and(|since| since < earlier.at)
+    }
+}
