@@ -67,6 +67,8 @@ workers:
 agents:
   enabled: false
   dockerSocket: /run/docker.sock
+  # The engine's `data-root`.
+  dockerRoot: /var/lib/docker
   # Of the host, for probes.
   healthPort: 7403
   resources:

@@ -10,6 +10,7 @@ health_addr: $(HOST_IP):{{ .Values.agents.healthPort }}
 
 {{- define "orch.agents.spec" -}}
 {{- $settings := include "orch.agents.settings" . | fromYaml -}}
+{{- $docker := .Values.agents.dockerRoot | default "/var/lib/docker" -}}
 # The agent checks published ports, and measures the processes of containers.
 hostNetwork: true
 hostPID: true
@@ -29,11 +30,14 @@ container:
     - { name: cgroups, mountPath: /sys/fs/cgroup }
     # At the same paths as on the host, from where the engine mounts them into containers.
     - { name: data, mountPath: {{ $settings.data_dir }} }
+    # Without it, the agent sees neither the directories of volumes nor the disks mounted in them.
+    - { name: docker, mountPath: {{ $docker }}, mountPropagation: HostToContainer }
     - { name: task-secrets, mountPath: {{ $settings.secrets_dir }} }
 volumes:
   - { name: engine, hostPath: { path: {{ dir .Values.agents.dockerSocket }}, type: Directory } }
   - { name: cgroups, hostPath: { path: /sys/fs/cgroup, type: Directory } }
   - { name: data, hostPath: { path: {{ $settings.data_dir }}, type: DirectoryOrCreate } }
+  - { name: docker, hostPath: { path: {{ $docker }}, type: DirectoryOrCreate } }
   - { name: task-secrets, hostPath: { path: {{ $settings.secrets_dir }}, type: DirectoryOrCreate } }
 {{- end }}
 

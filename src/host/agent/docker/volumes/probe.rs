@@ -2,6 +2,7 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Once;
 
 use bollard::query_parameters::DownloadFromContainerOptionsBuilder;
 use futures::StreamExt as _;
@@ -79,6 +80,14 @@ impl Docker {
         if has_driver(&volume) || blocking(move || Ok(is_reachable(&path))).await? {
             return Ok(());
         }
+        static WARNING: Once = Once::new();
+        WARNING.call_once(|| {
+            tracing::warn!(
+                "this agent can't reach the engine's directory, so it notices neither old files \
+                 below a mount point nor disks in a volume that it removes; run it as root, and in \
+                 a container mount that directory at the same path, with rslave"
+            );
+        });
         detached(async move { operation.record_probe(moment).await }).await
     }
 }
