@@ -278,6 +278,9 @@ expose:                        # how ports are reached through orch proxy; the k
     # auth: { forward: "http://sso.default.orch/verify", headers: [X-User] }
     # rate_limit: 100/s        # for each client address; or /m, /h
     # max_body: 10Mi           # of a request [any]
+    # buffer_requests: true    # replicas get a body whole, with its length [false]
+    # keep_header_case: true   # header names keep their spelling over HTTP/1 [false]
+    # reuse_connections: false # each request gets a new connection to its replica [true]
     # compress: true           # text, with gzip [false]
     # redirect_from: [www.shop.example.org]
     # access_log: true         # for orch logs --proxy [false]

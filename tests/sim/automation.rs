@@ -112,6 +112,7 @@ async fn proxy(env: Env, servers: usize, name: &'static str, is_busy: bool) {
             connections: 0,
             requests: rate,
             ports,
+            unshared: Default::default(),
             traffic: vec![ServiceTraffic { job: id(), rate, active: 0, latencies: Vec::new() }],
             groups,
             has_left: LOAD.get() == 0.0,

@@ -139,6 +139,7 @@ const CLASSES_WITHOUT_OPTIONS: &[(&str, &str, KeyClass)] = &[
     ("expose", "mode balance sticky redirect_to_https priority group timeout max_requests", Harmless),
     ("expose", "strip_prefix upstream ca insecure server_name proxy_protocol headers allow auth \
                 rate_limit max_body compress access_log acme prefix_redirects", Harmless),
+    ("expose", "buffer_requests keep_header_case reuse_connections", Harmless),
     ("expose.headers", "request response", Harmless),
     ("expose.auth", "basic headers", Harmless),
     ("expose.auth", "forward", Bounded("jobs of the project, and those shared with it")),

@@ -59,6 +59,8 @@ pub enum Capability {
     EnforcesWriters,
     /// The agent leaves the snapshots that the leader names when it removes expired ones.
     KeepsSnapshots,
+    /// The proxy knows `buffer_requests`, `keep_header_case` and `reuse_connections`.
+    ConnectionRules,
 }
 
 impl Capability {
@@ -87,11 +89,12 @@ impl Capability {
                 is_none_of(&["0.1.", "0.2.", "0.3."])
             }
             Self::StagesCopies | Self::EnforcesWriters | Self::KeepsSnapshots => false,
+            Self::ConnectionRules => false,
         }
     }
 
     fn is_of_proxy(self) -> bool {
-        self == Self::RouteRules
+        matches!(self, Self::RouteRules | Self::ConnectionRules)
     }
 
     fn bit(self) -> u64 {

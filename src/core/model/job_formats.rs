@@ -81,6 +81,7 @@ impl JobSpec {
     /// Whether a server of release 0.4.0 would drop a part of it.
     pub fn needs_format_5(&self) -> bool {
         self.all_tasks().any(TaskSpec::has_exclusive_mount)
+            || self.expose.values().any(|exposed| exposed.rules.needs_format_5())
     }
 
     /// Converts the persistent volumes of an app to those of release 0.3.0: one on each node.

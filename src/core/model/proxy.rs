@@ -96,6 +96,10 @@ pub struct ProxyStatus {
     pub requests: f64,
     /// The proxy's ports, with the errors of those that it could not open.
     pub ports: Vec<PortReport>,
+    /// The first replicas of each port, named `PROJECT/JOB:PORT`, that have framed a response
+    /// wrongly, so that their connections are not reused.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub unshared: BTreeMap<String, Vec<u32>>,
     /// The traffic of autoscaled services.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub traffic: Vec<ServiceTraffic>,

@@ -65,6 +65,15 @@ pub struct RouteRules {
     pub access_log: bool,
     #[serde(skip_serializing_if = "is_default")]
     pub without_acme: bool,
+    /// Whether each request gets a new connection to its replica.
+    #[serde(skip_serializing_if = "is_default")]
+    pub without_reuse: bool,
+    /// Whether a body is read before the request is sent, and goes with its length.
+    #[serde(skip_serializing_if = "is_default")]
+    pub buffer_requests: bool,
+    /// Whether header names keep their spelling over HTTP/1.
+    #[serde(skip_serializing_if = "is_default")]
+    pub keep_header_case: bool,
 }
 
 impl RouteRules {
@@ -76,6 +85,11 @@ impl RouteRules {
     pub fn needs_format_4(&self) -> bool {
         self.prefix_redirects
             || matches!(self.auth, Some(RouteAuth::Basic { allow_preflight: true, .. }))
+    }
+
+    /// Whether a server of release 0.4.0 would drop one of the rules, and its proxy ignore it.
+    pub fn needs_format_5(&self) -> bool {
+        self.without_reuse || self.buffer_requests || self.keep_header_case
     }
 
     /// Whether only some clients may use the route.
@@ -127,6 +141,9 @@ impl RouteRules {
             ("headers", self.request_headers.len() + self.response_headers.len() > 0),
             ("upstream", self.upstream != Upstream::Http),
             ("proxy_protocol", self.proxy_protocol.is_some()),
+            ("buffer_requests", self.buffer_requests),
+            ("keep_header_case", self.keep_header_case),
+            ("reuse_connections: false", self.without_reuse),
             ("compress", self.compress),
             ("access_log", self.access_log),
         ];

@@ -28,6 +28,12 @@ pub const PROXY_HELD_REQUESTS_MAX: usize = 1000;
 pub const PROXY_CONNECTIONS_MAX: usize = 100_000;
 /// Bytes of the head of a request to a proxy.
 pub const PROXY_HEAD_BYTES_MAX: usize = 64 << 10;
+/// Bytes of a body that a proxy buffers; a larger one needs `Content-Length`, and is streamed.
+pub const PROXY_BUFFERED_BODY_BYTES_MAX: u64 = 64 << 20;
+/// Bytes of all bodies that a proxy buffers for one exposed port.
+pub const PROXY_ROUTE_BUFFER_BYTES_MAX: usize = 128 << 20;
+/// Bytes of all bodies that a proxy buffers.
+pub const PROXY_BUFFER_BYTES_MAX: usize = 512 << 20;
 /// Clients whose `rate_limit` a proxy tracks, over all routes; beyond that, some start over.
 pub const PROXY_RATE_CLIENTS_MAX: usize = 200_000;
 /// Headers of a request to a proxy, and of a replica's response.

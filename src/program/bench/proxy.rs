@@ -16,7 +16,7 @@ use super::Spread;
 use super::error::BenchError;
 use crate::auth::authority::{CertificateAuthority, MemberKey, pem, to_pem};
 use crate::env::Env;
-use crate::model::expose::{ExposeSpec, Mode, PathPrefix};
+use crate::model::expose::{ExposeSpec, Mode, PathPrefix, ServicePort};
 use crate::model::name::PortName;
 use crate::model::proxy::Config;
 use crate::network::Services;
@@ -96,27 +96,36 @@ impl Drop for ChildProcesses {
 /// A program is missing or fails.
 pub async fn run(options: &Options) -> Result<Vec<ProxyBenchRow>, BenchError> {
     let directory = tempfile::tempdir().map_err(failed)?;
-    let ports = free_ports(REPLICAS + 4)?;
+    let ports = free_ports(REPLICAS + 6)?;
     let (replicas, others) = ports.split_at(REPLICAS);
-    let [haproxy, haproxy_tls, orch, orch_tls] = *others else { return Err(failed("no ports")) };
+    let [haproxy, haproxy_tls, haproxy_single, orch, orch_tls, orch_single] = *others else {
+        return Err(failed("no ports"));
+    };
     let mut programs = ChildProcesses::default();
     for port in replicas {
         programs.start(&mut nginx(directory.path(), *port)?)?;
     }
-    programs.start(&mut haproxy_of(directory.path(), replicas, [haproxy, haproxy_tls])?)?;
-    let proxy = proxy(directory.path(), replicas, [orch, orch_tls])?;
+    programs.start(&mut haproxy_of(
+        directory.path(),
+        replicas,
+        [haproxy, haproxy_tls, haproxy_single],
+    )?)?;
+    let proxy = proxy(directory.path(), replicas, [orch, orch_tls, orch_single])?;
     for port in &ports {
         wait_for(*port).await?;
     }
     let clear = |port| format!("http://127.0.0.1:{port}/");
     let tls = |port| format!("https://127.0.0.1:{port}/");
+    let single = [haproxy_single, orch_single].map(clear);
     let clear = [haproxy, orch].map(clear);
     let tls = [haproxy_tls, orch_tls].map(tls);
     let mut rows = Vec::new();
     for (what, urls, load) in [
-        ("HTTP/1.1", clear, wrk as fn(&Options, &str, &Path) -> _),
+        ("HTTP/1.1", clear.clone(), wrk as fn(&Options, &str, &Path) -> _),
         ("HTTP/1.1 with TLS", tls.clone(), wrk),
         ("HTTP/2 with TLS", tls, h2load),
+        ("HTTP/1.1, a new client for each request", clear, wrk_closing),
+        ("HTTP/1.1, without reuse", single, wrk),
     ] {
         // Of each the requests per second, and the milliseconds.
         let mut measured: [(Vec<f64>, Vec<f64>); 2] = Default::default();
@@ -186,8 +195,9 @@ fn nginx(directory: &Path, port: u16) -> Result<Command, BenchError> {
     Ok(command)
 }
 
-/// HAProxy with a thread per core, as marathon-lb and most others run it.
-fn haproxy_of(directory: &Path, replicas: &[u16], ports: [u16; 2]) -> Result<Command, BenchError> {
+/// HAProxy with a thread per core, as marathon-lb and most others run it. The ports are for HTTP,
+/// for HTTPS, and for HTTP without reuse of connections to replicas.
+fn haproxy_of(directory: &Path, replicas: &[u16], ports: [u16; 3]) -> Result<Command, BenchError> {
     let now = Env::machine().clock.now();
     let key = MemberKey::generate().map_err(failed)?;
     let authority = CertificateAuthority::generate(now).map_err(failed)?;
@@ -196,15 +206,16 @@ fn haproxy_of(directory: &Path, replicas: &[u16], ports: [u16; 2]) -> Result<Com
     let text = to_pem(&certificate) + &pem("PRIVATE KEY", key.private().secret_der());
     fs::write(&file, text).map_err(failed)?;
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
-    let [clear, tls] = ports;
-    let servers = replicas.iter().map(|port| format!("  server s{port} 127.0.0.1:{port}\n"));
+    let [clear, tls, single] = ports;
+    let servers: String =
+        replicas.iter().map(|port| format!("  server s{port} 127.0.0.1:{port}\n")).collect();
     let config = format!(
         "global\n  nbthread {threads}\n  maxconn 4000\ndefaults\n  mode http\n  timeout client 60s\n  \
          timeout server 60s\n  timeout connect 5s\n  option forwardfor\nfrontend in\n  bind \
          127.0.0.1:{clear}\n  bind 127.0.0.1:{tls} ssl crt {} alpn h2,http/1.1\n  default_backend out\n\
-         backend out\n  balance roundrobin\n  http-reuse always\n{}",
-        file.display(),
-        servers.collect::<String>()
+         backend out\n  balance roundrobin\n  http-reuse safe\n{servers}listen single\n  bind \
+         127.0.0.1:{single}\n  balance roundrobin\n  option http-server-close\n{servers}",
+        file.display()
     );
     let path = directory.join("haproxy.cfg");
     fs::write(&path, config).map_err(failed)?;
@@ -213,22 +224,32 @@ fn haproxy_of(directory: &Path, replicas: &[u16], ports: [u16; 2]) -> Result<Com
     Ok(command)
 }
 
-/// orch's proxy, in this process.
-fn proxy(directory: &Path, replicas: &[u16], ports: [u16; 2]) -> Result<Proxy, BenchError> {
+/// orch's proxy, in this process, with the same kinds of ports.
+fn proxy(directory: &Path, replicas: &[u16], ports: [u16; 3]) -> Result<Proxy, BenchError> {
+    let [clear, tls, single] = ports;
     let exposed = ExposeSpec { paths: vec![PathPrefix::default()], ..ExposeSpec::new(Mode::Http) };
-    let name: PortName = "http".parse().map_err(failed)?;
-    let exposed = rpc::pack(&BTreeMap::from([(name, exposed)])).map_err(failed)?;
+    let mut without_reuse = ExposeSpec::new(Mode::Http);
+    without_reuse.port = Some(ServicePort::Fixed(single));
+    without_reuse.rules.without_reuse = true;
+    let names = ["http", "single"];
+    let mut all = BTreeMap::<PortName, ExposeSpec>::new();
+    for (name, spec) in names.into_iter().zip([exposed, without_reuse]) {
+        all.insert(name.parse().map_err(failed)?, spec);
+    }
+    let exposed = rpc::pack(&all).map_err(failed)?;
     let replica = |(index, port): (usize, &u16)| v1::ServiceReplica {
         index: index as u32,
         alloc: index as u64 + 1,
         host: "127.0.0.1".to_owned(),
-        ports: vec![v1::ReplicaPort { port: 0, number: u32::from(*port), host: String::new() }],
+        ports: [0, 1]
+            .map(|at| v1::ReplicaPort { port: at, number: u32::from(*port), host: String::new() })
+            .into(),
         canary: false,
     };
     let service = v1::Service {
         project: "default".to_owned(),
         job: "bench".to_owned(),
-        ports: vec![v1::ServicePort { name: "http".to_owned(), udp: false }],
+        ports: names.map(|name| v1::ServicePort { name: name.to_owned(), udp: false }).into(),
         replicas: replicas.iter().enumerate().map(replica).collect(),
         exposed: exposed.into(),
         ..v1::Service::default()
@@ -241,7 +262,7 @@ fn proxy(directory: &Path, replicas: &[u16], ports: [u16; 2]) -> Result<Proxy, B
         "bench".parse().map_err(failed)?,
         directory.to_owned(),
         [127, 0, 0, 1].into(),
-        ports,
+        [clear, tls],
     );
     Ok(Proxy::start(config, services, certificates, &Env::machine()))
 }
@@ -263,8 +284,18 @@ fn output(command: &mut Command) -> Result<String, BenchError> {
 type LoadResult = Result<(f64, f64), BenchError>;
 
 fn wrk(options: &Options, url: &str, _: &Path) -> LoadResult {
+    run_wrk(options, url, &[])
+}
+
+/// The load of clients that open a connection for each request.
+fn wrk_closing(options: &Options, url: &str, _: &Path) -> LoadResult {
+    run_wrk(options, url, &["-H", "Connection: close"])
+}
+
+fn run_wrk(options: &Options, url: &str, arguments: &[&str]) -> LoadResult {
     let seconds = options.run.as_secs().max(1);
     let mut command = Command::new("wrk");
+    command.args(arguments);
     command.args(["-t1", "--latency", &format!("-c{}", options.connections)]);
     let said = output(command.arg(format!("-d{seconds}s")).arg(url))?;
     read_wrk(&said)

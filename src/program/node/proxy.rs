@@ -188,6 +188,7 @@ impl StatusReporter {
             connections: u32::try_from(measured.connections).unwrap_or(u32::MAX),
             requests: if since > 0.1 { new as f64 / since } else { 0.0 },
             ports: self.proxy.ports(),
+            unshared: self.proxy.unshared(),
             traffic: self.proxy.traffic(),
             groups: self.config.groups.clone(),
             has_left: false,

@@ -114,6 +114,22 @@ pub(super) fn add_port_problems(
                     "{}: orch {} {effect}; upgrade the proxy",
                     proxy.name, proxy.version
                 ));
+            } else if spec.rules.needs_format_5() && !proxy.can(Capability::ConnectionRules) {
+                one.problems.push(format!(
+                    "{}: orch {} ignores buffer_requests, keep_header_case and reuse_connections; \
+                     upgrade the proxy",
+                    proxy.name, proxy.version
+                ));
+            }
+            if let Some(replicas) = proxy.unshared.get(&own) {
+                let names: Vec<_> =
+                    replicas.iter().map(|index| format!("{}.{index}", job.name)).collect();
+                one.problems.push(format!(
+                    "{}: connections to {} are no longer reused, after a response with wrong \
+                     framing; fix the program, or set reuse_connections: false",
+                    proxy.name,
+                    names.join(", ")
+                ));
             }
             let closed = proxy.ports.iter().filter(|port| {
                 port.what == own || (is_named && HOST_ROUTED_PORTS.contains(&port.what.as_str()))

@@ -38,6 +38,9 @@ pub(super) fn read(
         compress: boolean("compress") == Some(true),
         access_log: boolean("access_log") == Some(true),
         without_acme: boolean("acme") == Some(false),
+        without_reuse: boolean("reuse_connections") == Some(false),
+        buffer_requests: boolean("buffer_requests") == Some(true),
+        keep_header_case: boolean("keep_header_case") == Some(true),
         upstream: fields
             .get("upstream")
             .and_then(|item| read_enum(&item, Upstream::NAMES, report))
@@ -99,6 +102,11 @@ fn check_combinations(
         "prefix_redirects",
         rules.prefix_redirects && !rules.strip_prefix,
         "has no effect without strip_prefix: true; add that",
+    );
+    refuse(
+        "keep_header_case",
+        rules.keep_header_case && rules.upstream == Upstream::H2c,
+        "has no effect with upstream: h2c, since HTTP/2 has only lower case; remove one of them",
     );
     refuse("max_body", rules.max_body == Some(0), "is 0; remove it to allow any size");
     refuse(

@@ -84,6 +84,7 @@ fn a_rule_without_its_effect_is_refused() {
         ),
         ("auth: { forward: 'http://a:b:c' }", "forward: is not a valid URL"),
         ("auth: { forward: auth }", "forward: is not a valid URL"),
+        ("upstream: h2c, keep_header_case: true", "has no effect with upstream: h2c"),
         ("rate_limit: 0/s", "is not a valid rate"),
         ("headers: { request: { Content-Length: '1' } }", "is set by the proxy itself"),
         ("headers: { response: { a: \"b\\nc: d\" } }", "must be one line"),
@@ -92,6 +93,15 @@ fn a_rule_without_its_effect_is_refused() {
     ] {
         let found = wrong(&format!("{{ http: {{ host: a, {rule} }} }}"));
         assert!(found.iter().any(|problem| problem.contains(message)), "{rule}: {found:#?}");
+    }
+}
+
+#[test]
+fn rules_for_the_connections_to_replicas_need_format_5() {
+    for rule in ["buffer_requests: true", "keep_header_case: true", "reuse_connections: false"] {
+        let job = one(&format!("{WEB}expose: {{ http: {{ host: a, {rule} }} }}\n"));
+        assert!(job.needs_format_5(), "{rule}");
+        assert_eq!(one(&crate::writer::redacted(&job).to_string()), job);
     }
 }
 

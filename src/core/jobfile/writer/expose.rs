@@ -57,11 +57,16 @@ fn put_rules(map: &mut Map<String, Value>, rules: &RouteRules) {
         ("auth", json!(rules.auth.as_ref().map(auth))),
         ("rate_limit", json!(rules.rate_limit.map(|rate| rate.to_string()))),
         ("max_body", json!(rules.max_body.map(size))),
+        ("buffer_requests", json!(rules.buffer_requests)),
+        ("keep_header_case", json!(rules.keep_header_case)),
         ("compress", json!(rules.compress)),
         ("redirect_from", json!(rules.redirect_from)),
         ("access_log", json!(rules.access_log)),
     ] {
         put_unless_empty(map, key, value);
+    }
+    if rules.without_reuse {
+        put(map, "reuse_connections", json!(false));
     }
     if rules.without_acme {
         put(map, "acme", json!(false));

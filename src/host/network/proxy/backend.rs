@@ -10,7 +10,9 @@ use arc_swap::ArcSwap;
 use super::connector::UpstreamTls;
 use super::counters::BackendCounters;
 use super::replica::Replica;
+use super::request_buffer::BufferBudget;
 use super::rules::HttpRules;
+use crate::limits::PROXY_ROUTE_BUFFER_BYTES_MAX;
 use crate::model::expose::{Balance, ExposeSpec};
 
 /// What a request adds to the retry budget, and what a retry takes from it.
@@ -52,6 +54,7 @@ pub(super) struct Backend {
     pub(super) counts: Arc<BackendCounters>,
     /// Requests and connections in flight.
     pub(super) active: AtomicU32,
+    pub(super) buffers: BufferBudget,
     picks: AtomicUsize,
     /// Round-robin counters of the stable replicas and of the canaries.
     next: [AtomicUsize; 2],
@@ -88,6 +91,7 @@ impl Backend {
             replicas: ArcSwap::default(),
             counts,
             active: AtomicU32::new(0),
+            buffers: BufferBudget::new(PROXY_ROUTE_BUFFER_BYTES_MAX),
             picks: AtomicUsize::new(0),
             next: Default::default(),
             retry_budget: AtomicI64::new(RETRY_BUDGET_CAP),

@@ -1,6 +1,7 @@
-//! Request and response bodies in the proxy. Nothing is buffered: each frame is forwarded as it
-//! arrives.
+//! Request and response bodies in the proxy. Each frame is forwarded as it arrives, unless
+//! `request_buffer` has read it ahead.
 
+use std::collections::VecDeque;
 use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -20,6 +21,7 @@ use super::forward::Forwarding;
 use super::pooled_conn::PooledConn;
 use super::private_conns::PrivateConns;
 use super::replica::Http1Conn;
+use super::response_decoder::MalformedResponse;
 use super::timeout_stream::LastRequest;
 use crate::env::root_source;
 
@@ -29,9 +31,14 @@ const CONTINUE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Why a response is incomplete.
 pub(super) type BodyError = Box<dyn std::error::Error + Send + Sync>;
 
-/// The body of a request; none if it is empty.
+/// The body of a request.
 #[derive(Debug, Default)]
-pub(super) struct RequestBody(Option<Box<Upload>>);
+pub(super) struct RequestBody {
+    /// What has been read ahead.
+    buffered: VecDeque<Bytes>,
+    /// What the client still sends.
+    upload: Option<Box<Upload>>,
+}
 
 #[derive(Debug)]
 struct Upload {
@@ -49,7 +56,7 @@ struct Upload {
 
 impl RequestBody {
     pub(super) fn new(body: Incoming, received: Arc<AtomicU64>, of: &Forwarding<'_>) -> Self {
-        Self(Some(Box::new(Upload {
+        let upload = Upload {
             body,
             received,
             max_bytes: of.backend.exposed.rules.max_body.unwrap_or(u64::MAX),
@@ -61,12 +68,17 @@ impl RequestBody {
             },
             idle_timer: None,
             continued: None,
-        })))
+        };
+        Self { buffered: VecDeque::new(), upload: Some(Box::new(upload)) }
+    }
+
+    pub(super) fn preceded_by(self, buffered: VecDeque<Bytes>) -> Self {
+        Self { buffered, ..self }
     }
 
     /// Delays it until the replica asks for it.
     pub(super) fn wait_for_continue(&mut self) {
-        if let Some(upload) = &mut self.0 {
+        if let Some(upload) = &mut self.upload {
             let signal = Arc::new(Notify::new());
             upload.continued = Some((signal.clone(), Box::pin(signal.notified_owned())));
         }
@@ -74,7 +86,7 @@ impl RequestBody {
 
     /// Ends that delay.
     pub(super) fn continue_signal(&self) -> Option<Arc<Notify>> {
-        Some(self.0.as_ref()?.continued.as_ref()?.0.clone())
+        Some(self.upload.as_ref()?.continued.as_ref()?.0.clone())
     }
 }
 
@@ -114,7 +126,10 @@ impl Body for RequestBody {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, RequestBodyError>>> {
-        let Some(upload) = &mut self.0 else { return Poll::Ready(None) };
+        if let Some(data) = self.buffered.pop_front() {
+            return Poll::Ready(Some(Ok(Frame::data(data))));
+        }
+        let Some(upload) = &mut self.upload else { return Poll::Ready(None) };
         ready!(upload.poll_continue(cx));
         let Poll::Ready(frame) = Pin::new(&mut upload.body).poll_frame(cx)? else {
             let Some(limit) = upload.idle_timeout else { return Poll::Pending };
@@ -137,11 +152,14 @@ impl Body for RequestBody {
     }
 
     fn is_end_stream(&self) -> bool {
-        self.0.as_ref().is_none_or(|upload| upload.body.is_end_stream())
+        self.buffered.is_empty()
+            && self.upload.as_ref().is_none_or(|upload| upload.body.is_end_stream())
     }
 
     fn size_hint(&self) -> SizeHint {
-        self.0.as_ref().map_or_else(|| SizeHint::with_exact(0), |upload| upload.body.size_hint())
+        let buffered: u64 = self.buffered.iter().map(|data| data.len() as u64).sum();
+        let rest = self.upload.as_ref().map_or(Some(0), |upload| upload.body.size_hint().exact());
+        rest.map(|rest| SizeHint::with_exact(buffered + rest)).unwrap_or_default()
     }
 }
 
@@ -239,11 +257,7 @@ impl ResponseGuard {
         self.counted.iter_mut().for_each(|counted| counted.is_error = false);
         let replica = &self.replica_guard.replica;
         match self.source {
-            UpstreamBody::Pooled(conn, thread) => {
-                if let Some((conn, thread)) = conn.finish().zip(thread) {
-                    replica.release(thread, conn);
-                }
-            }
+            UpstreamBody::Pooled(conn, thread) => replica.pool.release(thread, conn),
             UpstreamBody::Hyper(_, UpstreamConn::Private(conn, owner, from)) => {
                 owner.release(from, replica, conn)
             }
@@ -308,6 +322,9 @@ impl Body for ResponseBody {
                 let is_over = frame.is_none() || open.is_complete();
                 frame.iter().for_each(|frame| open.check(frame));
                 if let Some(Err(error)) = &frame {
+                    if error.is::<MalformedResponse>() {
+                        open.replica_guard.replica.pool.stop_sharing();
+                    }
                     // The connection is of no use any more.
                     if held.take().is_some_and(|held| held.is_ended_by(error)) {
                         return Poll::Ready(None);

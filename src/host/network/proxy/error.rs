@@ -9,6 +9,7 @@ use http::{HeaderValue, Response, StatusCode};
 use super::Shared;
 use super::backend::Backend;
 use super::bodies::ResponseBody;
+use crate::limits::PROXY_BUFFERED_BODY_BYTES_MAX;
 use crate::model::resources::ByteSize;
 use crate::model::route_rules::RateLimit;
 use crate::model::time::Millis;
@@ -48,6 +49,10 @@ pub(super) enum ForwardError {
     RateLimited { rate: RateLimit, retry_seconds: u64 },
     #[error("takes bodies of at most {}", ByteSize(*.0))]
     TooLarge(u64),
+    #[error("needs Content-Length for bodies above {}", ByteSize(PROXY_BUFFERED_BODY_BYTES_MAX))]
+    TooLargeToBuffer,
+    #[error("has no memory left to buffer the body; try again, or send Content-Length")]
+    BuffersFull,
     #[error("needs a valid user and password")]
     Unauthorized { challenge: HeaderValue },
     #[error("can't authenticate clients: {0}")]
@@ -67,12 +72,12 @@ impl ForwardError {
             Self::Unknown(_) => StatusCode::NOT_FOUND,
             Self::Connect => StatusCode::METHOD_NOT_ALLOWED,
             Self::ClientAborted(_) => StatusCode::REQUEST_TIMEOUT,
-            Self::TooLarge(_) => StatusCode::PAYLOAD_TOO_LARGE,
+            Self::TooLarge(_) | Self::TooLargeToBuffer => StatusCode::PAYLOAD_TOO_LARGE,
             Self::Misdirected => StatusCode::MISDIRECTED_REQUEST,
             Self::RateLimited { .. } => StatusCode::TOO_MANY_REQUESTS,
             Self::UnknownCoding => StatusCode::NOT_IMPLEMENTED,
             Self::Broken(_) | Self::Unprocessed(_) => StatusCode::BAD_GATEWAY,
-            Self::Busy(_) | Self::NoReplica | Self::AuthUnavailable(_) => {
+            Self::Busy(_) | Self::BuffersFull | Self::NoReplica | Self::AuthUnavailable(_) => {
                 StatusCode::SERVICE_UNAVAILABLE
             }
             Self::Timeout(_) => StatusCode::GATEWAY_TIMEOUT,

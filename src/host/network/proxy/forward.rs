@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-use http::header::{CONTENT_LENGTH, EXPECT, TRANSFER_ENCODING, UPGRADE};
+use http::header::{CONNECTION, CONTENT_LENGTH, EXPECT, TRAILER, TRANSFER_ENCODING, UPGRADE};
 use http::{HeaderValue, Request, Response, StatusCode, Version, request};
 use hyper::body::{Body as _, Incoming};
 use hyper::client::conn::TrySendError;
@@ -20,14 +20,15 @@ use super::bodies::{
 };
 use super::connector::Connector;
 use super::error::ForwardError;
+use super::pool::ConnReuse;
 use super::private_conns::authenticates_connection;
-use super::replica::{ConnReuse, Http1Conn, Replica};
+use super::replica::{Http1Conn, Replica};
 use super::request::ClientConn;
 use super::response_decoder::MalformedResponse;
 use super::retry::{
     self, AttemptPenalty, EarlierAttempts, FailureCause, RequestClass, RetryAction, SendState,
 };
-use super::{headers, interim, tcp};
+use super::{headers, interim, request_buffer, tcp};
 use crate::env::root_source;
 
 /// Size of a body that a host accepts even while the replica reads slowly.
@@ -125,6 +126,21 @@ impl Forwarding<'_> {
         let sticky_alloc =
             if exposed.sticky { headers::sticky_alloc(&request.headers, backend) } else { None };
         let wanted_alloc = client.private.alloc(self.from, backend).or(sticky_alloc);
+        let received = (!body.is_end_stream()).then(Arc::<AtomicU64>::default);
+        let upload = received.clone().map(|received| RequestBody::new(body, received, self));
+        let mut body = upload.unwrap_or_default();
+        let received = || received.as_ref().map_or(0, |bytes| bytes.load(Relaxed));
+        let buffers = exposed.rules.buffer_requests && !self.is_grpc;
+        if buffers && !body.is_end_stream() {
+            body = Box::pin(request_buffer::read(body, self)).await?;
+            request.headers.insert(CONTENT_LENGTH, body.size_hint().lower().into());
+            request.headers.remove(TRAILER);
+            if received() > 0 {
+                request.headers.remove(EXPECT);
+            }
+            // A slow client must not count as the replica's latency.
+            started = Instant::now();
+        }
         let has_body = !body.is_end_stream();
         let length = body.size_hint().exact();
         let class = if has_body {
@@ -140,21 +156,32 @@ impl Forwarding<'_> {
             // Else the body of a GET would be lost.
             request.headers.insert(TRANSFER_ENCODING, HeaderValue::from_static("chunked"));
         }
-        let received = has_body.then(Arc::<AtomicU64>::default);
-        let upload = received.clone().map(|received| RequestBody::new(body, received, self));
-        let received = || received.as_ref().map_or(0, |bytes| bytes.load(Relaxed));
-        let mut request = Box::new(Request::from_parts(request, upload.unwrap_or_default()));
+        let mut request = Box::new(Request::from_parts(request, body));
         let upgrade =
             headers::has(request.headers(), &UPGRADE).then(|| hyper::upgrade::on(&mut *request));
+        let keeps_case = exposed.rules.keep_header_case;
+        if !keeps_case {
+            // hyper has the client's spelling there if any other route needs it.
+            request.extensions_mut().clear();
+        }
         let expects = has_body && request.headers().contains_key(EXPECT);
         if expects {
             request.body_mut().wait_for_continue();
         }
         let is_long = has_body && length.is_none_or(|length| length > SMALL_BODY_BYTES);
-        let mut reuse = if upgrade.is_some() || expects || is_long || self.is_personal(&request) {
+        let is_first = !client.has_forwarded.swap(true, Relaxed);
+        let is_dedicated =
+            upgrade.is_some() || expects || is_long || keeps_case || self.is_personal(&request);
+        let mut reuse = if is_dedicated {
             ConnReuse::Dedicated
+        } else if is_first {
+            // A new client must not get what a replica has left over from another.
+            ConnReuse::New
         } else if class == RequestClass::Idempotent {
             ConnReuse::Any
+        } else if buffers {
+            // Replicas that expect a buffering proxy may close after each response, unannounced.
+            ConnReuse::New
         } else {
             ConnReuse::Fresh
         };
@@ -200,6 +227,9 @@ impl Forwarding<'_> {
                 Ok(mut response) => {
                     if let Some(counted) = checked.finish(&response) {
                         response.body_mut().revoke_on_error(counted);
+                    }
+                    if headers::is_event_stream(response.headers()) {
+                        client.last_request.is_event_stream.store(true, Relaxed);
                     }
                     replica.record_success();
                     replica.statuses.add(response.status().as_u16());
@@ -281,6 +311,9 @@ impl Forwarding<'_> {
             return Box::pin(self.attempt_dedicated(request, replica_guard, private, upgrade))
                 .await;
         }
+        if self.backend.exposed.rules.without_reuse || !replica.pool.is_shared() {
+            request.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+        }
         let conn = replica.pooled_conn(client.thread, reuse, &self.connector()).await;
         let (mut conn, idle_since) = conn.map_err(AttemptError::connect)?;
         if idle_since.is_none() && !conn.is_idle() {
@@ -302,11 +335,14 @@ impl Forwarding<'_> {
         };
         let mut response = conn.send(request, on_interim).await.map_err(|cause| {
             let mut error = AttemptError::sent(&*cause);
+            if cause.is::<MalformedResponse>() {
+                replica.pool.stop_sharing();
+            }
+            // On a reused connection, malformed bytes may be the rest of an earlier response.
             if let Some(since) = idle_since
                 && error.fault == FailureCause::Replica
-                && !cause.is::<MalformedResponse>()
             {
-                replica.record_idle_close(since.elapsed());
+                replica.pool.record_idle_close(since.elapsed());
                 error.fault = FailureCause::ClosedIdle;
             }
             error
@@ -334,8 +370,8 @@ impl Forwarding<'_> {
     ) -> Result<Response<ResponseBody>, AttemptError> {
         let replica = &replica_guard.replica;
         let thread = self.client.thread;
-        let opened =
-            replica.http2_conn(thread, !self.is_personal(request), &self.connector()).await;
+        let is_shared = !self.backend.exposed.rules.without_reuse && !self.is_personal(request);
+        let opened = replica.http2_conn(thread, is_shared, &self.connector()).await;
         let mut bundle = opened.map_err(AttemptError::connect)?;
         let source = UpstreamConn::Http2 { _count: StreamGuard::new(&bundle.streams) };
         let response =
@@ -363,6 +399,10 @@ impl Forwarding<'_> {
     ) -> Result<Response<ResponseBody>, AttemptError> {
         let is_reused = private.is_some();
         let is_private = is_reused || authenticates_connection(request.headers());
+        if self.backend.exposed.rules.keep_header_case && !is_private && upgrade.is_none() {
+            // The replica then closes first, and no port of the proxy stays in TIME-WAIT.
+            request.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+        }
         let mut conn = match private {
             Some(conn) => conn,
             None => replica_guard
@@ -423,6 +463,8 @@ fn accept_http1<B>(response: &mut Response<B>, may_switch: bool) -> Result<(), A
             response.headers_mut().remove(http::header::CONTENT_LENGTH);
         }
         headers::rewrite_response(response.headers_mut(), switches);
+        // HTTP/1.0 has no chunks, without which a client can't tell a broken body from a whole one.
+        *response.version_mut() = Version::HTTP_11;
         return Ok(());
     };
     Err(AttemptError { why, fault: FailureCause::Replica, state: SendState::Sent })
@@ -436,6 +478,7 @@ fn take_request(request: &mut Request<RequestBody>) -> Request<RequestBody> {
         request.uri_mut().clone_from(taken.uri());
         *request.version_mut() = taken.version();
         request.headers_mut().clone_from(taken.headers());
+        request.extensions_mut().clone_from(taken.extensions());
     }
     taken
 }

@@ -154,6 +154,11 @@ pub(super) fn is_grpc(request: &request::Parts) -> bool {
     matches!(rest, Some([] | [b'+' | b';' | b' ', ..]))
 }
 
+/// Whether a response has server-sent events.
+pub(super) fn is_event_stream(headers: &HeaderMap) -> bool {
+    headers.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"text/event-stream"))
+}
+
 /// Rewrites a request's headers for the replica.
 pub(super) fn rewrite_request(
     request: &mut request::Parts,
@@ -245,6 +250,11 @@ fn join_cookies(headers: &mut HeaderMap) {
 
 /// Rewrites a response's headers for the client.
 pub(super) fn rewrite_response(headers: &mut HeaderMap, upgrade: bool) {
+    let lengths = headers.get_all(CONTENT_LENGTH).iter();
+    if lengths.flat_map(|line| line.as_bytes().split(|byte| *byte == b',')).count() > 1 {
+        // Clients may refuse a list. hyper then states the length that the body has.
+        headers.remove(CONTENT_LENGTH);
+    }
     let protocol = take(headers, &UPGRADE);
     remove_hop_by_hop(headers);
     if upgrade && let Some(protocol) = protocol {

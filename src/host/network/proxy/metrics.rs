@@ -1,6 +1,6 @@
 //! A proxy's status: its ports for operators, its counters for metrics.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -10,6 +10,9 @@ use super::callers::CallerMetrics;
 use super::counters::BOUNDS_MS;
 use super::listeners::ListenerKind;
 use crate::model::proxy::PortReport;
+
+/// How many replicas of a port [`Proxy::unshared`] names.
+const UNSHARED_REPORTED: usize = 10;
 
 /// All counts since the start.
 #[derive(Debug, Clone, Default)]
@@ -94,6 +97,21 @@ impl Proxy {
             PortReport { port: *port, what: backend.name(), problem: Some(problem.to_owned()) }
         });
         listeners.chain(taken).collect()
+    }
+
+    /// The replicas whose connections are no longer reused, by their port as `PROJECT/JOB:PORT`.
+    pub fn unshared(&self) -> BTreeMap<String, Vec<u32>> {
+        let mut unshared = BTreeMap::<String, Vec<u32>>::new();
+        for backend in self.0.table.load().all() {
+            let replicas = backend.replicas.load();
+            let found = replicas.all().filter(|replica| !replica.pool.is_shared());
+            if !backend.exposed.rules.without_reuse {
+                for replica in found.take(UNSHARED_REPORTED) {
+                    unshared.entry(backend.name()).or_default().push(replica.index);
+                }
+            }
+        }
+        unshared
     }
 
     /// Ends the interval in which closed connections are counted.

@@ -5,23 +5,35 @@
 //! upgrades get a connection of their own, with hyper's client.
 
 use std::io::{self, ErrorKind};
-use std::pin::Pin;
-use std::task::{Context, Poll, ready};
+use std::pin::{Pin, pin};
+use std::task::{Context, Poll, Waker, ready};
 
 use bytes::{Buf as _, Bytes, BytesMut};
-use futures::FutureExt as _;
-use http::header::{CONTENT_LENGTH, TRANSFER_ENCODING};
+use http::header::{CONNECTION, CONTENT_LENGTH, TRANSFER_ENCODING};
 use http::{Method, Request, Response};
 use hyper::body::{Body, Frame};
-use tokio::io::{AsyncReadExt as _, AsyncWrite as _};
+use tokio::io::{AsyncReadExt as _, AsyncWrite as _, AsyncWriteExt as _};
 
 use super::bodies::{BodyError, RequestBody, RequestBodyError};
+use super::headers;
 use super::response_decoder::ResponseDecoder;
 use crate::net::Connection;
 
 /// The size of a buffer at first, and while a response fills it.
 const BUFFER_BYTES: usize = 8 << 10;
 const LARGE_BUFFER_BYTES: usize = 128 << 10;
+
+/// The state of a connection after the end of a response.
+#[derive(Debug)]
+pub(super) enum FinishedConn {
+    /// It can take another request.
+    Reusable(Box<PooledConn>),
+    /// It is open, but the exchange was of a kind after which many servers send more.
+    Doubtful(Box<PooledConn>),
+    /// The replica has sent more than its response, or left open where that ends.
+    Misframed,
+    Closed,
+}
 
 #[derive(Debug)]
 pub(super) struct PooledConn {
@@ -30,6 +42,10 @@ pub(super) struct PooledConn {
     output: BytesMut,
     /// Whether a buffer has grown for this request.
     has_grown: bool,
+    /// Whether the request has asked the replica to close the connection.
+    is_last: bool,
+    /// Whether the replica may send a body for HEAD, or take an unread body for a request.
+    is_doubtful: bool,
     /// The request's body with its remaining bytes, until everything is sent.
     upload: Option<(RequestBody, u64)>,
     pub(super) decoder: ResponseDecoder,
@@ -45,6 +61,8 @@ impl PooledConn {
             input,
             output,
             has_grown: false,
+            is_last: false,
+            is_doubtful: false,
             upload: None,
             decoder,
             error: None,
@@ -63,12 +81,16 @@ impl PooledConn {
         self.has_grown = self.output.len() as u64 + length > BUFFER_BYTES as u64;
         (self.upload, self.decoder) = (Some((body, length)), ResponseDecoder::default());
         let is_head = request.method() == Method::HEAD;
+        let takes_body = matches!(*request.method(), Method::POST | Method::PUT | Method::PATCH);
+        self.is_last = headers::has(request.headers(), &CONNECTION);
         loop {
             if !std::future::poll_fn(|cx| self.poll_receive(cx)).await? {
                 return Err(closed_early());
             }
             while let Some(head) = self.decoder.head(&mut self.input, is_head)? {
                 if !self.decoder.awaits_head() {
+                    let is_body_accepted = takes_body && head.status().is_success();
+                    self.is_doubtful = is_head || (length > 0 && !is_body_accepted);
                     return Ok(head);
                 }
                 on_interim(head);
@@ -153,23 +175,49 @@ impl PooledConn {
         }
     }
 
-    /// After the end of the response: the connection, if it can take another request.
-    pub(super) fn finish(mut self: Box<Self>) -> Option<Box<Self>> {
+    /// Ends an exchange whose response is complete.
+    pub(super) fn finish(mut self: Box<Self>) -> FinishedConn {
         if self.upload.is_some() {
             // The replica has answered early, and may still read.
             tokio::spawn(std::future::poll_fn(move |cx| self.poll_send(cx)));
-            return None;
+            return FinishedConn::Closed;
         }
-        let is_reusable = self.decoder.allows_reuse() && self.input.is_empty();
+        if self.is_last {
+            return FinishedConn::Closed;
+        }
+        if self.decoder.is_ambiguous() {
+            return FinishedConn::Misframed;
+        }
+        if !self.decoder.allows_reuse() {
+            return FinishedConn::Closed;
+        }
+        if !self.input.is_empty() {
+            return FinishedConn::Misframed;
+        }
         if self.has_grown {
             (self.input, self.output) = Default::default();
         }
-        is_reusable.then_some(self)
+        if self.is_doubtful { FinishedConn::Doubtful(self) } else { FinishedConn::Reusable(self) }
+    }
+
+    /// Pending while the connection is idle. Then it is true if the replica has sent bytes that no
+    /// request has asked for, and false if it has ended the connection.
+    pub(super) fn poll_unasked(&mut self, cx: &mut Context<'_>) -> Poll<bool> {
+        let mut bytes = [0; "HTTP/1.1 408".len()];
+        let read = pin!(tokio::task::unconstrained(self.stream.read(&mut bytes))).poll(cx);
+        // Some servers announce with 408 that they close an idle connection.
+        read.map(|read| read.is_ok_and(|count| count > 0) && !bytes.ends_with(b" 408"))
     }
 
     /// Whether the replica has neither closed it nor sent anything since its last response.
     pub(super) fn is_idle(&mut self) -> bool {
-        tokio::task::unconstrained(self.stream.read(&mut [0])).now_or_never().is_none()
+        self.poll_unasked(&mut Context::from_waker(Waker::noop())).is_pending()
+    }
+
+    /// Closes the sending half, and returns whether unasked bytes come before the replica's end.
+    pub(super) async fn close(mut self: Box<Self>) -> bool {
+        let _ = self.stream.shutdown().await;
+        std::future::poll_fn(|cx| self.poll_unasked(cx)).await
     }
 }
 

@@ -1,22 +1,22 @@
-//! A replica behind a proxy: its load, its temporary ejection after failures, and the pool of idle
+//! A replica behind a proxy: its load, its temporary ejection after failures, and the
 //! connections to it.
 
 use std::io;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, Weak};
-use std::time::Duration;
 
 use hyper::client::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use parking_lot::Mutex;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use super::bodies::RequestBody;
 use super::checks::CheckRecorder;
 use super::connector::Connector;
 use super::counters::StatusCounters;
 use super::liveness::{ACK_TIMEOUT, STREAM_SILENCE};
+use super::pool::{ConnPool, ConnReuse};
 use super::pooled_conn::PooledConn;
 use crate::net::Connection;
 
@@ -28,15 +28,6 @@ const EJECTION_BASE_MS: u64 = 2_000;
 const EJECTION_CAP_MS: u64 = 60_000;
 /// How long a replica stays ejected while one trial request tests it.
 const TRIAL_MS: u64 = 2_000;
-/// After this idle time, a replica may be about to close a connection.
-const FRESH_MS: u64 = 1_000;
-/// The same for a replica that was seen to close one sooner.
-const SHORT_FRESH_MS: u64 = 20;
-/// An idle connection is closed after this time.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
-const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Idle connections of a thread to a replica. Internal.
-const IDLE_MAX: usize = 256;
 /// Requests at a time on one HTTP/2 connection to a replica. Internal.
 const STREAMS_MAX: usize = 100;
 /// The HTTP/2 window of a response. It is fixed, since adapting it takes pings.
@@ -45,32 +36,11 @@ const STREAM_WINDOW_BYTES: u32 = 512 << 10;
 /// An HTTP/1.1 connection outside the pool: one request at a time.
 pub(super) type Http1Conn = http1::SendRequest<RequestBody>;
 
-/// Which pooled connections a request may reuse.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum ConnReuse {
-    /// Any: the request can be retried if the replica is just closing the connection.
-    Any,
-    /// Only a recently used one: the request can't be retried.
-    Fresh,
-    /// None, since one was closed by the replica; later requests may reuse the new one.
-    New,
-    /// None: it gets its own, from which the replica may read slowly. For long uploads,
-    /// upgrades, and credentials that apply to the connection.
-    Dedicated,
-}
-
 /// An HTTP/2 connection: many requests at a time.
 #[derive(Debug, Clone)]
 pub(super) struct Http2Conn {
     pub(super) sender: http2::SendRequest<RequestBody>,
     pub(super) streams: Arc<AtomicUsize>,
-}
-
-#[derive(Debug, Default)]
-struct IdleConns {
-    /// With the time of the last response.
-    conns: Vec<(Box<PooledConn>, Instant)>,
-    is_watched: bool,
 }
 
 /// A replica that receives traffic.
@@ -90,10 +60,8 @@ pub(super) struct Replica {
     /// Start and end of its ejection, in milliseconds since the proxy's start.
     ejected_at: AtomicU64,
     ejected_until: AtomicU64,
-    /// The idle time up to which a connection is fresh.
-    fresh_ms: AtomicU64,
+    pub(super) pool: Arc<ConnPool>,
     /// By thread.
-    idle: Vec<Mutex<IdleConns>>,
     http2_conns: Vec<Mutex<Vec<Http2Conn>>>,
 }
 
@@ -110,8 +78,7 @@ impl Replica {
             failures: AtomicU32::new(0),
             ejected_at: AtomicU64::new(0),
             ejected_until: AtomicU64::new(0),
-            fresh_ms: AtomicU64::new(FRESH_MS),
-            idle: (0..threads).map(|_| Mutex::default()).collect(),
+            pool: ConnPool::new(alloc, threads),
             http2_conns: (0..threads).map(|_| Mutex::default()).collect(),
         }
     }
@@ -162,19 +129,8 @@ impl Replica {
         reuse: ConnReuse,
         connector: &Connector<'_>,
     ) -> io::Result<(Box<PooledConn>, Option<Instant>)> {
-        if reuse < ConnReuse::New
-            && let Some(idle) = self.idle.get(thread)
-        {
-            let fresh = Duration::from_millis(self.fresh_ms.load(Relaxed));
-            let idle = &mut idle.lock().conns;
-            // The last one is the newest.
-            while let Some((mut conn, since)) =
-                idle.pop_if(|(_, since)| reuse == ConnReuse::Any || since.elapsed() <= fresh)
-            {
-                if conn.is_idle() {
-                    return Ok((conn, Some(since)));
-                }
-            }
+        if let Some((conn, since)) = self.pool.take(thread, reuse) {
+            return Ok((conn, Some(since)));
         }
         // Boxed, since most requests reuse a connection and need not carry its state.
         let stream = Box::pin(connector.connect(self.address, None, false)).await?;
@@ -183,26 +139,8 @@ impl Replica {
 
     /// A connection that never enters the pool.
     pub(super) async fn dedicated_conn(&self, connector: &Connector<'_>) -> io::Result<Http1Conn> {
-        open_http1(connector.connect(self.address, Some(STREAM_SILENCE), false).await?).await
-    }
-
-    /// Records that it has closed a connection after this idle time, just as a request was sent.
-    pub(super) fn record_idle_close(&self, idle: Duration) {
-        if idle <= 2 * Duration::from_millis(FRESH_MS) {
-            self.fresh_ms.store(SHORT_FRESH_MS, Relaxed);
-        }
-    }
-
-    /// Returns a connection to the pool after its response has ended.
-    pub(super) fn release(self: &Arc<Self>, thread: usize, conn: Box<PooledConn>) {
-        let Some(idle) = self.idle.get(thread) else { return };
-        let mut idle = idle.lock();
-        if idle.conns.len() < IDLE_MAX {
-            idle.conns.push((conn, Instant::now()));
-        }
-        if !std::mem::replace(&mut idle.is_watched, true) {
-            tokio::spawn(watch_idle(Arc::downgrade(self), thread));
-        }
+        let stream = connector.connect(self.address, Some(STREAM_SILENCE), false).await?;
+        open_http1(stream, connector.backend.exposed.rules.keep_header_case).await
     }
 
     /// Sends no further request over it.
@@ -250,22 +188,11 @@ impl Replica {
     }
 }
 
-/// Closes the idle connections that have expired or that the replica has closed, while it has any.
-async fn watch_idle(replica: Weak<Replica>, thread: usize) {
-    loop {
-        sleep(IDLE_CHECK_INTERVAL).await;
-        let Some(replica) = replica.upgrade() else { return };
-        let mut idle = replica.idle[thread].lock();
-        idle.conns.retain_mut(|(conn, since)| since.elapsed() <= IDLE_TIMEOUT && conn.is_idle());
-        if idle.conns.is_empty() {
-            idle.is_watched = false;
-            return;
-        }
-    }
-}
-
-pub(super) async fn open_http1(stream: Connection) -> io::Result<Http1Conn> {
+pub(super) async fn open_http1(stream: Connection, keeps_case: bool) -> io::Result<Http1Conn> {
     let handshake = http1::Builder::new()
+        .preserve_header_case(keeps_case)
+        // This applies to the names that the client has not spelled over HTTP/1.
+        .title_case_headers(keeps_case)
         .allow_obsolete_multiline_headers_in_responses(true)
         .allow_spaces_after_header_name_in_responses(true)
         .handshake(TokioIo::new(stream));

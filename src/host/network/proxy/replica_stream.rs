@@ -6,6 +6,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use rustix::net::{Shutdown, sockopt};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
@@ -18,18 +19,39 @@ pub(super) struct ReplicaStream {
     liveness: LivenessCheck,
     /// Whether everything that the replica sent has been read.
     is_at_end: bool,
+    is_for_short_requests: bool,
+    /// Whether the replica has sent something since the last write.
+    is_answered: bool,
+}
+
+impl Drop for ReplicaStream {
+    /// A regular close keeps a port in TIME-WAIT for a minute, so that 500 new connections a second
+    /// would use up all ports. A reset frees it, and after a FIN the replica reads a regular end.
+    fn drop(&mut self) {
+        if self.is_for_short_requests && self.is_answered {
+            let _ = rustix::net::shutdown(&self.stream, Shutdown::Write);
+            let _ = sockopt::set_socket_linger(&self.stream, Some(Duration::ZERO));
+        }
+    }
 }
 
 impl ReplicaStream {
     /// For requests that fit into the host's window.
     pub(super) fn for_short_requests(stream: TcpStream) -> Self {
-        Self { stream, liveness: LivenessCheck::for_short_requests(), is_at_end: false }
+        let liveness = LivenessCheck::for_short_requests();
+        Self { stream, liveness, is_at_end: false, is_for_short_requests: true, is_answered: false }
     }
 
     /// For any amount of data, which the host has to acknowledge in time while it has space for it.
     pub(super) fn for_streams(stream: TcpStream, ack_timeout: Duration) -> io::Result<Self> {
         let liveness = LivenessCheck::for_streams(&stream, ack_timeout)?;
-        Ok(Self { stream, liveness, is_at_end: false })
+        Ok(Self {
+            stream,
+            liveness,
+            is_at_end: false,
+            is_for_short_requests: false,
+            is_answered: false,
+        })
     }
 }
 
@@ -43,6 +65,7 @@ impl AsyncRead for ReplicaStream {
         let space = buffer.remaining();
         if Pin::new(&mut this.stream).poll_read(cx, buffer)?.is_ready() {
             this.is_at_end = buffer.remaining() == space;
+            this.is_answered = true;
             return Poll::Ready(this.liveness.on_read(&this.stream));
         }
         this.liveness.poll(&this.stream, cx)?;
@@ -65,6 +88,7 @@ impl AsyncWrite for ReplicaStream {
         parts: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
+        this.is_answered = false;
         this.liveness.on_write(&this.stream)?;
         let written = write_joined(&mut this.stream, cx, parts);
         // The task need not read again before the timer expires.
@@ -101,7 +125,6 @@ impl AsyncWrite for ReplicaStream {
 mod tests {
     use std::process::Command;
 
-    use rustix::net::sockopt;
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     use tokio::net::TcpListener;
     use tokio::time::timeout;

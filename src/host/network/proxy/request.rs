@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use http::header::{HOST, LOCATION};
 use http::{HeaderValue, Method, Request, Response, StatusCode, Version, request};
@@ -42,6 +43,8 @@ pub(super) struct ClientConn {
     /// Counts it once for each service that it has called, by the ID of that service's table.
     pub(super) callers: Mutex<BTreeMap<usize, CallerGuard>>,
     pub(super) private: Arc<PrivateConns>,
+    /// Whether one of its requests has been sent towards a replica.
+    pub(super) has_forwarded: AtomicBool,
 }
 
 pub(super) async fn handle_request(

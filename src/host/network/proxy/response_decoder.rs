@@ -43,6 +43,7 @@ enum DecoderStage {
 pub struct ResponseDecoder {
     stage: DecoderStage,
     keeps_alive: bool,
+    is_ambiguous: bool,
     /// The bytes of an incomplete head that were searched for its end.
     searched: usize,
 }
@@ -115,8 +116,9 @@ impl ResponseDecoder {
         let is_ambiguous = (coding.is_some() && length.is_some())
             || (status == 204
                 && (coding.is_some() || length.is_some_and(|length| length != Some(0))));
-        self.keeps_alive =
-            !says(b"close") && (!is_old || says(b"keep-alive")) && status != 101 && !is_ambiguous;
+        let is_persistent = !says(b"close") && (!is_old || says(b"keep-alive")) && status != 101;
+        self.keeps_alive = is_persistent && !is_ambiguous;
+        self.is_ambiguous = is_persistent && is_ambiguous;
         self.stage = match (status, coding, length) {
             (101 | 204 | 304, ..) => DecoderStage::Length(0),
             (100..200, ..) => DecoderStage::Head,
@@ -183,6 +185,11 @@ impl ResponseDecoder {
     /// Whether the body ends with the connection.
     pub fn ends_at_close(&self) -> bool {
         self.stage == DecoderStage::UntilClose
+    }
+
+    /// Whether the response keeps its connection open, although it states two ends for its body.
+    pub fn is_ambiguous(&self) -> bool {
+        self.is_ambiguous
     }
 
     /// Whether the response is complete, and allows another request on its connection.

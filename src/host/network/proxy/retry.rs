@@ -1,7 +1,7 @@
 //! Decides whether a request is sent again after a failed attempt, and what the failure counts for.
 //!
 //! A request that a replica may have processed is only repeated if its method is idempotent. A body
-//! is not buffered, so a request with one is never repeated once it was sent.
+//! is not kept, so a request with one is never repeated once it was sent.
 
 /// Replicas that a request is tried on, at most.
 const ATTEMPTS: usize = 4;

@@ -24,6 +24,8 @@ pub(super) struct RoutingTable {
     /// Whether any route admits only some clients.
     has_restrictions: bool,
     pub(super) has_passthrough: bool,
+    /// Whether any route has `keep_header_case`.
+    pub(super) keeps_header_case: bool,
 }
 
 #[derive(Debug)]
@@ -44,6 +46,7 @@ impl RoutingTable {
         for backend in backends {
             table.all.push(backend.clone());
             let exposed = &backend.exposed;
+            table.keeps_header_case |= exposed.rules.keep_header_case;
             if let Some(port) = exposed.port.and_then(|port| port.number()) {
                 let ports =
                     if exposed.mode == Mode::Udp { &mut table.udp_ports } else { &mut table.ports };

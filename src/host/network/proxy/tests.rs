@@ -1,8 +1,10 @@
 //! A proxy between scripted clients and replicas. Where HAProxy has to do the same, it gets the same
 //! script.
 
+mod buffering;
 mod connection_auth;
 mod differential;
+mod framing;
 mod http2;
 mod reuse;
 mod rules;
@@ -41,6 +43,7 @@ struct Fixture {
     address: SocketAddr,
     replica: TcpListener,
     directory: tempfile::TempDir,
+    proxy: Proxy,
     _haproxy: Option<(tokio::process::Child, tempfile::NamedTempFile)>,
 }
 
@@ -76,8 +79,8 @@ impl Fixture {
             [HTTP_PORT, HTTPS_PORT],
         );
         configure(&mut config);
-        start_orch(replica.local_addr().unwrap(), count, expose, config);
-        Self { address: (ip, HTTP_PORT).into(), replica, directory, _haproxy: None }
+        let proxy = start_orch(replica.local_addr().unwrap(), count, expose, config);
+        Self { address: (ip, HTTP_PORT).into(), replica, directory, proxy, _haproxy: None }
     }
 
     /// With the host name shop.test.
@@ -142,7 +145,7 @@ impl Fixture {
 }
 
 /// Starts a proxy for a job whose ports `web`, `other` and `udp` all lead to `replica`.
-fn start_orch(replica: SocketAddr, count: u64, expose: &str, config: Config) {
+fn start_orch(replica: SocketAddr, count: u64, expose: &str, config: Config) -> Proxy {
     let file = format!(
         "job: shop\nreplicas: 1\nimage: a\nports: {{ web: 1, other: 2, udp: 3/udp }}\nexpose: {{ {expose} }}"
     );
@@ -174,7 +177,7 @@ fn start_orch(replica: SocketAddr, count: u64, expose: &str, config: Config) {
     let env = Env::machine();
     services.apply(v1::Services { all: true, services: vec![service], ..Default::default() });
     let issuer = Arc::new(UntrustedIssuer(env.clock.clone()));
-    Proxy::start(config, services, Certificates::new(issuer, None).unwrap(), &env);
+    Proxy::start(config, services, Certificates::new(issuer, None).unwrap(), &env)
 }
 
 fn start_haproxy(address: &str, replica: &str) -> (tokio::process::Child, tempfile::NamedTempFile) {

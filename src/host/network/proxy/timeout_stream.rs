@@ -8,7 +8,7 @@
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -36,6 +36,8 @@ pub(super) struct LastRequest {
     number: AtomicU64,
     /// Its number until its body has been read, then 0.
     unread_body: AtomicU64,
+    /// Whether its response is an event stream, which only the client ends.
+    pub(super) is_event_stream: AtomicBool,
     pub(super) interim: InterimQueue,
 }
 
@@ -44,6 +46,7 @@ impl LastRequest {
         let number = self.number() + 1;
         self.number.store(number, Relaxed);
         self.unread_body.store(if has_body { number } else { 0 }, Relaxed);
+        self.is_event_stream.store(false, Relaxed);
     }
 
     pub(super) fn number(&self) -> u64 {
@@ -81,6 +84,8 @@ pub(super) struct TimeoutStream<S> {
     /// Informational responses that are being written.
     interim: Bytes,
     last_read: Instant,
+    /// Whether a response has begun since then, and before the client closed its half.
+    is_answered: bool,
     /// A byte that was read while watching for the end.
     read_ahead: Option<u8>,
     /// Set once the client has closed its half.
@@ -100,6 +105,7 @@ impl<S> TimeoutStream<S> {
             escaped: Bytes::new(),
             interim: Bytes::new(),
             last_read: Instant::now(),
+            is_answered: false,
             read_ahead: None,
             half_closed_timer: None,
             linger_timer: None,
@@ -182,8 +188,8 @@ impl<S: AsyncRead + Unpin> TimeoutStream<S> {
                 return Err(io::ErrorKind::ConnectionAborted.into());
             }
         }
-        let timer =
-            self.half_closed_timer.get_or_insert_with(|| Box::pin(sleep(self.timeouts.client)));
+        let pause = self.half_closed_timeout();
+        let timer = self.half_closed_timer.get_or_insert_with(|| Box::pin(sleep(pause)));
         if timer.as_mut().poll(cx).is_ready() {
             Err(io::ErrorKind::TimedOut.into())
         } else {
@@ -191,9 +197,21 @@ impl<S: AsyncRead + Unpin> TimeoutStream<S> {
         }
     }
 
+    /// How long a response may pause after the client has closed its half. A client that closes
+    /// during the response has probably left, and only a further write would show that.
+    fn half_closed_timeout(&self) -> Duration {
+        if self.is_answered || self.last_request.is_event_stream.load(Relaxed) {
+            HALF_CLOSE_PERIOD
+        } else {
+            self.timeouts.client
+        }
+    }
+
     fn on_write(&mut self) {
-        if let Some(timer) = &mut self.half_closed_timer {
-            timer.as_mut().reset(Instant::now() + self.timeouts.client);
+        let pause = self.half_closed_timeout();
+        match &mut self.half_closed_timer {
+            Some(timer) => timer.as_mut().reset(Instant::now() + pause),
+            None => self.is_answered = true,
         }
     }
 
@@ -250,6 +268,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for TimeoutStream<S> {
         };
         if read.is_ready() {
             self.last_read = Instant::now();
+            self.is_answered = false;
             self.escape_target(buffer, before);
         }
         if let Some((left, _)) = &mut self.detecting {

@@ -80,6 +80,7 @@ pub(super) async fn serve(shared: Arc<Shared>, thread: usize, accepted: Accepted
         port,
         callers: Mutex::default(),
         private: Arc::default(),
+        has_forwarded: false.into(),
     };
     let mut serving = std::pin::pin!(http(client.into(), stream));
     let with_batches = std::future::poll_fn(|cx| {
@@ -164,6 +165,8 @@ async fn http(client: Arc<ClientConn>, stream: Connection) {
         .timer(TokioTimer::new())
         // `TimeoutStream` detects a client that has given up.
         .half_close(true)
+        // The route is not known yet, and recording the spelling slows every request.
+        .preserve_header_case(shared.table.load().keeps_header_case)
         .header_read_timeout(timeouts.idle)
         .max_buf_size(PROXY_HEAD_BYTES_MAX);
     // hyper's default. Setting it makes hyper initialize a table for each request.

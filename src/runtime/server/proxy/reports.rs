@@ -194,6 +194,7 @@ mod tests {
             connections: 0,
             requests: 0.0,
             ports: Vec::new(),
+            unshared: BTreeMap::new(),
             traffic: Vec::new(),
             groups: Vec::new(),
             has_left: false,

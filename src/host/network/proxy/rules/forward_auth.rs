@@ -73,7 +73,8 @@ impl ForwardAuth {
         }
         let rules = &of.client.shared.rules;
         // The service may sign in the connection, which no other request must use then.
-        let is_shared = !authenticates_connection(&question.headers);
+        let is_shared =
+            !authenticates_connection(&question.headers) && !of.backend.exposed.rules.without_reuse;
         let client = &rules.auth_clients[usize::from(may_be_local)][usize::from(is_shared)];
         let mut answer = client.send(question).await.map_err(|error| match error {
             EgressError::Forbidden => unavailable("proxies don't call this address"),

@@ -19,17 +19,20 @@ pub(super) use self::apply::HttpRules;
 use self::rate_limit::RateLimiter;
 use super::backend::Backend;
 use super::error::ForwardError;
+use super::request_buffer::BufferBudget;
 use super::{Shared, workers};
 use crate::access_log::AccessLog;
 use crate::clock::SharedClock;
 use crate::env::Env;
 use crate::env::egress::{EgressClient, EgressRoute, EgressRules, Loopback};
+use crate::limits::PROXY_BUFFER_BYTES_MAX;
 use crate::model::proxy::Config;
 
 /// What the rules of all routes share.
 #[derive(Debug)]
 pub(super) struct RuleState {
     pub(super) access_log: AccessLog,
+    pub(super) buffers: BufferBudget,
     clock: SharedClock,
     rates: RateLimiter,
     /// Passwords are verified on at most half of the cores.
@@ -49,6 +52,7 @@ impl RuleState {
         };
         Self {
             access_log: AccessLog::new(&config.data_dir),
+            buffers: BufferBudget::new(PROXY_BUFFER_BYTES_MAX),
             clock: env.clock.clone(),
             rates: RateLimiter::default(),
             hashing: Semaphore::new(workers::count().div_ceil(2)).into(),

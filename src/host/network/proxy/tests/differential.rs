@@ -9,7 +9,7 @@ use proptest::sample::select;
 use super::*;
 use crate::net::Connection;
 use crate::proxy::bodies::RequestBody;
-use crate::proxy::pooled_conn::PooledConn;
+use crate::proxy::pooled_conn::{FinishedConn, PooledConn};
 use crate::proxy::replica::open_http1;
 
 #[derive(Debug, PartialEq)]
@@ -61,11 +61,12 @@ async fn ours(stream: Connection, mut request: Request<RequestBody>) -> Option<(
         decoded.add(frame.ok()?);
     }
     sleep(SECOND).await;
-    Some((decoded, conn.finish().is_some_and(|mut conn| conn.is_idle())))
+    let FinishedConn::Reusable(mut conn) = conn.finish() else { return Some((decoded, false)) };
+    Some((decoded, conn.is_idle()))
 }
 
 async fn hypers(stream: Connection, request: Request<RequestBody>) -> Option<(Decoded, bool)> {
-    let mut conn = open_http1(stream).await.unwrap();
+    let mut conn = open_http1(stream, false).await.unwrap();
     let mut response = conn.send_request(request).await.ok()?;
     let mut decoded = Decoded::new(&response);
     while let Some(frame) = response.frame().await {
