@@ -17,6 +17,13 @@ use crate::tree::Value;
 const EXPECTED: &str = "a map from a port's name to how it is reached, for example \
                       { http: { host: shop.example.org } }";
 
+/// The only path that a job may route beside its own `mode: tls`, since it is called on port 80.
+const CHALLENGE_PATH: &str = "/.well-known/acme-challenge";
+
+fn is_for_challenges(exposed: &ExposeSpec) -> bool {
+    matches!(exposed.paths.as_slice(), [path] if path.as_str() == CHALLENGE_PATH)
+}
+
 /// Reads the exposed ports of a job with these tasks.
 pub(super) fn read(
     item: &Item<'_>,
@@ -54,13 +61,15 @@ pub(super) fn read(
             port.is_some_and(|port| port.protocol == Protocol::Udp),
             report,
         );
-        for (host, mode) in
-            exposed.iter().flat_map(|one| one.all_hosts().map(|host| (host, one.mode)))
-        {
+        let exclusive = exposed.iter().filter(|one| !is_for_challenges(one));
+        for (host, mode) in exclusive.flat_map(|one| one.all_hosts().map(|host| (host, one.mode))) {
             if modes.insert(host.clone(), mode).is_some_and(|other| other != mode) {
                 item.invalid(
                     report,
-                    format!("mode: tls needs {host} for itself; use another host"),
+                    format!(
+                        "mode: tls needs {host} for itself; use another host, or for an ACME \
+                         client in the replica, path: {CHALLENGE_PATH}"
+                    ),
                 );
             }
         }
@@ -73,6 +82,12 @@ pub(super) fn read(
         }
         if let (Some(port), Some(exposed)) = (port, exposed) {
             found.insert(port.name.clone(), exposed);
+        }
+    }
+    // Replicas that end TLS get their certificates themselves.
+    for exposed in found.values_mut().filter(|one| is_for_challenges(one)) {
+        if exposed.hosts.iter().any(|host| modes.get(host) == Some(&Mode::Tls)) {
+            exposed.rules.without_acme = true;
         }
     }
     found

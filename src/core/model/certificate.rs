@@ -100,6 +100,15 @@ pub struct AcmeOrder {
     pub challenge: Option<(String, String)>,
 }
 
+impl AcmeOrder {
+    /// The value of its TXT record, if its challenge is DNS-01. The settings can't decide that, as
+    /// they may have changed. A response to HTTP-01 has a dot, and a digest in base64url has none.
+    pub fn txt_value(&self) -> Option<&str> {
+        let (_, value) = self.challenge.as_ref()?;
+        (!value.contains('.')).then_some(value.as_str())
+    }
+}
+
 /// The ACME authority that issues certificates.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AcmeConfig {
@@ -112,8 +121,75 @@ pub struct AcmeConfig {
     pub roots: Option<PathBuf>,
     /// The key ID and the HMAC key for external account binding.
     pub binding: Option<(String, RawBytes)>,
-    /// The webhook for DNS challenges; without one, no wildcards are ordered.
-    pub dns: Option<DnsWebhook>,
+    /// The settings of DNS challenges.
+    pub dns: AcmeDns,
+}
+
+/// Which host names are validated by DNS-01, and what sets their records.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct AcmeDns {
+    /// These names, and all below them, use DNS-01.
+    pub zones: Vec<HostPattern>,
+    /// Sets the records of the zones, and no others.
+    pub server: Option<UpdateServer>,
+    /// Sets the records of the zones if there is no server, and those of all other wildcards.
+    pub webhook: Option<DnsWebhook>,
+    /// Time for a record to reach all name servers.
+    pub wait: Millis,
+}
+
+/// What sets the DNS record of a challenge.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum DnsProvider<'a> {
+    /// A name server.
+    Server(&'a UpdateServer),
+    /// A webhook.
+    Webhook(&'a DnsWebhook),
+}
+
+impl AcmeDns {
+    /// What sets the record of a host name; none if it does not use DNS-01.
+    pub fn provider(&self, host: &HostPattern) -> Option<DnsProvider<'_>> {
+        let is_listed =
+            |zone: &HostPattern| zone == host || is_in_domains(host.as_str(), zone.as_str());
+        let webhook = self.webhook.as_ref().map(DnsProvider::Webhook);
+        if self.zones.iter().any(is_listed) {
+            self.server.as_ref().map(DnsProvider::Server).or(webhook)
+        } else {
+            host.domain().and(webhook)
+        }
+    }
+}
+
+/// A primary name server that accepts signed updates (RFC 2136).
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct UpdateServer {
+    /// Its `host:port`.
+    pub address: String,
+    /// The key that signs requests and responses.
+    pub key: TsigKey,
+}
+
+/// A key that is shared with a name server (RFC 8945).
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TsigKey {
+    /// Its name at the server.
+    pub name: HostPattern,
+    /// The hash function of its HMAC.
+    pub hash: TsigHash,
+    /// The secret, of which `Debug` only shows the length.
+    pub secret: RawBytes,
+}
+
+/// The hash function of a [`TsigKey`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum TsigHash {
+    /// `hmac-sha256`.
+    Sha256,
+    /// `hmac-sha384`.
+    Sha384,
+    /// `hmac-sha512`.
+    Sha512,
 }
 
 /// A receiver that sets the DNS records of challenges.
@@ -123,8 +199,6 @@ pub struct DnsWebhook {
     pub url: String,
     /// User and password for basic authentication.
     pub login: Option<(String, String)>,
-    /// Time for a record to reach all name servers.
-    pub wait: Millis,
 }
 
 impl std::fmt::Debug for DnsWebhook {
@@ -140,7 +214,7 @@ pub enum AcmeExclusion {
     Address,
     /// A name without a dot, or a reserved one at a public authority.
     Internal,
-    /// A wildcard, without a DNS webhook.
+    /// A wildcard, without a [`DnsProvider`].
     Wildcard,
 }
 
@@ -157,7 +231,8 @@ impl AcmeConfig {
         } else if !name.contains('.') || (is_in_domains(name, INTERNAL_DOMAINS) && is_public()) {
             Some(AcmeExclusion::Internal)
         } else {
-            (host.domain().is_some() && self.dns.is_none()).then_some(AcmeExclusion::Wildcard)
+            (host.domain().is_some() && self.dns.provider(host).is_none())
+                .then_some(AcmeExclusion::Wildcard)
         }
     }
 }
@@ -175,6 +250,35 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_server_only_sets_the_records_of_listed_zones() {
+        let secret = RawBytes::default();
+        let key = TsigKey { name: "key".parse().unwrap(), hash: TsigHash::Sha256, secret };
+        let server = Some(UpdateServer { address: String::new(), key });
+        let webhook = Some(DnsWebhook { url: String::new(), login: None });
+        let zones = vec!["corp.org".parse().unwrap()];
+        let both = AcmeDns { zones, server, webhook, wait: Millis(0) };
+        let only_server = AcmeDns { webhook: None, ..both.clone() };
+        let only_webhook = AcmeDns { server: None, ..both.clone() };
+        for (host, expected) in [
+            ("corp.org", ["server", "server", "webhook"]),
+            ("a.b.corp.org", ["server", "server", "webhook"]),
+            ("*.corp.org", ["server", "server", "webhook"]),
+            ("*.mycorp.org", ["webhook", "none", "webhook"]),
+            ("mycorp.org", ["none"; 3]),
+            ("corp.org.net", ["none"; 3]),
+        ] {
+            let pattern: HostPattern = host.parse().unwrap();
+            let found =
+                [&both, &only_server, &only_webhook].map(|dns| match dns.provider(&pattern) {
+                    Some(DnsProvider::Server(_)) => "server",
+                    Some(DnsProvider::Webhook(_)) => "webhook",
+                    None => "none",
+                });
+            assert_eq!(found, expected, "{host}");
+        }
+    }
+
+    #[test]
     fn internal_names_are_only_ordered_from_private_authorities() {
         let servers = ["acme-v02.api.letsencrypt.org:443", "ca.myssl.com"];
         let configs = servers.map(|server| AcmeConfig {
@@ -182,7 +286,7 @@ mod tests {
             email: String::new(),
             roots: None,
             binding: None,
-            dns: None,
+            dns: AcmeDns::default(),
         });
         for (host, expected) in [
             ("internal.shop.org", [None, None]),

@@ -1,16 +1,20 @@
 //! Settings of the ACME client.
 
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
 use base64::Engine as _;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use clap::Args;
 use reqwest::Url;
 
 use super::SettingsError;
 use super::guard_flags::read;
 use crate::auth::client::private_url;
-use crate::model::certificate::{AcmeConfig, DnsWebhook, RawBytes};
+use crate::model::certificate::{
+    AcmeConfig, AcmeDns, DnsWebhook, RawBytes, TsigHash, TsigKey, UpdateServer,
+};
+use crate::model::expose::HostPattern;
 use crate::model::time::Millis;
 
 /// Certificates of services by ACME.
@@ -41,7 +45,18 @@ pub struct AcmeFlags {
     /// File with the HMAC key of that ID (base64url)
     #[arg(long, env = "ORCH_ACME_EAB_KEY_FILE", value_name = "FILE")]
     pub acme_eab_key_file: Option<PathBuf>,
-    /// Webhook that sets DNS records for wildcard certificates, in the format of lego's httpreq
+    /// Validate this domain and all names below it by DNS-01, not on port 80; repeat for more
+    #[arg(long, env = "ORCH_ACME_DNS_ZONE", value_name = "ZONE", value_delimiter = ',',
+          value_parser = zone)]
+    pub acme_dns_zone: Vec<HostPattern>,
+    /// Primary name server that sets the DNS records of those zones, by RFC 2136
+    #[arg(long, env = "ORCH_ACME_DNS_SERVER", value_name = "HOST[:PORT]",
+          value_parser = name_server)]
+    pub acme_dns_server: Option<String>,
+    /// File with the TSIG key for that server, as tsig-keygen writes it
+    #[arg(long, env = "ORCH_ACME_DNS_KEY_FILE", value_name = "FILE")]
+    pub acme_dns_key_file: Option<PathBuf>,
+    /// Webhook that sets all other DNS records, for wildcards and those zones, in the format of lego's httpreq
     #[arg(long, env = "ORCH_ACME_DNS_WEBHOOK", value_name = "URL", value_parser = private_url)]
     pub acme_dns_webhook: Option<Url>,
     /// File with USER:PASSWORD for that webhook
@@ -60,8 +75,23 @@ impl AcmeFlags {
         let webhook = ("acme-dns-webhook", self.acme_dns_webhook.is_some());
         let login = ("acme-dns-auth-file", self.acme_dns_auth_file.is_some());
         let wait = ("acme-dns-wait", self.acme_dns_wait.is_some());
-        let needs =
-            [(id, key), (key, id), (id, acme), (webhook, acme), (login, webhook), (wait, webhook)];
+        let zones = ("acme-dns-zone", !self.acme_dns_zone.is_empty());
+        let server = ("acme-dns-server", self.acme_dns_server.is_some());
+        let tsig = ("acme-dns-key-file", self.acme_dns_key_file.is_some());
+        let provider = ("acme-dns-server or --acme-dns-webhook", server.1 || webhook.1);
+        let needs = [
+            (id, key),
+            (key, id),
+            (id, acme),
+            (webhook, acme),
+            (login, webhook),
+            (server, acme),
+            (server, zones),
+            (server, tsig),
+            (tsig, server),
+            (zones, provider),
+            (wait, provider),
+        ];
         for ((flag, is_set), (needed, is_met)) in needs {
             if is_set && !is_met {
                 return Err(SettingsError::Needs { flag, needed });
@@ -73,16 +103,70 @@ impl AcmeFlags {
             let parts = parts.map(|(user, password)| (user.to_owned(), password.to_owned()));
             parts.ok_or("not a valid login; use USER:PASSWORD")
         })?;
-        let wait = self.acme_dns_wait.unwrap_or(Millis::from_secs(60));
+        let tsig = read(tsig.0, self.acme_dns_key_file.as_ref(), tsig_key)?;
+        let server = self.acme_dns_server.clone().zip(tsig);
         let webhook = self.acme_dns_webhook.as_ref();
+        let dns = AcmeDns {
+            zones: self.acme_dns_zone.clone(),
+            server: server.map(|(address, key)| UpdateServer { address, key }),
+            webhook: webhook.map(|url| DnsWebhook { url: url.to_string(), login }),
+            wait: self.acme_dns_wait.unwrap_or(Millis::from_secs(60)),
+        };
         Ok(self.acme.then(|| AcmeConfig {
             directory: self.acme_directory.clone(),
             email: self.acme_email.clone(),
             roots: self.acme_ca.clone(),
             binding: self.acme_eab_id.clone().zip(key),
-            dns: webhook.map(|url| DnsWebhook { url: url.to_string(), login, wait }),
+            dns,
         }))
     }
+}
+
+fn zone(text: &str) -> Result<HostPattern, &'static str> {
+    let zone = text.parse::<HostPattern>().ok().filter(|zone| zone.domain().is_none());
+    zone.ok_or("not a valid zone; use a domain without *, for example corp.example.org")
+}
+
+/// Returns `host:port`.
+fn name_server(text: &str) -> Result<String, &'static str> {
+    if let Ok(ip) = text.trim_matches(['[', ']']).parse::<IpAddr>() {
+        return Ok(SocketAddr::new(ip, 53).to_string());
+    }
+    let (host, port) = text.rsplit_once(':').unwrap_or((text, "53"));
+    let is_host = zone(host).is_ok() || text.parse::<SocketAddr>().is_ok();
+    if is_host && port.parse::<u16>().is_ok_and(|port| port > 0) {
+        Ok(format!("{host}:{port}"))
+    } else {
+        Err("not a valid address; use HOST or HOST:PORT, for example 10.0.0.53")
+    }
+}
+
+/// Reads one `key` statement of BIND. No error quotes the file, which has a secret.
+fn tsig_key(text: &str) -> Result<TsigKey, &'static str> {
+    const INVALID: &str = "not a valid TSIG key; use one statement, as tsig-keygen writes it: \
+        key \"NAME\" { algorithm hmac-sha256; secret \"BASE64\"; };";
+    let words: Vec<&str> = text
+        .lines()
+        .flat_map(|line| {
+            let words = line.split_whitespace();
+            words.take_while(|word| !word.starts_with('#') && !word.starts_with("//"))
+        })
+        .flat_map(|word| word.split(['{', '}', ';', '"']))
+        .filter(|word| !word.is_empty())
+        .collect();
+    let (["key", name, "algorithm", algorithm, "secret", secret]
+    | ["key", name, "secret", secret, "algorithm", algorithm]) = words.as_slice()
+    else {
+        return Err(INVALID);
+    };
+    let hash = match algorithm.to_ascii_lowercase().as_str() {
+        "hmac-sha256" => TsigHash::Sha256,
+        "hmac-sha384" => TsigHash::Sha384,
+        "hmac-sha512" => TsigHash::Sha512,
+        _ => return Err("unsupported algorithm; use hmac-sha256, hmac-sha384 or hmac-sha512"),
+    };
+    let secret = RawBytes(STANDARD.decode(secret).map_err(|_| INVALID)?);
+    Ok(TsigKey { name: zone(name).map_err(|_| INVALID)?, hash, secret })
 }
 
 /// Authorities show the key in either alphabet of base64, with or without padding.
@@ -107,10 +191,37 @@ mod tests {
     }
 
     #[test]
+    fn a_tsig_key_is_read_from_one_statement() {
+        let text =
+            "# a key\nkey \"Acme.\" {\n\talgorithm hmac-sha512; // long\n\tsecret \"//8=\";\n};\n";
+        let secret = RawBytes(vec![0xff, 0xff]);
+        let key = TsigKey { name: "acme".parse().unwrap(), hash: TsigHash::Sha512, secret };
+        assert_eq!(tsig_key(text), Ok(key));
+        for bad in
+            [text.repeat(2), text.replace("sha512", "md5"), text.replace("8=", "?"), String::new()]
+        {
+            assert!(tsig_key(&bad).is_err(), "{bad}");
+        }
+    }
+
+    #[test]
+    fn a_name_server_has_port_53_by_default() {
+        for (text, address) in
+            [("ns.org", "ns.org:53"), ("::1", "[::1]:53"), ("[::1]:5", "[::1]:5")]
+        {
+            assert_eq!(name_server(text).unwrap(), address);
+        }
+        assert!(["", "dns://ns.org", "ns.org:x"].iter().all(|text| name_server(text).is_err()));
+    }
+
+    #[test]
     fn flags_without_effect_are_refused() {
         for (line, needed) in [
             ("orch --acme --acme-eab-id a", "--acme-eab-key-file"),
             ("orch --acme --acme-dns-wait 1s", "--acme-dns-webhook"),
+            ("orch --acme --acme-dns-zone a.org", "--acme-dns-webhook"),
+            ("orch --acme --acme-dns-server ns.org", "--acme-dns-zone"),
+            ("orch --acme --acme-dns-server ns.org --acme-dns-zone a.org", "--acme-dns-key-file"),
             ("orch --acme-dns-webhook https://dns.example", "--acme"),
         ] {
             let command = AcmeFlags::augment_args(clap::Command::new("orch"));

@@ -345,6 +345,8 @@ impl ServerStartup<'_> {
         {
             let signer = security.trust.signer.clone();
             self.supervisor.spawn(AcmeClient { consensus: self.consensus.clone(), signer, config });
+        } else if self.part.acme.is_some() {
+            tracing::warn!("--acme orders no certificates with --insecure; leave out one of them");
         }
     }
 

@@ -11,12 +11,12 @@ use super::certificates::Pebble;
 use super::{runtime, web};
 use crate::support::{Cluster, Http, LoopbackAddress, SHORT, wait_until};
 
-fn expose(cluster: &Cluster, hosts: &str) {
+pub(super) fn expose(cluster: &Cluster, hosts: &str) {
     cluster.submit(&web(1, 1, &format!("expose: {{ http: {{ host: [{hosts}] }} }}")));
 }
 
 /// Waits until the rows of `orch certificate ls` have these values in a field.
-fn wait_for_rows(cluster: &Cluster, field: &str, expected: &str) {
+pub(super) fn wait_for_rows(cluster: &Cluster, field: &str, expected: &str) {
     wait_until(expected, SHORT, || {
         let rows = cluster.api().read("/v1/certificates")?["items"].take();
         let found: Vec<_> =
@@ -125,7 +125,8 @@ fn a_bound_account_orders_a_wildcard_through_the_dns_webhook() {
     let flags = format!(
         "--acme --acme-directory https://{own}:14000/dir --acme-ca {files}/pebble.pem \
          --acme-eab-id kid-1 --acme-eab-key-file {files}/eab --acme-dns-wait 1ms \
-         --acme-dns-webhook http://{own}:9090/dns --acme-dns-auth-file {files}/dns-auth",
+         --acme-dns-webhook http://{own}:9090/dns --acme-dns-auth-file {files}/dns-auth \
+         --acme-dns-zone corp.example",
         files = cluster.path().display()
     );
     cluster.server("s1", &flags.split(' ').collect::<Vec<_>>());
@@ -138,9 +139,9 @@ fn a_bound_account_orders_a_wildcard_through_the_dns_webhook() {
     expose(&cluster, "\"*.shop.example\", web.example");
     wait_for_rows(&cluster, "state", "valid failed");
     cluster.orch(&["certificate", "ls"]).ok().says(&["Pebble", "has not accepted web.example"]);
-    // The failure goes with its name, and the wildcard serves the new one.
-    expose(&cluster, "\"*.shop.example\", www.shop.example");
-    wait_for_rows(&cluster, "state", "valid");
+    // The failure goes with its name, the wildcard serves one new name, and the other is listed.
+    expose(&cluster, "\"*.shop.example\", www.shop.example, wiki.corp.example");
+    wait_for_rows(&cluster, "state", "valid valid");
     let calls: Vec<String> = calls.try_iter().collect();
-    assert_eq!(calls, ["/dns/present Basic YTpi", "/dns/cleanup Basic YTpi"]);
+    assert_eq!(calls, ["/dns/present Basic YTpi", "/dns/cleanup Basic YTpi"].repeat(2));
 }

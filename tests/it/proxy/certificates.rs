@@ -1,6 +1,7 @@
 //! Certificates of services: brought by an operator, or signed by an authority that speaks ACME.
 
 use std::fs;
+use std::net::SocketAddr;
 use std::process::Command;
 
 use super::{browser, runtime, wait_for, web};
@@ -99,7 +100,7 @@ fn certificates_of_operators_are_checked_and_shared() {
 
 /// Pebble, the authority for tests of ACME, with a name server for which every host is `proxy`.
 pub struct Pebble {
-    processes: [Process; 2],
+    processes: Vec<Process>,
 }
 
 impl Pebble {
@@ -118,6 +119,39 @@ impl Pebble {
         proxy: LoopbackAddress,
         hmac_key: Option<&str>,
     ) -> Self {
+        let names = own.port(8053);
+        let mut server = Command::new("pebble-challtestsrv");
+        server.args(["-defaultIPv6", "", "-defaultIPv4", &proxy.to_string()]);
+        server.args([
+            "-dns01",
+            &names.to_string(),
+            "-http01",
+            "",
+            "-https01",
+            "",
+            "-tlsalpn01",
+            "",
+        ]);
+        server.args(["-management", &own.port(8055).to_string()]);
+        let server = Process::start("names", &mut server, &directory.join("names.log"));
+        Self { processes: vec![server, Self::authority(directory, own, names, hmac_key)] }
+    }
+
+    /// Validates against another name server.
+    pub fn with_name_server(
+        directory: &std::path::Path,
+        own: LoopbackAddress,
+        names: SocketAddr,
+    ) -> Self {
+        Self { processes: vec![Self::authority(directory, own, names, None)] }
+    }
+
+    fn authority(
+        directory: &std::path::Path,
+        own: LoopbackAddress,
+        names: SocketAddr,
+        hmac_key: Option<&str>,
+    ) -> Process {
         let write = |name: &str, text: &str| {
             let path = directory.join(name);
             fs::write(&path, text).unwrap();
@@ -134,18 +168,10 @@ impl Pebble {
             "externalAccountMACKeys": hmac_key.map(|key| serde_json::json!({ "kid-1": key })),
         }});
         let config = write("pebble.json", &config.to_string());
-        let names = own.port(8053).to_string();
-        let mut server = Command::new("pebble-challtestsrv");
-        server.args(["-defaultIPv6", "", "-defaultIPv4", &proxy.to_string(), "-dns01", &names]);
-        server.args(["-http01", "", "-https01", "", "-tlsalpn01", ""]);
-        server.args(["-management", &own.port(8055).to_string()]);
         let mut authority = Command::new("pebble");
-        authority.args(["-config", &config, "-dnsserver", &names]);
+        authority.args(["-config", &config, "-dnsserver", &names.to_string()]);
         authority.env("PEBBLE_VA_NOSLEEP", "1").env("PEBBLE_WFE_NONCEREJECT", "0");
-        let start = |name: &str, command: &mut Command| {
-            Process::start(name, command, &directory.join(format!("{name}.log")))
-        };
-        Self { processes: [start("names", &mut server), start("pebble", &mut authority)] }
+        Process::start("pebble", &mut authority, &directory.join("pebble.log"))
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod access_log;
 mod acme;
+mod acme_dns;
 mod acme_mock;
 mod autoscale;
 mod bad_clients;

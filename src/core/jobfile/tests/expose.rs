@@ -124,3 +124,12 @@ fn rules_need_format_3_and_are_written_as_they_were_read() {
         assert_eq!(one(&crate::writer::redacted(&job).to_string()), job);
     }
 }
+
+#[test]
+fn a_job_that_ends_tls_can_route_its_own_acme_challenges() {
+    let expose =
+        "{ db: { mode: tls, host: a }, http: { host: a, path: /.well-known/acme-challenge/ } }";
+    let job = one(&format!("{WEB}expose: {expose}\n"));
+    assert!(job.expose.values().all(|one| one.acme_hosts().is_empty()));
+    assert_eq!(one(&crate::writer::redacted(&job).to_string()), job);
+}

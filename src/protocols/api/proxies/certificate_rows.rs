@@ -111,7 +111,9 @@ pub(super) fn exclusion_text(why: AcmeExclusion) -> &'static str {
     match why {
         AcmeExclusion::Address => "IP addresses are not ordered; use a host name",
         AcmeExclusion::Internal => "internal names are not ordered; add your own certificate",
-        AcmeExclusion::Wildcard => "wildcards need a DNS challenge; set --acme-dns-webhook",
+        AcmeExclusion::Wildcard => {
+            "wildcards need a DNS challenge; set --acme-dns-webhook, or add the zone to --acme-dns-zone"
+        }
     }
 }
 

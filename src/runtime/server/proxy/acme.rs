@@ -9,11 +9,14 @@
 
 mod account;
 mod challenge;
+mod dns_record;
+mod dns_update;
 mod failure;
 mod order;
 mod renewal;
 mod schedule;
 mod transport;
+mod tsig;
 mod worker;
 
 use std::sync::Arc;
@@ -21,6 +24,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use tokio::task::JoinSet;
+use tokio::time::Instant;
 
 use self::schedule::AcmeSchedule;
 use self::worker::AcmeWorker;
@@ -52,9 +56,16 @@ impl Controller for AcmeClient {
         Box::pin(async move {
             let worker = Arc::new(AcmeWorker::new(self));
             let mut views = self.consensus.event_views();
-            let mut schedule = AcmeSchedule::default();
+            let mut schedule = AcmeSchedule::new(self.config.dns.clone());
             let mut tasks = JoinSet::new();
+            let mut next_cleanup = Instant::now();
             loop {
+                if tasks.is_empty()
+                    && next_cleanup <= Instant::now()
+                    && worker.remove_stale_records().await
+                {
+                    next_cleanup = Instant::now() + CHECK_INTERVAL;
+                }
                 let state = views.borrow_and_update().state.clone();
                 let table = state.certificates();
                 let directory = self.config.directory.as_str();

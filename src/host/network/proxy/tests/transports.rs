@@ -109,6 +109,19 @@ async fn the_proxy_protocol_is_taken_from_a_trusted_balancer_only() {
 }
 
 #[tokio::test]
+async fn acme_challenges_reach_a_replica_that_ends_tls() {
+    let expose = "web: { host: shop.test, mode: tls }, \
+                  other: { host: shop.test, path: /.well-known/acme-challenge }";
+    let fixture = Fixture::exposing(expose, |_| ()).await;
+    assert_eq!(fixture.client(GET).await.status().await, 301);
+    let line = "GET /.well-known/acme-challenge/token HTTP/1.1";
+    let _client = fixture.client(&format!("{line}\r\nhost: shop.test\r\n\r\n")).await;
+    let mut received = vec![0; line.len()];
+    soon(fixture.accept().await.0.read_exact(&mut received)).await.unwrap();
+    assert_eq!(received, line.as_bytes());
+}
+
+#[tokio::test]
 async fn passthrough_finds_the_name_in_a_fragmented_hello() {
     let mut fixture = Fixture::exposing(
         "web: { host: '*.test', mode: tls }, other: { host: ended.test }",

@@ -1,5 +1,5 @@
-//! Proves control of a host name: by HTTP-01 through the proxies, and for a wildcard by DNS-01
-//! through a webhook with the requests of lego's `httpreq` provider.
+//! Proves control of a host name: by DNS-01 if the settings have a provider for its record, and
+//! else by HTTP-01 through the proxies.
 //!
 //! A response is stored with its order, since an authority may validate between two attempts.
 
@@ -8,13 +8,12 @@ use std::time::Duration;
 
 use instant_acme::{AuthorizationStatus, ChallengeStatus, ChallengeType, Order};
 
-use super::failure::{OrderError, unavailable};
-use super::transport::REQUEST_TIMEOUT;
+use super::dns_record::TxtChange;
+use super::failure::OrderError;
 use super::worker::AcmeWorker;
 use crate::consensus::ProposeError;
-use crate::env::egress::{EgressClient, EgressRequest, EgressRoute, EgressRules, Url};
 use crate::limits::ACME_ANSWERS_MAX;
-use crate::model::certificate::{AcmeOrder, DnsWebhook};
+use crate::model::certificate::AcmeOrder;
 use crate::model::expose::HostPattern;
 use crate::state::certificates::CertificateChange;
 
@@ -37,13 +36,15 @@ impl AcmeWorker {
         if authorization.status != AuthorizationStatus::Pending {
             return Ok(());
         }
-        let dns = self.config.dns.as_ref().zip(host.domain());
-        let (kind, name) = match dns {
-            Some(_) => (ChallengeType::Dns01, "dns-01"),
-            None => (ChallengeType::Http01, "http-01"),
+        let is_dns = self.config.dns.provider(host).is_some();
+        let (kind, name) = if is_dns {
+            (ChallengeType::Dns01, "dns-01")
+        } else {
+            (ChallengeType::Http01, "http-01")
         };
         let Some(mut challenge) = authorization.challenge(kind) else {
-            return Err(OrderError::Refused(format!("the authority offers no {name} challenge")));
+            let why = format!("the authority offers no {name} challenge; check --acme-dns-zone");
+            return Err(OrderError::Refused(why));
         };
         let is_pending = challenge.status == ChallengeStatus::Pending;
         if !is_pending && stored.challenge.is_some() {
@@ -52,13 +53,13 @@ impl AcmeWorker {
         // Some DNS providers refuse a record that they already have.
         self.remove_record(host, stored).await;
         let key = challenge.key_authorization();
-        let value = if dns.is_some() { key.dns_value() } else { key.as_str().to_owned() };
+        let value = if is_dns { key.dns_value() } else { key.as_str().to_owned() };
         stored.challenge = Some((challenge.token.clone(), value.clone()));
         self.set_order(host, Some(stored.clone())).await?;
         let mut delay = PROPAGATION_DELAY;
-        if let Some((webhook, domain)) = dns {
-            self.call_webhook(webhook, "present", domain, &value).await?;
-            delay = webhook.wait.as_duration();
+        if is_dns {
+            self.change_record(TxtChange::Add, host, &value).await?;
+            delay = self.config.dns.wait.as_duration();
         }
         if is_pending {
             tokio::time::sleep(delay).await;
@@ -74,7 +75,7 @@ impl AcmeWorker {
         let state = self.state();
         let table = state.certificates();
         let mut orders: Vec<_> = self.orders().into_iter().collect();
-        orders.retain(|(host, _)| host.domain().is_none());
+        orders.retain(|(_, order)| order.txt_value().is_none());
         orders.sort_by_key(|(host, _)| table.failure(host).map(|failure| failure.again_at));
         let answers: BTreeMap<String, String> = orders
             .into_iter()
@@ -87,39 +88,12 @@ impl AcmeWorker {
         self.change(CertificateChange::SetAnswers(answers.into_iter().collect())).await
     }
 
-    /// Removes the DNS record of an order, if it has one. One that stays does not fail the order.
-    pub(super) async fn remove_record(&self, host: &HostPattern, order: &AcmeOrder) {
-        if let Some((webhook, domain)) = self.config.dns.as_ref().zip(host.domain())
-            && let Some((_, value)) = &order.challenge
-            && let Err(error) = self.call_webhook(webhook, "cleanup", domain, value).await
-        {
-            tracing::warn!(%host, "the TXT record of a challenge was not removed: {error}");
+    /// What to do about a validation that fails, as the end of a message.
+    pub(super) fn validation_hint(&self, host: &HostPattern) -> &'static str {
+        if self.config.dns.provider(host).is_some() {
+            "; if the TXT record reaches some name servers late, raise --acme-dns-wait"
+        } else {
+            "; if the authority can't reach port 80 of this name, use DNS-01 with --acme-dns-zone"
         }
-    }
-
-    async fn call_webhook(
-        &self,
-        webhook: &DnsWebhook,
-        verb: &str,
-        domain: &str,
-        value: &str,
-    ) -> Result<(), OrderError> {
-        let mut url = Url::parse(&webhook.url).map_err(unavailable)?;
-        let path = format!("{}/{verb}", url.path().trim_end_matches('/'));
-        url.set_path(&path);
-        let body =
-            serde_json::json!({ "fqdn": format!("_acme-challenge.{domain}."), "value": value });
-        let mut request = EgressRequest::post(url).body("application/json", body.to_string());
-        if let Some((user, password)) = &webhook.login {
-            request = request.basic_auth(user, password);
-        }
-        let rules = EgressRules::new(EgressRoute::Direct);
-        let client = EgressClient::new(&self.consensus.env().egress, rules);
-        let why = match client.send(request.timeout(REQUEST_TIMEOUT)).await {
-            Ok(response) if response.status().is_success() => return Ok(()),
-            Ok(response) => response.status().to_string(),
-            Err(error) => error.to_string(),
-        };
-        Err(OrderError::Unavailable(format!("--acme-dns-webhook: POST /{verb} failed: {why}")))
     }
 }

@@ -46,9 +46,10 @@ impl AcmeWorker {
             }
             other => other?,
         };
+        let hint = self.validation_hint(host);
         if order.state().status == OrderStatus::Pending {
             self.respond(host, &mut order, &mut stored).await?;
-            poll_while(OrderStatus::Pending, &mut order, transport).await?;
+            poll_while(OrderStatus::Pending, &mut order, transport, hint).await?;
         }
         if stored.challenge.is_some() {
             self.remove_record(host, &stored).await;
@@ -60,10 +61,10 @@ impl AcmeWorker {
                 self.signer.order_request(&stored.sealed_key, host).map_err(unavailable)?;
             order.finalize_csr(&request).await?;
         }
-        poll_while(OrderStatus::Processing, &mut order, transport).await?;
+        poll_while(OrderStatus::Processing, &mut order, transport, "").await?;
         if order.state().status == OrderStatus::Invalid {
             self.close_order(host).await?;
-            return Err(refusal(host, &mut order).await);
+            return Err(refusal(host, &mut order, hint).await);
         }
         let chain = order.certificate().await?.unwrap_or_default();
         self.store_certificate(host, &stored, &chain).await
@@ -150,6 +151,7 @@ async fn poll_while(
     status: OrderStatus,
     order: &mut Order,
     transport: &AcmeTransport,
+    hint: &str,
 ) -> Result<(), OrderError> {
     let began = Instant::now();
     let mut interval = POLL_INTERVALS.0;
@@ -158,7 +160,7 @@ async fn poll_while(
         let pause = interval.max(asked.as_duration());
         if began.elapsed() + pause > POLL_TIMEOUT {
             let step = if status == OrderStatus::Pending { "validated" } else { "signed" };
-            let why = format!("the authority has not {step} the order yet");
+            let why = format!("the authority has not {step} the order yet{hint}");
             return Err(OrderError::Deferred(why, asked));
         }
         tokio::time::sleep(pause).await;
@@ -168,13 +170,14 @@ async fn poll_while(
     Ok(())
 }
 
-/// Why an order is invalid.
-async fn refusal(host: &HostPattern, order: &mut Order) -> OrderError {
-    let mut problem = order.state().error.clone();
+/// Why an order is invalid, with `hint` if its challenge has failed.
+async fn refusal(host: &HostPattern, order: &mut Order, hint: &str) -> OrderError {
+    let mut why = order.state().error.as_ref().map(|problem| format!(": {problem}"));
     let mut authorizations = order.authorizations();
     if let Some(Ok(authorization)) = authorizations.next().await {
-        problem = authorization.challenges.iter().find_map(|one| one.error.clone()).or(problem);
+        let problem = authorization.challenges.iter().find_map(|one| one.error.as_ref());
+        why = problem.map(|problem| format!(": {problem}{hint}")).or(why);
     }
-    let why = problem.map(|problem| format!(": {problem}")).unwrap_or_default();
+    let why = why.unwrap_or_default();
     OrderError::Refused(format!("the authority has not accepted {host}{why}"))
 }

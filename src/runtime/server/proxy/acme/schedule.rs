@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::renewal::RenewalPlan;
 use crate::limits::ACME_ORDERS_MAX;
-use crate::model::certificate::CertificateOrigin;
+use crate::model::certificate::{AcmeDns, CertificateOrigin};
 use crate::model::expose::HostPattern;
 use crate::model::time::Timestamp;
 use crate::state::certificates::CertificateTable;
@@ -23,6 +23,7 @@ pub(super) enum AcmeTask {
 
 #[derive(Debug, Default)]
 pub(super) struct AcmeSchedule {
+    dns: AcmeDns,
     running: BTreeSet<HostPattern>,
     /// Since when names have waited for their turn, in cluster time.
     waiting: BTreeMap<HostPattern, Timestamp>,
@@ -30,6 +31,10 @@ pub(super) struct AcmeSchedule {
 }
 
 impl AcmeSchedule {
+    pub(super) fn new(dns: AcmeDns) -> Self {
+        Self { dns, ..Self::default() }
+    }
+
     /// The tasks to start now. Each counts as running until [`Self::finish`].
     pub(super) fn start(
         &mut self,
@@ -76,12 +81,24 @@ impl AcmeSchedule {
         let orders = due.into_iter().map(|(_, host)| (host, AcmeTask::Order));
         let mut started = Vec::new();
         for (host, task) in unwanted.chain(orders).chain(checks) {
-            if self.running.len() < ACME_ORDERS_MAX && self.running.insert(host.clone()) {
+            if self.running.len() < ACME_ORDERS_MAX
+                && !self.is_record_in_use(host)
+                && self.running.insert(host.clone())
+            {
                 self.waiting.remove(host);
                 started.push((host.clone(), task));
             }
         }
         started
+    }
+
+    /// A name and its wildcard have their TXT records under one name. They take turns, since some
+    /// receivers of the webhook keep only one value, or remove all.
+    fn is_record_in_use(&self, host: &HostPattern) -> bool {
+        let is_shared = |name: &HostPattern, wildcard: &HostPattern| {
+            wildcard.domain() == Some(name.as_str()) && self.dns.provider(name).is_some()
+        };
+        self.running.iter().any(|other| is_shared(host, other) || is_shared(other, host))
     }
 
     pub(super) fn finish(&mut self, host: HostPattern, plan: Option<RenewalPlan>) {
@@ -93,7 +110,7 @@ impl AcmeSchedule {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::certificate::Certificate;
+    use crate::model::certificate::{Certificate, DnsWebhook};
 
     fn certificate(host: &str) -> Certificate {
         Certificate {
@@ -120,6 +137,26 @@ mod tests {
         assert!(start(&mut schedule, 2).is_empty());
         schedule.finish(hosts[0].clone(), None);
         assert_eq!(start(&mut schedule, 3), hosts[4..]);
+    }
+
+    #[test]
+    fn a_name_in_a_listed_zone_waits_for_its_wildcard() {
+        let hosts = ["*.a.org", "*.b.org", "b.org", "a.org"]
+            .map(|host| host.parse::<HostPattern>().unwrap());
+        let table = CertificateTable::default();
+        let mut schedule = AcmeSchedule::new(AcmeDns {
+            zones: vec!["a.org".parse().unwrap()],
+            webhook: Some(DnsWebhook { url: String::new(), login: None }),
+            ..AcmeDns::default()
+        });
+        let start = |schedule: &mut AcmeSchedule, hosts: &[HostPattern]| -> Vec<HostPattern> {
+            let wanted = BTreeSet::from_iter(hosts);
+            let tasks = schedule.start(&table, &wanted, Timestamp(1), Timestamp(1), true);
+            tasks.into_iter().map(|(host, _)| host).collect()
+        };
+        assert_eq!(start(&mut schedule, &hosts), hosts[..3]);
+        schedule.finish(hosts[0].clone(), None);
+        assert_eq!(start(&mut schedule, &hosts[1..]), hosts[3..]);
     }
 
     #[test]

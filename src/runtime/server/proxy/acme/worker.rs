@@ -1,6 +1,6 @@
 //! Runs the tasks of the schedule, and records their results in the state.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -29,6 +29,8 @@ pub(super) struct AcmeWorker {
     pub(super) account_lock: tokio::sync::Mutex<()>,
     /// Held while the responses to challenges are replaced.
     pub(super) answers_lock: tokio::sync::Mutex<()>,
+    /// The values of the TXT records that may exist.
+    pub(super) records: Mutex<BTreeSet<(HostPattern, String)>>,
     /// Orders that the state could not take, because it was below format 3.
     unstored: Mutex<BTreeMap<HostPattern, AcmeOrder>>,
 }
@@ -41,6 +43,7 @@ impl AcmeWorker {
             config: client.config.clone(),
             account_lock: tokio::sync::Mutex::new(()),
             answers_lock: tokio::sync::Mutex::new(()),
+            records: Mutex::default(),
             unstored: Mutex::default(),
         }
     }
