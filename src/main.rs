@@ -41,6 +41,7 @@ fn main() -> ExitCode {
     {
         return ExitCode::from(u8::try_from(code).unwrap_or(1));
     }
+    orch::network::proxy::inherit_sockets();
     #[cfg(debug_assertions)]
     orch::fault::arm();
     let backends = orch::cli::Backends {

@@ -22,8 +22,10 @@ pub struct Config {
     pub name: NodeName,
     /// The directory for the proxy's certificate and its copy of all services.
     pub data_dir: PathBuf,
-    /// The address on which the proxy listens; none: all.
-    pub address: Option<IpAddr>,
+    /// The addresses on which the proxy listens, at most one of each family; none: all.
+    pub addresses: Vec<IpAddr>,
+    /// Whether the proxy leaves its ports to systemd when it stops, for its next process.
+    pub keeps_ports: bool,
     /// The port on which requests are routed by host name.
     pub http_port: u16,
     /// The port on which requests with TLS are routed by host name.
@@ -48,7 +50,8 @@ impl Config {
         Self {
             name,
             data_dir,
-            address: Some(address),
+            addresses: vec![address],
+            keeps_ports: false,
             http_port: ports[0],
             https_port: ports[1],
             groups: Vec::new(),

@@ -51,6 +51,7 @@ pub fn follow(
     services: Services,
     stop: CancellationToken,
 ) -> BoxFuture<'static, ()> {
+    services.set_lost_servers(true);
     Box::pin(async move {
         let mut backoff = Backoff::new(RETRY_DELAY_MIN, RETRY_DELAY_MAX);
         let mut save_at: Option<Instant> = None;
@@ -67,6 +68,7 @@ pub fn follow(
                     ended = follow_server(&source, &services, server, &mut save_at) => ended,
                     () = stop.cancelled() => break,
                 };
+                services.set_lost_servers(true);
                 let why = match ended {
                     Ok(()) => "the server ended the stream".to_owned(),
                     Err(error) => error.to_string(),
@@ -120,6 +122,9 @@ async fn follow_server(
                     let changed = !message.services.is_empty() || message.all;
                     let is_last = !message.more;
                     services.apply(message);
+                    if is_last {
+                        services.set_lost_servers(false);
+                    }
                     if is_recovered && is_last {
                         // The next process must not follow an old server either.
                         *save_at = Some(Instant::now());

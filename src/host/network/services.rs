@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
@@ -243,6 +244,7 @@ pub struct Services {
     parts: Arc<Mutex<Option<ServiceCatalog>>>,
     /// The subscriber to changes, if there is one.
     change_feed: Arc<OnceLock<Arc<ChangeFeed>>>,
+    has_lost_servers: Arc<AtomicBool>,
 }
 
 /// Services that have changed, as project and job.
@@ -280,6 +282,15 @@ impl Services {
     /// Whether the copy has data from a server.
     pub fn is_populated(&self) -> bool {
         self.read().is_populated()
+    }
+
+    /// Whether no server sends changes at the moment, so that the copy may be outdated.
+    pub(crate) fn has_lost_servers(&self) -> bool {
+        self.has_lost_servers.load(Relaxed)
+    }
+
+    pub(crate) fn set_lost_servers(&self, is_lost: bool) {
+        self.has_lost_servers.store(is_lost, Relaxed);
     }
 
     pub(crate) fn read(&self) -> RwLockReadGuard<'_, ServiceCatalog> {

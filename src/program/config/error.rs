@@ -20,6 +20,12 @@ pub enum SettingsError {
          or 0 for none"
     )]
     ProxyPorts(u16),
+    /// Several addresses of one family.
+    #[error(
+        "--proxy-addr has several addresses of one family; give at most one of IPv4 and one of IPv6, \
+         or none for all"
+    )]
+    ProxyAddresses,
     /// Any client could state its own address.
     #[error("--proxy-protocol needs the addresses of the balancer in front; add --trusted-proxy")]
     ProxyProtocol,

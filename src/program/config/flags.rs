@@ -743,8 +743,10 @@ impl DevFlags {
             expect: None,
         };
         let mut proxy = self.node.proxy.part(&node, &data_dir, vec![rpc.clone()], None)?;
-        if let Some(proxy) = &mut proxy {
-            proxy.config.address.get_or_insert(IpAddr::from([127, 0, 0, 1]));
+        if let Some(proxy) = &mut proxy
+            && proxy.config.addresses.is_empty()
+        {
+            proxy.config.addresses.push(IpAddr::from([127, 0, 0, 1]));
         }
         let mut agent = self.node.config((node, true), data_dir.join("agent"), vec![rpc], true);
         agent.insecure = true;

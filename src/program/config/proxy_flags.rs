@@ -58,9 +58,9 @@ pub struct ProxyFlags {
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = "Proxy")]
 pub struct BalancerFlags {
-    /// Address on which the proxy listens [default: all; loopback in dev]
-    #[arg(long, env = "ORCH_PROXY_ADDR", value_name = "IP")]
-    pub proxy_addr: Option<IpAddr>,
+    /// Address on which the proxy listens; repeat for one of IPv4 and one of IPv6 [default: all; loopback in dev]
+    #[arg(long, env = "ORCH_PROXY_ADDR", value_name = "IP", value_delimiter = ',')]
+    pub proxy_addr: Vec<IpAddr>,
     /// Port for services that have a host name; 0: none
     #[arg(long, env = "ORCH_PROXY_HTTP_PORT", value_name = "PORT", default_value = "80")]
     pub proxy_http_port: u16,
@@ -97,7 +97,7 @@ pub struct BalancerFlags {
     #[arg(long, env = "ORCH_PROXY_CONNECT_TIMEOUT", value_name = "TIME", default_value = "2s",
           value_parser = timeout)]
     pub proxy_connect_timeout: Millis,
-    /// How long requests in flight may continue when the proxy stops
+    /// How long a stopping proxy continues to serve while connections are open
     #[arg(long, env = "ORCH_PROXY_DRAIN_TIMEOUT", value_name = "TIME", default_value = "20s",
           value_parser = timeout)]
     pub proxy_drain_timeout: Millis,
@@ -130,10 +130,15 @@ impl BalancerFlags {
         if self.proxy_protocol && self.trusted_proxy.is_empty() {
             return Err(SettingsError::ProxyProtocol);
         }
+        let of_ipv4 = self.proxy_addr.iter().filter(|address| address.is_ipv4()).count();
+        if of_ipv4 > 1 || self.proxy_addr.len() - of_ipv4 > 1 {
+            return Err(SettingsError::ProxyAddresses);
+        }
         Ok(Config {
             name,
             data_dir,
-            address: self.proxy_addr,
+            addresses: self.proxy_addr.clone(),
+            keeps_ports: true,
             http_port: self.proxy_http_port,
             https_port: self.proxy_https_port,
             groups: self.proxy_group.clone(),

@@ -1,5 +1,7 @@
 //! Starts a process's parts in order, stops them in reverse.
 
+use std::time::Duration;
+
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -14,8 +16,12 @@ use crate::config::{ProcessConfig, StopSignals};
 use crate::control;
 use crate::env::Env;
 use crate::model::access::{MemberId, MemberRole};
+use crate::network::proxy::close_inherited_sockets;
 use crate::observe::metrics::Metrics;
 use crate::{agent, auth};
+
+/// How long the ports of the previous process stay open if no proxy serves them.
+const INHERITED_PORTS_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Runs `process` until it is stopped; calls `started` once all its parts work.
 ///
@@ -40,6 +46,10 @@ async fn run_parts(
 ) -> Result<(), NodeError> {
     let process = settings.borrow_and_update().clone();
     let stop = signals.graceful.clone();
+    let _closing = AbortOnDropHandle::new(tokio::spawn(async {
+        tokio::time::sleep(INHERITED_PORTS_TIMEOUT).await;
+        close_inherited_sockets();
+    }));
     let readiness = Readiness::new(&process, &stop);
     let _probes = health::serve(process.health_addr, readiness.clone()).await?;
     if let Some((count, config)) = process.simulate.zip(process.agent.as_ref()) {
@@ -72,7 +82,9 @@ async fn run_parts(
         None => None,
     };
     let proxy = match process.proxy {
-        Some(part) => {
+        Some(mut part) => {
+            // An upgraded server replaces its own program, which would find the ports taken.
+            part.config.keeps_ports &= server.is_none();
             let hosted = server.as_ref().map(|server| {
                 (server.hosted_env(MemberRole::Proxy, &env), server.security.is_some())
             });

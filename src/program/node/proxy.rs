@@ -32,7 +32,8 @@ use crate::series::{SampleBatch, SampleGroup};
 const FILE: &str = "services";
 /// The least time between reports that ask for a first replica.
 const EARLY_REPORT_INTERVAL: Duration = Duration::from_millis(500);
-const SIGN_OFF_TIMEOUT: Duration = Duration::from_secs(2);
+/// It is short, since new clients wait for the next process meanwhile.
+const SIGN_OFF_TIMEOUT: Duration = Duration::from_millis(600);
 
 /// The proxy as a member of its cluster.
 pub(super) fn member(config: &Config) -> MemberId {
@@ -177,10 +178,10 @@ impl StatusReporter {
         let measured = self.proxy.metrics();
         let total = measured.services.iter().map(requests).sum::<u64>();
         let new = total.saturating_sub(self.total.swap(total, Relaxed));
-        let address = self.config.address.filter(|address| !address.is_unspecified());
+        let address = self.config.addresses.iter().find(|address| !address.is_unspecified());
         ProxyStatus {
             name: self.config.name.to_string(),
-            address: address.map_or_else(host_name, |address| address.to_string()),
+            address: address.map_or_else(host_name, ToString::to_string),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             capabilities: Some(Capabilities::of_proxy()),
             started_at: self.started_at,

@@ -10,6 +10,7 @@ pub mod certificates;
 mod checks;
 mod load;
 mod protocols;
+mod restart;
 mod rules;
 mod shares;
 

@@ -51,7 +51,8 @@ pub(crate) fn is_used() -> bool {
 }
 
 fn version() -> Option<u32> {
-    let printed = std::process::Command::new("systemd-run").arg("--version").output().ok()?;
+    let mut command = std::process::Command::new("systemd-run");
+    let printed = command.arg("--version").env_remove("NOTIFY_SOCKET").output().ok()?;
     String::from_utf8_lossy(&printed.stdout).split_whitespace().nth(1)?.parse().ok()
 }
 
@@ -68,6 +69,8 @@ pub(crate) async fn define_slice() -> io::Result<()> {
 /// Runs `systemctl`; an error has its message.
 pub(crate) async fn systemctl(arguments: &[&str]) -> io::Result<()> {
     let mut command = Command::new("systemctl");
+    // It would report its exit as that of the agent's unit, which systemd refuses with a warning.
+    command.env_remove("NOTIFY_SOCKET");
     let output = command.args(arguments).stdin(Stdio::null()).kill_on_drop(true).output();
     let output = tokio::time::timeout(SYSTEMCTL_TIMEOUT, output).await??;
     if output.status.success() {

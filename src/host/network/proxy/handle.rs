@@ -2,27 +2,32 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use rustix::process::{Resource, getrlimit};
 use tokio::sync::{Notify, Semaphore};
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 
 use super::checks::CheckTable;
+use super::drain::ConnTracker;
 use super::error_log::ErrorLog;
+use super::health::ProxyHealth;
 use super::listeners::ProxyListener;
 use super::rules::RuleState;
 use super::table::RoutingTable;
 use super::workers::WorkerPool;
-use super::{Certificates, reconciler};
+use super::{Certificates, reconciler, socket_store};
 use crate::access_log::AccessLog;
 use crate::env::Env;
 use crate::limits::PROXY_CONNECTIONS_MAX;
 use crate::model::proxy::Config;
 use crate::services::Services;
+
+/// How long a stopping proxy waits for the replies to its last datagrams.
+const LAST_REPLIES_DELAY: Duration = Duration::from_millis(100);
 
 /// A running proxy. Clones refer to the same one.
 #[derive(Debug, Clone)]
@@ -43,15 +48,18 @@ pub(super) struct Shared {
     pub(super) connections: Arc<Semaphore>,
     pub(super) connections_max: usize,
     /// The connections and requests in flight.
-    pub(super) tasks: TaskTracker,
+    pub(super) tasks: ConnTracker,
+    pub(super) health: ProxyHealth,
     pub(super) checks: CheckTable,
     pub(super) errors: ErrorLog,
     /// A request waits for the first replica of a service.
     pub(super) held: Notify,
     pub(super) rules: RuleState,
     pub(super) started: Instant,
-    /// No new connections, and no new requests on those that are open.
+    /// The drain has begun: connections close after their requests.
     pub(super) stop: CancellationToken,
+    /// The drain has ended: no port is open.
+    pub(super) closed: CancellationToken,
 }
 
 impl Proxy {
@@ -77,30 +85,55 @@ impl Proxy {
             listeners: Mutex::default(),
             workers: OnceLock::new(),
             connections: Arc::new(Semaphore::new(connections_max)),
-            tasks: TaskTracker::new(),
+            tasks: ConnTracker::default(),
+            health: ProxyHealth::default(),
             checks: CheckTable::default(),
             errors: ErrorLog::default(),
             held: Notify::new(),
             started: Instant::now(),
             stop: CancellationToken::new(),
+            closed: CancellationToken::new(),
         }));
         tokio::spawn(reconciler::run(this.0.clone()));
         this
     }
 
-    /// Closes all ports, and waits a limited time for open connections to drain.
+    /// Serves until its connections have drained, for a limited time. Then it closes its ports, or
+    /// leaves them to systemd for the next process if the configuration allows that.
     pub async fn stop(&self) {
-        self.0.stop.cancel();
-        self.0.listeners.lock().clear();
-        self.0.tasks.close();
-        let drain = self.0.config.timeouts.drain;
-        if timeout(drain, self.0.tasks.wait()).await.is_err() {
-            let left = self.0.tasks.len();
+        let shared = &self.0;
+        let keeps_ports = shared.config.keeps_ports && socket_store::is_available();
+        // Unless the next process takes over, a connection that waits would be reset. A refusal
+        // lets its client try another proxy.
+        let set_paused = |is_paused: bool| {
+            if !is_paused {
+                reconciler::sync_listeners(shared, &shared.table.load());
+            } else if !keeps_ports {
+                shared.listeners.lock().retain(|(_, is_udp), _| *is_udp);
+            }
+        };
+        let drain = shared.config.timeouts.drain;
+        shared.stop.cancel();
+        shared.tasks.drain(shared.health.stop_notice(), drain, set_paused).await;
+        let left = shared.tasks.len();
+        if left > 0 {
             tracing::warn!(
                 "closing {left} connections that did not end within {} s",
                 drain.as_secs()
             );
         }
+        if !shared.table.load_full().udp_ports.is_empty() {
+            sleep(LAST_REPLIES_DELAY).await;
+        }
+        shared.closed.cancel();
+        let listeners = std::mem::take(&mut *shared.listeners.lock());
+        if keeps_ports {
+            let sockets = listeners.values().flat_map(ProxyListener::sockets).collect();
+            if let Err(error) = socket_store::put(sockets) {
+                tracing::warn!(%error, "can't leave the ports to systemd; they close until the next start");
+            }
+        }
+        drop(listeners);
         self.0.rules.access_log.flush().await;
     }
 

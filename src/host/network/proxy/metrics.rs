@@ -87,7 +87,7 @@ impl Proxy {
         });
         let named_ports: BTreeSet<u16> = named.map(|((port, _), _)| *port).collect();
         let listeners = listeners.iter().map(|((port, _), listener)| {
-            let problem = listener.problem.lock().clone();
+            let problem = listener.problem();
             PortReport { port: *port, what: what(*port, listener.kind), problem }
         });
         // Ports of services that the proxy has taken for host names.

@@ -12,7 +12,7 @@ use super::backend::{Backend, ReplicaPool};
 use super::listeners::{ListenerKind, ProxyListener};
 use super::replica::Replica;
 use super::table::RoutingTable;
-use super::{Shared, workers};
+use super::{Shared, socket_store, workers};
 use crate::model::expose::{ExposeSpec, Mode};
 use crate::services::{ChangedServices, Service, ServiceCatalog};
 
@@ -30,10 +30,15 @@ pub(super) async fn run(shared: Arc<Shared>) {
     // The first clients of a new proxy shall not see certificates that they don't trust.
     let _ = timeout(FIRST_CERTIFICATES_TIMEOUT, shared.certificates.wait_until_loaded()).await;
     loop {
+        // Read first, so that the table is at least as new.
+        let has_routes = shared.services.is_populated();
         reconcile(&shared, &mut backends, changed);
+        if has_routes {
+            socket_store::close_inherited_sockets();
+        }
         changed = tokio::select! {
             changed = change_feed.next() => changed,
-            () = shared.stop.cancelled() => return,
+            () = shared.closed.cancelled() => return,
         };
     }
 }
@@ -170,7 +175,7 @@ fn set_replicas(known: &ServiceCatalog, backend: &Backend, others: &[&Backend]) 
 }
 
 /// Opens the ports that the table needs, and closes the others.
-fn sync_listeners(shared: &Arc<Shared>, table: &RoutingTable) {
+pub(super) fn sync_listeners(shared: &Arc<Shared>, table: &RoutingTable) {
     let http = shared.config.http_port;
     let https = shared.config.https_port;
     let named = [(http, ListenerKind::Http), (https, ListenerKind::Https)];
@@ -184,7 +189,7 @@ fn sync_listeners(shared: &Arc<Shared>, table: &RoutingTable) {
     let wanted: BTreeMap<_, _> =
         all.map(|(port, kind)| ((port, kind == ListenerKind::Udp), kind)).collect();
     let mut listeners = shared.listeners.lock();
-    if shared.stop.is_cancelled() {
+    if shared.closed.is_cancelled() {
         return;
     }
     listeners.retain(|port, listener| wanted.get(port) == Some(&listener.kind));

@@ -5,13 +5,14 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::time::Duration;
 
-use http::header::{HOST, LOCATION};
+use http::header::{CONNECTION, HOST, LOCATION};
 use http::{HeaderValue, Method, Request, Response, StatusCode, Version, request};
 use hyper::body::Incoming;
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 
-use super::Shared;
 use super::backend::Backend;
 use super::bodies::ResponseBody;
 use super::callers::CallerGuard;
@@ -21,12 +22,14 @@ use super::headers::{self, ClientOrigin};
 use super::private_conns::PrivateConns;
 use super::table::normalize_host;
 use super::timeout_stream::LastRequest;
+use super::{Shared, health};
 use crate::model::expose::Mode;
 
 /// The path prefix of ACME HTTP-01 challenges.
 const ACME_CHALLENGE_PATH: &str = "/.well-known/acme-challenge/";
-/// The proxy's health endpoint.
-const HEALTH_PATH: &str = "/.well-known/orch-proxy";
+/// How long a stopping proxy leaves a connection open. A busy client learns of the end from its next
+/// response, and so sends no request just as the connection closes.
+const SHUTDOWN_DELAY: Duration = Duration::from_millis(200);
 
 /// A client's connection.
 #[derive(Debug)]
@@ -45,16 +48,49 @@ pub(super) struct ClientConn {
     pub(super) private: Arc<PrivateConns>,
     /// Whether one of its requests has been sent towards a replica.
     pub(super) has_forwarded: AtomicBool,
+    /// Has a permit once a request was answered.
+    pub(super) answered: Notify,
+}
+
+impl ClientConn {
+    /// Waits until a stopping proxy may shut this connection down. Its first request is always
+    /// answered, since clients don't retry that one.
+    pub(super) async fn wait_for_shutdown(&self) {
+        // Its own token: polling one takes its lock, which all threads would share.
+        self.shared.stop.child_token().cancelled_owned().await;
+        self.answered.notified().await;
+        tokio::time::sleep(SHUTDOWN_DELAY).await;
+    }
 }
 
 pub(super) async fn handle_request(
     client: Arc<ClientConn>,
     request: Request<Incoming>,
 ) -> Result<Response<ResponseBody>, h2::Error> {
+    let is_http1 = request.version() < Version::HTTP_2;
+    let mut result = respond(client.clone(), request).await;
+    client.answered.notify_one();
+    // An upgrade continues on the same connection, and so does a login with NTLM.
+    if is_http1
+        && client.shared.tasks.is_draining()
+        && let Ok(response) = &mut result
+        && !matches!(response.status(), StatusCode::SWITCHING_PROTOCOLS | StatusCode::UNAUTHORIZED)
+    {
+        response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+    }
+    result
+}
+
+async fn respond(
+    client: Arc<ClientConn>,
+    request: Request<Incoming>,
+) -> Result<Response<ResponseBody>, h2::Error> {
     let (mut request, body) = request.into_parts();
     let shared = &*client.shared;
-    if let Some(text) = own_response(&client, request.uri.path()) {
-        return Ok(text_response(StatusCode::OK, text));
+    if client.port.is_none()
+        && let Some(response) = own_response(shared, request.uri.path()).await
+    {
+        return Ok(response);
     }
     let forwarded = client
         .origin
@@ -100,12 +136,13 @@ pub(super) async fn handle_request(
     Ok(response)
 }
 
-/// The text for a path that the proxy serves itself.
-fn own_response(client: &ClientConn, path: &str) -> Option<String> {
-    match path {
-        _ if client.port.is_some() => None,
-        HEALTH_PATH => Some("ready\n".to_owned()),
-        _ => client.shared.certificates.challenge_response(path.strip_prefix(ACME_CHALLENGE_PATH)?),
+/// The response for a path that the proxy serves itself.
+async fn own_response(shared: &Shared, path: &str) -> Option<Response<ResponseBody>> {
+    match path.strip_prefix(ACME_CHALLENGE_PATH) {
+        Some(token) => {
+            Some(text_response(StatusCode::OK, shared.certificates.challenge_response(token)?))
+        }
+        None => health::respond(shared, path).await,
     }
 }
 

@@ -58,7 +58,9 @@ pub(super) async fn serve(shared: &Arc<Shared>, listener: UdpListener, number: u
     expiry.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         let received = tokio::select! {
-            received = port.listener.receive(&mut buffer) => received.ok(),
+            received = shared.tasks.unless_paused(port.listener.receive(&mut buffer)) => {
+                received.ok()
+            }
             _ = expiry.tick(), if !port.flows.is_empty() => None,
         };
         let table = shared.table.load();

@@ -12,6 +12,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use parking_lot::Mutex;
 use tokio::net::TcpStream;
+use tokio::sync::Notify;
 use tokio::time::timeout;
 
 use super::backend::Backend;
@@ -81,6 +82,7 @@ pub(super) async fn serve(shared: Arc<Shared>, thread: usize, accepted: Accepted
         callers: Mutex::default(),
         private: Arc::default(),
         has_forwarded: false.into(),
+        answered: Notify::new(),
     };
     let mut serving = std::pin::pin!(http(client.into(), stream));
     let with_batches = std::future::poll_fn(|cx| {
@@ -190,12 +192,10 @@ async fn http(client: Arc<ClientConn>, stream: Connection) {
         Box::pin(handle_request(client.clone(), request))
     });
     let mut connection = std::pin::pin!(builder.serve_connection_with_upgrades(stream, service));
-    // Its own token: polling one takes its lock, which all threads would share.
-    let stop = shared.stop.child_token();
     let ended = tokio::select! {
         biased;
         ended = &mut connection => ended,
-        () = stop.cancelled() => {
+        () = client.wait_for_shutdown() => {
             connection.as_mut().graceful_shutdown();
             connection.await
         }

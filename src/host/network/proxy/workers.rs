@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
 use super::Shared;
+use super::drain::TrackedConn;
 use super::listeners::ListenerKind;
 use super::web;
 
@@ -22,7 +23,7 @@ pub(super) struct AcceptedConn {
 
 #[derive(Debug)]
 struct ProxyWorker {
-    queue: mpsc::UnboundedSender<AcceptedConn>,
+    queue: mpsc::UnboundedSender<(AcceptedConn, TrackedConn)>,
     /// The number of its connections.
     open: Arc<AtomicUsize>,
 }
@@ -42,11 +43,11 @@ impl WorkerPool {
     }
 
     /// Gives a connection to the thread that has the fewest.
-    pub(super) fn dispatch(&self, accepted: AcceptedConn) {
+    pub(super) fn dispatch(&self, accepted: AcceptedConn, tracked: TrackedConn) {
         let fewest = self.0.iter().min_by_key(|worker| worker.open.load(Relaxed));
         if let Some(worker) = fewest {
             worker.open.fetch_add(1, Relaxed);
-            let _ = worker.queue.send(accepted);
+            let _ = worker.queue.send((accepted, tracked));
         }
     }
 }
@@ -56,7 +57,7 @@ impl ProxyWorker {
         // It lives as long as the queue, which the proxy has.
         let shared = Arc::downgrade(shared);
         // Bounded by the permits of the connections.
-        let (queue, mut accepted) = mpsc::unbounded_channel::<AcceptedConn>();
+        let (queue, mut accepted) = mpsc::unbounded_channel::<(AcceptedConn, TrackedConn)>();
         let open = Arc::new(AtomicUsize::new(0));
         let count = open.clone();
         let work = move || {
@@ -65,13 +66,13 @@ impl ProxyWorker {
                 Err(error) => return tracing::error!(%error, "a thread of the proxy can't start"),
             };
             runtime.block_on(async {
-                while let Some(accepted) = accepted.recv().await {
+                while let Some((accepted, tracked)) = accepted.recv().await {
                     let Some(shared) = shared.upgrade() else { return };
-                    let tasks = shared.tasks.clone();
                     let count = count.clone();
-                    tasks.spawn(async move {
+                    tokio::spawn(async move {
                         web::serve(shared, number, accepted).await;
                         count.fetch_sub(1, Relaxed);
+                        drop(tracked);
                     });
                 }
             });

@@ -132,12 +132,15 @@ impl EndpointService {
     }
 
     /// The first messages for a caller that has everything up to `from.position`; none if it is
-    /// ahead of this server.
+    /// ahead of this server, or if this server has nothing newer and is cut off from the leader.
     fn initial_updates(&self, from: &v1::FollowRequest) -> Option<(Vec<ServicesUpdate>, u64)> {
         let state = self.consensus.views().borrow().state.clone();
         let leadership = self.consensus.leadership().borrow().clone();
         let leader = leader(&leadership);
         let known = from.cluster_id == state.cluster_id() && from.position > 0;
+        if known && from.position == state.last_event() && !self.consensus.is_leader_reachable() {
+            return None;
+        }
         if known && from.position <= state.last_event() {
             let messages = self.with_servers(changes(&state, from.position, None, &leader));
             return Some((messages.into_iter().map(Into::into).collect(), state.last_event()));
