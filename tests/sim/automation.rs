@@ -116,7 +116,7 @@ async fn proxy(env: Env, servers: usize, name: &'static str, is_busy: bool) {
             traffic: vec![ServiceTraffic { job: id(), rate, active: 0, latencies: Vec::new() }],
             groups,
             has_left: LOAD.get() == 0.0,
-            capabilities: None,
+            ..ProxyStatus::default()
         };
         let report = v1::ProxyReport { report: pack(&status).unwrap().into(), access_log: false };
         let counts = v1::ProxyChecks {

@@ -27,6 +27,8 @@ pub const SUPPORT_ATTRIBUTE: &str = "network.cluster";
 pub const COLLISION_ATTRIBUTE: &str = "network.collision";
 /// The attribute of nodes whose host runs a proxy.
 pub const PROXY_ATTRIBUTE: &str = "network.proxy";
+/// The attribute with the ID of such a node's host, by which servers find the proxies beside it.
+pub const HOST_ATTRIBUTE: &str = "network.host";
 /// The attribute of nodes that have service addresses, and answer their peers' tests of forwarding.
 pub const VIP_ATTRIBUTE: &str = "network.vip";
 /// The node attribute with the fault that the node's own test has found on its host.

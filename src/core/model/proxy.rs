@@ -81,7 +81,7 @@ pub struct ProxyTimeouts {
 }
 
 /// The status that a proxy reports to all servers.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct ProxyStatus {
     /// The proxy's name.
     pub name: String,
@@ -115,6 +115,15 @@ pub struct ProxyStatus {
     /// The proxy's capabilities; none from releases up to 0.4. See [`Self::can`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub capabilities: Option<Capabilities>,
+    /// The last event in the proxy's copy of all services; none from releases up to 0.4.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub position: Option<u64>,
+    /// The ID of the proxy's host, which an agent beside it has too; none from releases up to 0.4.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host_id: Option<String>,
+    /// The jobs with a port of which the proxy has ejected all replicas.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub failing: Vec<JobId>,
 }
 
 impl ProxyStatus {

@@ -195,10 +195,13 @@ pub struct ExposedPort {
     /// The keys of the rules that apply to the port, such as `auth`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rules: Vec<String>,
-    /// Problems of the exposed port: proxies on which a port for it is not open, and warnings about
-    /// its rules.
+    /// Problems of the exposed port: proxies that can't reach the job, have not seen its last
+    /// change or could not open a port for it, and warnings about its rules.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<String>,
+    /// The proxies that have not yet confirmed the job's last change, which is a few seconds old.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub awaited_proxies: Vec<String>,
 }
 
 /// Why replicas of a job are not placed.

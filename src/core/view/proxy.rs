@@ -28,6 +28,9 @@ pub struct ProxyRow {
     pub requests: f64,
     /// The proxy's ports.
     pub ports: Vec<ProxyPort>,
+    /// The jobs that the proxy can't reach or whose last change it has not seen, with the remedies.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub problems: Vec<String>,
 }
 
 /// The proxies of the cluster.
@@ -38,6 +41,9 @@ pub struct ProxyList {
     /// The names of the proxies that have stopped reporting without signing off.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lost: Vec<String>,
+    /// The jobs of proxies from which this server has no report, with the remedies.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// A port of a proxy.

@@ -245,6 +245,8 @@ pub struct Services {
     /// The subscriber to changes, if there is one.
     change_feed: Arc<OnceLock<Arc<ChangeFeed>>>,
     has_lost_servers: Arc<AtomicBool>,
+    /// Notified when an exposed service has changed.
+    exposed_changed: Arc<Notify>,
 }
 
 /// Services that have changed, as project and job.
@@ -293,6 +295,16 @@ impl Services {
         self.has_lost_servers.store(is_lost, Relaxed);
     }
 
+    /// The last event that the copy includes.
+    pub fn position(&self) -> u64 {
+        self.read().position
+    }
+
+    /// Waits until an exposed service has changed since the last call.
+    pub async fn wait_for_exposed_change(&self) {
+        self.exposed_changed.notified().await;
+    }
+
     pub(crate) fn read(&self) -> RwLockReadGuard<'_, ServiceCatalog> {
         self.known.read()
     }
@@ -316,6 +328,8 @@ impl Services {
             let id = |service: &v1::Service| (service.project.clone(), service.job.clone());
             changed.jobs.extend(message.services.iter().map(id));
         }
+        let is_exposed = |one: &v1::Service| !one.exposed.is_empty() || !one.restricted.is_empty();
+        let affects_proxies = changed.all || message.services.iter().any(is_exposed);
         let mut known = self.known.write();
         let into = list.as_mut().unwrap_or(&mut *known);
         message.services.into_iter().for_each(|service| into.put(service));
@@ -337,6 +351,9 @@ impl Services {
         };
         drop(known);
         self.notify(changed);
+        if affects_proxies {
+            self.exposed_changed.notify_one();
+        }
     }
 
     /// Notifies the proxy of changes.

@@ -20,7 +20,7 @@ use crate::model::access::{MemberId, MemberRole};
 use crate::model::capability::Capabilities;
 use crate::model::proxy::{Config, ProxyStatus};
 use crate::model::time::Timestamp;
-use crate::net::host_name;
+use crate::net::{host_id, host_name};
 use crate::network::proxy::{
     BackendMetrics, Certificates, Issuer, Proxy, ProxyMetrics, ProxyRpcClient, UntrustedIssuer,
 };
@@ -30,7 +30,7 @@ use crate::series::{SampleBatch, SampleGroup};
 
 /// The copy of all services in the proxy's data directory.
 const FILE: &str = "services";
-/// The least time between reports that ask for a first replica.
+/// The least time between reports that ask for a first replica, or confirm a change.
 const EARLY_REPORT_INTERVAL: Duration = Duration::from_millis(500);
 /// It is short, since new clients wait for the next process meanwhile.
 const SIGN_OFF_TIMEOUT: Duration = Duration::from_millis(600);
@@ -161,12 +161,15 @@ impl StatusReporter {
         let mut tick = tokio::time::interval(Duration::from_millis(PROXY_REPORT_MS));
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut before = Instant::now();
+        let mut is_first = true;
         loop {
             tokio::select! {
                 _ = tick.tick() => {}
-                () = self.proxy.wait_for_held_request() => {
-                    tokio::time::sleep_until(before + EARLY_REPORT_INTERVAL).await;
-                }
+                () = self.proxy.wait_for_held_request() => {}
+                () = self.cluster.services.wait_for_exposed_change() => {}
+            }
+            if !std::mem::take(&mut is_first) {
+                tokio::time::sleep_until(before + EARLY_REPORT_INTERVAL).await;
             }
             let since = std::mem::replace(&mut before, Instant::now()).elapsed().as_secs_f64();
             let access_log = self.config.access_log || self.proxy.access_log().is_used();
@@ -193,6 +196,9 @@ impl StatusReporter {
             traffic: self.proxy.traffic(),
             groups: self.config.groups.clone(),
             has_left: false,
+            position: Some(self.cluster.services.position()),
+            host_id: host_id(),
+            failing: self.proxy.failing_jobs(),
         }
     }
 

@@ -22,6 +22,7 @@ use crate::model::job::{JobKind, JobSpec};
 use crate::model::name::{JobId, JobName};
 use crate::model::time::Millis;
 use crate::query::{graph, job};
+use crate::server::ProxyReach;
 use crate::state::autoscale::{ScalingAction, ScalingChange};
 use crate::state::{Command, Reply};
 
@@ -92,10 +93,14 @@ pub(super) async fn read_job(
     let view = context.view(query.consistency).await?;
     let now = context.clock.now();
     let proxies = context.proxies.clone();
+    let cluster_time = context.consensus.state_time();
     blocking(&context, move || {
         let known = view.state.job(&id).ok_or_else(|| Problem::not_found("job", &id))?;
         let mut status = job::status(&view.state, now, &id, known);
-        add_port_problems(&mut status.exposed, known.spec(), &proxies.all());
+        if !status.exposed.is_empty() {
+            let reach = ProxyReach::new(&proxies, &view.state, cluster_time);
+            add_port_problems(&mut status.exposed, known.spec(), &proxies.all(), &reach);
+        }
         Ok(Indexed(view.applied_index, status))
     })
     .await?

@@ -9,6 +9,7 @@ use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 
 use super::images::{self, ImageChanges};
+use super::proxies::reach_warnings;
 use super::submit::JobFileBody;
 use super::view::plan::{JobPlan, PlanReply, PlannedPlacement, PlannedStop, VolumePlanReply};
 use super::view::query::{PlanQuery, ProjectRead};
@@ -78,6 +79,7 @@ pub(super) async fn plan_jobs(
     let (mut jobs, specs) = planned.await?;
     for ((plan, spec), ignored) in jobs.iter_mut().zip(&specs).zip(ignored) {
         plan.warnings.extend(ignored);
+        plan.warnings.extend(reach_warnings(&context, &view.state, spec));
         if caller.may(Permission::new(Verb::Use, Kind::Secret), Some(&spec.project)) {
             plan.warnings
                 .extend(view.state.secrets().check(spec).err().map(|missing| missing.message));
@@ -141,12 +143,13 @@ pub(super) async fn plan_change(
     spec: Arc<JobSpec>,
     command: Command,
 ) -> Result<JobPlan, Problem> {
+    let of_proxies = reach_warnings(context, state, &spec);
     let state = state.clone();
     let now = context.clock.now();
     let timeout = ("the plan", "try again when the server is less busy");
     let planned = work_queues::read(&context.work.dry_runs, timeout, move |cancellation| {
         let before = state.job(&spec.id()).cloned();
-        let said = warnings(&state, &spec);
+        let said = [warnings(&state, &spec), of_proxies].concat();
         let mut copy = DryRun { state, now, cancellation: cancellation.clone() };
         copy.plan_command(command, spec, before.as_ref(), said)
     });

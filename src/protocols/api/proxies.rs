@@ -25,6 +25,7 @@ use crate::model::expose::HostPattern;
 use crate::model::job::JobSpec;
 use crate::model::name::NodeName;
 use crate::model::proxy::ProxyStatus;
+use crate::server::ProxyReach;
 use crate::state::Command;
 use crate::state::certificates::CertificateChange;
 use crate::state::proxies::ProxyChange;
@@ -51,7 +52,14 @@ pub(super) async fn list_proxies(
     Params(NoParams {}): Params<NoParams>,
 ) -> Result<Json<ProxyList>, ProblemResponse> {
     context.check_joined()?;
+    let state = context.consensus.views().borrow().state.clone();
+    let lost = state.proxies().lost().map(|proxy| proxy.name.to_string()).collect();
+    let reports = context.proxies.clone();
+    let now = context.consensus.state_time();
+    let mut problems =
+        blocking(&context, move || ProxyReach::new(&reports, &state, now).by_proxy()).await?;
     let row = |report: ProxyStatus| ProxyRow {
+        problems: problems.remove(&report.name).unwrap_or_default(),
         name: report.name,
         address: report.address,
         version: report.version,
@@ -67,9 +75,7 @@ pub(super) async fn list_proxies(
             .collect(),
     };
     let items = context.proxies.all().into_iter().map(row).collect();
-    let state = context.consensus.views().borrow().state.clone();
-    let lost = state.proxies().lost().map(|proxy| proxy.name.to_string()).collect();
-    Ok(Json(ProxyList { items, lost }))
+    Ok(Json(ProxyList { items, lost, warnings: problems.into_values().flatten().collect() }))
 }
 
 /// Removes a proxy that is gone, so that no decision waits for its reports.
@@ -92,17 +98,33 @@ pub(super) async fn remove_proxy(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Adds a problem to a job's exposed ports for each proxy port that could not be opened.
+/// A warning for each proxy that can't reach a job, or has not seen its last change.
+pub(super) fn reach_warnings(
+    context: &Context,
+    state: &crate::state::State,
+    job: &JobSpec,
+) -> Vec<String> {
+    if job.expose.is_empty() {
+        return Vec::new();
+    }
+    ProxyReach::new(&context.proxies, state, context.consensus.state_time()).of_job(job)
+}
+
+/// Adds the problems of proxies to a job's exposed ports.
 pub(super) fn add_port_problems(
     exposed: &mut [ExposedPort],
     job: &JobSpec,
     proxies: &[ProxyStatus],
+    reach: &ProxyReach<'_>,
 ) {
     for one in exposed {
         let own = format!("{}/{}:{}", job.project, job.name, one.port);
-        let Some((_, spec)) = job.expose.iter().find(|(port, _)| port.as_str() == one.port) else {
+        let Some((name, spec)) = job.expose.iter().find(|(port, _)| port.as_str() == one.port)
+        else {
             continue;
         };
+        one.problems.extend(reach.of_port(job, name));
+        one.awaited_proxies = reach.awaited(&job.id(), spec);
         let is_named = spec.is_routed_by_name();
         for proxy in proxies {
             if !proxy.can(Capability::RouteRules)

@@ -14,6 +14,7 @@ use crate::http::routes::{Route, route};
 use crate::model::expose::ExposeSpec;
 use crate::model::name::{JobId, PortName};
 use crate::model::proxy::ProxyStatus;
+use crate::server::ProxyReach;
 use crate::state::{Job, State as ClusterState};
 
 pub(crate) const ROUTES: &[Route] = &[route!(list_routes, Read, Job, List)];
@@ -31,7 +32,9 @@ pub(super) async fn list_routes(
     let request = page::parse_request::<(JobId, PortName)>(query.limit, query.cursor.as_deref())?;
     let view = context.view(query.consistency).await?;
     let reports = context.proxies.clone();
+    let now = context.consensus.state_time();
     Ok(blocking(&context, move || {
+        let reach = ProxyReach::new(&reports, &view.state, now);
         let mut proxies = reports.all();
         for proxy in &mut proxies {
             proxy.ports.retain(|port| port.problem.is_some());
@@ -43,7 +46,9 @@ pub(super) async fn list_routes(
             .filter(|(id, job)| listed.includes(&id.project) && job.active())
             .flat_map(|(id, job)| job.spec().expose.iter().map(move |port| (id, job, port)))
             .filter(|(id, _, (port, _))| Some((*id, *port)) > after)
-            .map(|(id, job, port)| ((id, port.0), row(&view.state, id, job, port, &proxies)));
+            .map(|(id, job, port)| {
+                ((id, port.0), row(&view.state, id, job, port, &proxies, &reach))
+            });
         Indexed(view.applied_index, page::page(request.limit, rows))
     })
     .await?)
@@ -55,13 +60,14 @@ fn row(
     job: &Job,
     (name, exposed): (&PortName, &ExposeSpec),
     proxies: &[ProxyStatus],
+    reach: &ProxyReach<'_>,
 ) -> RouteRow {
     let taken = exposed.route_keys().filter(|place| {
         exposed.standby.is_some() && state.jobs_ahead(id, exposed, place).next().is_some()
     });
     let mut port = crate::query::expose::port(state, job.spec(), name, exposed);
     port.problems.extend(taken.map(|place| format!("waits for {place}, which another job has")));
-    add_port_problems(std::slice::from_mut(&mut port), job.spec(), proxies);
+    add_port_problems(std::slice::from_mut(&mut port), job.spec(), proxies, reach);
     let ready = state.endpoints(id, job).filter(|alloc| alloc.grant.ports.contains_key(name));
     RouteRow {
         project: id.project.to_string(),

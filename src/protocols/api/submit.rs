@@ -8,6 +8,7 @@ use axum::{Extension, Json};
 
 use super::images::{self, ImageChanges};
 use super::plan::rename_warnings;
+use super::proxies::reach_warnings;
 use super::view::job::{SubmitReply, SubmittedJob};
 use super::view::query::{ConsistencyChoice, Submit, WriteHeaders};
 use crate::control::admission::{MissingSecret, admit};
@@ -241,10 +242,12 @@ pub(super) async fn submit_jobs(
 /// Warnings need no linearizable read: nodes change at any time.
 async fn warn(context: &Context, spec: Arc<JobSpec>, bytes: usize) -> Result<Vec<String>, Problem> {
     let view = context.view(ConsistencyChoice::Stale).await?;
+    let of_proxies = reach_warnings(context, &view.state, &spec);
     match context
         .work
         .parse(bytes, move || {
-            [warnings(&view.state, &spec), expose::warnings(&view.state, &spec)].concat()
+            [warnings(&view.state, &spec), expose::warnings(&view.state, &spec), of_proxies]
+                .concat()
         })
         .await
     {

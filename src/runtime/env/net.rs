@@ -21,7 +21,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{Instant, timeout_at};
 use tonic::transport::server::Connected;
 
-pub use addresses::{host_name, own_addresses};
+pub use addresses::{host_id, host_name, own_addresses};
 pub use members::{DialError, KeepAlive, MemberClient};
 use resolver::CachingResolver;
 

@@ -64,6 +64,7 @@ pub use self::leader::offers::OfferExchange;
 pub use self::measurements::MetricsStore;
 pub use self::outbox::parse_retry_after;
 pub use self::proxy::access_log::AccessLogStreams;
+pub use self::proxy::reach::ProxyReach;
 pub use self::proxy::reports::{ProxyReports, ProxyTracker};
 pub use self::proxy::service::ProxyService;
 pub use self::queries::{MetricsQueryError, MetricsReader};

@@ -152,6 +152,8 @@ pub const MESOS_TASK_ID_CHARS_MAX: usize = 512;
 
 /// Milliseconds without a report after which a proxy is lost.
 pub const PROXY_LOST_MS: u64 = 20_000;
+/// Milliseconds in which a proxy has to confirm a change of a job, before warnings name it.
+pub const PROXY_CONFIRM_MS: u64 = 7_000;
 
 // --- Notifications ---
 

@@ -13,6 +13,7 @@ pub fn port(state: &State, spec: &JobSpec, name: &PortName, exposed: &ExposeSpec
         places: exposed.route_keys().map(|place| place.to_string()).collect(),
         rules: passthrough.into_iter().chain(exposed.rules.keys()).map(str::to_owned).collect(),
         problems: problems(state, spec, exposed),
+        awaited_proxies: Vec::new(),
     }
 }
 

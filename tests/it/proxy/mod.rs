@@ -11,6 +11,7 @@ mod checks;
 mod load;
 mod protocols;
 mod restart;
+mod reach;
 mod rules;
 mod shares;
 

@@ -21,10 +21,10 @@ use crate::env::Env;
 use crate::limits::TOPOLOGY_BYTES_MAX;
 use crate::model::agent::Config;
 use crate::model::cluster_network::topology::{NetworkHello, NodeTopology};
-use crate::model::cluster_network::{PROXY_ATTRIBUTE, Tunnel, VIP_ATTRIBUTE};
+use crate::model::cluster_network::{HOST_ATTRIBUTE, PROXY_ATTRIBUTE, Tunnel, VIP_ATTRIBUTE};
 use crate::model::node::NodeSpec;
 use crate::model::reason::legacy;
-use crate::net::{KeepAlive, MemberClient};
+use crate::net::{KeepAlive, MemberClient, host_id};
 use crate::network::dns::Dns;
 use crate::rpc;
 use crate::rpc::v1::NetworkReport;
@@ -72,6 +72,10 @@ impl NetworkFollower {
         dns: Option<Dns>,
         handle: ClusterNetwork,
     ) -> Option<Self> {
+        if config.network.proxy {
+            set_attribute(spec, PROXY_ATTRIBUTE, Some("yes"));
+            set_attribute(spec, HOST_ATTRIBUTE, host_id().as_deref());
+        }
         let support = support(config, &spec.borrow());
         set_support(spec, &handle, support.as_ref().copied().map_err(String::as_str));
         let backend = match support {
@@ -81,9 +85,6 @@ impl NetworkFollower {
                 return None;
             }
         };
-        if config.network.proxy {
-            set_attribute(spec, PROXY_ATTRIBUTE, Some("yes"));
-        }
         set_attribute(spec, VIP_ATTRIBUTE, orch_overlay::can_enter_namespaces().then_some("yes"));
         handle.has_dns.store(dns.is_some(), Ordering::Relaxed);
         let (announce, tunnel) = watch::channel(None);

@@ -9,6 +9,7 @@ use super::backend::Backend;
 use super::callers::CallerMetrics;
 use super::counters::BOUNDS_MS;
 use super::listeners::ListenerKind;
+use crate::model::name::JobId;
 use crate::model::proxy::PortReport;
 
 /// How many replicas of a port [`Proxy::unshared`] names.
@@ -68,6 +69,20 @@ impl Proxy {
         let table = self.0.table.load();
         let own = table.all().iter().filter(|of| of.project == project && of.job == job);
         own.map(|backend| backend.replicas.load().all().count()).sum()
+    }
+
+    /// The jobs with a port whose replicas were all ejected, and have not answered since.
+    pub fn failing_jobs(&self) -> Vec<JobId> {
+        let table = self.0.table.load();
+        let failing = table.all().iter().filter(|backend| {
+            let replicas = backend.replicas.load();
+            // Only a response resets the end of an ejection to 0.
+            replicas.all().next().is_some() && replicas.all().all(|one| !one.is_available(0))
+        });
+        let id = |of: &Arc<Backend>| {
+            Some(JobId { project: of.project.parse().ok()?, name: of.job.parse().ok()? })
+        };
+        failing.filter_map(id).collect()
     }
 
     /// Its ports.

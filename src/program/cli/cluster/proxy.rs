@@ -31,7 +31,7 @@ pub(crate) struct ProxyArgs {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ProxyVerb {
-    /// Show proxies with what they pass on, and ports that could not be opened
+    /// Show proxies with what they pass on, ports that are not open, and jobs they can't reach
     #[command(visible_alias = "ls")]
     Status,
     /// Remove a proxy that is gone, so that autoscaling and checks no longer wait for it
@@ -50,9 +50,12 @@ pub(crate) async fn run(verb: ProxyVerb, context: &Context) -> Outcome {
         return Ok(Exit::DONE);
     }
     let call = ApiCall::get(["proxies"]).hint("orch proxy --help");
-    let ProxyList { items: proxies, lost } = context.client.json(call).await?;
+    let ProxyList { items: proxies, lost, warnings } = context.client.json(call).await?;
     for name in lost {
         warn(&format!("proxy {name} is lost; if it is gone, run: orch proxy rm {name}"));
+    }
+    for text in warnings.iter().chain(proxies.iter().flat_map(|proxy| &proxy.problems)) {
+        warn(text);
     }
     let output = &context.output;
     let headers = ["PROXY", "ADDRESS", "SERVICES", "CLIENTS", "REQUESTS/S", "PORTS", "UP"];

@@ -4,6 +4,8 @@
 //! The package has no file in `/etc` (`config/debian`, `scripts/package`), so that no upgrade
 //! touches the settings or asks about them.
 
+mod network_access;
+
 use std::ffi::OsString;
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -26,7 +28,7 @@ use crate::config::{ProcessConfig, ProcessRunner};
 use crate::context::Context;
 use crate::env::disk;
 use crate::failure::{Exit, Failure, Outcome};
-use crate::output::note;
+use crate::output::{note, warn};
 use crate::view::Page;
 use crate::view::server::{ChecksumReply, ServerRow};
 
@@ -67,6 +69,8 @@ struct SetupResult {
     settings: PathBuf,
     /// Commands for other hosts, if this is a new cluster.
     join: Vec<String>,
+    /// Whether this command has given the host's proxy access to cluster networks.
+    opened_cluster_networks: bool,
 }
 
 /// The settings and join token to write.
@@ -95,7 +99,7 @@ fn is_untouched(text: &str) -> bool {
 }
 
 pub(crate) async fn run(args: SetupArgs, globals: &Globals, parts: &dyn ProcessRunner) -> Outcome {
-    let plan = SetupPlan::of(args, parts)?;
+    let mut plan = SetupPlan::of(args, parts)?;
     let unit = format!("orch-{}", plan.starter.name());
     let settings = file(plan.starter, "toml");
     if !rustix::process::geteuid().is_root() {
@@ -110,6 +114,20 @@ pub(crate) async fn run(args: SetupArgs, globals: &Globals, parts: &dyn ProcessR
     })?;
     let written = fs::read_to_string(&settings).ok();
     let is_member = plan.is_member();
+    let is_beside = match plan.starter {
+        DaemonCommand::Agent => network_access::is_set_up(DaemonCommand::Proxy),
+        DaemonCommand::Proxy => network_access::is_set_up(DaemonCommand::Agent),
+        DaemonCommand::Server | DaemonCommand::Dev => false,
+    };
+    let mut opened_cluster_networks = false;
+    // The file of a member has the setting if this command has added it since.
+    if plan.starter == DaemonCommand::Agent
+        && let Some(text) = network_access::with_access(&plan.text)
+        && (if is_member { written.as_ref() == Some(&text) } else { is_beside })
+    {
+        plan.text = text;
+        opened_cluster_networks = !is_member;
+    }
     match &written {
         Some(text) if *text == plan.text && is_member => {
             run_program("systemctl", &["enable", "--now", &unit])?;
@@ -131,19 +149,31 @@ pub(crate) async fn run(args: SetupArgs, globals: &Globals, parts: &dyn ProcessR
         // It is needed once. If it stays, only root and orch can read it.
         let _ = fs::remove_file(file(plan.starter, "token"));
     }
+    if is_beside
+        && let Ok(text) = fs::read_to_string(file(DaemonCommand::Agent, "toml"))
+        && network_access::is_unset(&text)
+    {
+        opened_cluster_networks = !is_member && network_access::turn_on(&text)?;
+        if !opened_cluster_networks {
+            warn(network_access::MISSING);
+        }
+    }
     let is_first = plan.starter == DaemonCommand::Server && plan.token.is_none();
     let join = if is_first { welcome::commands(&plan.data_dir).await? } else { None };
     let join = join.into_iter().flatten().map(|line| line.replacen("orch ", "orch setup ", 1));
-    let done = SetupResult { unit, settings, join: join.collect() };
+    let done = SetupResult { unit, settings, join: join.collect(), opened_cluster_networks };
     Context::offline(globals)?.output.value(&done, || done.describe(&plan.data_dir))?;
     Ok(Exit::DONE)
 }
 
 impl SetupResult {
     fn describe(&self, data_dir: &Path) -> String {
-        let Self { unit, settings, join } = self;
+        let Self { unit, settings, join, opened_cluster_networks } = self;
         let settings = settings.display();
         let text = format!("{unit} is running. Settings: {settings}. Log: journalctl -u {unit}");
+        if *opened_cluster_networks {
+            return format!("{text}\n\n{}", network_access::OPENED);
+        }
         if join.is_empty() {
             return text;
         }

@@ -8,6 +8,7 @@ mod lost_nodes;
 pub(crate) mod noun;
 pub(crate) mod plan;
 pub(crate) mod progress;
+mod proxy_warnings;
 pub(crate) mod rollback;
 pub(crate) mod run;
 pub(crate) mod runs;

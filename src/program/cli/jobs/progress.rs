@@ -5,6 +5,7 @@ use std::time::Duration;
 use indicatif::{MultiProgress, ProgressBar, ProgressStyle};
 use tokio::sync::mpsc;
 
+use super::proxy_warnings;
 use super::verdict::{JobVerdict, evaluate, version_without_output};
 use crate::client::ApiCall;
 use crate::client::lines::ResponseLines;
@@ -100,8 +101,20 @@ pub(crate) async fn add_dependents(
     Ok(())
 }
 
-/// Waits until each job is up or has failed, the timeout expires, or the user interrupts.
+/// Waits for the replicas of the jobs, and then warns of proxies that have problems with them.
 pub(crate) async fn wait(
+    goals: &[WaitTarget],
+    timeout: Option<Millis>,
+    context: &Context,
+) -> Result<Vec<JobVerdict>, Failure> {
+    let verdicts = wait_for_replicas(goals, timeout, context).await?;
+    let warnings = proxy_warnings::collect(goals, &verdicts, context).await;
+    warnings.iter().flatten().for_each(|text| warn(text));
+    Ok(verdicts)
+}
+
+/// Waits until each job is up or has failed, the timeout expires, or the user interrupts.
+pub(super) async fn wait_for_replicas(
     goals: &[WaitTarget],
     timeout: Option<Millis>,
     context: &Context,
@@ -279,7 +292,7 @@ impl ProgressDisplay {
                 format!("{} version {}: {how}", goal.id, goal.version)
             }
             JobVerdict::Failed(_) => format!("{} version {}: failed", goal.id, goal.version),
-            // Printed by `wait`.
+            // Printed by `wait_for_replicas`.
             JobVerdict::TimedOut => return,
         };
         let Some(shown) = self.shown.get_mut(i).filter(|shown| **shown != text) else { return };

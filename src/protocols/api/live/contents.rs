@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use super::overview::overview;
 use super::runs::{one_run, runs};
+use crate::api::proxies::add_port_problems;
 use crate::api::{measurements, servers, zk};
 use crate::consensus::View;
 use crate::control::{Caller, Context, Problem, ProjectScope};
@@ -21,7 +22,7 @@ use crate::model::name::{AllocId, JobId, NodeName, ProjectName};
 use crate::model::run::{RunId, RunStatus};
 use crate::model::time::Timestamp;
 use crate::query::{allocation, deployment, endpoint, job, node, project};
-use crate::server::AgentUsage;
+use crate::server::{AgentUsage, ProxyReach, ProxyReports};
 use crate::state::State;
 use crate::view::live::{
     ImportLine, ImportsView, JobLine, JobView, JobsView, LiveQuery, MapDot, MapHost, MapView,
@@ -144,11 +145,15 @@ pub(super) struct ViewInputs {
     pub(super) usage: AgentUsage,
     pub(super) servers: Vec<ServerRow>,
     connections: Vec<MapConnection>,
+    proxies: ProxyReports,
+    cluster_time: Timestamp,
 }
 
 impl ViewInputs {
     /// Reads what a view needs.
     pub(super) async fn read(&mut self, context: &Context, key: &ViewKey) {
+        self.proxies = context.proxies.clone();
+        self.cluster_time = context.consensus.state_time();
         if !matches!(key.kind, ViewKind::Imports | ViewKind::Runs | ViewKind::Run(_)) {
             self.usage = context.agents.usage(None).await.unwrap_or_default();
         }
@@ -303,6 +308,10 @@ fn projects(state: &State, key: &ViewKey, sources: &ViewInputs) -> ProjectsView 
 fn one_job(view: &View, now: Timestamp, id: &JobId, sources: &ViewInputs) -> Option<JobView> {
     let known = view.state.job(id)?;
     let mut status = job::status(&view.state, now, id, known);
+    if !status.exposed.is_empty() {
+        let reach = ProxyReach::new(&sources.proxies, &view.state, sources.cluster_time);
+        add_port_problems(&mut status.exposed, known.spec(), &sources.proxies.all(), &reach);
+    }
     let next_steps = next_steps(&status, &id.to_string());
     let replicas = std::mem::take(&mut status.allocations).into_iter().map(|row| {
         let key = row.id.clone().unwrap_or_else(|| format!("unplaced.{}", row.index));

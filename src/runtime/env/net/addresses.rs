@@ -7,6 +7,15 @@ pub fn host_name() -> String {
     rustix::system::uname().nodename().to_string_lossy().to_lowercase()
 }
 
+/// An ID that processes share if they have the same network interfaces, until the next boot. Host
+/// names can't tell: they repeat, and differ in containers.
+#[expect(clippy::disallowed_methods, reason = "only real hosts use this")]
+pub fn host_id() -> Option<String> {
+    let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
+    let namespace = rustix::fs::stat("/proc/self/ns/net").ok()?.st_ino;
+    Some(format!("{}-{namespace}", boot.trim()))
+}
+
 /// All addresses of this host's interfaces, with loopback; empty where `/proc` is missing.
 #[expect(clippy::disallowed_methods, reason = "only settings and real hosts use this")]
 pub fn own_addresses() -> Vec<IpAddr> {

@@ -4,5 +4,6 @@ pub(crate) mod access_log;
 pub mod acme;
 pub(crate) mod certificates;
 mod password_files;
+pub(crate) mod reach;
 pub(crate) mod reports;
 pub(crate) mod service;

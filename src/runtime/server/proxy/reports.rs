@@ -26,28 +26,57 @@ use crate::state::{Command, Request, State};
 const LOST_AFTER: Duration = Duration::from_millis(PROXY_LOST_MS);
 const INTERVAL: Duration = Duration::from_secs(1);
 
-type LatestReports = BTreeMap<NodeName, (Instant, ProxyStatus)>;
+type LatestReports = BTreeMap<NodeName, ReceivedReport>;
+
+#[derive(Debug, Clone)]
+pub(super) struct ReceivedReport {
+    at: Instant,
+    /// When the first report of the same process arrived.
+    pub(super) first_at: Instant,
+    pub(super) status: ProxyStatus,
+}
 
 /// The recent reports of proxies. Clones share them.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone)]
 pub struct ProxyReports {
+    created_at: Instant,
     latest: Arc<Mutex<LatestReports>>,
     arrived: Arc<Notify>,
     access_logs: AccessLogStreams,
     pub(crate) checks: CheckCountStore,
 }
 
+impl Default for ProxyReports {
+    fn default() -> Self {
+        Self {
+            created_at: Instant::now(),
+            latest: Arc::default(),
+            arrived: Arc::default(),
+            access_logs: AccessLogStreams::default(),
+            checks: CheckCountStore::default(),
+        }
+    }
+}
+
 impl ProxyReports {
+    /// How long this server has accepted reports.
+    pub(super) fn age(&self) -> Duration {
+        self.created_at.elapsed()
+    }
+
     fn recent(&self) -> MutexGuard<'_, LatestReports> {
         let mut reports = self.latest.lock();
-        reports.retain(|_, (at, _)| at.elapsed() < LOST_AFTER);
+        reports.retain(|_, report| report.at.elapsed() < LOST_AFTER);
         reports
     }
 
     /// The latest report of each proxy that runs, by name.
     pub fn all(&self) -> Vec<ProxyStatus> {
-        let reports = self.recent();
-        reports.values().map(|(_, report)| report).filter(|one| !one.has_left).cloned().collect()
+        self.received().into_iter().map(|report| report.status).collect()
+    }
+
+    pub(super) fn received(&self) -> Vec<ReceivedReport> {
+        self.recent().values().filter(|report| !report.status.has_left).cloned().collect()
     }
 
     /// The proxies of the state that have not signed off, and of which this server has no report.
@@ -72,13 +101,13 @@ impl ProxyReports {
 
     pub(super) fn put(&self, name: NodeName, report: ProxyStatus) {
         let mut reports = self.latest.lock();
-        let is_accepted = match reports.get(&name) {
-            // A report may be overtaken by the last one.
-            Some((_, known)) => !known.has_left || known.started_at != report.started_at,
-            None => reports.len() < PROXIES_MAX,
-        };
-        if is_accepted {
-            reports.insert(name, (Instant::now(), report));
+        let at = Instant::now();
+        let same = reports.get(&name).filter(|known| known.status.started_at == report.started_at);
+        let first_at = same.map_or(at, |known| known.first_at);
+        // A report may be overtaken by the last one.
+        let is_outdated = same.is_some_and(|known| known.status.has_left);
+        if !is_outdated && (reports.contains_key(&name) || reports.len() < PROXIES_MAX) {
+            reports.insert(name, ReceivedReport { at, first_at, status: report });
             self.arrived.notify_one();
         }
     }
@@ -93,7 +122,7 @@ impl ProxyReports {
             }
         }
         let is_full = table.all().nth(PROXIES_MAX).is_some();
-        for (name, (_, report)) in self.recent().iter() {
+        for (name, ReceivedReport { status: report, .. }) in self.recent().iter() {
             if state.has(Rule::Capabilities)
                 && table.get(name).is_some_and(|known| known.capabilities != report.capabilities)
             {
@@ -185,21 +214,7 @@ mod tests {
     /// The stored capabilities after a report, once nothing is left to propose.
     fn stored_after(state: &mut State, capabilities: Option<Capabilities>) -> Option<Capabilities> {
         let name: NodeName = "p1".parse().expect("a valid name");
-        let report = ProxyStatus {
-            name: name.to_string(),
-            address: String::new(),
-            version: String::new(),
-            started_at: Timestamp(0),
-            services: 0,
-            connections: 0,
-            requests: 0.0,
-            ports: Vec::new(),
-            unshared: BTreeMap::new(),
-            traffic: Vec::new(),
-            groups: Vec::new(),
-            has_left: false,
-            capabilities,
-        };
+        let report = ProxyStatus { name: name.to_string(), capabilities, ..ProxyStatus::default() };
         let reports = ProxyReports::default();
         reports.put(name.clone(), report);
         for _ in 0..2 {

@@ -152,7 +152,7 @@ impl v1::proxies_server::Proxies for ProxyService {
             return Err(Status::invalid_argument("the report is too long"));
         }
         let invalid = |error: &dyn std::fmt::Display| Status::invalid_argument(error.to_string());
-        let report: ProxyStatus = rpc::unpack(&packed).map_err(|error| invalid(&error))?;
+        let mut report: ProxyStatus = rpc::unpack(&packed).map_err(|error| invalid(&error))?;
         let name: NodeName = report.name.parse().map_err(|error| invalid(&error))?;
         validate::own_node(caller.as_ref(), &name)?;
         if let Some(capabilities) = &report.capabilities {
@@ -160,6 +160,10 @@ impl v1::proxies_server::Proxies for ProxyService {
         }
         if access_log {
             self.reports.access_logs().register(name.as_str(), None);
+        }
+        if report.position.is_none() {
+            // A proxy of an earlier release counts as up to date whenever it is in contact.
+            report.position = Some(self.consensus.views().borrow().state.last_event());
         }
         self.reports.put(name, report);
         Ok(Response::new(v1::ProxyReportReply {}))

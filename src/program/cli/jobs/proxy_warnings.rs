@@ -1,0 +1,57 @@
+//! After a deployment, waits until the proxies have confirmed it, and finds those with problems.
+
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use super::progress::WaitTarget;
+use super::verdict::JobVerdict;
+use crate::context::Context;
+use crate::observe::status::fetch;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// Servers await a proxy for a shorter time, so this only ends the wait for a job that keeps
+/// changing.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// For each job, the problems of its exposed ports. Only jobs that are up have any.
+pub(super) async fn collect(
+    goals: &[WaitTarget],
+    verdicts: &[JobVerdict],
+    context: &Context,
+) -> Vec<Vec<String>> {
+    let deadline = Instant::now() + CONFIRM_TIMEOUT;
+    let mut all = vec![Vec::new(); goals.len()];
+    for ((goal, verdict), warnings) in goals.iter().zip(verdicts).zip(&mut all) {
+        if matches!(verdict, JobVerdict::Up(_) | JobVerdict::NeedsPromotion(_)) {
+            tokio::select! {
+                found = of_job(goal, deadline, context) => *warnings = found,
+                _ = tokio::signal::ctrl_c() => break,
+            }
+        }
+    }
+    all
+}
+
+async fn of_job(goal: &WaitTarget, deadline: Instant, context: &Context) -> Vec<String> {
+    let id = &goal.id;
+    loop {
+        let Ok(status) = fetch(id, context).await else {
+            return vec![format!("the proxies of {id} were not checked; see: orch status {id}")];
+        };
+        let is_awaited = status.exposed.iter().any(|one| !one.awaited_proxies.is_empty());
+        if is_awaited && Instant::now() < deadline {
+            sleep(POLL_INTERVAL).await;
+            continue;
+        }
+        let mut found = Vec::new();
+        for exposed in status.exposed {
+            let awaited = exposed.awaited_proxies.iter().map(|proxy| {
+                format!("proxy {proxy} has not confirmed the last change; see: orch status {id}")
+            });
+            let problems = exposed.problems.into_iter().chain(awaited);
+            found.extend(problems.map(|text| format!("expose.{}: {text}", exposed.port)));
+        }
+        return found;
+    }
+}

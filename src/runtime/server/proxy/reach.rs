@@ -1,0 +1,300 @@
+//! Which proxies can't reach a job, or have not seen its changes.
+//!
+//! Proxies report to all servers, so each server answers from its own reports. A report has the
+//! last event that the proxy knows. A later event of a job is awaited for a while; then the proxy
+//! is named, whether it is cut off or follows a server that is behind.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::reports::{ProxyReports, ReceivedReport};
+use crate::env::fault;
+use crate::limits::PROXY_CONFIRM_MS;
+use crate::model::cluster_network::{HOST_ATTRIBUTE, PROXY_ATTRIBUTE};
+use crate::model::expose::ExposeSpec;
+use crate::model::job::JobSpec;
+use crate::model::name::{GroupName, JobId, PortName};
+use crate::model::node::{Node, NodeState};
+use crate::model::proxy::ProxyStatus;
+use crate::model::time::Timestamp;
+use crate::state::{Event, State};
+
+/// The number of jobs that one warning names.
+const JOBS_SHOWN: usize = 5;
+const ACCESS_REMEDY: &str = "its host needs an agent with --network-proxy (network_proxy = true \
+                             in /etc/orch/agent.toml, then: systemctl restart orch-agent)";
+const LINK_REMEDY: &str = "check that it runs, and reaches port 7401 of all servers";
+
+/// Why the requests for a job may fail at a proxy.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+enum ReachProblem {
+    /// No agent gives the proxy's host access to cluster networks.
+    NoAccess,
+    /// No such agent was found, but the proxy or an agent is too old to identify its host.
+    UnknownAccess,
+    /// The node on the proxy's host takes no part in cluster networks.
+    NodeFault { node: String, why: String },
+    /// The proxy has not confirmed a change in time.
+    Behind,
+    /// This server has no report of the proxy.
+    Silent,
+    /// The proxy has ejected all replicas.
+    Failing,
+}
+
+impl ReachProblem {
+    fn describe(&self, proxy: &str, jobs: &str) -> String {
+        match self {
+            Self::NoAccess => {
+                format!("proxy {proxy} can't reach {jobs} over cluster networks; {ACCESS_REMEDY}")
+            }
+            Self::UnknownAccess => format!(
+                "proxy {proxy} may not reach {jobs} over cluster networks; {ACCESS_REMEDY}; to be \
+                 sure, upgrade proxies and agents"
+            ),
+            Self::NodeFault { node, why } => format!(
+                "proxy {proxy} can't reach {jobs} over cluster networks (node {node}: {why}); \
+                 see: orch network status"
+            ),
+            Self::Behind => format!(
+                "proxy {proxy} has not seen the last change of {jobs}, and may call replicas that \
+                 are gone; {LINK_REMEDY}"
+            ),
+            Self::Silent => format!(
+                "proxy {proxy} sends no reports to this server, and may miss changes of {jobs}; \
+                 {LINK_REMEDY}, or if it is gone, run: orch proxy rm {proxy}"
+            ),
+            Self::Failing => format!(
+                "proxy {proxy} got no response from any replica of {jobs} at its last attempts; \
+                 see its log, and check the firewalls between its host and the nodes"
+            ),
+        }
+    }
+}
+
+/// Whether a proxy has the last change of a job.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Confirmation {
+    Received,
+    Awaited,
+    Overdue,
+}
+
+/// What a server knows of one proxy.
+#[derive(Debug)]
+struct ProxyKnowledge {
+    name: String,
+    groups: Vec<GroupName>,
+    is_silent: bool,
+    /// Why the proxy does not reach cluster networks.
+    access: Option<ReachProblem>,
+    failing: Vec<JobId>,
+    /// The jobs that have changed since the proxy's last report.
+    changed: BTreeMap<JobId, Confirmation>,
+    /// The confirmation of all other jobs.
+    others: Confirmation,
+}
+
+impl ProxyKnowledge {
+    fn confirmation(&self, job: &JobId) -> Confirmation {
+        self.changed.get(job).copied().unwrap_or(self.others)
+    }
+}
+
+/// The proxies as one server sees them at one time.
+#[derive(Debug)]
+pub struct ProxyReach<'s> {
+    state: &'s State,
+    proxies: Vec<ProxyKnowledge>,
+}
+
+impl<'s> ProxyReach<'s> {
+    /// Compares the reports with the state; `now` is cluster time.
+    pub fn new(reports: &ProxyReports, state: &'s State, now: Timestamp) -> Self {
+        let timeout = Duration::from_millis(fault::number("PROXY_CONFIRM_MS", PROXY_CONFIRM_MS));
+        Self::with_timeout(reports, state, now, timeout)
+    }
+
+    fn with_timeout(
+        reports: &ProxyReports,
+        state: &'s State,
+        now: Timestamp,
+        timeout: Duration,
+    ) -> Self {
+        let after = |age: Duration| {
+            if age < timeout { Confirmation::Awaited } else { Confirmation::Overdue }
+        };
+        let received = reports.received();
+        let mut agents: Vec<&Node> = Vec::new();
+        if !received.is_empty() {
+            for node in state.nodes().filter(|node| node.attributes.contains_key(PROXY_ATTRIBUTE)) {
+                agents.push(node);
+            }
+        }
+        let mut proxies = Vec::new();
+        for ReceivedReport { first_at, status, .. } in received {
+            // A proxy that has just started gets the time to catch up with older events too.
+            let known_for = first_at.elapsed();
+            let events = state.events_after(status.position.unwrap_or_default());
+            let mut changed = BTreeMap::new();
+            for record in events.iter().flatten() {
+                if let Some(job) = changed_job(&record.event)
+                    && !changed.contains_key(job)
+                {
+                    let age = now.since(record.at).as_duration();
+                    changed.insert(job.clone(), after(age.min(known_for)));
+                }
+            }
+            proxies.push(ProxyKnowledge {
+                access: access_problem(&status, &agents),
+                name: status.name,
+                groups: status.groups,
+                is_silent: false,
+                failing: status.failing,
+                changed,
+                others: if events.is_ok() { Confirmation::Received } else { after(known_for) },
+            });
+        }
+        for record in reports.unreported(state) {
+            let is_lost = record.state == NodeState::Lost;
+            proxies.push(ProxyKnowledge {
+                name: record.name.to_string(),
+                groups: record.groups.clone(),
+                is_silent: true,
+                access: None,
+                failing: Vec::new(),
+                changed: BTreeMap::new(),
+                others: if is_lost { Confirmation::Overdue } else { after(reports.age()) },
+            });
+        }
+        Self { state, proxies }
+    }
+
+    fn serving(&self, exposed: &ExposeSpec) -> Vec<&ProxyKnowledge> {
+        self.proxies.iter().filter(|proxy| exposed.is_served_by(&proxy.groups)).collect()
+    }
+
+    /// Whether the requests for a port pass through a cluster network, or those for its
+    /// `auth.forward` do.
+    fn needs_access(&self, job: &JobSpec, name: &PortName, exposed: &ExposeSpec) -> bool {
+        let auth = exposed.rules.auth_job().and_then(|id| self.state.job(&id));
+        job.ports().any(|port| port.name == *name && job.is_cluster_port(port))
+            || auth.is_some_and(|auth| {
+                auth.spec().ports().any(|port| auth.spec().is_cluster_port(port))
+            })
+    }
+
+    /// The problems of one exposed port, each with the name of its proxy.
+    fn problems(&self, job: &JobSpec, name: &PortName) -> Vec<(&str, ReachProblem)> {
+        let Some(exposed) = job.expose.get(name) else { return Vec::new() };
+        let id = job.id();
+        let needs_access = self.needs_access(job, name, exposed);
+        let mut found = Vec::new();
+        for proxy in self.serving(exposed) {
+            let access = if needs_access { proxy.access.clone() } else { None };
+            let link = match proxy.confirmation(&id) {
+                Confirmation::Overdue if proxy.is_silent => Some(ReachProblem::Silent),
+                Confirmation::Overdue => Some(ReachProblem::Behind),
+                Confirmation::Received if access.is_none() && proxy.failing.contains(&id) => {
+                    Some(ReachProblem::Failing)
+                }
+                Confirmation::Received | Confirmation::Awaited => None,
+            };
+            found.extend(access.into_iter().chain(link).map(|one| (proxy.name.as_str(), one)));
+        }
+        found
+    }
+
+    /// A sentence for each problem of a proxy with an exposed port.
+    pub fn of_port(&self, job: &JobSpec, name: &PortName) -> Vec<String> {
+        let id = job.id().to_string();
+        let problems = self.problems(job, name);
+        problems.iter().map(|(proxy, problem)| problem.describe(proxy, &id)).collect()
+    }
+
+    /// The same for all ports of a job, each after its key in the job file.
+    pub fn of_job(&self, job: &JobSpec) -> Vec<String> {
+        let mut found = Vec::new();
+        for name in job.expose.keys() {
+            let problems = self.of_port(job, name);
+            found.extend(problems.iter().map(|text| format!("expose.{name}: {text}")));
+        }
+        found
+    }
+
+    /// The proxies of a port that have not confirmed the job's last change, and still have time.
+    pub fn awaited(&self, job: &JobId, exposed: &ExposeSpec) -> Vec<String> {
+        let mut proxies = self.serving(exposed);
+        proxies.retain(|proxy| proxy.confirmation(job) == Confirmation::Awaited);
+        proxies.iter().map(|proxy| proxy.name.clone()).collect()
+    }
+
+    /// By proxy, a sentence for each kind of problem with the jobs that run.
+    pub fn by_proxy(&self) -> BTreeMap<String, Vec<String>> {
+        let mut affected = BTreeMap::<_, Vec<String>>::new();
+        for (id, job) in self.state.jobs().filter(|(_, job)| job.active()) {
+            let ports = job.spec().expose.keys();
+            for key in ports.flat_map(|name| self.problems(job.spec(), name)) {
+                affected.entry(key).or_default().push(id.to_string());
+            }
+        }
+        let mut sentences = BTreeMap::<String, Vec<String>>::new();
+        for ((proxy, problem), mut jobs) in affected {
+            jobs.dedup();
+            if jobs.len() > JOBS_SHOWN {
+                let more = jobs.split_off(JOBS_SHOWN).len();
+                jobs.push(format!("and {more} more"));
+            }
+            let sentence = problem.describe(proxy, &jobs.join(", "));
+            sentences.entry(proxy.to_owned()).or_default().push(sentence);
+        }
+        sentences
+    }
+}
+
+/// The job whose replicas or routes an event may change.
+fn changed_job(event: &Event) -> Option<&JobId> {
+    match event {
+        Event::JobChanged { job, .. }
+        | Event::JobScaled { job, .. }
+        | Event::AllocChanged { job, .. }
+        | Event::DeploymentChanged { job, .. } => Some(job),
+        _ => None,
+    }
+}
+
+/// Whether a node is on the host of a proxy. Releases up to 0.4 only have names and addresses.
+fn is_beside(proxy: &ProxyStatus, node: &Node) -> bool {
+    if let Some(own) = &proxy.host_id
+        && let Some(other) = node.attributes.get(HOST_ATTRIBUTE)
+    {
+        return own == other;
+    }
+    let host_name = node.attributes.get("hostname");
+    node.name.as_str() == proxy.name
+        || node.advertised_address() == proxy.address
+        || host_name.is_some_and(|name| name.eq_ignore_ascii_case(&proxy.address))
+}
+
+/// Why a proxy does not reach cluster networks; `agents` are the nodes with `--network-proxy`.
+fn access_problem(proxy: &ProxyStatus, agents: &[&Node]) -> Option<ReachProblem> {
+    let is_certain =
+        |node: &&Node| proxy.host_id.is_some() && node.attributes.contains_key(HOST_ATTRIBUTE);
+    let mut problem = if agents.iter().all(is_certain) {
+        ReachProblem::NoAccess
+    } else {
+        ReachProblem::UnknownAccess
+    };
+    for node in agents.iter().filter(|node| is_beside(proxy, node)) {
+        let why = match node.network_support() {
+            Ok(_) if node.state == NodeState::Ready => return None,
+            Ok(_) => node.state.as_str(),
+            Err(why) => why,
+        };
+        problem = ReachProblem::NodeFault { node: node.name.to_string(), why: why.to_owned() };
+    }
+    Some(problem)
+}
+
+#[cfg(test)]
+mod tests;
