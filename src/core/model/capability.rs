@@ -61,6 +61,8 @@ pub enum Capability {
     KeepsSnapshots,
     /// The proxy knows `buffer_requests`, `keep_header_case` and `reuse_connections`.
     ConnectionRules,
+    /// The agent resolves and translates the service addresses of single replicas.
+    ReplicaAddresses,
 }
 
 impl Capability {
@@ -88,8 +90,11 @@ impl Capability {
             Self::DefaultWorkingDir | Self::ChecksVolumes | Self::LabelsCanaries => {
                 is_none_of(&["0.1.", "0.2.", "0.3."])
             }
-            Self::StagesCopies | Self::EnforcesWriters | Self::KeepsSnapshots => false,
-            Self::ConnectionRules => false,
+            Self::StagesCopies
+            | Self::EnforcesWriters
+            | Self::KeepsSnapshots
+            | Self::ConnectionRules
+            | Self::ReplicaAddresses => false,
         }
     }
 

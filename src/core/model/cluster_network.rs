@@ -1,8 +1,8 @@
 //! Networks that span hosts: their names, addresses and settings.
 //!
 //! A node has one block of the cluster's range. An allocation has one address of its node's block,
-//! `Grant::address`, for all its networks. A job can have a service address too, from blocks at the
-//! end of the range. `topology` has what agents know of them.
+//! `Grant::address`, for all its networks. A job, or each of its replicas, can have a service
+//! address too, from blocks at the end of the range. `topology` has what agents know of them.
 
 use std::fmt;
 use std::net::{Ipv4Addr, SocketAddrV4};
@@ -215,18 +215,28 @@ impl JobSpec {
         self.tasks.iter().find(|task| task.has_cluster_network())
     }
 
-    /// Whether it gets a service address by default: a Compose service with one replica.
-    pub fn is_single_service(&self) -> bool {
+    /// Whether each replica gets a service address: the default of Compose services.
+    pub fn has_replica_addresses(&self) -> bool {
         self.endpoint_mode.is_none()
             && self.is_compose()
+            && matches!(self.kind, JobKind::Service { .. } | JobKind::System)
+    }
+
+    /// Whether it is such a service, with always one replica.
+    pub fn is_single_service(&self) -> bool {
+        self.has_replica_addresses()
             && self.autoscale.is_none()
             && self.kind == JobKind::Service { replicas: 1 }
     }
 
-    /// Whether its name resolves to its service address, if it has one.
-    pub fn wants_service_address(&self) -> bool {
-        (self.endpoint_mode == Some(EndpointMode::Vip) || self.is_single_service())
-            && self.cluster_task().is_some()
+    /// The number of the job's service address that stands for this replica in DNS; none if its own
+    /// address does.
+    pub fn service_address_number(&self, replica: u32) -> Option<u32> {
+        self.cluster_task()?;
+        if self.endpoint_mode == Some(EndpointMode::Vip) {
+            return Some(0);
+        }
+        self.has_replica_addresses().then_some(replica)
     }
 
     /// Whether a port is only reached at the allocation's address, and not published on the host:

@@ -69,7 +69,7 @@ pub struct JobSpec {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub publish_not_ready: bool,
     /// What the job's name resolves to on cluster networks; the default depends on
-    /// `is_single_service`.
+    /// `has_replica_addresses`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub endpoint_mode: Option<super::cluster_network::EndpointMode>,
     /// The system that sets the number of replicas, for example an autoscaler: submissions don't

@@ -122,8 +122,11 @@ pub(super) fn unblocked_since(state: &State, job: &Job) -> Option<Timestamp> {
 fn is_named_when_ready(state: &State, spec: &JobSpec, needed: &JobSpec) -> bool {
     let Some((own, other)) = spec.cluster_task().zip(needed.cluster_task()) else { return false };
     let is_shared = |name| other.cluster_networks().any(|(known, _)| known == name);
-    let has_address =
-        needed.wants_service_address() && state.networks().services().contains_key(&needed.id());
+    let id = needed.id();
+    let has_address = state.live_of(&id).filter(|alloc| alloc.is_active()).all(|alloc| {
+        let number = needed.service_address_number(alloc.index);
+        number.is_some_and(|number| state.networks().has_service(&id, number))
+    });
     !has_address
         && spec.project == needed.project
         && own.cluster_networks().any(|(name, _)| is_shared(name))

@@ -58,9 +58,12 @@ pub enum NetworkEdit {
     ReleaseBlock(NodeName),
     /// Closes the tunnels to a lost node, until it is up to date and announces its keys again.
     DropTunnel(NodeName),
-    /// For a job that has none.
+    /// Sets a job's service address number 0, if it has none.
     AssignService(JobId, Ipv4Addr),
     ReleaseService(JobId),
+    /// The same for a further replica, by its number.
+    AssignReplica(JobId, u32, Ipv4Addr),
+    ReleaseReplica(JobId, u32),
 }
 
 /// The leader's changes. Those that no longer fit the state are skipped.
@@ -77,6 +80,9 @@ impl Change for NetworkChange {
             NetworkEdit::DropTunnel(_) => Rule::LostNodeKeys,
             NetworkEdit::AssignService(..) | NetworkEdit::ReleaseService(_) => {
                 Rule::ServiceAddresses
+            }
+            NetworkEdit::AssignReplica(..) | NetworkEdit::ReleaseReplica(..) => {
+                Rule::ReplicaAddresses
             }
             _ => Rule::ClusterNetworks,
         };
@@ -112,7 +118,7 @@ impl From<NetworkChange> for Command {
 pub struct NetworkTable {
     range: NetworkRange,
     hosts: OrdMap<NodeName, Arc<NetworkHost>>,
-    services: OrdMap<JobId, Ipv4Addr>,
+    services: OrdMap<(JobId, u32), Ipv4Addr>,
     /// Index: the addresses of `services`.
     service_addresses: OrdSet<Ipv4Addr>,
     /// Index: the blocks that nodes or services use.
@@ -133,9 +139,20 @@ impl NetworkTable {
         &self.hosts
     }
 
-    /// The service addresses. A job keeps its own while it is on a cluster network.
-    pub fn services(&self) -> &OrdMap<JobId, Ipv4Addr> {
+    /// The service addresses, by job and number. A job keeps all while it is on a cluster network.
+    pub fn services(&self) -> &OrdMap<(JobId, u32), Ipv4Addr> {
         &self.services
+    }
+
+    /// Whether a job has the service address with this number.
+    pub fn has_service(&self, job: &JobId, number: u32) -> bool {
+        self.services.contains_key(&(job.clone(), number))
+    }
+
+    /// Whether a replica lacks the service address that its job's specification gives it.
+    pub fn lacks_service(&self, spec: &JobSpec, replica: u32) -> bool {
+        let number = spec.service_address_number(replica);
+        number.is_some_and(|number| !self.has_service(&spec.id(), number))
     }
 
     /// Whether a service can get this address.
@@ -151,16 +168,16 @@ impl NetworkTable {
         self.service_addresses.range(block.address(0)..=block.address(255)).next().is_some()
     }
 
-    fn put_service(&mut self, job: &JobId, address: Ipv4Addr) {
+    fn put_service(&mut self, job: &JobId, number: u32, address: Ipv4Addr) {
         let block = AddressBlock::of(address);
-        self.services.insert(job.clone(), address);
+        self.services.insert((job.clone(), number), address);
         self.service_addresses.insert(address);
         self.blocks.insert(block.0);
         self.index_gaps(block);
     }
 
-    fn remove_service(&mut self, job: &JobId) {
-        let Some(address) = self.services.remove(job) else { return };
+    fn remove_service(&mut self, job: &JobId, number: u32) {
+        let Some(address) = self.services.remove(&(job.clone(), number)) else { return };
         self.service_addresses.remove(&address);
         let block = AddressBlock::of(address);
         if !self.has_services(block) {
@@ -269,8 +286,12 @@ impl NetworkTable {
             }
             NetworkEdit::ReleaseBlock(node) => self.remove(node),
             NetworkEdit::DropTunnel(node) => self.update(node, |host| host.announced = None),
-            NetworkEdit::AssignService(job, address) => self.put_service(job, *address),
-            NetworkEdit::ReleaseService(job) => self.remove_service(job),
+            NetworkEdit::AssignService(job, address) => self.put_service(job, 0, *address),
+            NetworkEdit::ReleaseService(job) => self.remove_service(job, 0),
+            NetworkEdit::AssignReplica(job, number, address) => {
+                self.put_service(job, *number, *address)
+            }
+            NetworkEdit::ReleaseReplica(job, number) => self.remove_service(job, *number),
         }
     }
 }
@@ -281,6 +302,7 @@ pub(crate) enum NetworkTableRow {
     Range(NetworkRange),
     Host(NodeName, Arc<NetworkHost>),
     Service(JobId, Ipv4Addr),
+    Replica(JobId, u32, Ipv4Addr),
 }
 
 impl Table for NetworkTable {
@@ -290,8 +312,10 @@ impl Table for NetworkTable {
         let range = (self.range != NetworkRange::default()).then_some(self.range);
         let hosts = self.hosts.iter();
         let hosts = hosts.map(|(node, host)| NetworkTableRow::Host(node.clone(), host.clone()));
-        let services = self.services.iter();
-        let services = services.map(|(job, at)| NetworkTableRow::Service(job.clone(), *at));
+        let services = self.services.iter().map(|((job, number), at)| match *number {
+            0 => NetworkTableRow::Service(job.clone(), *at),
+            _ => NetworkTableRow::Replica(job.clone(), *number, *at),
+        });
         range.map(NetworkTableRow::Range).into_iter().chain(hosts).chain(services)
     }
 
@@ -299,7 +323,10 @@ impl Table for NetworkTable {
         match row {
             NetworkTableRow::Range(range) => self.range = range,
             NetworkTableRow::Host(node, host) => self.put(&node, Arc::unwrap_or_clone(host)),
-            NetworkTableRow::Service(job, address) => self.put_service(&job, address),
+            NetworkTableRow::Service(job, address) => self.put_service(&job, 0, address),
+            NetworkTableRow::Replica(job, number, address) => {
+                self.put_service(&job, number, address)
+            }
         }
     }
 
@@ -307,7 +334,7 @@ impl Table for NetworkTable {
     /// them, unless the snapshot has them too. Services keep the addresses that programs have learned.
     fn merge_current(&mut self, now: &State, _from_other_cluster: bool) {
         let restored = self.services.clone();
-        restored.keys().for_each(|job| self.remove_service(job));
+        restored.keys().for_each(|(job, number)| self.remove_service(job, *number));
         if self.hosts.is_empty() {
             self.range = now.networks.range;
         }
@@ -327,9 +354,9 @@ impl Table for NetworkTable {
                 self.put(node, (**current).clone());
             }
         }
-        for (job, address) in now.networks.services.iter().chain(&restored) {
-            if !self.services.contains_key(job) && self.is_free_for_service(*address) {
-                self.put_service(job, *address);
+        for ((job, number), address) in now.networks.services.iter().chain(&restored) {
+            if !self.has_service(job, *number) && self.is_free_for_service(*address) {
+                self.put_service(job, *number, *address);
             }
         }
     }
@@ -374,9 +401,13 @@ impl State {
                 table.hosts.get(node).is_some_and(|host| host.announced.is_some())
             }
             NetworkEdit::AssignService(job, address) => {
-                !table.services.contains_key(job) && table.is_free_for_service(*address)
+                !table.has_service(job, 0) && table.is_free_for_service(*address)
             }
-            NetworkEdit::ReleaseService(job) => table.services.contains_key(job),
+            NetworkEdit::ReleaseService(job) => table.has_service(job, 0),
+            NetworkEdit::AssignReplica(job, number, address) => {
+                !table.has_service(job, *number) && table.is_free_for_service(*address)
+            }
+            NetworkEdit::ReleaseReplica(job, number) => table.has_service(job, *number),
         }
     }
 }

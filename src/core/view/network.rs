@@ -12,7 +12,7 @@ pub struct NetworkRow {
     pub name: String,
     /// The allocations on the network, by address.
     pub members: Vec<NetworkMemberRow>,
-    /// The jobs with a service address.
+    /// The service addresses of jobs and of their replicas.
     #[serde(default)]
     pub services: Vec<NetworkServiceRow>,
     /// The jobs that the network's members admit, as `PROJECT/JOB`.
@@ -30,6 +30,9 @@ pub struct NetworkServiceRow {
     pub address: String,
     /// The names that resolve to the address.
     pub names: Vec<String>,
+    /// The replica that the address leads to while that is ready; none if it leads to all.
+    #[serde(default)]
+    pub replica: Option<u32>,
 }
 
 /// An allocation on a cluster network.

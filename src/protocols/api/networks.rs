@@ -18,7 +18,7 @@ use crate::limits::{NETWORK_CHECK_MS, NETWORK_NODES_MAX};
 use crate::model::capability::Capability;
 use crate::model::cluster_network::topology::PathResult;
 use crate::model::cluster_network::{
-    AddressBlock, COLLISION_ATTRIBUTE, EndpointMode, NetworkId, UNREACHABLE_ATTRIBUTE,
+    AddressBlock, COLLISION_ATTRIBUTE, NetworkId, UNREACHABLE_ATTRIBUTE,
 };
 use crate::model::name::NodeName;
 use crate::model::node::{Node, NodeState};
@@ -55,11 +55,11 @@ fn network_row(
         if !contents.peers.contains_key(&AddressBlock::of(*address)) {
             warnings.insert(format!("node {node} has no tunnel yet"));
         }
-        let mode = state.job(&member.job).and_then(|job| job.spec().endpoint_mode);
-        if mode == Some(EndpointMode::Vip) && !state.networks().services().contains_key(&member.job)
-        {
+        let job = state.job(&member.job);
+        if job.is_some_and(|job| state.networks().lacks_service(job.spec(), member.index)) {
             warnings.insert(format!(
-                "{} has no service address; the last quarter of --network-range may be full",
+                "{} lacks a service address; upgrade all servers and agents, run the agents \
+                 as root, or use a larger --network-range",
                 member.job.name
             ));
         }
@@ -89,7 +89,8 @@ fn network_row(
     let services = contents.services.iter().map(|(address, service)| NetworkServiceRow {
         job: service.job.name.to_string(),
         address: address.to_string(),
-        names: service.names.clone(),
+        names: service.names.iter().chain(&service.replica_names).cloned().collect(),
+        replica: service.replica,
     });
     let present: BTreeSet<_> = contents.members.values().map(|member| &member.job).collect();
     for job in present.iter().filter_map(|job| state.job(job)) {

@@ -182,6 +182,19 @@ start_hosts() {
   done
 }
 
+# import_nginx NODE : the image nginx:1, with busybox and this machine's nginx.
+import_nginx() {
+  local program
+  program=$(command -v nginx)
+  cp -a image nginx
+  install -D "$program" nginx/bin/nginx
+  ldd "$program" | grep -o '/[^ ]*' | xargs cp --dereference --parents --target-directory nginx
+  install -D /dev/stdin nginx/etc/passwd <<<'root:x:0:0::/:/bin/sh'
+  install -D /dev/stdin nginx/etc/group <<<'root:x:0:'
+  mkdir -p nginx/var/lib/nginx
+  tar -C nginx -c . | expect at "$1" docker import - nginx:1
+}
+
 # start_cluster NODE…
 start_cluster() {
   local node

@@ -156,6 +156,8 @@ pub(super) fn later_commands() -> Vec<Command> {
         BackupAction::Compared { run: 1, open: vec![Default::default()], repaired: Vec::new() }
             .on(&backup),
         BackupAction::AcceptLoss("data".into()).on(&backup),
+        super::networks::replica_changes(1, 1, 2).remove(0),
+        super::networks::replica_changes(1, 1, 2).remove(1),
     ]
 }
 

@@ -49,6 +49,16 @@ pub(super) fn later_changes(number: u8, last: u8) -> Vec<Command> {
     all.map(|edit| Command::from(NetworkChange(vec![edit]))).into()
 }
 
+/// Gives a job's further replica an address in that range, and releases it.
+pub(super) fn replica_changes(number: u8, replica: u32, last: u8) -> Vec<Command> {
+    let job: JobId = format!("j{number}").parse().unwrap();
+    let all = [
+        NetworkEdit::AssignReplica(job.clone(), replica, [10, 5, 3, last].into()),
+        NetworkEdit::ReleaseReplica(job, replica),
+    ];
+    all.map(|edit| Command::from(NetworkChange(vec![edit]))).into()
+}
+
 pub(super) fn arb_change() -> impl Strategy<Value = Command> {
     (0..4_u8, 0..3_u8, 0..8_usize).prop_map(|(node, key, which)| {
         [changes(node, key), later_changes(node, key + 1)].concat().remove(which)
@@ -125,4 +135,12 @@ fn services_share_no_block_with_a_node_and_keep_their_addresses_in_a_restore() {
     run(&mut state, [assign(1, 8)]);
     testing::merge_tables(&mut read, &state, false);
     assert_eq!(services(&read), [8, 9]);
+
+    let assign = |replica, last| replica_changes(1, replica, last).remove(0);
+    run(&mut state, [Command::RaiseFormat { format: 5 }, assign(1, 8), assign(2, 4), assign(2, 5)]);
+    let mut read = snapshot::read(&mut bytes_of(&state).as_slice()).unwrap();
+    assert_eq!(services(&read), [8, 4]);
+    run(&mut state, [assign(1, 6)]);
+    testing::merge_tables(&mut read, &state, false);
+    assert_eq!(services(&read), [8, 6, 4]);
 }

@@ -147,7 +147,7 @@ pub const DEPLOY: &[ComposeKey] = &[
         "placement",
         "node.labels.KEY is the node's attribute KEY; a manager is any node without role=worker",
     ),
-    same("endpoint_mode", "with spread; the default is vip for one replica, and dnsrr for more"),
+    same("endpoint_mode", "with spread; by default, each replica has a stable address"),
     none("rollback_config", "orch goes back as update_config says"),
 ];
 

@@ -125,8 +125,8 @@ fn a_cluster_network_has_its_own_keys_and_one_task() {
 fn endpoint_mode_needs_a_cluster_network_and_format_4() {
     let member = "replicas: 2\nnetworks: { shop: { scope: cluster } }";
     let vip = job(&format!("{member}\nendpoint_mode: vip"));
-    assert!(vip.wants_service_address() && vip.needs_format_4());
-    assert!(!job(member).wants_service_address());
+    assert!(vip.service_address_number(1) == Some(0) && vip.needs_format_4());
+    assert_eq!(job(member).service_address_number(0), None);
     assert!(problem("endpoint_mode: vip").contains("add a network with scope: cluster"));
     assert!(problem(&format!("{member}\nendpoint_mode: vop")).contains("did you mean \"vip\""));
 }

@@ -9,6 +9,10 @@ use serde::{Deserialize, Serialize};
 use super::{AddressBlock, NetworkId, NetworkRange, Tunnel, TunnelKey, host_name};
 use crate::name::{AllocId, JobId, NodeName};
 
+/// The members that share the traffic of an absent replica. Without a limit, the rules of each
+/// container would grow with the square of a job's replicas.
+const SUBSTITUTES_MAX: usize = 16;
+
 /// An allocation with an address.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NetworkMember {
@@ -20,6 +24,10 @@ pub struct NetworkMember {
     pub aliases: Vec<String>,
     /// Whether it receives traffic.
     pub ready: bool,
+    /// Whether it runs without being ready, and receives traffic while its job has no ready member.
+    /// So services whose health checks need each other can start.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_fallback: bool,
     /// Whether proxies may connect to it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub exposed: bool,
@@ -28,16 +36,23 @@ pub struct NetworkMember {
     pub is_caller: bool,
 }
 
-/// A job with a service address, which leads to its ready members.
+/// A service address, which leads to the ready members of a job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NetworkService {
     pub job: JobId,
-    /// The names that resolve to the service address, in lower case. Without any, the address only
-    /// serves the programs that have learned it earlier.
+    /// The names that resolve to the service address, in lower case, in place of all members.
+    /// Without any names, the address only serves the programs that have learned it earlier.
     pub names: Vec<String>,
     /// Whether the job is a single service, whose replica resolves `names` to its own address,
     /// since it may listen on them.
     pub is_single: bool,
+    /// The replica that the address prefers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replica: Option<u32>,
+    /// The names that resolve to the address in place of that replica, except for the job's own
+    /// members. They are not in `names`, of which release 0.4.0 gives one address for each job.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub replica_names: Vec<String>,
 }
 
 /// A node on a network.
@@ -66,6 +81,37 @@ pub struct NetworkContents {
     pub members: BTreeMap<Ipv4Addr, Arc<NetworkMember>>,
     pub peers: BTreeMap<AddressBlock, Arc<NetworkPeer>>,
     pub services: BTreeMap<Ipv4Addr, Arc<NetworkService>>,
+}
+
+impl NetworkContents {
+    /// The members that each service address leads to. `ready_jobs` are those of all networks,
+    /// since a container uses the members of all its networks.
+    pub fn service_targets(
+        &self,
+        ready_jobs: &BTreeSet<&JobId>,
+    ) -> BTreeMap<Ipv4Addr, BTreeSet<Ipv4Addr>> {
+        let mut of_job = BTreeMap::<&JobId, Vec<Ipv4Addr>>::new();
+        let mut of_replica = BTreeMap::<(&JobId, u32), BTreeSet<Ipv4Addr>>::new();
+        for (address, one) in &self.members {
+            if one.ready || (one.is_fallback && !ready_jobs.contains(&one.job)) {
+                of_job.entry(&one.job).or_default().push(*address);
+                of_replica.entry((&one.job, one.index)).or_default().insert(*address);
+            }
+        }
+        let mut targets = BTreeMap::new();
+        for (address, service) in &self.services {
+            let all = of_job.get(&service.job).map(Vec::as_slice).unwrap_or_default();
+            let members: BTreeSet<Ipv4Addr> = match service.replica {
+                None => all.iter().copied().collect(),
+                Some(index) => of_replica.remove(&(&service.job, index)).unwrap_or_else(|| {
+                    let steps = 0..all.len().min(SUBSTITUTES_MAX);
+                    steps.map(|step| all[(index as usize + step) % all.len()]).collect()
+                }),
+            };
+            targets.insert(*address, members);
+        }
+        targets
+    }
 }
 
 /// A change of one network. A row without a value is removed.
@@ -193,6 +239,12 @@ impl NodeTopology {
         all.filter(|(_, one)| one.ready).map(|(address, _)| AddressBlock::of(*address)).collect()
     }
 
+    /// The jobs with a ready member.
+    pub fn ready_jobs(&self) -> BTreeSet<&JobId> {
+        let all = self.networks.values().flat_map(|contents| contents.members.values());
+        all.filter(|one| one.ready).map(|one| &one.job).collect()
+    }
+
     /// The full name of an address, for the allocation at `from`.
     pub fn name_of(&self, from: Ipv4Addr, address: Ipv4Addr) -> Option<String> {
         let mut visible = self.networks.values().filter(|one| one.members.contains_key(&from));
@@ -234,28 +286,43 @@ impl NodeTopology {
                 })
                 .collect()
         };
+        // By job, and by replica if an address stands for only one.
         let mut stable = BTreeMap::new();
         if with_services {
             for (_, contents) in visible.clone() {
                 for (address, service) in &contents.services {
+                    let is_own = contents.members[&from].job == service.job;
                     if service.names.iter().any(|known| known == name) {
-                        let is_own =
-                            contents.members[&from].job == service.job && service.is_single;
-                        stable.insert(&service.job, if is_own { from } else { *address });
+                        let address = if is_own && service.is_single { from } else { *address };
+                        stable.insert((&service.job, None), address);
+                    } else if !is_own && service.replica_names.iter().any(|known| known == name) {
+                        stable.insert((&service.job, service.replica), *address);
                     }
                 }
             }
         }
-        let mut all = named(name);
-        // Swarm's name for the replicas of a service.
-        if let Some(service) = name.strip_prefix("tasks.")
-            && all.is_empty()
-        {
-            all = named(service);
-        }
+        let all = named(name);
         if !all.is_empty() || !stable.is_empty() {
-            let others = all.iter().filter(|(_, one)| one.ready && !stable.contains_key(&one.job));
+            let mut ready_jobs: BTreeSet<&JobId> =
+                all.values().filter(|one| one.ready).map(|one| &one.job).collect();
+            // A replica may need all its peers to become ready.
+            if let Some(own) = all.get(&from)
+                && !own.ready
+            {
+                ready_jobs.remove(&own.job);
+            }
+            let others = all.iter().filter(|(_, one)| {
+                (one.ready || (one.is_fallback && !ready_jobs.contains(&one.job)))
+                    && !stable.contains_key(&(&one.job, None))
+                    && !stable.contains_key(&(&one.job, Some(one.index)))
+            });
             return Some(others.map(|(at, _)| *at).chain(stable.values().copied()).collect());
+        }
+        // Swarm's name for the replicas of a service.
+        if let Some(tasks) = name.strip_prefix("tasks.").map(named)
+            && !tasks.is_empty()
+        {
+            return Some(tasks.iter().filter(|(_, one)| one.ready).map(|(at, _)| *at).collect());
         }
         if let Some(alloc) = name.rsplit_once('-').and_then(|(_, id)| id.parse::<AllocId>().ok())
             && let Some((address, one)) = members().find(|(_, one)| one.alloc == alloc)

@@ -359,5 +359,7 @@ rules! {
         /// A mount can have `writers: exclusive`, agents' reports have the databases in volumes, the
         /// records have their holders, and agents get new orders when `writers` changes.
         SingleWriters,
+        /// Each replica of a job can have a service address.
+        ReplicaAddresses,
     }
 }

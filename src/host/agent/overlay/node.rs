@@ -63,22 +63,16 @@ fn data_path_topology(topology: &NodeTopology) -> Topology {
         endpoint: SocketAddr::new(peer.host, peer.tunnel.port),
         block: block.net(),
     });
+    let ready_jobs = topology.ready_jobs();
     let mut networks = Vec::new();
     for contents in topology.networks.values() {
         let addresses = |keep: fn(&NetworkMember) -> bool| -> BTreeSet<Ipv4Addr> {
             contents.members.iter().filter(|(_, one)| keep(one)).map(|(at, _)| *at).collect()
         };
-        let mut ready = BTreeMap::<_, BTreeSet<Ipv4Addr>>::new();
-        for (address, one) in contents.members.iter().filter(|(_, one)| one.ready) {
-            ready.entry(&one.job).or_default().insert(*address);
-        }
-        let services = contents.services.iter();
         networks.push(Network {
             members: addresses(|one| !one.is_caller),
             callers: addresses(|one| one.is_caller),
-            services: services
-                .map(|(at, one)| (*at, ready.remove(&one.job).unwrap_or_default()))
-                .collect(),
+            services: contents.service_targets(&ready_jobs),
         });
         let members = addresses(|one| one.exposed);
         if !members.is_empty() {

@@ -63,8 +63,9 @@ struct SavedNetworks {
     keys: NodeKeys,
     own: NodeAddressing,
     networks: Vec<NetworkDelta>,
-    /// Release 0.3.0 has dropped the fields that it did not know, and kept their digest.
-    #[serde(default)]
+    /// Earlier releases have dropped the fields that they did not know, and kept their digest. So
+    /// this field gets another name whenever the topology gains one.
+    #[serde(default, rename = "has_replica_addresses")]
     is_complete: bool,
 }
 

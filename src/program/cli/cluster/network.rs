@@ -126,10 +126,11 @@ async fn show_network(context: &Context, given: &str, flag: &ProjectFlag) -> Res
                 one.job.clone().into(),
                 one.address.clone().into(),
                 or_dash(one.names.join(", ")).into(),
+                or_dash(one.replica.map(|index| index.to_string()).unwrap_or_default()).into(),
             ]
         });
         table.push('\n');
-        table += &context.output.table(&["SERVICE", "ADDRESS", "NAMES"], services);
+        table += &context.output.table(&["SERVICE", "ADDRESS", "NAMES", "REPLICA"], services);
     }
     context.output.value(&row, || table)?;
     row.warnings.iter().for_each(|warning| output::warn(warning));

@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
+use super::service_addresses;
 use crate::endpoints::convert::add_affected;
+use crate::model::allocation::AllocStatus;
 use crate::model::cluster_network::topology::{
     NetworkContents, NetworkMember, NetworkPeer, NetworkService,
 };
@@ -20,7 +22,7 @@ use crate::state::State;
 struct JobMembers {
     members: Vec<(Ipv4Addr, Arc<NetworkMember>)>,
     allow: BTreeSet<JobId>,
-    service: Option<(Ipv4Addr, Arc<NetworkService>)>,
+    services: Vec<(Ipv4Addr, Arc<NetworkService>)>,
 }
 
 /// One network.
@@ -54,9 +56,9 @@ pub struct NetworkCatalog {
     /// For each job with `auth.forward`, the jobs that proxies ask for it.
     auth_jobs: BTreeMap<JobId, BTreeSet<JobId>>,
     /// The service addresses that `jobs` has; their changes have no events.
-    services: imbl::OrdMap<JobId, Ipv4Addr>,
-    /// The jobs with members that want a service address, and have none.
-    pub(super) without_address: BTreeSet<JobId>,
+    services: imbl::OrdMap<(JobId, u32), Ipv4Addr>,
+    /// The numbers of the service addresses that each job's members lack.
+    pub(super) without_address: BTreeMap<JobId, BTreeSet<u32>>,
 }
 
 /// Whether a node needs the networks that have exposed members.
@@ -76,6 +78,12 @@ fn job_members(state: &State, id: &JobId, is_auth_job: bool) -> BTreeMap<Network
         let Some(spec) = state.spec_of(alloc) else { continue };
         let Some(task) = spec.cluster_task() else { continue };
         let ready = state.serves(job, alloc);
+        let is_fallback = spec.is_compose()
+            && alloc.is_active()
+            && alloc.status == AllocStatus::Running
+            && !alloc.ready
+            && alloc.disconnected_at.is_none()
+            && !state.was_never_promoted(job, alloc);
         let exposed = spec.ports().any(|port| {
             (is_auth_job || job.spec().expose.contains_key(&port.name))
                 && spec.is_cluster_port(port)
@@ -87,6 +95,7 @@ fn job_members(state: &State, id: &JobId, is_auth_job: bool) -> BTreeMap<Network
                 index: alloc.index,
                 aliases: network.aliases.iter().map(|alias| alias.to_ascii_lowercase()).collect(),
                 ready,
+                is_fallback,
                 exposed,
                 is_caller: false,
             };
@@ -97,20 +106,36 @@ fn job_members(state: &State, id: &JobId, is_auth_job: bool) -> BTreeMap<Network
         }
     }
     let spec = job.spec();
-    let address = state.networks().services().get(id);
     if !job.stopped
-        && let Some((task, address)) = spec.cluster_task().zip(address)
+        && let Some(task) = spec.cluster_task()
     {
-        // Programs that have learned the address depend on it, whatever the job is scaled to.
         let is_single = spec.is_single_service();
-        let has_names = is_single || spec.endpoint_mode == Some(EndpointMode::Vip);
-        for (name, network) in task.cluster_networks() {
-            let aliases = network.aliases.iter().map(|alias| alias.to_ascii_lowercase());
-            let names: Vec<String> =
-                if has_names { aliases.chain([id.name.to_string()]).collect() } else { Vec::new() };
-            let service = NetworkService { job: id.clone(), names, is_single };
-            let key = NetworkId { project: id.project.clone(), name: name.clone() };
-            networks.entry(key).or_default().service = Some((*address, Arc::new(service)));
+        let is_shared = is_single || spec.endpoint_mode == Some(EndpointMode::Vip);
+        let is_per_replica = spec.has_replica_addresses();
+        let active: BTreeSet<u32> =
+            state.live_of(id).filter(|alloc| alloc.is_active()).map(|alloc| alloc.index).collect();
+        // Programs that have learned an address depend on it, whatever the job is scaled to.
+        let addresses = state.networks().services().range((id.clone(), 0)..=(id.clone(), u32::MAX));
+        for ((_, number), address) in addresses {
+            let has_replica = *number < job.replicas() || active.contains(number);
+            for (name, network) in task.cluster_networks() {
+                let aliases = network.aliases.iter().map(|alias| alias.to_ascii_lowercase());
+                let names = aliases.chain([id.name.to_string()]);
+                let mut service = NetworkService {
+                    job: id.clone(),
+                    names: Vec::new(),
+                    is_single,
+                    replica: is_per_replica.then_some(*number),
+                    replica_names: Vec::new(),
+                };
+                if is_shared && *number == 0 {
+                    service.names.extend(names);
+                } else if !is_shared && is_per_replica && has_replica {
+                    service.replica_names.extend(names);
+                }
+                let key = NetworkId { project: id.project.clone(), name: name.clone() };
+                networks.entry(key).or_default().services.push((*address, Arc::new(service)));
+            }
         }
     }
     networks
@@ -138,7 +163,7 @@ impl NetworkCatalog {
         let jobs = self.networks.get(id).into_iter().flatten();
         for part in jobs.filter_map(|job| self.jobs.get(job)?.get(id)) {
             contents.members.extend(part.members.iter().cloned());
-            contents.services.extend(part.service.clone());
+            contents.services.extend(part.services.iter().cloned());
             allow.extend(part.allow.iter().cloned());
         }
         let admitted = allow.iter().filter_map(|job| self.jobs.get(job)).flat_map(BTreeMap::values);
@@ -147,6 +172,7 @@ impl NetworkCatalog {
                 Arc::new(NetworkMember {
                     aliases: Vec::new(),
                     ready: false,
+                    is_fallback: false,
                     exposed: false,
                     is_caller: true,
                     ..(**member).clone()
@@ -174,7 +200,8 @@ impl NetworkCatalog {
         let new = state.networks().services();
         if !old.ptr_eq(new) {
             let all = old.keys().chain(new.keys());
-            affected.extend(all.filter(|job| old.get(*job) != new.get(*job)).cloned());
+            let changed = all.filter(|key| old.get(*key) != new.get(*key));
+            affected.extend(changed.map(|(job, _)| job.clone()));
             self.services = new.clone();
         }
         for id in affected {
@@ -191,11 +218,11 @@ impl NetworkCatalog {
                 changes.networks.extend(old.keys().chain(new.keys()).cloned());
                 changes.jobs.insert(id.clone());
             }
-            let wants = state.job(&id).is_some_and(|job| job.spec().wants_service_address());
-            if wants && !new.is_empty() && !self.services.contains_key(&id) {
-                self.without_address.insert(id.clone());
-            } else {
+            let missing = service_addresses::missing(state, &id);
+            if missing.is_empty() {
                 self.without_address.remove(&id);
+            } else {
+                self.without_address.insert(id.clone(), missing);
             }
             if !new.is_empty() {
                 self.jobs.insert(id, new);
@@ -220,7 +247,7 @@ impl NetworkCatalog {
             jobs.extend(leases.filter_map(|id| Some(state.alloc(*id)?.job.clone())));
             jobs.extend(self.jobs.keys().chain(self.auth_jobs.keys()).cloned());
             if !hosts.is_empty() {
-                jobs.extend(self.services.keys().cloned());
+                jobs.extend(self.services.keys().map(|(job, _)| job.clone()));
                 let exposing = state.jobs().filter(|(_, job)| !job.spec().expose.is_empty());
                 jobs.extend(exposing.map(|(id, _)| id.clone()));
             }

@@ -17,7 +17,7 @@ use crate::model::cluster_network::topology::NodeTopology;
 use crate::model::cluster_network::{
     NetworkRange, PROXY_ATTRIBUTE, SUPPORT_ATTRIBUTE, Tunnel, VIP_ATTRIBUTE,
 };
-use crate::model::name::{AllocId, NodeName};
+use crate::model::name::{AllocId, JobId, NodeName};
 use crate::model::node::{Node, NodeState};
 use crate::model::reason::Reason;
 use crate::model::time::Timestamp;
@@ -121,13 +121,17 @@ impl Cluster {
         if self.state.job(&job).is_none() {
             self.apply(Command::SubmitJob { spec: spec.into(), if_version: None });
         }
+        self.place(job, 0, ports, node)
+    }
+
+    fn place(&mut self, job: JobId, index: u32, ports: Vec<u16>, node: u8) -> (AllocId, Ipv4Addr) {
         let mut rows = Placements::default();
         let node = name(node);
         let gpus = Vec::new();
         rows.push(Placement {
             job,
             version: 1,
-            index: 0,
+            index,
             node,
             ports,
             gpus,
@@ -141,6 +145,10 @@ impl Cluster {
     }
 
     fn report(&mut self, id: AllocId, status: AllocStatus) {
+        self.report_readiness(id, status, true);
+    }
+
+    fn report_readiness(&mut self, id: AllocId, status: AllocStatus, ready: bool) {
         let alloc = self.state.alloc(id).unwrap();
         let node = alloc.node.clone();
         let generation = alloc.grant.generation;
@@ -148,16 +156,8 @@ impl Cluster {
         let health = Health::Healthy;
         let tasks = BTreeMap::new();
         let message = String::new();
-        let reports = vec![AllocReport {
-            id,
-            generation,
-            status,
-            health,
-            ready: true,
-            tasks,
-            message,
-            kind: None,
-        }];
+        let reports =
+            vec![AllocReport { id, generation, status, health, ready, tasks, message, kind: None }];
         self.apply(Command::ReportAllocs { node, agent_id, reports });
         self.settle();
     }

@@ -86,18 +86,19 @@ fn proxies_publish_the_ports_that_they_can() {
 }
 
 #[test]
-fn one_replica_or_endpoint_mode_gives_a_service_address() {
-    for (deploy, wants, is_stored) in [
-        ("{}", true, false),
-        ("{ replicas: 2 }", false, false),
-        ("{ replicas: 2, endpoint_mode: vip }", true, true),
-        ("{ endpoint_mode: dnsrr }", false, true),
+fn each_replica_has_a_service_address_unless_endpoint_mode_is_set() {
+    for (deploy, number, is_stored) in [
+        ("{}", Some(1), false),
+        ("{ replicas: 2 }", Some(1), false),
+        ("{ mode: global }", Some(1), false),
+        ("{ replicas: 2, endpoint_mode: vip }", Some(0), true),
+        ("{ endpoint_mode: dnsrr }", None, true),
     ] {
         let text = with_keys(&format!("deploy: {deploy}"));
         let job = good(&format!("{SPREAD}{text}")).jobs.remove(0);
         assert_eq!(
-            (job.wants_service_address(), job.needs_format_4()),
-            (wants, is_stored),
+            (job.service_address_number(1), job.needs_format_4()),
+            (number, is_stored),
             "{deploy}"
         );
         assert_eq!(good(&text).jobs[0].endpoint_mode, None);
