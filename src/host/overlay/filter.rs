@@ -1,10 +1,12 @@
 //! The packet filter: a `bridge` table against spoofing, and an `ip` table for membership.
 //!
 //! Every packet is checked against the sets, also in an established connection. So a change takes
-//! effect at once, and a reused address inherits no access from connection tracking.
+//! effect at once, and a reused address inherits no access from connection tracking. The
+//! only `Exceptions` are single connections.
 
+use std::collections::BTreeSet;
 use std::io;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddrV4};
 
 use ipnet::Ipv4Net;
 
@@ -32,6 +34,7 @@ pub(crate) const DADDR: Field = Field::Header { layer: 1, offset: 16, len: 4 };
 const SADDR_LAST: Field = Field::Header { layer: 1, offset: 15, len: 1 };
 const DADDR_LAST: Field = Field::Header { layer: 1, offset: 19, len: 1 };
 const ICMP_TYPE: Field = Field::Header { layer: 2, offset: 0, len: 1 };
+const SPORT: Field = Field::Header { layer: 2, offset: 0, len: 2 };
 pub(crate) const DPORT: Field = Field::Header { layer: 2, offset: 2, len: 2 };
 const TCP_FLAGS: Field = Field::Header { layer: 2, offset: 13, len: 1 };
 const SYN: u32 = u32::from_ne_bytes([2, 0, 0, 0]);
@@ -54,6 +57,32 @@ const ADDRESS: (u32, usize) = (TYPE_ADDRESS, 4);
 const MAC: (u32, usize) = (9, 6);
 const PORT: (u32, usize) = (TYPE_IFNAME, 16);
 const BINDING: (u32, usize) = (PORT.0 << 12 | MAC.0 << 6 | ADDRESS.0, 28);
+const TYPE_SERVICE: u32 = 13;
+const CONNECTION: (u32, usize) =
+    (ADDRESS.0 << 18 | ADDRESS.0 << 12 | TYPE_SERVICE << 6 | TYPE_SERVICE, 16);
+
+/// TCP connections, by their two ends, that are treated apart from their networks.
+#[derive(Default, PartialEq, Eq)]
+pub(crate) struct Exceptions {
+    /// Their packets pass.
+    pub(crate) kept: BTreeSet<[SocketAddrV4; 2]>,
+    /// Their packets are answered with a reset.
+    pub(crate) broken: BTreeSet<[SocketAddrV4; 2]>,
+}
+
+/// The keys for both directions of each connection.
+fn connection_keys(connections: &BTreeSet<[SocketAddrV4; 2]>) -> Vec<u8> {
+    let mut keys = Vec::new();
+    for [from, to] in connections.iter().flat_map(|&[one, other]| [[one, other], [other, one]]) {
+        keys.extend([from, to].iter().flat_map(|end| end.ip().octets()));
+        keys.extend([from, to].iter().flat_map(|end| (u32::from(end.port()) << 16).to_be_bytes()));
+    }
+    keys
+}
+
+fn of_connections(rule: Rule, set: &str) -> Rule {
+    rule.is(L4PROTO, &[TCP]).in_set(&[SADDR, DADDR, SPORT, DPORT], set)
+}
 
 /// Everything that the rules depend on.
 #[derive(PartialEq, Eq)]
@@ -62,6 +91,7 @@ pub(crate) struct Ruleset {
     pub(crate) block: Ipv4Net,
     pub(crate) networks: Vec<Network>,
     pub(crate) bindings: Vec<Binding>,
+    pub(crate) exceptions: Exceptions,
 }
 
 fn from_device(name: &str) -> Rule {
@@ -151,6 +181,9 @@ impl Ruleset {
             rules.push(allow(rule().is(SADDR_LAST, &[from]).is(DADDR_LAST, &[to])));
             rules.push(allow(reply().is(SADDR_LAST, &[to]).is(DADDR_LAST, &[from])));
         }
+        change.set("kept", CONNECTION, &connection_keys(&self.exceptions.kept));
+        change.set("broken", CONNECTION, &connection_keys(&self.exceptions.broken));
+        rules.push(allow(of_connections(rule(), "kept")));
         change.chain("networks", None, rules);
         // Older kernels can only reject after routing, so a new connection is checked again there.
         let refuse = [rule().is(L4PROTO, &[TCP]).reject(true), rule().reject(false)];
@@ -160,7 +193,9 @@ impl Ruleset {
         let inside = || rule().within(SADDR, self.range).within(DADDR, self.range);
         // So that TCP does not depend on ICMP, which a host's firewall may drop.
         let clamp = inside().is(L4PROTO, &[TCP]).has_bit(TCP_FLAGS, SYN).clamp_mss();
-        change.chain("forward", Some((FORWARD, PRIORITY)), vec![clamp, new().goto("refuse")]);
+        let reset = |rule: Rule| of_connections(rule, "broken").reject(true);
+        let forward = vec![clamp, reset(inside()), new().goto("refuse")];
+        change.chain("forward", Some((FORWARD, PRIORITY)), forward);
         // Before the host's own rules for NAT, for example those for a VPN in 10.0.0.0/8.
         let keep_source = vec![inside().load(&[SADDR]).nat(Nat::Source)];
         change.typed_chain("postrouting", "nat", Some((POSTROUTING, PRIORITY)), keep_source);
@@ -168,6 +203,7 @@ impl Ruleset {
             local().jump("networks"),
             from_device(TUNNEL).within(DADDR, self.block).jump("networks"),
             allow(new()),
+            allow(of_connections(local(), "broken")),
             from_device("lo").accept(),
             from_device(BRIDGE).deny(),
             rule().within(SADDR, self.range).deny(),
@@ -176,7 +212,8 @@ impl Ruleset {
         change.chain("prerouting", Some((PREROUTING, PRIORITY)), entry);
         // Packets between local containers leave through the device that they came from.
         let redirect = icmp().is(ICMP_TYPE, &[ICMP_REDIRECT]).within(DADDR, self.range).deny();
-        change.chain("output", Some((OUTPUT, PRIORITY)), vec![redirect]);
+        let from_node = rule().is(SADDR, &node_address(self.block).octets());
+        change.chain("output", Some((OUTPUT, PRIORITY)), vec![redirect, reset(from_node)]);
     }
 }
 

@@ -11,6 +11,7 @@ use ipnet::Ipv4Net;
 use parking_lot::Mutex;
 use rustix::thread::{CapabilitySet, capabilities};
 
+use crate::connections::Connections;
 use crate::filter::{self, Ruleset};
 use crate::kernel::{self, KernelTunnel};
 use crate::nat::ContainerNat;
@@ -103,6 +104,7 @@ struct HostState {
     /// The filter in the kernel.
     installed: Option<(Ruleset, filter::Fingerprint)>,
     nat: ContainerNat,
+    connections: Connections,
     /// None while the bridge is missing.
     probes: Option<Arc<Probes>>,
 }
@@ -129,8 +131,19 @@ impl Overlay {
         let peers = usable_peers(&config, topology);
         let networks = topology.networks.clone();
         let (tunnel, installed, nat, probes) = Default::default();
-        let mut host =
-            HostState { config, tunnel, mtu: MTU, peers, networks, installed, nat, probes };
+        let mut connections = Connections::default();
+        connections.update(&config, topology);
+        let mut host = HostState {
+            config,
+            tunnel,
+            mtu: MTU,
+            peers,
+            networks,
+            installed,
+            nat,
+            connections,
+            probes,
+        };
         host.repair()?;
         Ok(Self { range, block, host: Mutex::new(host), _claim: claim })
     }
@@ -150,10 +163,17 @@ impl Overlay {
         self.host.lock().nat.users.clone()
     }
 
-    /// Replaces the topology. Open connections that it no longer allows pass no more packets.
+    /// Replaces the topology. Open connections that it no longer allows pass no more packets,
+    /// except those with a lost node.
     pub fn apply(&self, topology: &Topology) -> io::Result<()> {
         let host = &mut *self.host.lock();
-        let peers = usable_peers(&host.config, topology);
+        host.connections.update(&host.config, topology);
+        let mut peers = usable_peers(&host.config, topology);
+        for (block, peer) in &host.peers {
+            if topology.lost.contains(block) && host.connections.needs(*block) {
+                peers.entry(*block).or_insert_with(|| peer.clone());
+            }
+        }
         let changed = peers.values().filter(|peer| host.peers.get(&peer.block) != Some(peer));
         let mtu = routing::tunnel_mtu(changed);
         host.peers = peers;
@@ -192,6 +212,20 @@ impl Overlay {
     /// every few seconds, and when the bridge was created.
     pub fn repair(&self) -> io::Result<()> {
         self.host.lock().repair()
+    }
+
+    /// Resets the connections of replicas that have ended, and those to lost nodes that were silent
+    /// during several calls. Call it every few seconds.
+    pub fn watch_connections(&self) -> io::Result<()> {
+        let host = &mut *self.host.lock();
+        host.listen_to_lost_peers()?;
+        host.connections.scan(&host.config);
+        let exceptions = host.connections.exceptions();
+        if host.installed.as_ref().is_none_or(|(rules, _)| rules.exceptions != exceptions) {
+            host.update_filter()?;
+        }
+        host.connections.reset_broken(self.block);
+        Ok(())
     }
 
     /// Switches to a key that the peers have as `next_key`.
@@ -306,6 +340,28 @@ impl HostState {
         bridge.map_or(Ok(()), |_| iptables::install())
     }
 
+    /// Counts what lost peers have sent since the last call, and asks them for more.
+    fn listen_to_lost_peers(&mut self) -> io::Result<()> {
+        let lost: Vec<_> = self.connections.lost_blocks().collect();
+        let Some((_, tunnel)) = &self.tunnel else { return Ok(()) };
+        if lost.is_empty() {
+            return Ok(());
+        }
+        let sessions = tunnel.status()?;
+        self.connections.count_silence(|block| {
+            let Some(peer) = self.peers.get(&block) else { return 0 };
+            let own =
+                sessions.iter().filter(|one| one.key == peer.key || Some(one.key) == peer.next_key);
+            own.map(|one| one.received_bytes).sum()
+        });
+        for block in lost.into_iter().filter(|block| self.peers.contains_key(block)) {
+            // A peer's firewall may drop ICMP, and not every peer has a probe.
+            let _ = ping::send_one(node_address(block));
+            probes::send_syn(block);
+        }
+        Ok(())
+    }
+
     /// Traffic does not depend on them.
     fn update_probes(&mut self) -> io::Result<()> {
         let are_ports = Probes::are_among(&links::ports()?);
@@ -328,6 +384,7 @@ impl HostState {
             block: self.config.block,
             networks: self.networks.clone(),
             bindings: links::ports()?.iter().filter_map(links::Link::binding).collect(),
+            exceptions: self.connections.exceptions(),
         };
         // First, so that a new container has its service addresses before it can ask for them.
         self.nat.update(&self.config, &self.networks, &wanted.bindings);

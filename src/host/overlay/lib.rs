@@ -4,7 +4,8 @@
 //! the host answers all ARP requests and routes each packet, to another port or into the tunnel.
 //! `filter` marks what is allowed, and `routing` routes only marked packets, so that a host whose
 //! firewall rules were flushed is closed. Every call blocks, and acts in the network namespace of
-//! its thread. `nat` translates service addresses, and `probes` test the path of containers.
+//! its thread. `nat` translates service addresses, `connections` resets sockets whose peer is gone,
+//! and `probes` test the path of containers.
 //!
 //! Never names another package of orch. Start at `Overlay`.
 
@@ -14,8 +15,10 @@ mod links;
 mod routing;
 mod namespace;
 mod nftables;
+mod conntrack;
 mod nat;
 mod filter;
+mod connections;
 mod iptables;
 mod kernel;
 mod sessions;
@@ -29,6 +32,7 @@ mod tests;
 
 pub use host::{Overlay, can_enter_namespaces, remove, support};
 pub use ipnet::Ipv4Net;
+pub use iptables::isolates_ipv6;
 pub use netlink::{Attributes, read_replies};
 pub use routing::{check_range, route_collisions};
 pub use types::{

@@ -11,13 +11,11 @@ use std::sync::Arc;
 
 use ipnet::Ipv4Net;
 use parking_lot::Mutex;
-use rustix::io::Errno;
-use rustix::net::netlink::NETFILTER;
 
+use crate::conntrack;
 use crate::filter::{DADDR, DPORT, L4PROTO, OUTPUT, POSTROUTING, SADDR, TCP, UDP};
 use crate::links::{self, Binding};
 use crate::namespace::Namespace;
-use crate::netlink::{self, AF_INET, Attributes, NLM_F_DUMP, Payload};
 use crate::nftables::{NFPROTO_IPV4, Nat, Transaction, rule, table_handle};
 use crate::types::{Config, ContainerProcess, Network, Services, node_address};
 
@@ -26,15 +24,6 @@ const ENGINE_DNS: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 11);
 const LOOPBACK: Ipv4Net = Ipv4Net::new_assert(Ipv4Addr::new(127, 0, 0, 0), 8);
 /// Before the engine's own rules.
 const PRIORITY: i32 = -110;
-const IPCTNL_MSG_CT_GET: u16 = 0x101;
-const IPCTNL_MSG_CT_DELETE: u16 = 0x102;
-const CTA_TUPLE_ORIG: u16 = 1;
-const CTA_TUPLE_REPLY: u16 = 2;
-const CTA_TUPLE_IP: u16 = 1;
-const CTA_TUPLE_PROTO: u16 = 2;
-const CTA_IP_V4_SRC: u16 = 1;
-const CTA_IP_V4_DST: u16 = 2;
-const CTA_PROTO_NUM: u16 = 1;
 
 /// The rules that the node's containers have.
 #[derive(Default)]
@@ -143,21 +132,10 @@ fn install(
 
 /// A UDP socket that keeps sending would stay with its first member for ever.
 fn end_outdated_flows(services: &Services) -> io::Result<()> {
-    let header = || Payload(vec![AF_INET, 0, 0, 0]);
-    for flow in netlink::request(Some(NETFILTER), IPCTNL_MSG_CT_GET, NLM_F_DUMP, &header())? {
-        let tuple = |direction| Attributes(Attributes::after(4, &flow).get(direction));
-        let address = |direction, end| {
-            Attributes(tuple(direction).get(CTA_TUPLE_IP)).array::<4>(end).map(Ipv4Addr::from)
-        };
-        let ready = address(CTA_TUPLE_ORIG, CTA_IP_V4_DST).and_then(|to| services.get(&to));
-        let member = address(CTA_TUPLE_REPLY, CTA_IP_V4_SRC);
-        let original = tuple(CTA_TUPLE_ORIG);
-        if ready.zip(member).is_some_and(|(ready, member)| !ready.contains(&member))
-            && Attributes(original.get(CTA_TUPLE_PROTO)).get(CTA_PROTO_NUM) != [TCP]
-        {
-            let request = header().nest(CTA_TUPLE_ORIG, Payload(original.0.to_vec()));
-            let deleted = netlink::request(Some(NETFILTER), IPCTNL_MSG_CT_DELETE, 0, &request);
-            netlink::ignore(Errno::NOENT, deleted)?;
+    for flow in conntrack::flows()? {
+        let ready = services.get(flow.ends[1].ip());
+        if flow.protocol != TCP && ready.is_some_and(|ready| !ready.contains(&flow.responder)) {
+            flow.delete()?;
         }
     }
     Ok(())

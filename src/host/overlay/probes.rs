@@ -40,6 +40,12 @@ pub(crate) fn connect(block: Ipv4Net, last: u8) -> Option<Duration> {
     TcpStream::connect_timeout(&to, CONNECT_TIMEOUT).ok().map(|_| begin.elapsed())
 }
 
+/// Sends the first packet of a connection to a peer's probe, and does not wait for the answer.
+pub(crate) fn send_syn(block: Ipv4Net) {
+    let to = SocketAddr::from((address(block, CALLER), PORT));
+    let _ = TcpStream::connect_timeout(&to, Duration::from_millis(1));
+}
+
 /// The probes of this host. Their ports end with them.
 pub(crate) struct Probes {
     pub(crate) caller: Namespace,

@@ -1,6 +1,7 @@
 //! The data path between two hosts in network namespaces, with `FORWARD DROP` and a strict
 //! `rp_filter`. They need root, `ip` and `iptables`, and use the kernel's WireGuard if it exists.
 
+mod resets;
 mod services;
 
 use std::cell::RefCell;
@@ -59,6 +60,7 @@ fn topology(hosts: &[TestHost; 2]) -> Topology {
             Network { members: all(&[2, 3, 6]), callers: all(&[4]), ..Network::default() },
             Network { members: all(&[5]), callers: all(&[1]), ..Network::default() },
         ],
+        ..Topology::default()
     }
 }
 
@@ -231,11 +233,23 @@ fn an_outdated_copy_of_the_rules_is_replaced() {
         let mut networks = c.topology.networks.clone();
         networks[0].members.insert(c.at(0, 5).1);
         let bindings = links::ports()?.iter().filter_map(links::Link::binding).collect();
-        filter::Ruleset { range: RANGE, block: overlay.block(), networks, bindings }.install()
+        let exceptions = filter::Exceptions::default();
+        filter::Ruleset { range: RANGE, block: overlay.block(), networks, bindings, exceptions }
+            .install()
     });
     connect(c.at(0, 5), c.at(0, 2));
     c.on(0, Overlay::repair);
     assert!(is_closed(c.at(0, 5), c.at(0, 2)));
+}
+
+#[test]
+fn ipv6_counts_as_isolated_only_with_the_engines_rule() {
+    let [host, _] = hosts();
+    let is_isolated = || host.namespace.enter(|| isolates_ipv6("orch-outside6")).unwrap();
+    sh(&host.namespace, "iptables -A FORWARD -i orch-outside6 -o orch-outside6 -j DROP");
+    assert!(!is_isolated());
+    sh(&host.namespace, "ip6tables -A FORWARD -i orch-outside6 -o orch-outside6 -j DROP");
+    assert!(is_isolated());
 }
 
 #[test]
@@ -316,7 +330,7 @@ fn a_check_finds_a_path_that_drops_large_packets() {
 fn conflicts_are_reported_and_removal_leaves_nothing() {
     let [host, absent] = hosts();
     let looping = Peer { endpoint: (host.replica(9), 7402).into(), ..peer(3).1 };
-    let topology = Topology { peers: vec![absent.peer(), looping], networks: Vec::new() };
+    let topology = Topology { peers: vec![absent.peer(), looping], ..Topology::default() };
     sh(&host.namespace, "ip route add default dev eth0; ip route add 10.80.9.0/24 dev eth0");
     let refusal = || host.start(&topology).unwrap_err().to_string();
     assert!(refusal().contains("route 10.80.9.0/24 dev eth0"));

@@ -89,6 +89,8 @@ pub fn node_address(block: Ipv4Net) -> Ipv4Addr {
 pub struct Topology {
     pub peers: Vec<Peer>,
     pub networks: Vec<Network>,
+    /// The blocks of the nodes that are lost, and whose replicas may still run.
+    pub lost: BTreeSet<Ipv4Net>,
 }
 
 /// Another node.

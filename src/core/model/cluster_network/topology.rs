@@ -190,6 +190,8 @@ pub struct NetworkHello {
 pub struct NodeTopology {
     pub own: NodeAddressing,
     pub networks: BTreeMap<NetworkId, Arc<NetworkContents>>,
+    /// The blocks of the nodes that are lost and not revoked.
+    pub lost: BTreeSet<AddressBlock>,
 }
 
 impl NodeTopology {

@@ -24,6 +24,12 @@ use crate::model::job::SharedNetwork;
 pub(super) const CLUSTER: &str = "orch-cluster";
 /// Replaces the default bridge, on which all containers reach each other.
 const OUTSIDE: &str = "orch-outside";
+/// Takes its place, also as the name of its bridge, where the default bridge has IPv6. An engine
+/// can't add IPv6 to a network that is in use.
+const OUTSIDE_IPV6: &str = "orch-outside6";
+/// Unique local addresses, which each host masquerades. Engines before Docker 27 choose none.
+const OUTSIDE_IPV6_SUBNET: &str = "fd6f:7263:6800::/64";
+const OPTION_IPV6_MODE: &str = "com.docker.network.bridge.gateway_mode_ipv6";
 const OPTION_BRIDGE: &str = "com.docker.network.bridge.name";
 const OPTION_MTU: &str = "com.docker.network.driver.mtu";
 const OPTION_ICC: &str = "com.docker.network.bridge.enable_icc";
@@ -57,7 +63,7 @@ impl ClusterMember {
         let networks = &found["NetworkSettings"]["Networks"];
         let mac = networks[CLUSTER]["MacAddress"].as_str().unwrap_or_default().to_owned();
         // Without a network of the node, the engine's DNS server has no name of use.
-        let redirects_dns = networks[OUTSIDE].is_object()
+        let redirects_dns = (networks[OUTSIDE].is_object() || networks[OUTSIDE_IPV6].is_object())
             && found["HostConfig"]["Dns"] == json!([node_address(self.overlay.block())]);
         let pid = found["State"]["Pid"].as_u64().and_then(|pid| pid.try_into().ok());
         let process = pid.map(|pid| ContainerProcess { pid, redirects_dns });
@@ -162,9 +168,9 @@ fn endpoint(found: &Value) -> Option<(String, Ipv4Addr)> {
 /// Refuses a job's network that would be one of these networks, or use their devices.
 pub(super) fn check_not_reserved(name: &str, shared: &SharedNetwork) -> Result<(), RuntimeError> {
     let device = shared.driver_opts.get(OPTION_BRIDGE).map(String::as_str);
-    let device =
-        device.filter(|device| device.starts_with("orchnet-") || *device == OUTSIDE_BRIDGE);
-    match device.or(matches!(name, CLUSTER | OUTSIDE).then_some(name)) {
+    let device = device
+        .filter(|device| device.starts_with("orchnet-") || device.starts_with(OUTSIDE_BRIDGE));
+    match device.or(matches!(name, CLUSTER | OUTSIDE | OUTSIDE_IPV6).then_some(name)) {
         Some(name) => Err(RuntimeError::Failed(format!(
             "the name {name} is reserved for cluster networks; use another one"
         ))),
@@ -188,7 +194,7 @@ pub(super) async fn prepare(
         };
         let mtu = MTU.to_string();
         let options = [(OPTION_BRIDGE, BRIDGE), (OPTION_MTU, mtu.as_str())];
-        create(engine, &order.owner, CLUSTER, &options, Some(subnet)).await?;
+        create(engine, &order.owner, CLUSTER, &options, Subnets::Internal(subnet)).await?;
         member.configure_bridge().await?;
         let ipv4_address = Some(member.address.to_string());
         let ipam_config =
@@ -199,27 +205,78 @@ pub(super) async fn prepare(
         ));
     }
     if order.spec.options.networks.values().all(|network| network.cluster) {
-        // A new network does not inherit the engine's `mtu`.
-        let default = engine.get::<Value>("/networks/bridge").await.unwrap_or_default();
-        let mtu = default["Options"][OPTION_MTU].as_str().unwrap_or("1500");
-        let options = [(OPTION_ICC, "false"), (OPTION_MTU, mtu), (OPTION_BRIDGE, OUTSIDE_BRIDGE)];
-        create(engine, &order.owner, OUTSIDE, &options, None).await?;
-        joined.push((OUTSIDE.to_owned(), EndpointSettings::default()));
+        let outside = create_outside(engine, &order.owner).await?;
+        joined.push((outside.to_owned(), EndpointSettings::default()));
     }
     Ok(joined)
 }
 
-/// Creates a network, in place of one with other settings. One with a `subnet` is internal.
+/// Creates the network that leads outside, with the default bridge's MTU and IPv6, which a new
+/// network does not inherit. Returns its name.
+async fn create_outside(engine: &Engine, owner: &TaskOwner) -> Result<&'static str, RuntimeError> {
+    let default: Value = match engine.get("/networks/bridge").await {
+        Err(RuntimeError::NotFound(_)) => Value::Null,
+        found => found?,
+    };
+    let mtu = default["Options"][OPTION_MTU].as_str().unwrap_or("1500");
+    if default["EnableIPv6"] == true {
+        match create_outside_ipv6(engine, owner, mtu).await {
+            Ok(()) => return Ok(OUTSIDE_IPV6),
+            Err(error @ RuntimeError::Unavailable(_)) => return Err(error),
+            Err(error) => tracing::warn!("a member of a cluster network gets no IPv6: {error}"),
+        }
+    }
+    let options = [(OPTION_ICC, "false"), (OPTION_MTU, mtu), (OPTION_BRIDGE, OUTSIDE_BRIDGE)];
+    create(engine, owner, OUTSIDE, &options, Subnets::Default).await?;
+    Ok(OUTSIDE)
+}
+
+/// Fails if the containers of all projects would reach each other there.
+async fn create_outside_ipv6(
+    engine: &Engine,
+    owner: &TaskOwner,
+    mtu: &str,
+) -> Result<(), RuntimeError> {
+    let options = [
+        (OPTION_ICC, "false"),
+        (OPTION_MTU, mtu),
+        (OPTION_BRIDGE, OUTSIDE_IPV6),
+        (OPTION_IPV6_MODE, "nat"),
+    ];
+    let subnet =
+        IpamConfig { subnet: Some(OUTSIDE_IPV6_SUBNET.to_owned()), ..IpamConfig::default() };
+    create(engine, owner, OUTSIDE_IPV6, &options, Subnets::WithIpv6(subnet)).await?;
+    let checked = tokio::task::spawn_blocking(|| orch_overlay::isolates_ipv6(OUTSIDE_IPV6)).await;
+    match checked.unwrap_or_else(|panic| Err(io::Error::other(panic))) {
+        Ok(true) => Ok(()),
+        Ok(false) => Err(RuntimeError::Failed(
+            "the engine does not filter IPv6; set ip6tables to true in daemon.json".to_owned(),
+        )),
+        Err(why) => Err(RuntimeError::Failed(why.to_string())),
+    }
+}
+
+/// The addresses of a network of the engine.
+enum Subnets {
+    /// The engine chooses them.
+    Default,
+    /// The engine chooses those of IPv4.
+    WithIpv6(IpamConfig),
+    /// The network has only these, and no route to the outside.
+    Internal(IpamConfig),
+}
+
+/// Creates a network, in place of one with other settings.
 async fn create(
     engine: &Engine,
     owner: &TaskOwner,
     name: &str,
     options: &[(&str, &str)],
-    subnet: Option<IpamConfig>,
+    subnets: Subnets,
 ) -> Result<(), RuntimeError> {
     let known = networks::all(engine).await?;
     if let Some(found) = known.iter().find(|network| network["Name"] == name) {
-        if has_settings(found, options, subnet.as_ref()) {
+        if has_settings(found, options, &subnets) {
             return Ok(());
         }
         engine.remove_network(name).await.map_err(error)?;
@@ -231,8 +288,14 @@ async fn create(
     let request = NetworkCreateRequest {
         name: name.to_owned(),
         driver: Some("bridge".to_owned()),
-        internal: Some(subnet.is_some()),
-        ipam: subnet.map(|subnet| Ipam { config: Some(vec![subnet]), ..Ipam::default() }),
+        internal: Some(matches!(subnets, Subnets::Internal(_))),
+        enable_ipv6: matches!(subnets, Subnets::WithIpv6(_)).then_some(true),
+        ipam: match subnets {
+            Subnets::Default => None,
+            Subnets::WithIpv6(subnet) | Subnets::Internal(subnet) => {
+                Some(Ipam { config: Some(vec![subnet]), ..Ipam::default() })
+            }
+        },
         options: Some(
             options.iter().map(|&(key, value)| (key.to_owned(), value.to_owned())).collect(),
         ),
@@ -244,13 +307,17 @@ async fn create(
 }
 
 /// Another MTU, or the outside bridge of release 0.3.0, is no reason to refuse a network in use.
-fn has_settings(found: &Value, options: &[(&str, &str)], subnet: Option<&IpamConfig>) -> bool {
+fn has_settings(found: &Value, options: &[(&str, &str)], subnets: &Subnets) -> bool {
     let has = |key: &str| found["IPAM"]["Config"][0][key].as_str();
     options.iter().all(|&(key, value)| {
         key == OPTION_MTU || value == OUTSIDE_BRIDGE || found["Options"][key] == value
-    }) && subnet.is_none_or(|wanted| {
-        has("Subnet") == wanted.subnet.as_deref() && has("Gateway") == wanted.gateway.as_deref()
-    })
+    }) && match subnets {
+        Subnets::Default => true,
+        Subnets::WithIpv6(_) => found["EnableIPv6"] == true,
+        Subnets::Internal(wanted) => {
+            has("Subnet") == wanted.subnet.as_deref() && has("Gateway") == wanted.gateway.as_deref()
+        }
+    }
 }
 
 #[cfg(test)]
@@ -272,6 +339,7 @@ mod tests {
         let mut shared = SharedNetwork::default();
         assert!(check_not_reserved("shop", &shared).is_ok());
         assert!(check_not_reserved(CLUSTER, &shared).is_err());
+        assert!(check_not_reserved(OUTSIDE_IPV6, &shared).is_err());
         shared.driver_opts.insert(OPTION_BRIDGE.to_owned(), BRIDGE.to_owned());
         assert!(check_not_reserved("shop", &shared).is_err());
     }

@@ -32,7 +32,8 @@ use crate::rpc::v1::networks_client::NetworksClient;
 
 /// Timeout for connecting, and interval of keep-alives.
 const SERVER_TIMEOUT: Duration = Duration::from_secs(5);
-/// Interval at which rules and routes that other programs have removed are restored.
+/// Interval at which rules and routes that other programs have removed are restored, and
+/// connections are reset.
 const REPAIR_INTERVAL: Duration = Duration::from_secs(2);
 /// Interval at which a range that is in use, or collides with a route, is checked again.
 const COLLISION_INTERVAL: Duration = Duration::from_secs(30);
@@ -162,6 +163,15 @@ impl NetworkFollower {
             if is_used {
                 // It logs its errors.
                 let _ = self.on_node(NodeNetwork::maintain).await;
+                let path = self.handle.path.clone();
+                let watched = self.on_node(move |_| {
+                    let current = path.borrow().clone();
+                    let DataPath::Running(overlay, _) = current else { return Ok(()) };
+                    overlay.watch_connections()
+                });
+                if let Err(error) = watched.await {
+                    tracing::debug!(%error, "can't reset connections, and will try again");
+                }
             }
             tokio::time::sleep(REPAIR_INTERVAL).await;
         }

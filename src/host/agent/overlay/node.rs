@@ -84,7 +84,8 @@ fn data_path_topology(topology: &NodeTopology) -> Topology {
             });
         }
     }
-    Topology { peers: peers.collect(), networks }
+    let lost = topology.lost.iter().map(|block| block.net()).collect();
+    Topology { peers: peers.collect(), networks, lost }
 }
 
 /// What does not change while the agent runs.
@@ -174,6 +175,7 @@ impl NodeNetwork {
     pub(super) fn update(&mut self, update: &v1::NetworkUpdate) -> io::Result<()> {
         let mut topology = self.topology.as_deref().cloned().unwrap_or_default();
         topology.own = rpc::unpack(&update.own).map_err(io::Error::other)?;
+        topology.lost = update.lost_blocks.iter().copied().map(AddressBlock).collect();
         for delta in &update.deltas {
             if !topology.apply(rpc::unpack(delta).map_err(io::Error::other)?) {
                 return Err(io::Error::other("digest mismatch in an update"));

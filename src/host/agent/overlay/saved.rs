@@ -1,5 +1,6 @@
 //! The node's private keys and last topology on disk, so that it starts without a server.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 
@@ -7,7 +8,7 @@ use orch_overlay::PrivateKey;
 use serde::{Deserialize, Serialize};
 
 use crate::model::cluster_network::topology::{NetworkDelta, NodeAddressing, NodeTopology};
-use crate::model::cluster_network::{Tunnel, TunnelKey};
+use crate::model::cluster_network::{AddressBlock, Tunnel, TunnelKey};
 use crate::model::time::{Millis, Timestamp};
 use crate::rpc;
 
@@ -67,24 +68,31 @@ struct SavedNetworks {
     /// this field gets another name whenever the topology gains one.
     #[serde(default, rename = "has_replica_addresses")]
     is_complete: bool,
+    #[serde(default)]
+    lost: BTreeSet<AddressBlock>,
 }
 
 pub(super) fn save(file: &Path, keys: &NodeKeys, topology: &NodeTopology) -> io::Result<()> {
     let networks = topology.networks.iter().map(|(id, one)| NetworkDelta::whole(id, one)).collect();
-    let saved =
-        SavedNetworks { keys: keys.clone(), own: topology.own, networks, is_complete: true };
+    let saved = SavedNetworks {
+        keys: keys.clone(),
+        own: topology.own,
+        networks,
+        is_complete: true,
+        lost: topology.lost.clone(),
+    };
     crate::env::disk::replace(file, &rpc::pack(&saved).map_err(io::Error::other)?)
 }
 
 /// None if the file can't be read: the leader sends all again, and publishes a new key.
 pub(super) fn load(file: &Path) -> Option<(NodeKeys, NodeTopology)> {
-    let SavedNetworks { keys, own, mut networks, is_complete } =
+    let SavedNetworks { keys, own, mut networks, is_complete, lost } =
         rpc::unpack(&std::fs::read(file).ok()?).ok()?;
     // With a digest that it does not know, the leader sends all again.
     if !is_complete {
         networks.iter_mut().for_each(|network| network.to = 1);
     }
-    let mut topology = NodeTopology { own, ..NodeTopology::default() };
+    let mut topology = NodeTopology { own, lost, ..NodeTopology::default() };
     let is_whole = networks.into_iter().all(|delta| topology.apply(delta));
     is_whole.then_some((keys, topology))
 }

@@ -5,10 +5,10 @@ use std::process::Child;
 
 use super::*;
 
-const SERVICE: Ipv4Addr = Ipv4Addr::new(10, 80, 255, 7);
+pub(super) const SERVICE: Ipv4Addr = Ipv4Addr::new(10, 80, 255, 7);
 
 /// A process in a container.
-struct Resident(Child);
+pub(super) struct Resident(Child);
 
 impl Drop for Resident {
     fn drop(&mut self) {
@@ -18,7 +18,7 @@ impl Drop for Resident {
 
 impl Cluster {
     /// Lets the first host enter one of its containers.
-    fn open(&self, number: u8) -> Resident {
+    pub(super) fn open(&self, number: u8) -> Resident {
         let (container, address) = self.at(0, number);
         let child = container.enter(|| Command::new("sleep").arg("600").spawn()).unwrap();
         let process = Some(ContainerProcess { pid: child.id(), redirects_dns: true });
@@ -27,17 +27,17 @@ impl Cluster {
         Resident(child)
     }
 
-    fn serve_by(&mut self, members: &[(usize, u8)]) {
+    pub(super) fn serve_by(&mut self, members: &[(usize, u8)]) {
         let ready = members.iter().map(|(host, number)| self.at(*host, *number).1).collect();
         self.topology.networks[0].services.insert(SERVICE, ready);
         self.apply(0);
     }
 
-    fn call(&self, number: u8, to: Ipv4Addr) -> std::io::Result<TcpStream> {
+    pub(super) fn call(&self, number: u8, to: Ipv4Addr) -> std::io::Result<TcpStream> {
         self.at(0, number).0.enter(|| TcpStream::connect_timeout(&(to, 80).into(), TIMEOUT))
     }
 
-    fn is_refused(&self, number: u8, to: Ipv4Addr) -> bool {
+    pub(super) fn is_refused(&self, number: u8, to: Ipv4Addr) -> bool {
         self.call(number, to).is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused)
     }
 }

@@ -40,7 +40,11 @@ pub(super) fn measure_all(
         let [a, b] = TestHost::pair(backend)?;
         let network =
             Network { members: [a.replica(2), b.replica(2)].into(), ..Network::default() };
-        let topology = Topology { peers: vec![a.peer(), b.peer()], networks: vec![network] };
+        let topology = Topology {
+            peers: vec![a.peer(), b.peer()],
+            networks: vec![network],
+            ..Topology::default()
+        };
         let overlays = [a.start(&topology)?, b.start(&topology)?];
         let from = a.container(&overlays[0], 2)?;
         let to = b.container(&overlays[1], 2)?;

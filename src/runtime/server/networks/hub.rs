@@ -6,7 +6,8 @@
 //! Peers count for acknowledgements, and so do nodes that have yet to learn that they have left a
 //! network. A node that is lost or revoked is dropped from the tunnels of the others, so that its
 //! stale routes have no effect. A lost one loses its key before any address that it knew is freed,
-//! and has one again only when it has applied all removals.
+//! and has one again only when it has applied all removals. Until it is revoked or removed, the
+//! others keep its key for the connections that were open, and pass nothing else of its replicas.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::Ipv4Addr;
@@ -19,9 +20,10 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::catalog::{NetworkCatalog, NetworkLayout, hosts_proxy};
 use super::service_addresses;
 use crate::limits::{LOST_ADDRESS_HOLD_MS, NETWORK_DELTAS_KEPT};
+use crate::model::access::{MemberId, MemberRole};
 use crate::model::allocation::AllocStatus;
 use crate::model::cluster_network::topology::{NetworkContents, NetworkDelta, NodeAddressing};
-use crate::model::cluster_network::{AddressBlock, NetworkId, NetworkRange};
+use crate::model::cluster_network::{AddressBlock, NetworkId, NetworkRange, PROXY_ATTRIBUTE};
 use crate::model::name::{AllocId, NodeName};
 use crate::model::node::NodeState;
 use crate::model::time::Timestamp;
@@ -42,6 +44,16 @@ fn hash_rows<K: Ord + serde::Serialize, V: serde::Serialize>(
 ) -> u64 {
     let present = rows.iter().filter_map(|(key, _)| map.get_key_value(key));
     present.map(|row| xxh3_64(&encode(&row))).fold(0, u64::wrapping_add)
+}
+
+/// Whether a node is lost, and was not revoked.
+fn may_return(state: &State, node: &NodeName) -> bool {
+    if state.node(node).is_none_or(|known| known.state != NodeState::Lost) {
+        return false;
+    }
+    let member = MemberId { role: MemberRole::Agent, name: node.to_string() };
+    // A cluster without certificates has admitted no member, and refuses none.
+    state.access().has_admitted(&member) || !state.access().refuses(&member, 0)
 }
 
 #[derive(Debug, Default)]
@@ -87,6 +99,8 @@ pub struct NetworkHub {
     confirmed: BTreeSet<AddressBlock>,
     range: NetworkRange,
     blocks: BTreeMap<NodeName, AddressBlock>,
+    /// The numbers of the blocks whose nodes are lost, and may return.
+    lost_blocks: Vec<u32>,
 }
 
 impl NetworkHub {
@@ -116,6 +130,12 @@ impl NetworkHub {
         let hosts = state.networks().hosts();
         self.range = state.networks().range();
         self.blocks = hosts.iter().map(|(node, host)| (node.clone(), host.block)).collect();
+        let lost = self.blocks.iter().filter(|(node, _)| may_return(state, node));
+        let lost_blocks: Vec<_> = lost.map(|(_, block)| block.0).collect();
+        if lost_blocks != self.lost_blocks {
+            concerned.extend(self.blocks.values().copied());
+            self.lost_blocks = lost_blocks;
+        }
         if self.position == 1 {
             self.withdraw_inherited(state);
         }
@@ -257,7 +277,14 @@ impl NetworkHub {
         let empty = NetworkContents::default();
         deltas.extend(earlier.keys().map(|id| encode(&NetworkDelta::whole(id, &empty))));
         (subscription.own, subscription.sent_position) = (own, self.position);
-        v1::NetworkUpdate { term: 0, position: self.position, own: encode(&own), deltas }
+        let lost_blocks = if own.block.is_some() { self.lost_blocks.clone() } else { Vec::new() };
+        v1::NetworkUpdate {
+            term: 0,
+            position: self.position,
+            own: encode(&own),
+            deltas,
+            lost_blocks,
+        }
     }
 
     /// Records that a node has applied the update with this position.
@@ -343,7 +370,11 @@ impl NetworkHub {
                     edits.push(NetworkEdit::ReleaseAddress(node.clone(), *id));
                 }
             }
+            // A proxy has no lease, but may have connections that the loss of a node leaves open.
+            let may_have_connections = !self.lost_blocks.is_empty()
+                && state.node(node).is_some_and(|one| one.attributes.contains_key(PROXY_ATTRIBUTE));
             if host.leases.is_empty()
+                && !may_have_connections
                 && !self.networks_of.contains_key(&host.block)
                 && !self.withdrawn.contains_key(&host.block.node_address())
             {

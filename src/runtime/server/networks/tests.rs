@@ -214,6 +214,24 @@ fn names_and_the_address_return_with_a_lost_node() {
 }
 
 #[test]
+fn nodes_learn_which_blocks_are_lost_until_their_node_returns_or_is_revoked() {
+    let mut cluster = Cluster::new();
+    let keys = format!("{SHOP}, ports: {{ http: 80 }}, expose: {{ http: {{ host: a.example }} }}");
+    cluster.run("web", SHOP, 1);
+    cluster.run("site", &keys, 2);
+    let blocks = [2, 4].map(|node| cluster.nodes[&node].own.block.unwrap().0);
+    cluster.lose(2);
+    cluster.lose(4);
+    assert_eq!(cluster.hub.update(&name(1)).lost_blocks, blocks);
+    let member = MemberId { role: MemberRole::Agent, name: "n2".into() };
+    cluster.apply(Command::ChangeAccess(Box::new(AccessChange::Revoke { member })));
+    cluster.register(4);
+    cluster.hub.advance(&cluster.state);
+    assert!(cluster.streams[&1].notified().now_or_never().is_some());
+    assert!(cluster.hub.update(&name(1)).lost_blocks.is_empty());
+}
+
+#[test]
 fn a_removed_node_leaves_no_member_and_no_block() {
     let mut cluster = Cluster::new();
     cluster.run("web", SHOP, 1);

@@ -45,15 +45,19 @@ pub(super) fn has_driver(volume: &Value) -> bool {
     volume["Driver"] != "local" || volume["Options"].as_object().is_some_and(|all| !all.is_empty())
 }
 
+/// From API 1.52 on, the volumes are in `VolumeUsage`, and only in a verbose answer.
+fn read_sizes(usage: &Value) -> Sizes {
+    let volumes = items(&usage["Volumes"]).chain(items(&usage["VolumeUsage"]["Items"]));
+    let sizes = volumes.filter_map(|one| {
+        Some((one["Name"].as_str()?.to_owned(), one["UsageData"]["Size"].as_u64()?))
+    });
+    Arc::new(sizes.collect())
+}
+
 async fn measure(engine: Engine) -> Sizes {
     for _ in 0..SIZES_ATTEMPTS {
-        match engine.get::<Value>("/system/df?type=volume").await {
-            Ok(usage) => {
-                let sizes = items(&usage["Volumes"]).filter_map(|one| {
-                    Some((one["Name"].as_str()?.to_owned(), one["UsageData"]["Size"].as_u64()?))
-                });
-                return Arc::new(sizes.collect());
-            }
+        match engine.get::<Value>("/system/df?type=volume&verbose=true").await {
+            Ok(usage) => return read_sizes(&usage),
             Err(RuntimeError::Unavailable(_)) => break,
             Err(_) => tokio::time::sleep(RETRY_DELAY).await,
         }
@@ -224,4 +228,23 @@ fn describe(volume: &Value, owner: &TaskOwner, is_dated: bool) -> Option<EngineV
         staged: Vec::new(),
         emptied_from: String::new(),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn sizes_are_read_from_old_and_new_engines() {
+        let volumes = json!([
+            { "Name": "db", "UsageData": { "Size": 7 } },
+            { "Name": "nfs", "UsageData": { "Size": -1 } },
+        ]);
+        for usage in [json!({ "Volumes": volumes }), json!({ "VolumeUsage": { "Items": volumes } })]
+        {
+            assert_eq!(*read_sizes(&usage), BTreeMap::from([("db".to_owned(), 7)]));
+        }
+    }
 }
