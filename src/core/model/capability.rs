@@ -63,6 +63,8 @@ pub enum Capability {
     ConnectionRules,
     /// The agent resolves and translates the service addresses of single replicas.
     ReplicaAddresses,
+    /// The agent puts the containers of `orch exec --new` on cluster networks.
+    CommandAddresses,
 }
 
 impl Capability {
@@ -94,7 +96,8 @@ impl Capability {
             | Self::EnforcesWriters
             | Self::KeepsSnapshots
             | Self::ConnectionRules
-            | Self::ReplicaAddresses => false,
+            | Self::ReplicaAddresses
+            | Self::CommandAddresses => false,
         }
     }
 

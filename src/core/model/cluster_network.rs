@@ -215,6 +215,13 @@ impl JobSpec {
         self.tasks.iter().find(|task| task.has_cluster_network())
     }
 
+    /// Whether a task has the allocation's address, or uses the network of the one that has it.
+    pub fn is_on_cluster_networks(&self, task: &TaskSpec) -> bool {
+        self.cluster_task().is_some_and(|owner| {
+            task.name == owner.name || task.options.network_of.as_ref() == Some(&owner.name)
+        })
+    }
+
     /// Whether each replica gets a service address: the default of Compose services.
     pub fn has_replica_addresses(&self) -> bool {
         self.endpoint_mode.is_none()
@@ -245,9 +252,8 @@ impl JobSpec {
         if port.host.is_some() {
             return false;
         }
-        let Some(owner) = self.cluster_task() else { return false };
         self.tasks.iter().any(|task| {
-            (task.name == owner.name || task.options.network_of.as_ref() == Some(&owner.name))
+            self.is_on_cluster_networks(task)
                 && task.ports.contains(port)
                 && !task.options.addresses.contains_key(&port.name)
         })

@@ -239,6 +239,18 @@ impl FromStr for JobId {
 )]
 pub struct AllocId(pub u64);
 
+impl AllocId {
+    /// An ID that no allocation has, for the container of `orch exec --new`.
+    pub fn of_command(random: u64) -> Self {
+        Self(random | 1 << 63)
+    }
+
+    /// Whether [`Self::of_command`] has made it.
+    pub fn is_of_command(self) -> bool {
+        self == Self::of_command(self.0)
+    }
+}
+
 impl fmt::Display for AllocId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "a{}", self.0)

@@ -2,7 +2,8 @@
 //! service addresses of jobs.
 //!
 //! A placement takes a lease. It outlives its allocation, until the leader has seen that no node
-//! routes the address any more. Who is on which network follows from the allocations.
+//! routes the address any more. Who is on which network follows from the allocations, and from
+//! the commands of `orch exec --new`, which take leases too.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -14,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use super::format::Rule;
 use super::table::{Change, Table};
 use super::{ApplyContext, Command, Rejected, RejectedCode, Reply, State, cost};
-use crate::limits::{NETWORK_CHANGES_MAX, NODE_ADDRESSES_MAX};
+use crate::limits::{NETWORK_CHANGES_MAX, NODE_ADDRESSES_MAX, NODE_COMMAND_ADDRESSES_MAX};
 use crate::model::access::{MemberId, MemberRole};
 use crate::model::allocation::Allocation;
 use crate::model::cluster_network::{AddressBlock, NetworkRange, Tunnel, TunnelKey};
@@ -36,9 +37,27 @@ pub struct NetworkHost {
     pub announced: Option<AnnouncedTunnel>,
     /// By the last byte of the address.
     pub leases: BTreeMap<u8, AllocId>,
+    /// The leases of commands that have not ended, each with the job whose networks it is on.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub commands: BTreeMap<AllocId, JobId>,
 }
 
 impl NetworkHost {
+    /// The address that is leased to an allocation or a command.
+    pub fn address_of(&self, id: AllocId) -> Option<Ipv4Addr> {
+        let (last, _) = self.leases.iter().find(|(_, holder)| **holder == id)?;
+        Some(self.block.address(*last))
+    }
+
+    fn lease(&mut self, id: AllocId) -> Option<Ipv4Addr> {
+        // Not the lowest free one: programs keep addresses for longer than DNS allows.
+        let count = NODE_ADDRESSES_MAX as u64;
+        let mut candidates = (0..count).map(|step| ((id.0 % count + step) % count) as u8 + 2);
+        let last = candidates.find(|last| !self.leases.contains_key(last))?;
+        self.leases.insert(last, id);
+        Some(self.block.address(last))
+    }
+
     fn keys(&self) -> impl Iterator<Item = TunnelKey> {
         self.announced.into_iter().flat_map(|one| one.tunnel.keys())
     }
@@ -64,6 +83,10 @@ pub enum NetworkEdit {
     /// The same for a further replica, by its number.
     AssignReplica(JobId, u32, Ipv4Addr),
     ReleaseReplica(JobId, u32),
+    /// Leases an address to the container of a command, and puts it on the networks of a job.
+    StartCommand(NodeName, AllocId, JobId),
+    /// Takes a command off the networks. Its address is freed like that of an ended allocation.
+    EndCommand(NodeName, AllocId),
 }
 
 /// The leader's changes. Those that no longer fit the state are skipped.
@@ -84,6 +107,7 @@ impl Change for NetworkChange {
             NetworkEdit::AssignReplica(..) | NetworkEdit::ReleaseReplica(..) => {
                 Rule::ReplicaAddresses
             }
+            NetworkEdit::StartCommand(..) | NetworkEdit::EndCommand(..) => Rule::CommandAddresses,
             _ => Rule::ClusterNetworks,
         };
         self.0.iter().map(|edit| rule(edit).format()).fold(Rule::ClusterNetworks.format(), u32::max)
@@ -211,12 +235,7 @@ impl NetworkTable {
     ) -> Option<Ipv4Addr> {
         spec.cluster_task()?;
         let mut host = self.host_or_new(node)?;
-        // Not the lowest free one: programs keep addresses for longer than DNS allows.
-        let count = NODE_ADDRESSES_MAX as u64;
-        let mut candidates = (0..count).map(|step| ((id.0 + step) % count) as u8 + 2);
-        let last = candidates.find(|last| !host.leases.contains_key(last))?;
-        host.leases.insert(last, id);
-        let address = host.block.address(last);
+        let address = host.lease(id)?;
         self.put(node, host);
         Some(address)
     }
@@ -234,6 +253,7 @@ impl NetworkTable {
                 block: self.free_block()?,
                 announced: None,
                 leases: BTreeMap::new(),
+                commands: BTreeMap::new(),
             })
         })
     }
@@ -292,6 +312,14 @@ impl NetworkTable {
                 self.put_service(job, *number, *address)
             }
             NetworkEdit::ReleaseReplica(job, number) => self.remove_service(job, *number),
+            NetworkEdit::StartCommand(node, id, job) => self.update(node, |host| {
+                if host.lease(*id).is_some() {
+                    host.commands.insert(*id, job.clone());
+                }
+            }),
+            NetworkEdit::EndCommand(node, id) => self.update(node, |host| {
+                host.commands.remove(id);
+            }),
         }
     }
 }
@@ -391,7 +419,8 @@ impl State {
                     && new.tunnel.keys().all(|key| table.keys.get(&key).is_none_or(|of| of == node))
             }
             NetworkEdit::ReleaseAddress(node, id) => {
-                table.hosts.get(node).is_some_and(|host| host.leases.values().any(|of| of == id))
+                let host = table.hosts.get(node);
+                host.is_some_and(|it| it.address_of(*id).is_some() && !it.commands.contains_key(id))
                     && self.allocs.get(id).is_none_or(|alloc| alloc.ended())
             }
             NetworkEdit::ReleaseBlock(node) => {
@@ -408,6 +437,18 @@ impl State {
                 !table.has_service(job, *number) && table.is_free_for_service(*address)
             }
             NetworkEdit::ReleaseReplica(job, number) => table.has_service(job, *number),
+            NetworkEdit::StartCommand(node, id, _) => {
+                id.is_of_command()
+                    && self.nodes.contains_key(node)
+                    && table.shortage(node).is_none()
+                    && table.hosts.get(node).is_none_or(|host| {
+                        host.address_of(*id).is_none()
+                            && host.commands.len() < NODE_COMMAND_ADDRESSES_MAX
+                    })
+            }
+            NetworkEdit::EndCommand(node, id) => {
+                table.hosts.get(node).is_some_and(|host| host.commands.contains_key(id))
+            }
         }
     }
 }

@@ -226,6 +226,7 @@ async fn run_agent(
         tracker.spawn(names.follow(&env, &store, leader_link.known_servers()));
     }
     let cleanup = Arc::new(Notify::new());
+    let mut sandboxes = None;
     if runtimes.is_real_host {
         let owner = owner_watch.clone();
         let servers = leader_link.members();
@@ -240,6 +241,8 @@ async fn run_agent(
             tracker.spawn(following);
             Some(services)
         });
+        let known = services.clone().unwrap_or_default();
+        sandboxes = Some(Arc::new(Sandboxes::new(&config, env.egress.clone(), known)));
         let measure = MeasurementLoop {
             node: config.name.clone(),
             env: env.clone(),
@@ -276,9 +279,7 @@ async fn run_agent(
         runtimes: BTreeMap::new(),
         steps,
         secrets,
-        sandboxes: runtimes
-            .is_real_host
-            .then(|| Arc::new(Sandboxes::new(&config, env.egress.clone()))),
+        sandboxes,
         hooks: hooks::HookTasks::default(),
         start_cancels: BTreeMap::new(),
         probes: BTreeMap::new(),

@@ -37,6 +37,7 @@ use crate::model::fetch::{Fetch, MESOS_SANDBOX_VARIABLE};
 use crate::model::job::{RegistryAuth, TaskRuntime, TaskSpec, VolumeSource};
 use crate::model::name::{AllocId, JobId};
 use crate::model::secret::SecretName;
+use crate::network::Services;
 
 /// Maximum number of concurrent downloads on one node.
 const DOWNLOAD_CONCURRENCY: usize = 8;
@@ -99,6 +100,8 @@ pub(super) struct Sandboxes {
     cache: FetchCache,
     downloads: Semaphore,
     egress: SharedEgress,
+    /// Has the addresses of other projects, from which nothing is fetched.
+    services: Services,
 }
 
 fn failed(why: impl std::fmt::Display) -> RuntimeError {
@@ -119,7 +122,7 @@ pub(super) fn create_dir(dir: &Path, mode: u32) -> io::Result<()> {
 }
 
 impl Sandboxes {
-    pub(super) fn new(config: &Config, egress: SharedEgress) -> Self {
+    pub(super) fn new(config: &Config, egress: SharedEgress, services: Services) -> Self {
         let data = fs::canonicalize(&config.data_dir).unwrap_or_else(|_| config.data_dir.clone());
         Self {
             dir: data.join("sandboxes"),
@@ -128,6 +131,7 @@ impl Sandboxes {
             cache: FetchCache::open(data.join("fetched"), config.fetch_cache_size),
             downloads: Semaphore::new(DOWNLOAD_CONCURRENCY),
             egress,
+            services,
         }
     }
 
@@ -256,6 +260,7 @@ impl Sandboxes {
             fetch,
             credentials.map(String::as_str),
             loopback,
+            self.services.filter_for(request.job.project.as_str(), None),
             &mut to,
             request.progress,
         )

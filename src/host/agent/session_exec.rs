@@ -1,6 +1,7 @@
 //! Sessions that run a command: in a running task, or in a new container of one.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use tokio::sync::mpsc;
 use tonic::Streaming;
@@ -43,6 +44,24 @@ fn exec_spec(request: CustomExecRequest) -> Result<ExecSpec, SessionFailure> {
         user: request.user,
         working_dir: request.working_dir,
     })
+}
+
+/// Gives a task the networks of the one that has the address: its command runs without that task.
+/// Refuses to run outside of them, where their names would have another meaning.
+fn take_cluster_networks(assignment: &mut Assignment, name: &str) -> Result<(), SessionFailure> {
+    let job = &assignment.spec;
+    let mut tasks = job.tasks.iter();
+    let at = tasks.position(|task| task.name.as_str() == name && job.is_on_cluster_networks(task));
+    let Some((at, owner)) = at.zip(job.cluster_task()) else { return Ok(()) };
+    if assignment.grant.address.is_none() {
+        let why = "the server does not support --new on cluster networks; upgrade the servers";
+        return Err(SessionFailure::refused(why.to_owned()));
+    }
+    let networks = owner.options.networks.clone();
+    let options = &mut Arc::make_mut(&mut assignment.spec).tasks[at].options;
+    options.network_of = None;
+    options.networks = networks;
+    Ok(())
 }
 
 async fn receive_secrets(
@@ -88,8 +107,9 @@ impl AgentSession {
         incoming: &mut Streaming<SessionFrame>,
     ) -> Result<i32, SessionFailure> {
         let command = exec_spec(request.command.unwrap_or_default())?;
-        let assignment: Assignment = rpc::unpack(&request.assignment)
+        let mut assignment: Assignment = rpc::unpack(&request.assignment)
             .map_err(|error| SessionFailure::refused(format!("{error}; upgrade the agent")))?;
+        take_cluster_networks(&mut assignment, task)?;
         let permit = ContainerPermit::acquire(assignment.spec.project.as_str())?;
         let EngineAccess { docker, owner, config, dns, secrets, tasks } = self.engine().await?;
         let order = task.parse().ok().and_then(|task| {
@@ -99,11 +119,14 @@ impl AgentSession {
             order.ok_or_else(|| SessionFailure::not_found(format!("task {task} not found")))?;
         order.resolver = service_dns::resolver(dns.as_ref(), &order);
         order.ports.clear();
+        order.shared_ports.clear();
         let replica = order.key.clone();
         let handle =
             tasks.into_iter().find(|task| task.key == replica).and_then(|task| task.handle);
         // An ID that no allocation has gives it its own name, config files and secrets.
-        order.key.alloc = AllocId(self.clock.random() | 1 << 63);
+        order.key.alloc =
+            AllocId::of_command(if request.id == 0 { self.clock.random() } else { request.id });
+        let claim = order.cluster_address.map(|_| self.network.claim(order.key.alloc));
         let values = receive_secrets(&order, incoming).await?;
         let secrets = secrets.inject_one_off(&mut order, replica, &values).await?;
         order.environment.extend(command.environment.clone());
@@ -112,7 +135,7 @@ impl AgentSession {
         order.spec.working_dir = command.working_dir.clone().or(order.spec.working_dir);
         let start = |input, output| {
             detached(async move {
-                let _held = (permit, secrets);
+                let _held = (permit, secrets, claim);
                 docker.run_one_off((&order, handle.as_deref()), &command, input, output).await
             })
         };

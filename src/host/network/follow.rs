@@ -119,7 +119,8 @@ async fn follow_server(
                         return Err(ServerLinkError::OldServer);
                     }
                     let is_recovered = message.recovery > known;
-                    let changed = !message.services.is_empty() || message.all;
+                    let changed =
+                        !message.services.is_empty() || !message.hosts.is_empty() || message.all;
                     let is_last = !message.more;
                     services.apply(message);
                     if is_last {

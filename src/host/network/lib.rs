@@ -14,6 +14,7 @@ pub mod access_log;
 pub mod dns;
 mod error;
 mod follow;
+mod projects;
 pub mod proxy;
 mod services;
 mod udp;

@@ -1,7 +1,7 @@
 //! The copy of all services with their endpoints. Clones share it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
@@ -37,6 +37,8 @@ pub struct Service {
     pub canary_share: u16,
     /// Identifies the running check of its deployment; 0: none.
     pub check_round: u64,
+    /// The addresses of its allocations on cluster networks, ready or not.
+    pub cluster_addresses: Vec<Ipv4Addr>,
 }
 
 /// A port of a service.
@@ -55,7 +57,7 @@ pub struct ReadyReplica {
     pub index: u32,
     /// The allocation.
     pub alloc: u64,
-    /// The address or host name of its node.
+    /// The address or host name of its node; empty if it is only reached on cluster networks.
     pub host: String,
     /// For each published port: its index in the service's ports, its port number, and its host if
     /// that differs.
@@ -83,6 +85,8 @@ pub(crate) struct ServiceCatalog {
     legacy_labels: BTreeMap<String, BTreeSet<(String, String)>>,
     /// The addresses of hosts that are known by name.
     hosts: BTreeMap<String, Vec<IpAddr>>,
+    /// The project of each host name and wildcard that has an owner.
+    pub(crate) host_owners: BTreeMap<String, String>,
 }
 
 impl ServiceCatalog {
@@ -177,6 +181,7 @@ impl ServiceCatalog {
         services
             .flat_map(|service| &service.replicas)
             .map(|replica| replica.host.as_str())
+            .filter(|host| !host.is_empty())
             .collect()
     }
 
@@ -231,6 +236,7 @@ impl From<&v1::Service> for Service {
             legacy_name,
             exposed,
             check_round: from.check_round,
+            cluster_addresses: from.cluster_addresses.iter().copied().map(Ipv4Addr::from).collect(),
             canary_share: u16::try_from(from.canary_share).unwrap_or_default(),
         }
     }
@@ -333,6 +339,7 @@ impl Services {
         let mut known = self.known.write();
         let into = list.as_mut().unwrap_or(&mut *known);
         message.services.into_iter().for_each(|service| into.put(service));
+        into.put_hosts(message.hosts);
         if message.more {
             *parts = list;
             return;
@@ -449,6 +456,7 @@ impl Services {
             all: true,
             more: false,
             services,
+            hosts: known.hosts_by_project(),
             position: known.position,
             cluster_id: known.cluster_id,
             recovery: known.recovery,
@@ -487,6 +495,7 @@ impl Service {
             exposed,
             restricted,
             check_round: self.check_round,
+            cluster_addresses: self.cluster_addresses.iter().copied().map(u32::from).collect(),
             canary_share: u32::from(self.canary_share),
         }
     }

@@ -141,7 +141,8 @@ fn tunnel_row(state: &crate::state::State, node: &Node) -> TunnelRow {
     let host = state.networks().hosts().get(&node.name);
     let tunnel = state.tunnel(&node.name);
     let leases = host.into_iter().flat_map(|host| host.leases.values());
-    let addresses = leases.filter(|id| state.alloc(**id).is_some_and(|one| !one.ended())).count();
+    let addresses = leases.filter(|id| state.alloc(**id).is_some_and(|one| !one.ended())).count()
+        + host.map_or(0, |host| host.commands.len());
     let problems = [
         (node.state != NodeState::Ready).then(|| node.state.as_str()),
         node.network_support().err(),
@@ -158,7 +159,7 @@ fn tunnel_row(state: &crate::state::State, node: &Node) -> TunnelRow {
         port: tunnel.map(|tunnel| tunnel.port),
         public_key: tunnel.map(|tunnel| STANDARD.encode(tunnel.key)),
         addresses,
-        held: host.map_or(0, |host| host.leases.len()) - addresses,
+        held: host.map_or(0, |host| host.leases.len()).saturating_sub(addresses),
         problem: problems.into_iter().flatten().next().map(str::to_owned),
     }
 }

@@ -1,10 +1,11 @@
 //! `GET /v1/jobs/{name}/exec`: runs a command in a new container of a job's current version.
 //!
 //! The container is not an allocation, and reserves nothing. Its agent gets all that it needs with
-//! the session, so that the job need not run.
+//! the session, so that the job need not run. On cluster networks, it has an address of its own.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
 
 use axum::Extension;
 use axum::extract::{FromRequestParts, State};
@@ -16,12 +17,14 @@ use super::exec::{check_options, parse, request_of, task_of};
 use super::socket::{self, Upgrade};
 use super::view::allocation::ExecExit;
 use super::view::query::{Exec, ExecReplica};
+use crate::control::agents::require_capability;
 use crate::control::{Caller, Context, Problem, blocking, project};
 use crate::http::extract::{PathParam, names};
 use crate::http::reply::ProblemResponse;
 use crate::http::routes::{Route, route};
 use crate::model::access::{self, Permission, Verb};
 use crate::model::allocation::{AllocStatus, Allocation, Grant};
+use crate::model::capability::Capability;
 use crate::model::job::{JobKind, TaskRuntime, TaskSpec};
 use crate::model::name::{AllocId, JobId, JobName};
 use crate::model::node::NodeState;
@@ -32,6 +35,8 @@ use crate::rpc;
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::session_request::Kind;
 use crate::rpc::v1::{OneOffRequest, SecretValue, SessionFrame, SessionRequest};
+use crate::state::format::Rule;
+use crate::state::networks::{NetworkChange, NetworkEdit};
 use crate::state::volumes::VolumeWait;
 use crate::state::{Job, State as ClusterState};
 
@@ -71,7 +76,7 @@ pub(super) async fn exec_new(
     check_job(&state, &id, job)?;
     let alloc = replica(&state, &id, job, wanted.index)?;
     let task = task_of(&state, &alloc, query.task.as_deref())?;
-    let assignment = state.assignment(&alloc).ok_or_else(missing)?;
+    let mut assignment = state.assignment(&alloc).ok_or_else(missing)?;
     let spec = assignment.spec.tasks.iter().find(|spec| spec.name.as_str() == task);
     let spec = spec.ok_or_else(missing)?;
     check_task(&alloc, spec)?;
@@ -93,8 +98,14 @@ pub(super) async fn exec_new(
         let value = context.vault.open(&secret, state.secrets().newest(&secret)?).await?;
         secrets.push(SecretValue { name: name.to_string(), value: value.to_vec().into() });
     }
+    let mut lease = AllocId(0);
+    if assignment.spec.is_on_cluster_networks(spec) {
+        lease = AllocId::of_command(context.clock.random());
+        assignment.grant.address = Some(lease_address(&context, &state, &alloc, lease).await?);
+    }
     let assignment = rpc::pack(&assignment).map_err(|error| Problem::internal(error.0))?.into();
-    let kind = Some(Kind::OneOff(OneOffRequest { command: Some(request_of(query)), assignment }));
+    let command = Some(request_of(query));
+    let kind = Some(Kind::OneOff(OneOffRequest { command, assignment, id: lease.0 }));
     let request = SessionRequest { node: alloc.node.to_string(), alloc: 0, task, kind };
     let session = context.agents.open_session(request).await?;
     for secret in secrets {
@@ -102,6 +113,35 @@ pub(super) async fn exec_new(
         let _ = session.to.send(SessionFrame { frame: Some(Frame::Secret(secret)) }).await;
     }
     Ok(socket::serve(&context, upgrade, session, slot))
+}
+
+/// Puts the command `id` on the cluster networks of an allocation's job. The leader ends the lease
+/// when the agent does not claim it.
+async fn lease_address(
+    context: &Context,
+    state: &ClusterState,
+    alloc: &Allocation,
+    id: AllocId,
+) -> Result<Ipv4Addr, Problem> {
+    let name = &alloc.node;
+    let node = state.node(name).ok_or_else(|| Problem::not_found("node", name))?;
+    if !state.has(Rule::CommandAddresses) {
+        return Err(Problem::conflict(format!(
+            "--new can't join the cluster networks of {} until the cluster's format is raised; \
+             remove --new, or finish the upgrade: orch help upgrade",
+            alloc.job
+        )));
+    }
+    require_capability(node, Capability::CommandAddresses, "--new on cluster networks")?;
+    let edit = NetworkEdit::StartCommand(name.clone(), id, alloc.job.clone());
+    context.propose_internal(NetworkChange(vec![edit]).into()).await?;
+    let state = context.newest().await?.state;
+    state.networks().hosts().get(name).and_then(|host| host.address_of(id)).ok_or_else(|| {
+        Problem::conflict(format!(
+            "node {name} has no address on cluster networks for another command; wait for one to \
+             end, or see: orch network status"
+        ))
+    })
 }
 
 fn check_job(state: &ClusterState, id: &JobId, job: &Job) -> Result<(), Problem> {

@@ -5,6 +5,7 @@
 
 mod addresses;
 pub mod causes;
+mod filter;
 mod mail;
 mod message;
 mod os;
@@ -17,6 +18,7 @@ use futures::future::BoxFuture;
 pub use reqwest::{StatusCode, Url, header};
 
 pub use self::addresses::{Loopback, is_forbidden};
+pub use self::filter::AddressFilter;
 pub use self::mail::{Mail, MailEncryption, is_mail_address};
 pub use self::message::{EgressError, EgressRequest, EgressResponse};
 pub(crate) use self::os::OsEgress;
@@ -60,6 +62,8 @@ pub type RedirectCheck = fn(&Url, &[Url]) -> Result<(), String>;
 #[derive(Debug)]
 pub struct EgressRules {
     pub route: EgressRoute,
+    /// Refuses more addresses on a restricted route.
+    pub filter: Option<Arc<AddressFilter>>,
     /// None: a redirect is returned like any response. Credentials never follow to another origin.
     pub redirects: Option<RedirectCheck>,
     /// None: it trusts the authorities of the host.
@@ -76,6 +80,7 @@ impl EgressRules {
     pub fn new(route: EgressRoute) -> Self {
         Self {
             route,
+            filter: None,
             redirects: None,
             tls: None,
             sends_user_agent: false,
@@ -118,6 +123,9 @@ impl EgressClient {
     /// See [`EgressError`].
     pub async fn send(&self, request: EgressRequest) -> Result<EgressResponse, EgressError> {
         self.rules.route.check(&request.url)?;
+        if let Some(filter) = &self.rules.filter {
+            filter.check_url(&request.url)?;
+        }
         self.egress.send(self, request).await
     }
 }

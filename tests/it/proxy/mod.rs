@@ -9,6 +9,7 @@ mod bad_clients;
 pub mod certificates;
 mod checks;
 mod load;
+mod projects;
 mod protocols;
 mod restart;
 mod reach;

@@ -131,6 +131,11 @@ pub(super) fn later_commands() -> Vec<Command> {
         Command::SetNodeCapabilities { node: name(), version: "0.5.0".into(), capabilities },
         ProxyChange::SetCapabilities(name(), Some(Capabilities::of_proxy())).into(),
         Command::MarkTime { confirms: Some(Timestamp(1)), started_at: None },
+        crate::state::networks::NetworkChange(vec![
+            NetworkEdit::StartCommand(name(), Default::default(), "db".parse().unwrap()),
+            NetworkEdit::EndCommand(name(), Default::default()),
+        ])
+        .into(),
         MoveChange::Survey { node: name(), since: Timestamp(1), survey: Default::default() }.into(),
         VolumeChange::AnonymousRemoved {
             job: "db".parse().unwrap(),

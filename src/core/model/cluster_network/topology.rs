@@ -31,7 +31,8 @@ pub struct NetworkMember {
     /// Whether proxies may connect to it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub exposed: bool,
-    /// Whether the member is only admitted by `allow`: it connects to members, and has no name.
+    /// Whether the member only connects to members, and has no name: it is admitted by `allow`, or
+    /// is the container of a command.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_caller: bool,
 }
@@ -293,7 +294,8 @@ impl NodeTopology {
         if with_services {
             for (_, contents) in visible.clone() {
                 for (address, service) in &contents.services {
-                    let is_own = contents.members[&from].job == service.job;
+                    let own = &contents.members[&from];
+ let is_own = own.job == service.job && !own.is_caller;
                     if service.names.iter().any(|known| known == name) {
                         let address = if is_own && service.is_single { from } else { *address };
                         stable.insert((&service.job, None), address);

@@ -37,5 +37,7 @@ pub const POOL_NODES_MAX: usize = 1000;
 
 /// Addresses of replicas on one node, including those that other nodes still route.
 pub const NODE_ADDRESSES_MAX: usize = 253;
+/// Containers of `orch exec --new` on the cluster networks of one node.
+pub const NODE_COMMAND_ADDRESSES_MAX: usize = 64;
 /// Changed addresses, blocks and keys in one command. Internal.
 pub const NETWORK_CHANGES_MAX: usize = 256;

@@ -361,5 +361,7 @@ rules! {
         SingleWriters,
         /// Each replica of a job can have a service address.
         ReplicaAddresses,
+        /// The container of a command can lease an address on cluster networks.
+        CommandAddresses,
     }
 }

@@ -46,6 +46,11 @@ impl OwnershipTable {
         self.claims.get(name)
     }
 
+    /// The projects that own a name.
+    pub fn owners(&self) -> impl Iterator<Item = &ProjectName> {
+        self.owned.keys()
+    }
+
     /// The names that a project owns.
     pub fn owned_by(&self, project: &ProjectName) -> impl Iterator<Item = ClaimRow<'_>> + use<'_> {
         let names = self.owned.get(project).into_iter().flatten();

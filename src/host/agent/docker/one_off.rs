@@ -8,6 +8,7 @@ use http::Method;
 use serde_json::Value;
 use tokio::sync::mpsc;
 
+use super::cluster_network::{CLUSTER, ClusterMember};
 use super::engine::{Docker, error};
 use super::exec::{self, Input, Output};
 use super::temporary::{CleanupActions, TemporaryContainer};
@@ -31,17 +32,21 @@ impl Docker {
         input: mpsc::Receiver<ExecInput>,
         output: mpsc::Sender<ExecOutput>,
     ) -> Result<i32, RuntimeError> {
-        let ready = async { (self.image_for(order, replica).await, locks::for_start(order).await) };
-        let (image, locks) = tokio::select! {
-            ready = ready => ready,
+        let ready = async {
+            let image = self.image_for(order, replica).await?;
+            let member = self.cluster_member(order).await?;
+            Ok::<_, RuntimeError>((image, member, locks::for_start(order).await))
+        };
+        let (image, member, locks) = tokio::select! {
+            ready = ready => ready?,
             () = output.closed() => return Err(RuntimeError::Cancelled),
         };
         let container = TemporaryContainer::new(order.container_name(), CleanupActions::default());
         let run = async {
-            self.create_one_off(&container, order, image?, command).await?;
+            self.create_one_off(&container, order, image, member.as_ref(), command).await?;
             // Before the start, so that no output is missed.
             let streams = self.attach(&container.name, command).await?;
-            self.engine.start_container(&container.name, None).await.map_err(error)?;
+            create::start_existing(&self.engine, &container.name, member.as_ref()).await?;
             drop(locks);
             tokio::select! {
                 code = self.relay(&container.name, command, streams, input, &output) => code,
@@ -76,6 +81,7 @@ impl Docker {
         container: &TemporaryContainer,
         order: &LaunchSpec,
         image: Option<String>,
+        member: Option<&ClusterMember>,
         command: &ExecSpec,
     ) -> Result<(), RuntimeError> {
         let engine = &self.engine;
@@ -98,9 +104,13 @@ impl Docker {
         // The output may be the dump of a database.
         host.log_config = Some(HostConfigLogConfig { typ: Some("none".to_owned()), config: None });
         let _files = self.files.write(order).await?;
-        let (joined, _networks) = self.networks.prepare(engine, order, None).await?;
-        // Without the service's names and address, it gets none of its traffic.
-        let mut joined = joined.into_iter().map(|(name, _)| (name, EndpointSettings::default()));
+        let (joined, _networks) = self.networks.prepare(engine, order, member).await?;
+        // Without the service's names and address, it gets none of its traffic. The address on
+        // cluster networks is its own.
+        let mut joined = joined.into_iter().map(|(name, settings)| {
+            let settings = if name == CLUSTER { settings } else { EndpointSettings::default() };
+            (name, settings)
+        });
         if let Some(first) = joined.next() {
             // The engine's DNS server answers for host names too.
             body.hostname = None;

@@ -219,7 +219,10 @@ impl NetworkFollower {
         let hello = NetworkHello { node, agent_id, term: *term, known: known.unwrap_or_default() };
         let hello = rpc::pack(&hello).map_err(internal)?.into();
         let (reports, queue) = mpsc::channel(2);
-        reports.send(NetworkReport { hello, ..Default::default() }).await.map_err(internal)?;
+        let mut claims = self.handle.commands.subscribe();
+        let commands = claims.borrow_and_update().iter().map(|id| id.0).collect();
+        let first = NetworkReport { hello, commands, ..Default::default() };
+        reports.send(first).await.map_err(internal)?;
         let mut updates = client.follow(ReceiverStream::new(queue)).await?.into_inner();
         let mut tunnel = self.tunnel.clone();
         let mut announced = None;
@@ -232,7 +235,9 @@ impl NetworkFollower {
                     self.on_node(move |node| node.update(&update)).await.map_err(internal)?;
                 }
                 changed = tunnel.changed() => changed.map_err(internal)?,
+                changed = claims.changed() => changed.map_err(internal)?,
             }
+            report.commands = claims.borrow_and_update().iter().map(|id| id.0).collect();
             let current = *tunnel.borrow_and_update();
             if let Some(new) = current
                 && current != announced

@@ -1,5 +1,6 @@
 //! Gives runtimes and sessions the data path, once it is ready.
 
+use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -41,9 +42,27 @@ pub(crate) struct ClusterNetwork {
     pub(super) released: Arc<AtomicBool>,
     /// Whether the agent has a DNS server.
     pub(super) has_dns: Arc<AtomicBool>,
+    /// The commands whose addresses the leader has to keep.
+    pub(super) commands: watch::Sender<BTreeSet<AllocId>>,
+}
+
+/// Keeps the address of a command, until it is dropped.
+#[derive(Debug)]
+pub(crate) struct AddressClaim(watch::Sender<BTreeSet<AllocId>>, AllocId);
+
+impl Drop for AddressClaim {
+    fn drop(&mut self) {
+        self.0.send_if_modified(|all| all.remove(&self.1));
+    }
 }
 
 impl ClusterNetwork {
+    /// Reports to the leader that a command uses its address.
+    pub(crate) fn claim(&self, id: AllocId) -> AddressClaim {
+        self.commands.send_if_modified(|all| all.insert(id));
+        AddressClaim(self.commands.clone(), id)
+    }
+
     /// Whether the leader has confirmed that the node has no block, so that no member restarts.
     pub(crate) fn is_released(&self) -> bool {
         self.released.load(Ordering::SeqCst)

@@ -1,5 +1,6 @@
 //! Downloads one file by HTTP, at an address that jobs may reach.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use ring::digest::{Context, SHA256};
@@ -9,8 +10,8 @@ use tokio::time::Instant;
 use super::Progress;
 use super::error::SandboxFileError;
 use crate::env::egress::{
-    EgressClient, EgressError, EgressRequest, EgressRoute, EgressRules, Loopback, SharedEgress,
-    StatusCode, Url, causes,
+    AddressFilter, EgressClient, EgressError, EgressRequest, EgressRoute, EgressRules, Loopback,
+    SharedEgress, StatusCode, Url, causes,
 };
 use crate::limits::FETCH_BYTES_MAX;
 use crate::model::fetch::Fetch;
@@ -35,13 +36,14 @@ pub(super) async fn download(
     fetch: &Fetch,
     credentials: Option<&str>,
     loopback: Loopback,
+    filter: Arc<AddressFilter>,
     to: &mut tokio::fs::File,
     progress: Progress<'_>,
 ) -> Result<(), SandboxFileError> {
     let url =
         Url::parse(&fetch.url).map_err(|error| SandboxFileError::InvalidUrl(error.to_string()))?;
     let reason = |error| reason(error, loopback);
-    let client = EgressClient::new(egress, rules(loopback));
+    let client = EgressClient::new(egress, EgressRules { filter: Some(filter), ..rules(loopback) });
     let request = EgressRequest::get(url).timeout(TOTAL_TIMEOUT);
     let request = match credentials.map(|text| (text, text.split_once(':'))) {
         Some((_, Some((user, password)))) => request.basic_auth(user, password),

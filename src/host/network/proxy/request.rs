@@ -179,7 +179,9 @@ fn route(
     let table = client.shared.table.load();
     let found = match client.port {
         Some(port) => table.ports.get(&port),
-        None => table.find(name, path),
+        None => table
+            .find(name, path)
+            .filter(|backend| table.may_take_unrouted(&client.shared.services, name, backend)),
     };
     let backend = found.ok_or_else(|| ForwardError::Unknown(format!("{name}{path}")))?;
     if client.port.is_none() && table.evades_restriction(name, path, backend) {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use super::backend::Backend;
 use super::request_target::{has_parent_segment, path_readings};
 use crate::model::expose::{Mode, PathPrefix};
+use crate::services::Services;
 
 /// All services that a proxy serves.
 #[derive(Debug, Default)]
@@ -100,6 +101,22 @@ impl RoutingTable {
         let domain = host.split_once('.').map(|(_, domain)| domain);
         self.hosts.contains_key(host)
             || domain.is_some_and(|domain| self.domains.contains_key(domain))
+    }
+
+    /// False if a host name has no route here, and belongs to another project than the route without
+    /// a host that [`Self::find`] has chosen for it.
+    pub(super) fn may_take_unrouted(
+        &self,
+        services: &Services,
+        host: &str,
+        chosen: &Backend,
+    ) -> bool {
+        if !chosen.exposed.confined {
+            return true;
+        }
+        let host = normalize_host(host);
+        self.has_host(&host)
+            || services.read().host_owner(&host).is_none_or(|owner| owner == chosen.project)
     }
 
     /// The service that ends TLS for a server name itself.

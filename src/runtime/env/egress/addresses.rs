@@ -1,10 +1,11 @@
 //! The addresses that jobs must not make a server or an agent call.
 
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 
-use super::EgressError;
+use super::{AddressFilter, EgressError};
 
 /// Whether the loopback interface of this host may be called.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -48,17 +49,22 @@ fn may_reach(address: IpAddr) -> bool {
 
 /// Resolves names, and filters out the addresses that jobs must not reach.
 #[derive(Debug)]
-pub(super) struct EgressResolver(pub(super) Loopback);
+pub(super) struct EgressResolver(pub(super) Loopback, pub(super) Option<Arc<AddressFilter>>);
 
 impl Resolve for EgressResolver {
     fn resolve(&self, name: Name) -> Resolving {
         let loopback = self.0;
+        let filter = self.1.clone();
         Box::pin(async move {
             let found = tokio::net::lookup_host((name.as_str(), 0)).await?;
-            let allowed: Vec<SocketAddr> =
+            let mut allowed: Vec<SocketAddr> =
                 found.filter(|address| loopback.may_reach(address.ip())).collect();
             if allowed.is_empty() {
                 return Err(EgressError::LeadsToForbidden.into());
+            }
+            allowed.retain(|at| filter.as_ref().is_none_or(|it| it.allows_resolved(at.ip())));
+            if allowed.is_empty() {
+                return Err(EgressError::OtherProject.into());
             }
             Ok(Box::new(allowed.into_iter()) as Addrs)
         })

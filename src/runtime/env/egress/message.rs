@@ -25,6 +25,12 @@ pub enum EgressError {
     /// The URL's host resolves to such an address, or redirects to one.
     #[error("{FORBIDDEN}")]
     LeadsToForbidden,
+    /// The client's filter has refused the address.
+    #[error(
+        "the address is a protected one of another project's job; use a host name that the job \
+         exposes"
+    )]
+    OtherProject,
     #[error("the answer has more than {0} bytes")]
     TooLarge(usize),
     /// A retry may work.

@@ -53,9 +53,9 @@ fn connection_pool(rules: &EgressRules) -> Result<Client, EgressError> {
     // A referer would show the URL to another server.
     let builder = Client::builder().redirect(redirect_policy(rules)).referer(false);
     let mut builder = match rules.route {
-        EgressRoute::Restricted(loopback) => {
-            builder.no_proxy().dns_resolver(Arc::new(EgressResolver(loopback)))
-        }
+        EgressRoute::Restricted(loopback) => builder
+            .no_proxy()
+            .dns_resolver(Arc::new(EgressResolver(loopback, rules.filter.clone()))),
         EgressRoute::Direct => builder.no_proxy(),
         EgressRoute::SystemProxy => builder,
     };
@@ -79,9 +79,15 @@ fn connection_pool(rules: &EgressRules) -> Result<Client, EgressError> {
 
 fn redirect_policy(rules: &EgressRules) -> Policy {
     let (Some(check), route) = (rules.redirects, rules.route) else { return Policy::none() };
+    let filter = rules.filter.clone();
     Policy::custom(move |attempt| {
         if route.check(attempt.url().as_str()).is_err() {
             return attempt.error(EgressError::LeadsToForbidden);
+        }
+        if let Some(filter) = &filter
+            && let Err(error) = filter.check_url(attempt.url().as_str())
+        {
+            return attempt.error(error);
         }
         match check(attempt.url(), attempt.previous()) {
             Ok(()) => attempt.follow(),

@@ -5,8 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::limits::SERVICES_BYTES;
 use crate::model::expose::ExposeSpec;
 use crate::model::job::Protocol;
-use crate::model::name::{AllocId, JobId, PortName};
+use crate::model::name::{AllocId, JobId, PortName, ProjectName};
 use crate::model::node::NodeState;
+use crate::model::ownership::NameKind;
 use crate::rpc;
 use crate::rpc::v1;
 use crate::state::format::Rule;
@@ -46,7 +47,15 @@ pub(crate) fn add_affected(state: &State, event: &Event, jobs: &mut BTreeSet<Job
 /// The size of a service in a message.
 pub(super) fn approximate_bytes(service: &v1::Service) -> usize {
     let replicas = 1 + service.replicas.len() + service.not_ready.len();
-    replicas * REPLICA_BYTES + service.exposed.len() + service.restricted.len()
+    let addresses = size_of_val(service.cluster_addresses.as_slice());
+    replicas * REPLICA_BYTES + addresses + service.exposed.len() + service.restricted.len()
+}
+
+/// The host names that a project owns, whether or not they have a route.
+pub(super) fn project_hosts(state: &State, project: &ProjectName) -> v1::ProjectHosts {
+    let names = state.ownership().owned_by(project).map(|(name, _)| name);
+    let hosts = names.filter(|name| name.kind == NameKind::Host).map(|name| name.text.clone());
+    v1::ProjectHosts { project: project.to_string(), hosts: hosts.collect() }
 }
 
 /// All services, in messages of limited size.
@@ -67,6 +76,17 @@ pub(crate) fn all_services(state: &State, leader: &str) -> Vec<v1::Services> {
             last.services.push(service);
         }
     }
+    for project in state.ownership().owners() {
+        if bytes > SERVICES_BYTES {
+            messages.push(v1::Services::default());
+            bytes = 0;
+        }
+        let hosts = project_hosts(state, project);
+        bytes += hosts.hosts.iter().map(String::len).sum::<usize>();
+        if let Some(last) = messages.last_mut() {
+            last.hosts.push(hosts);
+        }
+    }
     let last = messages.len() - 1;
     for (at, message) in messages.iter_mut().enumerate() {
         message.all = at == 0;
@@ -85,7 +105,13 @@ pub(crate) fn all_services(state: &State, leader: &str) -> Vec<v1::Services> {
 pub(crate) fn service(state: &State, id: &JobId) -> v1::Service {
     let project = id.project.to_string();
     let name = id.name.to_string();
-    let gone = v1::Service { project, job: name, gone: true, ..v1::Service::default() };
+    let mut gone = v1::Service { project, job: name, ..v1::Service::default() };
+    if !state.networks().hosts().is_empty() {
+        let addresses = state.live_of(id).filter_map(|alloc| alloc.grant.address);
+        gone.cluster_addresses = addresses.map(u32::from).collect();
+    }
+    // Other projects must not call these addresses, also while the job is no service.
+    gone.gone = gone.cluster_addresses.is_empty();
     let Some(job) = state.job(id) else { return gone };
     // A framework's tasks are unrelated programs, not replicas behind one name.
     if state.frameworks().of_job(id).is_some() {
@@ -189,8 +215,13 @@ fn replica(
     alloc: &crate::model::allocation::Allocation,
     ports: &mut ServicePorts,
 ) -> Option<v1::ServiceReplica> {
-    let host = state.node(&alloc.node)?.advertised_address().to_owned();
+    let node = state.node(&alloc.node)?;
     let spec = job.spec_of(alloc.version);
+    // At the node's address, the callers of such a replica could only reach other jobs.
+    let is_private = alloc.grant.address.is_some()
+        && spec.tasks.iter().all(|task| spec.is_on_cluster_networks(task))
+        && spec.ports().all(|port| spec.is_cluster_port(port));
+    let host = if is_private { String::new() } else { node.advertised_address().to_owned() };
     let port = |port: &crate::model::job::PortSpec| {
         let number = *alloc.grant.ports.get(&port.name)?;
         if let Some(address) = alloc.grant.address

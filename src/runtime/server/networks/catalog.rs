@@ -13,7 +13,7 @@ use crate::model::cluster_network::topology::{
 use crate::model::cluster_network::{
     AddressBlock, EndpointMode, NetworkId, PROXY_ATTRIBUTE, VIP_ATTRIBUTE,
 };
-use crate::model::name::{JobId, NodeName};
+use crate::model::name::{AllocId, JobId, NodeName};
 use crate::model::node::NodeState;
 use crate::state::State;
 
@@ -57,6 +57,8 @@ pub struct NetworkCatalog {
     auth_jobs: BTreeMap<JobId, BTreeSet<JobId>>,
     /// The service addresses that `jobs` has; their changes have no events.
     services: imbl::OrdMap<(JobId, u32), Ipv4Addr>,
+    /// The commands that `jobs` has; their changes have no events either.
+    commands: BTreeMap<JobId, Vec<(AllocId, Ipv4Addr)>>,
     /// The numbers of the service addresses that each job's members lack.
     pub(super) without_address: BTreeMap<JobId, BTreeSet<u32>>,
 }
@@ -141,6 +143,30 @@ fn job_members(state: &State, id: &JobId, is_auth_job: bool) -> BTreeMap<Network
     networks
 }
 
+/// Adds the container of a command to the networks of its job. As a caller, it has no name and
+/// gets no connections.
+fn add_command(
+    networks: &mut BTreeMap<NetworkId, JobMembers>,
+    state: &State,
+    job: &JobId,
+    (id, address): (AllocId, Ipv4Addr),
+) {
+    let Some(task) = state.job(job).and_then(|job| job.spec().cluster_task()) else { return };
+    let member = Arc::new(NetworkMember {
+        alloc: id,
+        job: job.clone(),
+        index: 0,
+        aliases: Vec::new(),
+        ready: false,
+        exposed: false,
+        is_caller: true,
+    });
+    for (name, _) in task.cluster_networks() {
+        let key = NetworkId { project: job.project.clone(), name: name.clone() };
+        networks.entry(key).or_default().members.push((address, member.clone()));
+    }
+}
+
 impl NetworkCatalog {
     pub fn of(state: &State) -> Self {
         let mut catalog = Self::default();
@@ -196,6 +222,7 @@ impl NetworkCatalog {
         let mut changes = CatalogChanges::default();
         let mut affected = self.affected_jobs(state);
         self.update_auth_jobs(state, &mut affected);
+        self.update_commands(state, &mut affected);
         let old = &self.services;
         let new = state.networks().services();
         if !old.ptr_eq(new) {
@@ -207,7 +234,10 @@ impl NetworkCatalog {
         for id in affected {
             let is_auth_job = self.auth_jobs.values().any(|asked| asked.contains(&id));
             let old = self.jobs.remove(&id).unwrap_or_default();
-            let new = job_members(state, &id, is_auth_job);
+            let mut new = job_members(state, &id, is_auth_job);
+            for command in self.commands.get(&id).into_iter().flatten() {
+                add_command(&mut new, state, &id, *command);
+            }
             if old != new {
                 for network in old.keys().filter(|key| !new.contains_key(*key)) {
                     self.networks.entry(network.clone()).or_default().remove(&id);
@@ -268,6 +298,18 @@ impl NetworkCatalog {
             }
         }
         affected.extend(changed);
+    }
+
+    /// Also adds the jobs to `affected` that have or had a command.
+    fn update_commands(&mut self, state: &State, affected: &mut BTreeSet<JobId>) {
+        affected.extend(std::mem::take(&mut self.commands).into_keys());
+        for host in state.networks().hosts().values() {
+            for (id, job) in &host.commands {
+                let leased = host.address_of(*id).map(|address| (*id, address));
+                self.commands.entry(job.clone()).or_default().extend(leased);
+                affected.insert(job.clone());
+            }
+        }
     }
 
     fn update_peers(&mut self, state: &State, changes: &mut CatalogChanges) {

@@ -18,6 +18,7 @@ use tokio::sync::Notify;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::catalog::{NetworkCatalog, NetworkLayout, hosts_proxy};
+use super::commands::CommandClaims;
 use super::service_addresses;
 use crate::limits::{LOST_ADDRESS_HOLD_MS, NETWORK_DELTAS_KEPT};
 use crate::model::access::{MemberId, MemberRole};
@@ -101,6 +102,7 @@ pub struct NetworkHub {
     blocks: BTreeMap<NodeName, AddressBlock>,
     /// The numbers of the blocks whose nodes are lost, and may return.
     lost_blocks: Vec<u32>,
+    pub(super) commands: CommandClaims,
 }
 
 impl NetworkHub {
@@ -354,6 +356,7 @@ impl NetworkHub {
         self.settle_acknowledged();
         let mut edits: Vec<_> = outdated.into_iter().map(NetworkEdit::DropTunnel).collect();
         edits.extend(service_addresses::release(state));
+        edits.extend(self.commands.sweep(state, now));
         for (node, host) in state.networks().hosts() {
             // A lost replica may still run, until its agent is back and has stopped it.
             let is_settled = state.node(node).is_none_or(|known| {
@@ -363,7 +366,9 @@ impl NetworkHub {
             });
             for (last, id) in &host.leases {
                 let is_gone = match state.alloc(*id).map(|alloc| alloc.status) {
-                    None | Some(AllocStatus::Lost) => is_settled,
+                    None if host.commands.contains_key(id) => false,
+                    None => is_settled || self.commands.has_exited(node, *id),
+                    Some(AllocStatus::Lost) => is_settled,
                     Some(status) => status.ended(),
                 };
                 if is_gone && !self.withdrawn.contains_key(&host.block.address(*last)) {

@@ -5,6 +5,7 @@
 //! have acknowledged to it. Start at `hub`, which does no I/O.
 
 mod catalog;
+mod commands;
 mod hub;
 mod service;
 mod service_addresses;

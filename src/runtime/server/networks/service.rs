@@ -21,7 +21,7 @@ use crate::limits::NETWORK_CHANGES_MAX;
 use crate::model::access::{MemberId, MemberRole};
 use crate::model::cluster_network::NetworkRange;
 use crate::model::cluster_network::topology::NetworkHello;
-use crate::model::name::NodeName;
+use crate::model::name::{AllocId, NodeName};
 use crate::rpc::v1::networks_server::NetworksServer;
 use crate::rpc::{self, v1};
 use crate::state::Command;
@@ -177,6 +177,7 @@ impl NodeStream {
                 self.in_flight = true;
                 return Ok(v1::NetworkUpdate { term: self.shared.term, ..hub.update(&self.node) });
             };
+            hub.commands.report(&self.node, report.commands.iter().copied().map(AllocId).collect());
             if report.applied > 0 {
                 hub.acknowledge(&self.node, report.applied);
                 self.in_flight = false;
@@ -185,7 +186,9 @@ impl NodeStream {
                 let tunnel = rpc::unpack(&report.tunnel).map_err(malformed)?;
                 hub.announce(&self.node, AnnouncedTunnel { tunnel, issue: self.issue });
             }
-            if !report.tunnel.is_empty() || hub.awaits_key(&self.node) {
+            // The lease of a command has no event.
+            let has_news = !report.tunnel.is_empty() || !report.commands.is_empty();
+            if has_news || hub.awaits_key(&self.node) {
                 self.shared.reported.notify_one();
             }
         }
@@ -224,7 +227,11 @@ impl v1::networks_server::Networks for NetworkService {
                 .access()
                 .valid_from(&MemberId { role: MemberRole::Agent, name: node.to_string() }),
         };
-        let wake = shared.hub.lock().await.subscribe(&node, known);
+        let wake = {
+            let mut hub = shared.hub.lock().await;
+            hub.commands.report(&node, first.commands.iter().copied().map(AllocId).collect());
+            hub.subscribe(&node, known)
+        };
         shared.reported.notify_one();
         let stream = NodeStream { shared, node, issue, wake, reports, in_flight: false };
         let updates = futures::stream::unfold(Some(stream), |stream| async move {

@@ -1,5 +1,6 @@
 //! The hub with a real state, and nodes that apply its updates.
 
+mod commands;
 mod reuse;
 mod services;
 

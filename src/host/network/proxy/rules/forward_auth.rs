@@ -1,14 +1,19 @@
 //! Asks another service whether a request may pass, in the way that oauth2-proxy and Authelia expect
 //! from Traefik and Caddy.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::ops::ControlFlow;
+use std::sync::Arc;
 use std::time::Duration;
 
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE, EXPECT, HOST, SET_COOKIE, TE, UPGRADE};
 use http::{HeaderName, HeaderValue, Response, request};
+use parking_lot::Mutex;
 
-use crate::env::egress::{EgressError, EgressRequest, Url};
+use crate::env::egress::{
+    EgressClient, EgressError, EgressRequest, EgressRoute, EgressRules, Loopback, SharedEgress, Url,
+};
 use crate::model::agent::DOMAIN;
 use crate::model::name::JobId;
 use crate::proxy::bodies::ResponseBody;
@@ -16,10 +21,59 @@ use crate::proxy::error::ForwardError;
 use crate::proxy::forward::Forwarding;
 use crate::proxy::headers::{remove_hop_by_hop, remove_with_aliases};
 use crate::proxy::private_conns::authenticates_connection;
+use crate::services::Services;
 
 const AUTH_TIMEOUT: Duration = Duration::from_secs(10);
 /// Bytes of a response, such as a login page.
 const BODY_BYTES: usize = 1 << 20;
+/// With this many clients, all are dropped, so that those of former routes don't accumulate.
+const CLIENTS_KEPT: usize = 1024;
+
+/// The project that has written a URL, with what else its client's filter depends on.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct UrlOwner {
+    project: String,
+    job: Option<JobId>,
+    port: Option<u16>,
+    calls_loopback: bool,
+}
+
+/// The clients of all routes, by the owner of the URL and by whether they reuse connections. No
+/// project gets a connection that the filter has allowed to another.
+#[derive(Debug)]
+pub(super) struct AuthClients {
+    egress: SharedEgress,
+    all: Mutex<BTreeMap<AuthClientKey, Arc<EgressClient>>>,
+}
+
+type AuthClientKey = (Option<UrlOwner>, bool);
+
+impl AuthClients {
+    pub(super) fn new(egress: &SharedEgress) -> Self {
+        Self { egress: egress.clone(), all: Mutex::default() }
+    }
+
+    fn get(
+        &self,
+        services: &Services,
+        owner: Option<UrlOwner>,
+        reuses_connections: bool,
+    ) -> Arc<EgressClient> {
+        let mut all = self.all.lock();
+        if all.len() >= CLIENTS_KEPT {
+            all.clear();
+        }
+        let client = all.entry((owner, reuses_connections)).or_insert_with_key(|(owner, _)| {
+            let may_be_local = owner.as_ref().is_none_or(|owner| owner.calls_loopback);
+            let loopback = if may_be_local { Loopback::Allowed } else { Loopback::Refused };
+            let filter = owner.as_ref().map(|it| services.filter_for(&it.project, it.job.clone()));
+            let rules = EgressRules::new(EgressRoute::Restricted(loopback));
+            let rules = EgressRules { filter, reuses_connections, ..rules };
+            Arc::new(EgressClient::new(&self.egress, rules))
+        });
+        client.clone()
+    }
+}
 
 #[derive(Debug)]
 pub(super) struct ForwardAuth {
@@ -43,7 +97,7 @@ impl ForwardAuth {
     ) -> Result<ControlFlow<Response<ResponseBody>, Vec<HeaderValue>>, ForwardError> {
         let _permit =
             of.backend.try_acquire().ok_or(ForwardError::Busy(of.backend.exposed.max_requests))?;
-        let (url, may_be_local) = self.target(of)?;
+        let (url, owner) = self.target(of)?;
         let mut question = EgressRequest::get(url).timeout(AUTH_TIMEOUT);
         question.headers = request.headers.clone();
         remove_hop_by_hop(&mut question.headers);
@@ -71,11 +125,11 @@ impl ForwardAuth {
                 question.headers.insert(name, value.parse().map_err(unavailable)?);
             }
         }
-        let rules = &of.client.shared.rules;
+        let shared = &of.client.shared;
         // The service may sign in the connection, which no other request must use then.
         let is_shared =
             !authenticates_connection(&question.headers) && !of.backend.exposed.rules.without_reuse;
-        let client = &rules.auth_clients[usize::from(may_be_local)][usize::from(is_shared)];
+        let client = shared.rules.auth_clients.get(&shared.services, owner, is_shared);
         let mut answer = client.send(question).await.map_err(|error| match error {
             EgressError::Forbidden => unavailable("proxies don't call this address"),
             error => unavailable(error),
@@ -98,9 +152,9 @@ impl ForwardAuth {
         Ok(ControlFlow::Continue(answer.headers().get_all(SET_COOKIE).iter().cloned().collect()))
     }
 
-    /// The URL to call, and whether it may have a loopback address. The name of a job stands for one
-    /// of its replicas: a proxy's host need not have an agent's DNS.
-    fn target(&self, of: &Forwarding<'_>) -> Result<(Url, bool), ForwardError> {
+    /// The URL to call, with its owner unless the proxy has chosen the address. The name of a job
+    /// stands for one of its replicas: a proxy's host need not have an agent's DNS.
+    fn target(&self, of: &Forwarding<'_>) -> Result<(Url, Option<UrlOwner>), ForwardError> {
         let mut url = Url::parse(&self.url).map_err(unavailable)?;
         let labels: Vec<_> = url.host_str().unwrap_or_default().split('.').collect();
         // Admission has not read this spelling as a job.
@@ -110,7 +164,13 @@ impl ForwardAuth {
         let ("http", [_, _, DOMAIN], Some(JobId { project, name: job })) =
             (url.scheme(), &labels[..], &self.job)
         else {
-            return Ok((url, of.backend.exposed.rules.calls_loopback()));
+            let owner = UrlOwner {
+                project: of.backend.project.clone(),
+                job: self.job.clone(),
+                port: url.port_or_known_default(),
+                calls_loopback: of.backend.exposed.rules.calls_loopback(),
+            };
+            return Ok((url, Some(owner)));
         };
         let known = of.client.shared.services.read();
         let random = of.client.shared.rules.clock.random();
@@ -132,6 +192,6 @@ impl ForwardAuth {
         url.set_ip_host(address.ip())
             .and_then(|()| url.set_port(Some(address.port())))
             .map_err(|()| unavailable("not a valid URL"))?;
-        Ok((url, true))
+        Ok((url, None))
     }
 }

@@ -16,6 +16,7 @@ use std::sync::Arc;
 use tokio::sync::Semaphore;
 
 pub(super) use self::apply::HttpRules;
+use self::forward_auth::AuthClients;
 use self::rate_limit::RateLimiter;
 use super::backend::Backend;
 use super::error::ForwardError;
@@ -24,7 +25,6 @@ use super::{Shared, workers};
 use crate::access_log::AccessLog;
 use crate::clock::SharedClock;
 use crate::env::Env;
-use crate::env::egress::{EgressClient, EgressRoute, EgressRules, Loopback};
 use crate::limits::PROXY_BUFFER_BYTES_MAX;
 use crate::model::proxy::Config;
 
@@ -37,26 +37,18 @@ pub(super) struct RuleState {
     rates: RateLimiter,
     /// Passwords are verified on at most half of the cores.
     hashing: Arc<Semaphore>,
-    /// For `auth.forward`: without and with loopback addresses, each without and with reuse of
-    /// connections.
-    auth_clients: [[EgressClient; 2]; 2],
+    auth_clients: AuthClients,
 }
 
 impl RuleState {
     pub(super) fn new(config: &Config, env: &Env) -> Self {
-        let clients = |loopback| {
-            [false, true].map(|reuses_connections| {
-                let rules = EgressRules::new(EgressRoute::Restricted(loopback));
-                EgressClient::new(&env.egress, EgressRules { reuses_connections, ..rules })
-            })
-        };
         Self {
             access_log: AccessLog::new(&config.data_dir),
             buffers: BufferBudget::new(PROXY_BUFFER_BYTES_MAX),
             clock: env.clock.clone(),
             rates: RateLimiter::default(),
             hashing: Semaphore::new(workers::count().div_ceil(2)).into(),
-            auth_clients: [Loopback::Refused, Loopback::Allowed].map(clients),
+            auth_clients: AuthClients::new(&env.egress),
         }
     }
 }

@@ -1,0 +1,65 @@
+//! Host names and addresses of one project, as another project's jobs find them.
+
+use super::{browser, get, runtime, web};
+use crate::support::{Cluster, LONG, wait_until};
+
+#[test]
+fn no_project_gets_past_the_rules_of_another_or_takes_its_requests() {
+    let mut cluster = Cluster::empty();
+    cluster.set_secure(true);
+    cluster.server("s1", &[]);
+    cluster.agent("n1", &["--runtime", "process"]);
+    let proxy = cluster.proxy("p1", &[]);
+    let runtime = runtime();
+    let hosts = ["bank.example", "auth.bank.example", "auth.blog.example", "free.example"];
+    let client = browser(&cluster, &hosts, &[proxy]);
+    let expect = |host: &str, status: u16| {
+        wait_until(&format!("{status} from {host}"), LONG, || {
+            match runtime.block_on(get(&client, &format!("http://{host}/"))) {
+                Ok((found, text)) if found == status => Ok(text),
+                other => Err(format!("{other:?}")),
+            }
+        })
+    };
+    // Each answers with its own address.
+    let submit = |project: &str, route: &str| {
+        cluster.orch(&["project", "create", project]).ok();
+        let more = format!("project: {project}\nshutdown_delay: 0s\nexpose: {{ http: {route} }}");
+        let job = web(1, 1, &more).replace("version 1 of $ORCH_INDEX", "$ORCH_HOST:$PORT_HTTP");
+        cluster.submit(&job);
+    };
+    submit("bank", "{ host: bank.example, allow: 127.0.0.0/8 }");
+    submit("blog", "{ path: / }");
+    let url = format!("http://{}/index.html", expect("bank.example", 200).trim());
+    let blog = expect("free.example", 200);
+
+    for project in ["bank", "blog"] {
+        cluster.submit(&format!(
+            "job: guarded\nproject: {project}\nreplicas: 0\ncommand: [sleep, '9']\n\
+             ports: {{ http: auto }}\nexpose: {{ http: {{ host: auth.{project}.example, \
+             auth: {{ forward: '{url}' }} }} }}"
+        ));
+        cluster.submit(&format!(
+            "job: copy\nproject: {project}\ncommand: ['true']\nretries: 0\nfetch: ['{url}']\n\
+             resources: {{ cpu: 0.05, memory: 16Mi }}"
+        ));
+    }
+    let refusal = "another project's job";
+    for (job, text) in [("bank/copy", "complete"), ("blog/copy", refusal)] {
+        wait_until(text, LONG, || {
+            let status = cluster.orch(&["status", job]).stdout;
+            if status.contains(text) { Ok(()) } else { Err(status) }
+        });
+    }
+    // The route of `bank` passes its check, and then finds no replica.
+    assert!(!expect("auth.bank.example", 503).contains("auth.forward"));
+    assert!(expect("auth.blog.example", 503).contains(refusal));
+
+    cluster.orch(&["stop", "bank/web"]).ok();
+    expect("bank.example", 404);
+    assert_eq!(expect("free.example", 200), blog);
+    cluster.orch(&["stop", "--purge", "bank/web"]).ok();
+    expect("bank.example", 404);
+    cluster.orch(&["project", "release", "bank", "--host", "bank.example"]).ok();
+    assert_eq!(expect("bank.example", 200), blog);
+}
