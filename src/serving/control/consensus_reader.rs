@@ -6,7 +6,9 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use tokio::sync::watch;
 
-use crate::consensus::{Consensus, Consistency, Leadership, MemberStatus, ReadError, View};
+use crate::consensus::{
+    ClockDoubt, Consensus, Consistency, Leadership, MemberStatus, ReadError, View,
+};
 use crate::env::Env;
 use crate::model::server::Server;
 use crate::model::time::Timestamp;
@@ -99,5 +101,9 @@ impl ConsensusReader {
 
     pub fn state_time(&self) -> Timestamp {
         self.0.state_time()
+    }
+
+    pub fn clock_doubt(&self) -> Option<ClockDoubt> {
+        self.0.clock_doubt()
     }
 }
