@@ -28,7 +28,8 @@ pub struct ProxyRow {
     pub requests: f64,
     /// The proxy's ports.
     pub ports: Vec<ProxyPort>,
-    /// The jobs that the proxy can't reach or whose last change it has not seen, with the remedies.
+    /// The jobs that the proxy can't reach or whose last change it has not seen, and the replicas
+    /// whose connections it no longer reuses, with the remedies.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<String>,
 }

@@ -59,7 +59,9 @@ pub(super) async fn list_proxies(
     let mut problems =
         blocking(&context, move || ProxyReach::new(&reports, &state, now).by_proxy()).await?;
     let row = |report: ProxyStatus| ProxyRow {
-        problems: problems.remove(&report.name).unwrap_or_default(),
+        problems: (problems.remove(&report.name).into_iter().flatten())
+            .chain(report.unshared.keys().filter_map(|port| unshared_problem(&report, port)))
+            .collect(),
         name: report.name,
         address: report.address,
         version: report.version,
@@ -110,6 +112,20 @@ pub(super) fn reach_warnings(
     ProxyReach::new(&context.proxies, state, context.consensus.state_time()).of_job(job)
 }
 
+/// Names the replicas of a port, given as `PROJECT/JOB:PORT`, whose connections a proxy no longer
+/// reuses.
+fn unshared_problem(proxy: &ProxyStatus, port: &str) -> Option<String> {
+    let replicas = proxy.unshared.get(port)?;
+    let (job, port_name) = port.split_once(':')?;
+    let names: Vec<_> = replicas.iter().map(|index| format!("{job}.{index}")).collect();
+    Some(format!(
+        "{}: connections to port {port_name} of {} are no longer reused, after a response with \
+         wrong framing; fix the program, or set reuse_connections: false",
+        proxy.name,
+        names.join(", ")
+    ))
+}
+
 /// Adds the problems of proxies to a job's exposed ports.
 pub(super) fn add_port_problems(
     exposed: &mut [ExposedPort],
@@ -143,16 +159,7 @@ pub(super) fn add_port_problems(
                     proxy.name, proxy.version
                 ));
             }
-            if let Some(replicas) = proxy.unshared.get(&own) {
-                let names: Vec<_> =
-                    replicas.iter().map(|index| format!("{}.{index}", job.name)).collect();
-                one.problems.push(format!(
-                    "{}: connections to {} are no longer reused, after a response with wrong \
-                     framing; fix the program, or set reuse_connections: false",
-                    proxy.name,
-                    names.join(", ")
-                ));
-            }
+            one.problems.extend(unshared_problem(proxy, &own));
             let closed = proxy.ports.iter().filter(|port| {
                 port.what == own || (is_named && HOST_ROUTED_PORTS.contains(&port.what.as_str()))
             });

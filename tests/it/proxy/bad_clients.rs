@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use super::{browser, runtime, wait_for};
-use crate::support::{Cluster, LoopbackAddress, SHORT};
+use crate::support::{Cluster, LoopbackAddress, SHORT, wait_until};
 
 const PORT: u16 = 7510;
 
@@ -47,9 +47,13 @@ fn replica(address: LoopbackAddress) -> Arc<Mutex<Vec<String>>> {
                     request.extend(&part[..length]);
                 }
                 notes.lock().unwrap().push(String::from_utf8_lossy(&request).into_owned());
-                let _ = stream.write_all(
-                    b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\nconnection: close\r\n\r\nok",
-                );
+                let rest = if request.starts_with(b"GET /long ") {
+                    "\r\nok, and more"
+                } else {
+                    "connection: close\r\n\r\nok"
+                };
+                let response = format!("HTTP/1.1 200 OK\r\ncontent-length: 2\r\n{rest}");
+                let _ = stream.write_all(response.as_bytes());
             });
         }
     });
@@ -130,4 +134,13 @@ fn bad_clients_are_refused_and_others_notice_nothing() {
     }
     wait_for(&runtime, &client, "http://web.example/", "version 1");
     drop(slow);
+
+    // A replica that sends more than its response is named.
+    wait_for(&runtime, &client, "http://raw.example/long", "ok");
+    for command in [["proxy", "status"], ["status", "raw"]] {
+        wait_until("the replica to be named", SHORT, || {
+            let output = cluster.orch(&command).to_string();
+            if output.contains("default/raw.0 are no longer reused") { Ok(()) } else { Err(output) }
+        });
+    }
 }

@@ -149,6 +149,11 @@ fn start_probes(stream: &TcpStream, silence: Duration) -> io::Result<()> {
     enable_keepalive(stream, silence)
 }
 
+/// Whether the peer's host is known to have received everything that was written.
+pub(super) fn is_acknowledged(stream: &TcpStream) -> bool {
+    SendQueue::of(stream).is_ok_and(|queue| queue.bytes == 0)
+}
+
 /// The data of a connection that its peer has not acknowledged.
 struct SendQueue {
     bytes: u32,

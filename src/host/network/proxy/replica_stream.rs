@@ -10,8 +10,11 @@ use rustix::net::{Shutdown, sockopt};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
-use super::liveness::LivenessCheck;
+use super::liveness::{LivenessCheck, is_acknowledged};
 use super::write_batch::write_joined;
+
+/// Bytes that fit into one packet on any usual path.
+const PACKET_BYTES: usize = 1200;
 
 #[derive(Debug)]
 pub(super) struct ReplicaStream {
@@ -22,13 +25,20 @@ pub(super) struct ReplicaStream {
     is_for_short_requests: bool,
     /// Whether the replica has sent something since the last write.
     is_answered: bool,
+    /// An upper bound of the packets that were written.
+    packets: usize,
 }
 
 impl Drop for ReplicaStream {
     /// A regular close keeps a port in TIME-WAIT for a minute, so that 500 new connections a second
     /// would use up all ports. A reset frees it, and after a FIN the replica reads a regular end.
     fn drop(&mut self) {
-        if self.is_for_short_requests && self.is_answered {
+        if !self.is_for_short_requests || !self.is_answered || self.is_at_end {
+            return;
+        }
+        // A reset discards what has not arrived, and a replica may answer before it reads a body.
+        // An answer to a single packet is proof enough, which saves the calls to the kernel.
+        if self.packets == 1 || is_acknowledged(&self.stream) {
             let _ = rustix::net::shutdown(&self.stream, Shutdown::Write);
             let _ = sockopt::set_socket_linger(&self.stream, Some(Duration::ZERO));
         }
@@ -38,20 +48,24 @@ impl Drop for ReplicaStream {
 impl ReplicaStream {
     /// For requests that fit into the host's window.
     pub(super) fn for_short_requests(stream: TcpStream) -> Self {
-        let liveness = LivenessCheck::for_short_requests();
-        Self { stream, liveness, is_at_end: false, is_for_short_requests: true, is_answered: false }
+        Self::new(stream, LivenessCheck::for_short_requests(), true)
     }
 
     /// For any amount of data, which the host has to acknowledge in time while it has space for it.
     pub(super) fn for_streams(stream: TcpStream, ack_timeout: Duration) -> io::Result<Self> {
         let liveness = LivenessCheck::for_streams(&stream, ack_timeout)?;
-        Ok(Self {
+        Ok(Self::new(stream, liveness, false))
+    }
+
+    fn new(stream: TcpStream, liveness: LivenessCheck, is_for_short_requests: bool) -> Self {
+        Self {
             stream,
             liveness,
             is_at_end: false,
-            is_for_short_requests: false,
+            is_for_short_requests,
             is_answered: false,
-        })
+            packets: 0,
+        }
     }
 }
 
@@ -89,6 +103,7 @@ impl AsyncWrite for ReplicaStream {
     ) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
         this.is_answered = false;
+        this.packets += parts.iter().map(|part| part.len().div_ceil(PACKET_BYTES)).sum::<usize>();
         this.liveness.on_write(&this.stream)?;
         let written = write_joined(&mut this.stream, cx, parts);
         // The task need not read again before the timer expires.
@@ -159,6 +174,20 @@ mod tests {
             replica.write_all(b"!").await.unwrap();
             assert_eq!(ours.read_u8().await.unwrap(), b'!');
             assert_eq!(after(8, &mut ours).await, (true, 30));
+        }
+    }
+
+    #[tokio::test]
+    async fn a_replica_that_has_answered_reads_the_whole_request_and_a_regular_end() {
+        // The last one exceeds the replica's window.
+        for bytes in [100, 10_000, 1 << 20] {
+            let (ours, mut replica) = connection("127.0.0.1:0").await;
+            let mut ours = ReplicaStream::for_short_requests(ours);
+            let written = ours.write(&vec![0; bytes]).await.unwrap();
+            replica.write_all(b"!").await.unwrap();
+            ours.read_u8().await.unwrap();
+            drop(ours);
+            assert_eq!(replica.read_to_end(&mut Vec::new()).await.unwrap(), written);
         }
     }
 

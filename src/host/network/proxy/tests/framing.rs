@@ -10,7 +10,7 @@ const REFUSAL: &str = "HTTP/1.1 403 Forbidden\r\ncontent-length: 0\r\n\r\n";
 
 impl Fixture {
     /// Sends a request, and returns the replica's end of the new connection that it arrives on.
-    async fn exchange(&self, client: &mut ScriptedPeer, request: &str, head: &str) -> ScriptedPeer {
+    async fn relay(&self, client: &mut ScriptedPeer, request: &str, head: &str) -> ScriptedPeer {
         client.send(request).await;
         let mut replica = self.accept().await;
         replica.read_until(if request == POST { "secret" } else { "\r\n\r\n" }).await;
@@ -51,7 +51,7 @@ async fn a_new_client_gets_nothing_that_a_replica_has_left_over() {
         let fixture = Fixture::start(program, &[]).await;
         for (request, head, leftover) in cases {
             let mut first = fixture.client("").await;
-            let replica = fixture.exchange(&mut first, request, head).await;
+            let replica = fixture.relay(&mut first, request, head).await;
             let others = async {
                 // They stay connected, so that they meet every thread of the proxy.
                 let mut others = Vec::new();
@@ -75,7 +75,7 @@ async fn a_connection_ends_after_head_and_after_a_refused_body() {
     let fixture = Fixture::start(ORCH, &[]).await;
     let mut client = fixture.client("").await;
     for (request, head) in [(HEAD, EMPTY), (POST, REFUSAL)] {
-        let mut replica = fixture.exchange(&mut client, request, head).await;
+        let mut replica = fixture.relay(&mut client, request, head).await;
         assert_eq!(soon(replica.0.read(&mut [0])).await.unwrap(), 0);
     }
     assert!(fixture.proxy.unshared().is_empty());
@@ -87,13 +87,13 @@ async fn unasked_bytes_end_the_reuse_of_a_replica_s_connections() {
     for (head, later) in [(EMPTY, STRAY), (twice.as_str(), "")] {
         let fixture = Fixture::start(ORCH, &[]).await;
         let mut client = fixture.client("").await;
-        let mut replica = fixture.exchange(&mut client, GET, head).await;
+        let mut replica = fixture.relay(&mut client, GET, head).await;
         if !later.is_empty() {
             replica.send(later).await;
         }
         fixture.wait_until_unshared().await;
-        let _open = fixture.exchange(&mut client, GET, EMPTY).await;
-        fixture.exchange(&mut client, GET, EMPTY).await;
+        let _open = fixture.relay(&mut client, GET, EMPTY).await;
+        fixture.relay(&mut client, GET, EMPTY).await;
     }
 }
 
@@ -101,7 +101,7 @@ async fn unasked_bytes_end_the_reuse_of_a_replica_s_connections() {
 async fn a_request_that_meets_the_rest_of_an_earlier_response_is_repeated() {
     let fixture = Fixture::start(ORCH, &[]).await;
     let mut client = fixture.client("").await;
-    let mut replica = fixture.exchange(&mut client, GET, EMPTY).await;
+    let mut replica = fixture.relay(&mut client, GET, EMPTY).await;
     client.send(GET).await;
     replica.head().await;
     replica.send("hello").await;
@@ -114,8 +114,8 @@ async fn a_request_that_meets_the_rest_of_an_earlier_response_is_repeated() {
 async fn a_route_can_turn_reuse_off() {
     let fixture = Fixture::with_rules("reuse_connections: false").await;
     let mut client = fixture.client("").await;
-    let _open = fixture.exchange(&mut client, GET, EMPTY).await;
-    fixture.exchange(&mut client, GET, EMPTY).await;
+    let _open = fixture.relay(&mut client, GET, EMPTY).await;
+    fixture.relay(&mut client, GET, EMPTY).await;
 }
 
 #[tokio::test]
@@ -140,15 +140,15 @@ async fn a_client_gets_the_proxy_s_own_version_and_one_length() {
 
 #[tokio::test]
 async fn a_quiet_stream_ends_when_its_client_has_left_at_once() {
-    let patient = |config: &mut Config| config.timeouts.client = 3600 * SECOND;
-    let fixture = Fixture::exposing("web: { host: shop.test }", patient).await;
+    let configure = |config: &mut Config| config.timeouts.client = 3600 * SECOND;
+    let fixture = Fixture::exposing("web: { host: shop.test }", configure).await;
     let mut early = fixture.client(GET).await;
     early.0.shutdown().await.unwrap();
     let mut events = fixture.accept().await;
     events.head().await;
     events.send("HTTP/1.1 200 OK\r\ncontent-type: text/event-stream\r\n\r\n").await;
     let mut late = fixture.client("").await;
-    let lines = fixture.exchange(&mut late, GET, "HTTP/1.1 200 OK\r\n\r\n").await;
+    let lines = fixture.relay(&mut late, GET, "HTTP/1.1 200 OK\r\n\r\n").await;
     drop(late);
     for mut replica in [events, lines] {
         assert_eq!(soon(replica.0.read(&mut [0])).await.unwrap(), 0);
