@@ -359,7 +359,8 @@ impl Table for NetworkTable {
     }
 
     /// No old key comes back. Addresses that were leased since stay so, since nodes still route
-    /// them, unless the snapshot has them too. Services keep the addresses that programs have learned.
+    /// them, unless the snapshot has them too. Services keep the addresses that programs have
+    /// learned, and running commands stay on their networks.
     fn merge_current(&mut self, now: &State, _from_other_cluster: bool) {
         let restored = self.services.clone();
         restored.keys().for_each(|(job, number)| self.remove_service(job, *number));
@@ -376,6 +377,7 @@ impl Table for NetworkTable {
                     if host.block == current.block {
                         let restored = std::mem::replace(&mut host.leases, current.leases.clone());
                         host.leases.extend(restored);
+                        host.commands = current.commands.clone();
                     }
                 });
             } else if self.range == now.networks.range && !self.blocks.contains(&current.block.0) {

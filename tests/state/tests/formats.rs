@@ -127,15 +127,10 @@ pub(super) fn later_commands() -> Vec<Command> {
     let name = || "n1".parse().unwrap();
     let capabilities = Capabilities::of_agent();
     let backup = BackupId { project: Default::default(), name: "nightly".parse().unwrap() };
-    vec![
+    let others = vec![
         Command::SetNodeCapabilities { node: name(), version: "0.5.0".into(), capabilities },
         ProxyChange::SetCapabilities(name(), Some(Capabilities::of_proxy())).into(),
         Command::MarkTime { confirms: Some(Timestamp(1)), started_at: None },
-        crate::state::networks::NetworkChange(vec![
-            NetworkEdit::StartCommand(name(), Default::default(), "db".parse().unwrap()),
-            NetworkEdit::EndCommand(name(), Default::default()),
-        ])
-        .into(),
         MoveChange::Survey { node: name(), since: Timestamp(1), survey: Default::default() }.into(),
         VolumeChange::AnonymousRemoved {
             job: "db".parse().unwrap(),
@@ -161,9 +156,9 @@ pub(super) fn later_commands() -> Vec<Command> {
         BackupAction::Compared { run: 1, open: vec![Default::default()], repaired: Vec::new() }
             .on(&backup),
         BackupAction::AcceptLoss("data".into()).on(&backup),
-        super::networks::replica_changes(1, 1, 2).remove(0),
-        super::networks::replica_changes(1, 1, 2).remove(1),
-    ]
+    ];
+    [others, super::networks::replica_changes(1, 1, 2), super::networks::command_changes(1, 1)]
+        .concat()
 }
 
 #[test]

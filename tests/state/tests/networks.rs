@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use super::golden::golden;
 use super::{bytes_of, register, run};
 use crate::jobfile::{self, Format};
-use crate::limits::NODE_ADDRESSES_MAX;
+use crate::limits::{NODE_ADDRESSES_MAX, NODE_COMMAND_ADDRESSES_MAX};
 use crate::model::cluster_network::Tunnel;
 use crate::model::job::JobSpec;
 use crate::model::name::{AllocId, JobId, NodeName};
@@ -59,9 +59,24 @@ pub(super) fn replica_changes(number: u8, replica: u32, last: u8) -> Vec<Command
     all.map(|edit| Command::from(NetworkChange(vec![edit]))).into()
 }
 
+/// Leases an address to a command; then ends the command and releases its address.
+pub(super) fn command_changes(number: u8, id: u64) -> Vec<Command> {
+    let id = AllocId::of_command(id);
+    let start = NetworkEdit::StartCommand(node(number), id, "db".parse().unwrap());
+    let end = NetworkEdit::EndCommand(node(number), id);
+    let release = NetworkEdit::ReleaseAddress(node(number), id);
+    [vec![start], vec![end, release]].map(|edits| Command::from(NetworkChange(edits))).into()
+}
+
 pub(super) fn arb_change() -> impl Strategy<Value = Command> {
-    (0..4_u8, 0..3_u8, 0..8_usize).prop_map(|(node, key, which)| {
-        [changes(node, key), later_changes(node, key + 1)].concat().remove(which)
+    (0..4_u8, 0..3_u8, 0..12_usize).prop_map(|(node, key, which)| {
+        let all = [
+            changes(node, key),
+            later_changes(node, key + 1),
+            replica_changes(node, key.into(), key + 2),
+            command_changes(node, key.into()),
+        ];
+        all.concat().remove(which)
     })
 }
 
@@ -114,6 +129,26 @@ fn a_restore_keeps_newer_keys_and_leases() {
     testing::lease(&mut state, &member(), &node(2), AllocId(9));
     testing::merge_tables(&mut read, &state, false);
     assert!(read.networks().hosts().iter().eq(state.networks().hosts()));
+}
+
+#[test]
+fn commands_are_limited_and_keep_their_addresses_until_they_end() {
+    let counts = |state: &State| {
+        let host = &state.networks().hosts()[&node(1)];
+        (host.commands.len(), host.leases.len())
+    };
+    let most = NODE_COMMAND_ADDRESSES_MAX;
+    let mut state = with_nodes(1);
+    run(&mut state, [Command::RaiseFormat { format: 5 }]);
+    let mut read = snapshot::read(&mut bytes_of(&state).as_slice()).unwrap();
+    run(&mut state, (0..=most as u64).map(|id| command_changes(1, id).remove(0)));
+    assert_eq!(counts(&state), (most, most));
+    let release = NetworkEdit::ReleaseAddress(node(1), AllocId::of_command(0));
+    assert!(!state.accepts_network_edit(&release));
+    run(&mut state, [command_changes(1, 0).remove(1)]);
+    assert_eq!(counts(&state), (most - 1, most - 1));
+    testing::merge_tables(&mut read, &state, false);
+    assert_eq!(counts(&read), counts(&state));
 }
 
 #[test]

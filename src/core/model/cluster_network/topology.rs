@@ -295,7 +295,8 @@ impl NodeTopology {
             for (_, contents) in visible.clone() {
                 for (address, service) in &contents.services {
                     let own = &contents.members[&from];
- let is_own = own.job == service.job && !own.is_caller;
+                    // The container of a command has its job's ID, but is no replica.
+                    let is_own = own.job == service.job && !own.is_caller;
                     if service.names.iter().any(|known| known == name) {
                         let address = if is_own && service.is_single { from } else { *address };
                         stable.insert((&service.job, None), address);

@@ -9,6 +9,7 @@ use super::{Case, case};
 use crate::model::allocation::{AllocStatus, StopReason, TaskState};
 use crate::model::anomaly::Anomaly;
 use crate::model::autoscale::PIN_DEFAULT;
+use crate::model::cluster_network::{AddressBlock, NetworkRange};
 use crate::model::dependency::{Dependency, DependencyCondition};
 use crate::model::incident::{ExitLog, ExitRecord};
 use crate::model::job::{JobKind, JobSpec, Promotion, UpdateStrategy};
@@ -58,12 +59,26 @@ pub(super) const CASES: &[Case] = &[
         cluster.add_nodes();
         let assign = |number| NetworkEdit::AssignBlock(node(number).name);
         let all: Vec<_> = (0..cluster.size(5000)).map(assign).collect();
-        let mut commands = all
-            .chunks(NETWORK_CHANGES_MAX)
-            .map(|edits| Command::from(NetworkChange(edits.to_vec())));
-        let measured = commands.next();
-        cluster.apply(commands);
-        measured.into_iter().collect()
+        measured_network_change(cluster, &all)
+    }),
+    case("service addresses for 256 more replicas beside 100,000", |cluster| {
+        let blocks = NetworkRange::default().service_blocks().map(AddressBlock);
+        let addresses = blocks.flat_map(|block| (2..=254).map(move |last| block.address(last)));
+        let all: Vec<_> = addresses
+            .take(cluster.size(100_000) + NETWORK_CHANGES_MAX)
+            .zip(1..)
+            .map(|(address, replica)| NetworkEdit::AssignReplica(job("web"), replica, address))
+            .collect();
+        measured_network_change(cluster, &all)
+    }),
+    case("addresses for as many commands as 4 nodes can have", |cluster| {
+        cluster.add_nodes();
+        let start = |number: usize| {
+            let id = AllocId::of_command(number as u64);
+            NetworkEdit::StartCommand(node(number % 4).name, id, job("web"))
+        };
+        let all: Vec<_> = (0..NETWORK_CHANGES_MAX).map(start).collect();
+        measured_network_change(cluster, &all)
     }),
     case("4,096 routes in place of as many others", |cluster| {
         cluster.apply([submit(exposed("a", 1))]);
@@ -372,4 +387,13 @@ fn exposed(domain: &str, ports: usize) -> JobSpec {
     spec(&format!(
         "{{ job: web, image: a, replicas: 1, ports: {{ {ports} }}, expose: {{ {expose} }} }}"
     ))
+}
+
+/// Returns one full command of these edits, after applying all others.
+fn measured_network_change(cluster: &mut StateBuilder, edits: &[NetworkEdit]) -> Vec<Command> {
+    let mut commands =
+        edits.chunks(NETWORK_CHANGES_MAX).map(|edits| Command::from(NetworkChange(edits.to_vec())));
+    let measured = commands.next();
+    cluster.apply(commands);
+    measured.into_iter().collect()
 }

@@ -158,6 +158,7 @@ fn add_command(
         index: 0,
         aliases: Vec::new(),
         ready: false,
+        is_fallback: false,
         exposed: false,
         is_caller: true,
     });

@@ -117,7 +117,7 @@ impl AuditDetails for FrameworkChange {
 }
 
 impl AuditDetails for NetworkChange {
-    /// No request proposes it.
+    /// Only servers propose it. For the address of a command, the request to run that is audited.
     fn audit_details(&self) -> Value {
         Value::Null
     }

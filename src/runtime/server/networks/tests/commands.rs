@@ -32,6 +32,7 @@ fn a_command_calls_the_members_from_a_node_without_a_replica_and_has_no_name() {
     assert_eq!(cluster.nodes[&3].resolve(own, "web", true), Some(vec![web]));
     let service = cluster.nodes[&1].resolve(web, "db", true);
     assert_eq!(cluster.nodes[&3].resolve(own, "db", true), service);
+    assert_eq!(cluster.nodes[&3].resolve(own, "db", false), Some(vec![db]));
     for name in ["tasks.db", "0.db"] {
         assert_eq!(cluster.nodes[&1].resolve(web, name, true), Some(vec![db]), "{name}");
     }
