@@ -79,6 +79,10 @@ pub fn follow(
                     save(&source, &services).await;
                 }
                 backoff.reset_after(began.elapsed());
+                // The saved copy has no addresses of host names, and no stream may begin for long.
+                if has_new_hosts(&services) {
+                    stop.run_until_cancelled(look_up(&services)).await;
+                }
             }
             tokio::select! {
                 () = backoff.wait() => {}

@@ -140,11 +140,16 @@ async fn run_parts(
             Err(_) => Err(NodeError::Ended("the agent")),
         };
     }
-    if let Some(proxy) = proxy {
-        proxy.stop().await;
+    // The proxy's traffic may pass through the agent's tunnel.
+    if let Some(proxy) = &proxy {
+        proxy.drain().await;
     }
-    // The agent stops before the server, because it reports to it.
+    // The agent stops before the server, because it reports to it. The proxy signs off meanwhile,
+    // since its clients wait for the next process.
     agent_stop.cancel();
+    if let Some(proxy) = proxy {
+        proxy.sign_off().await;
+    }
     if let Some(agent) = agent
         && !agent.is_finished()
     {

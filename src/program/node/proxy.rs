@@ -14,7 +14,7 @@ use super::error::NodeError;
 use super::security;
 use crate::agent::measurements::{MeasurementQueue, next_point};
 use crate::config::ProxyPart;
-use crate::env::Env;
+use crate::env::{Env, fault};
 use crate::limits::PROXY_REPORT_MS;
 use crate::model::access::{MemberId, MemberRole};
 use crate::model::capability::Capabilities;
@@ -33,7 +33,7 @@ const FILE: &str = "services";
 /// The least time between reports that ask for a first replica, or confirm a change.
 const EARLY_REPORT_INTERVAL: Duration = Duration::from_millis(500);
 /// It is short, since new clients wait for the next process meanwhile.
-const SIGN_OFF_TIMEOUT: Duration = Duration::from_millis(600);
+const SIGN_OFF_MS: u64 = 600;
 
 /// The proxy as a member of its cluster.
 pub(super) fn member(config: &Config) -> MemberId {
@@ -130,17 +130,21 @@ impl RunningProxy {
         })
     }
 
-    /// Waits a while for forwarded traffic to finish, signs off, and saves the services.
-    pub(super) async fn stop(self) {
+    /// Waits a while for forwarded traffic to finish, and stops serving.
+    pub(super) async fn drain(&self) {
         self.proxy.stop().await;
+    }
+
+    /// Signs off, and saves the services.
+    pub(super) async fn sign_off(self) {
         drop(self.end);
         let last = ProxyStatus {
             has_left: true,
             traffic: Vec::new(),
             ..self.reporter.current_report(0.0)
         };
-        let signing_off =
-            tokio::time::timeout(SIGN_OFF_TIMEOUT, self.reporter.cluster.report(&last, false));
+        let limit = Duration::from_millis(fault::number("PROXY_SIGN_OFF_MS", SIGN_OFF_MS));
+        let signing_off = tokio::time::timeout(limit, self.reporter.cluster.report(&last, false));
         let _ = tokio::join!(self.following, signing_off);
     }
 }

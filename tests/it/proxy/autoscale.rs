@@ -52,7 +52,10 @@ fn services_follow_their_load_and_a_request_waits_for_the_first_replica() {
 fn a_proxy_counts_until_it_signs_off_or_is_removed() {
     let mut cluster = Cluster::start(1);
     for name in ["p1", "p2", "p3"] {
-        cluster.proxy(name, &[]);
+        cluster.add_proxy(name, &[]);
+        cluster.set_environment(name, "ORCH_TEST_PROXY_SIGN_OFF_MS", Some("20000"));
+        cluster.start_member(name);
+        cluster.wait_for_proxy(name);
     }
     let is_up = |cluster: &Cluster, expected: &[&str]| {
         wait_until(&format!("{expected:?}"), LONG, || {

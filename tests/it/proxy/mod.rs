@@ -11,8 +11,8 @@ mod checks;
 mod load;
 mod projects;
 mod protocols;
-mod restart;
 mod reach;
+mod restart;
 mod rules;
 mod shares;
 

@@ -30,6 +30,8 @@ const ACME_CHALLENGE_PATH: &str = "/.well-known/acme-challenge/";
 /// How long a stopping proxy leaves a connection open. A busy client learns of the end from its next
 /// response, and so sends no request just as the connection closes.
 const SHUTDOWN_DELAY: Duration = Duration::from_millis(200);
+/// How long a stopping proxy waits for a connection's first request. Browsers open spare ones.
+const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A client's connection.
 #[derive(Debug)]
@@ -53,12 +55,12 @@ pub(super) struct ClientConn {
 }
 
 impl ClientConn {
-    /// Waits until a stopping proxy may shut this connection down. Its first request is always
-    /// answered, since clients don't retry that one.
+    /// Waits until a stopping proxy may shut this connection down. Its first request gets time to
+    /// arrive, since clients don't retry that one.
     pub(super) async fn wait_for_shutdown(&self) {
         // Its own token: polling one takes its lock, which all threads would share.
         self.shared.stop.child_token().cancelled_owned().await;
-        self.answered.notified().await;
+        let _ = tokio::time::timeout(FIRST_REQUEST_TIMEOUT, self.answered.notified()).await;
         tokio::time::sleep(SHUTDOWN_DELAY).await;
     }
 }

@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
 
 use super::convert::{add_affected, all_services, approximate_bytes, project_hosts, service};
-use crate::consensus::{Consensus, Leadership, View};
+use crate::consensus::{Consensus, Consistency, Leadership, View};
 use crate::env::Offload;
 use crate::limits::{
     ENDPOINTS_GATHER_MS, ENDPOINTS_LEADERLESS_MS, RPC_MESSAGE_BYTES_MAX, SERVICES_QUEUE_MAX,
@@ -36,6 +36,8 @@ const INLINE_ALLOCATIONS: usize = 1000;
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 /// How long a listing of all services is cached. It has a copy of each replica.
 const LISTING_KEPT: Duration = Duration::from_secs(30);
+/// Timeout for the read that shows whether this server has a leader with a majority.
+const LEADER_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
 type ServicesUpdate = Arc<v1::Services>;
 /// All services at the position of an event.
@@ -131,16 +133,20 @@ impl EndpointService {
         messages
     }
 
+    /// Whether a leader with a majority answers. One that is cut off goes on calling itself leader.
+    async fn has_leader(&self) -> bool {
+        let read = self.consensus.read(Consistency::Linearizable);
+        self.consensus.is_leader_reachable()
+            && matches!(tokio::time::timeout(LEADER_CHECK_TIMEOUT, read).await, Ok(Ok(_)))
+    }
+
     /// The first messages for a caller that has everything up to `from.position`; none if it is
-    /// ahead of this server, or if this server has nothing newer and is cut off from the leader.
+    /// ahead of this server.
     fn initial_updates(&self, from: &v1::FollowRequest) -> Option<(Vec<ServicesUpdate>, u64)> {
         let state = self.consensus.views().borrow().state.clone();
         let leadership = self.consensus.leadership().borrow().clone();
         let leader = leader(&leadership);
         let known = from.cluster_id == state.cluster_id() && from.position > 0;
-        if known && from.position == state.last_event() && !self.consensus.is_leader_reachable() {
-            return None;
-        }
         if known && from.position <= state.last_event() {
             let messages = self.with_servers(changes(&state, from.position, None, &leader));
             return Some((messages.into_iter().map(Into::into).collect(), state.last_event()));
@@ -267,12 +273,19 @@ impl v1::endpoints_server::Endpoints for EndpointService {
         &self,
         request: Request<v1::FollowRequest>,
     ) -> Result<Response<Answers>, Status> {
-        if self.consensus.views().borrow().state.cluster_id() == 0 {
+        let state = self.consensus.views().borrow().state.clone();
+        if state.cluster_id() == 0 {
             return Err(Status::unavailable("this server has not joined its cluster yet"));
+        }
+        let request = request.into_inner();
+        let is_current =
+            request.cluster_id == state.cluster_id() && request.position == state.last_event();
+        // The caller would learn nothing, and a proxy would take itself for connected.
+        if is_current && !self.has_leader().await {
+            return Err(Status::unavailable("this server has no leader; try another"));
         }
         let updates = self.subscribe();
         let this = self.clone();
-        let request = request.into_inner();
         let first = self.consensus.env().offload.run(move || this.initial_updates(&request)).await;
         let first = first.map_err(|_| Status::unavailable("this server is stopping"))?;
         let (first, position) =
