@@ -7,6 +7,10 @@
 //! A reset needs a sequence number that only the socket knows, and a waiting socket sends nothing.
 //! So it gets a SYN in its peer's name, which it must answer with an ACK (RFC 5961, 4.2), and
 //! `filter` rejects that ACK.
+//!
+//! A replica keeps its address through a reboot of its node, and no topology shows that its sockets
+//! are gone. So sockets with a peer on another node get that SYN regularly. Their ACK then works as
+//! a keepalive: the peer ignores it, or answers with a reset if it does not know the connection.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -26,6 +30,10 @@ pub(crate) const SILENT_ROUNDS: u32 = 5;
 const RESET_ROUNDS: u32 = 3;
 /// After a change, a second scan finds the connections that were opened during the first.
 const SCANS: u32 = 2;
+/// Rounds from the last keepalive until the next scan.
+const KEEPALIVE_ROUNDS: u32 = 15;
+/// Below the 1000 such ACKs that older kernels send in a second.
+const KEEPALIVES_PER_ROUND: usize = 500;
 const SYN: u8 = 0x02;
 const SYN_ACK: u8 = 0x12;
 
@@ -46,6 +54,10 @@ pub(crate) struct Connections {
     kept: BTreeSet<[SocketAddrV4; 2]>,
     /// With the rounds that have tried to reset them.
     broken: BTreeMap<[SocketAddrV4; 2], (Flow, u32)>,
+    /// The connections with other nodes whose keepalive is due.
+    unverified: Vec<Flow>,
+    /// Rounds since `unverified` has become empty.
+    idle_rounds: u32,
 }
 
 impl Connections {
@@ -54,12 +66,12 @@ impl Connections {
         let all = topology.networks.iter().flat_map(|one| one.members.iter().chain(&one.callers));
         let known: BTreeSet<_> = all.copied().chain([node_address(config.block)]).collect();
         let has_removals = self.known.is_empty() || !self.known.is_subset(&known);
-        if has_removals || !self.lost.keys().eq(&topology.lost) {
+        if has_removals || !self.lost.keys().eq(topology.lost.keys()) {
             self.scans_due = SCANS;
         }
         self.known = known;
-        self.lost.retain(|block, _| topology.lost.contains(block));
-        for block in &topology.lost {
+        self.lost.retain(|block, _| topology.lost.contains_key(block));
+        for block in topology.lost.keys() {
             self.lost.entry(*block).or_default();
         }
         self.scan(config);
@@ -87,12 +99,13 @@ impl Connections {
 
     /// Sorts the host's open connections into kept and broken ones, if that is due.
     pub(crate) fn scan(&mut self, config: &Config) {
-        if self.scans_due == 0 {
+        let are_keepalives_due = self.idle_rounds >= KEEPALIVE_ROUNDS;
+        if self.scans_due == 0 && !are_keepalives_due {
             return;
         }
-        self.kept.clear();
         // A node that is lost itself is sent no members, although they may all be running.
         if self.lost.contains_key(&config.block) {
+            self.kept.clear();
             return;
         }
         let flows = match conntrack::flows() {
@@ -102,7 +115,11 @@ impl Connections {
                 return;
             }
         };
-        self.scans_due -= 1;
+        self.kept.clear();
+        self.scans_due = self.scans_due.saturating_sub(1);
+        if are_keepalives_due {
+            self.idle_rounds = 0;
+        }
         let is_inside = |end: &SocketAddrV4| {
             config.range.contains(end.ip()) && !matches!(end.ip().octets()[3], CALLER | LISTENER)
         };
@@ -110,16 +127,23 @@ impl Connections {
             self.lost.get(&Ipv4Net::new_assert(*end.ip(), config.block.prefix_len()).trunc())
         };
         let has_left = |end: &SocketAddrV4| !self.known.contains(end.ip());
+        let is_gone = |end: &SocketAddrV4| has_left(end) && lost(end).is_none();
         for flow in flows.into_iter().filter(|flow| flow.is_open) {
             let ends = flow.ends;
             if !ends.iter().all(is_inside) {
                 continue;
             }
-            let has_ended = ends.iter().any(|end| has_left(end) && lost(end).is_none());
+            // The address of a proxy that was lost comes back later than its node, with its key.
+            let has_ended = ends.iter().any(|end| is_gone(end) && end.ip().octets()[3] != 1);
             if has_ended || lost(&ends[1]).is_some_and(|one| one.silent_rounds >= SILENT_ROUNDS) {
                 self.broken.entry(ends).or_insert((flow, 0));
-            } else if ends.iter().any(has_left) {
+                continue;
+            }
+            if ends.iter().any(has_left) && !ends.iter().any(is_gone) {
                 self.kept.insert(ends);
+            }
+            if are_keepalives_due && !ends.iter().all(|end| config.block.contains(end.ip())) {
+                self.unverified.push(flow);
             }
         }
     }
@@ -142,16 +166,32 @@ impl Connections {
                 let _ = flow.delete();
                 return false;
             }
-            // Connection tracking only translates the flags that fit the direction.
-            for (from, to, flags) in [(0, 1, SYN), (1, 0, SYN_ACK)] {
-                // A socket that has got its peer's FIN does not wait, and may have data to read.
-                if block.contains(flow.ends[to].ip()) && !flow.has_closed[from] {
-                    // This fails where the receiver is the one that has ended.
-                    let _ = send_segment(flow.ends[from], flow.ends[to], flags);
-                }
-            }
+            request_acks(flow, block);
             true
         });
+    }
+
+    /// Runs one round of keepalives.
+    pub(crate) fn send_keepalives(&mut self, block: Ipv4Net) {
+        if self.unverified.is_empty() {
+            self.idle_rounds = self.idle_rounds.saturating_add(1);
+        }
+        let first = self.unverified.len().saturating_sub(KEEPALIVES_PER_ROUND);
+        for flow in self.unverified.drain(first..) {
+            request_acks(&flow, block);
+        }
+    }
+}
+
+/// Makes the flow's sockets within `block` send an ACK.
+fn request_acks(flow: &Flow, block: Ipv4Net) {
+    // Connection tracking only translates the flags that fit the direction.
+    for (from, to, flags) in [(0, 1, SYN), (1, 0, SYN_ACK)] {
+        // A socket that has got its peer's FIN does not wait, and may have data to read.
+        if block.contains(flow.ends[to].ip()) && !flow.has_closed[from] {
+            // This fails where the receiver is the one that has ended.
+            let _ = send_segment(flow.ends[from], flow.ends[to], flags);
+        }
     }
 }
 

@@ -128,11 +128,11 @@ impl Overlay {
         if !routing::is_installed(range)? {
             routing::check_range(range)?;
         }
-        let peers = usable_peers(&config, topology);
         let networks = topology.networks.clone();
         let (tunnel, installed, nat, probes) = Default::default();
         let mut connections = Connections::default();
         connections.update(&config, topology);
+        let peers = usable_peers(&config, topology, &connections);
         let mut host = HostState {
             config,
             tunnel,
@@ -168,12 +168,7 @@ impl Overlay {
     pub fn apply(&self, topology: &Topology) -> io::Result<()> {
         let host = &mut *self.host.lock();
         host.connections.update(&host.config, topology);
-        let mut peers = usable_peers(&host.config, topology);
-        for (block, peer) in &host.peers {
-            if topology.lost.contains(block) && host.connections.needs(*block) {
-                peers.entry(*block).or_insert_with(|| peer.clone());
-            }
-        }
+        let peers = usable_peers(&host.config, topology, &host.connections);
         let changed = peers.values().filter(|peer| host.peers.get(&peer.block) != Some(peer));
         let mtu = routing::tunnel_mtu(changed);
         host.peers = peers;
@@ -215,7 +210,7 @@ impl Overlay {
     }
 
     /// Resets the connections of replicas that have ended, and those to lost nodes that were silent
-    /// during several calls. Call it every few seconds.
+    /// during several calls, and those that their peer no longer knows. Call it every few seconds.
     pub fn watch_connections(&self) -> io::Result<()> {
         let host = &mut *self.host.lock();
         host.listen_to_lost_peers()?;
@@ -225,6 +220,7 @@ impl Overlay {
             host.update_filter()?;
         }
         host.connections.reset_broken(self.block);
+        host.connections.send_keepalives(self.block);
         Ok(())
     }
 
@@ -303,9 +299,11 @@ impl Overlay {
     }
 }
 
-/// Leaves out this node, and peers whose endpoint would be routed into the tunnel itself.
-fn usable_peers(config: &Config, topology: &Topology) -> Peers {
-    let usable = topology.peers.iter().filter(|peer| {
+/// Leaves out this node, and peers whose endpoint would be routed into the tunnel itself. Adds the
+/// lost nodes that have open connections.
+fn usable_peers(config: &Config, topology: &Topology, connections: &Connections) -> Peers {
+    let lost = topology.lost.values().flatten().filter(|peer| connections.needs(peer.block));
+    let usable = lost.chain(&topology.peers).filter(|peer| {
         peer.block != config.block && !routing::is_inside(config.range, peer.endpoint)
     });
     usable.map(|peer| (peer.block, peer.clone())).collect()

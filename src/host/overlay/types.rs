@@ -89,8 +89,9 @@ pub fn node_address(block: Ipv4Net) -> Ipv4Addr {
 pub struct Topology {
     pub peers: Vec<Peer>,
     pub networks: Vec<Network>,
-    /// The blocks of the nodes that are lost, and whose replicas may still run.
-    pub lost: BTreeSet<Ipv4Net>,
+    /// The blocks of the nodes that are lost, and whose replicas may still run. Each has the node
+    /// as it was last among `peers`, for the connections that are still open.
+    pub lost: BTreeMap<Ipv4Net, Option<Peer>>,
 }
 
 /// Another node.

@@ -191,8 +191,8 @@ pub struct NetworkHello {
 pub struct NodeTopology {
     pub own: NodeAddressing,
     pub networks: BTreeMap<NetworkId, Arc<NetworkContents>>,
-    /// The blocks of the nodes that are lost and not revoked.
-    pub lost: BTreeSet<AddressBlock>,
+    /// The blocks of the nodes that are lost and not revoked, each with its last row as a peer.
+    pub lost: BTreeMap<AddressBlock, Option<NetworkPeer>>,
 }
 
 impl NodeTopology {
@@ -214,6 +214,15 @@ impl NodeTopology {
             self.networks.insert(delta.network, Arc::new(contents));
         }
         true
+    }
+
+    /// Must come before the changes of the same update, which may remove these peers.
+    pub fn set_lost(&mut self, blocks: impl Iterator<Item = AddressBlock>) {
+        let peers = self.peers();
+        let last = |block: AddressBlock| {
+            peers.get(&block).copied().or_else(|| self.lost.get(&block)?.as_ref()).cloned()
+        };
+        self.lost = blocks.map(|block| (block, last(block))).collect();
     }
 
     /// The digest of each network, for [`NetworkHello::known`].

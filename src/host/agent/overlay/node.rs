@@ -14,7 +14,7 @@ use super::handle::{ClusterNetwork, DataPath};
 use super::saved::{self, NodeKeys};
 use crate::clock::SharedClock;
 use crate::limits::NODE_TEXT_CHARS_MAX;
-use crate::model::cluster_network::topology::{NetworkMember, NodeTopology};
+use crate::model::cluster_network::topology::{NetworkMember, NetworkPeer, NodeTopology};
 use crate::model::cluster_network::{
     AddressBlock, COLLISION_ATTRIBUTE, NetworkRange, NetworkSettings, SUPPORT_ATTRIBUTE, Tunnel,
 };
@@ -57,12 +57,13 @@ pub(super) fn set_attribute(spec: &watch::Sender<NodeSpec>, name: &str, why: Opt
 
 /// Who may reach whom.
 fn data_path_topology(topology: &NodeTopology) -> Topology {
-    let peers = topology.peers().into_iter().map(|(block, peer)| Peer {
+    let to_peer = |block: AddressBlock, peer: &NetworkPeer| Peer {
         key: peer.tunnel.key,
         next_key: peer.tunnel.next_key,
         endpoint: SocketAddr::new(peer.host, peer.tunnel.port),
         block: block.net(),
-    });
+    };
+    let peers = topology.peers().into_iter().map(|(block, peer)| to_peer(block, peer));
     let ready_jobs = topology.ready_jobs();
     let mut networks = Vec::new();
     for contents in topology.networks.values() {
@@ -84,8 +85,11 @@ fn data_path_topology(topology: &NodeTopology) -> Topology {
             });
         }
     }
-    let lost = topology.lost.iter().map(|block| block.net()).collect();
-    Topology { peers: peers.collect(), networks, lost }
+    let lost = topology
+        .lost
+        .iter()
+        .map(|(block, last)| (block.net(), last.as_ref().map(|peer| to_peer(*block, peer))));
+    Topology { peers: peers.collect(), networks, lost: lost.collect() }
 }
 
 /// What does not change while the agent runs.
@@ -175,7 +179,7 @@ impl NodeNetwork {
     pub(super) fn update(&mut self, update: &v1::NetworkUpdate) -> io::Result<()> {
         let mut topology = self.topology.as_deref().cloned().unwrap_or_default();
         topology.own = rpc::unpack(&update.own).map_err(io::Error::other)?;
-        topology.lost = update.lost_blocks.iter().copied().map(AddressBlock).collect();
+        topology.set_lost(update.lost_blocks.iter().copied().map(AddressBlock));
         for delta in &update.deltas {
             if !topology.apply(rpc::unpack(delta).map_err(io::Error::other)?) {
                 return Err(io::Error::other("digest mismatch in an update"));

@@ -1,13 +1,15 @@
 //! The node's private keys and last topology on disk, so that it starts without a server.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 
 use orch_overlay::PrivateKey;
 use serde::{Deserialize, Serialize};
 
-use crate::model::cluster_network::topology::{NetworkDelta, NodeAddressing, NodeTopology};
+use crate::model::cluster_network::topology::{
+    NetworkDelta, NetworkPeer, NodeAddressing, NodeTopology,
+};
 use crate::model::cluster_network::{AddressBlock, Tunnel, TunnelKey};
 use crate::model::time::{Millis, Timestamp};
 use crate::rpc;
@@ -69,7 +71,7 @@ struct SavedNetworks {
     #[serde(default, rename = "has_replica_addresses")]
     is_complete: bool,
     #[serde(default)]
-    lost: BTreeSet<AddressBlock>,
+    lost: BTreeMap<AddressBlock, Option<NetworkPeer>>,
 }
 
 pub(super) fn save(file: &Path, keys: &NodeKeys, topology: &NodeTopology) -> io::Result<()> {
@@ -99,7 +101,11 @@ pub(super) fn load(file: &Path) -> Option<(NodeKeys, NodeTopology)> {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use super::*;
+    use crate::model::cluster_network::NetworkId;
+    use crate::model::cluster_network::topology::NetworkContents;
 
     #[test]
     fn a_key_is_replaced_only_once_it_is_confirmed_also_after_a_restart() {
@@ -116,5 +122,31 @@ mod tests {
         assert_eq!(key, first.tunnel(1).key);
         assert_eq!(step(&due, Some(key), 99).tunnel(1), due.tunnel(1));
         assert_eq!(Some(step(&due, next_key, 99).tunnel(1).key), next_key);
+    }
+
+    #[test]
+    fn the_key_of_a_lost_peer_outlives_its_networks_and_a_restart() {
+        let keys = NodeKeys::generate(Timestamp(0)).unwrap();
+        let block = AddressBlock(7);
+        let peer = NetworkPeer {
+            node: "n2".parse().unwrap(),
+            host: [192, 0, 2, 2].into(),
+            tunnel: keys.tunnel(1),
+            proxy: false,
+            probe: false,
+            misses: None,
+        };
+        let peers = [(block, Arc::new(peer.clone()))].into();
+        let id = NetworkId { project: "shop".parse().unwrap(), name: "shop".parse().unwrap() };
+        let mut topology = NodeTopology::default();
+        topology.networks.insert(id, Arc::new(NetworkContents { peers, ..Default::default() }));
+        topology.set_lost([block].into_iter());
+        topology.networks.clear();
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join(FILE);
+        save(&file, &keys, &topology).unwrap();
+        let mut loaded = load(&file).unwrap().1;
+        loaded.set_lost([block].into_iter());
+        assert_eq!(loaded.lost[&block], Some(peer));
     }
 }

@@ -15,8 +15,7 @@ impl Cluster {
             network.members.retain(|address| !block.contains(address));
             network.callers.retain(|address| !block.contains(address));
         }
-        self.topology.peers.pop();
-        self.topology.lost.insert(block);
+        self.topology.lost.insert(block, self.topology.peers.pop());
         self.apply(0);
     }
 
@@ -75,7 +74,15 @@ fn a_lost_node_keeps_its_connections_until_its_tunnel_is_silent() {
     let outgoing = connect(c.at(0, 2), c.at(1, 2));
     let incoming = connect(c.at(1, 2), c.at(0, 2));
     sh(c.at(1, 1).0, "iptables -I INPUT -p icmp -j DROP");
+    // The rounds of a test are so short that a keepalive would use up the ACKs of a reset.
+    sh(c.at(0, 2).0, "echo 0 >/proc/sys/net/ipv4/tcp_invalid_ratelimit");
     c.lose_second();
+    transfer(&outgoing);
+
+    // The agent restarts.
+    c.overlays.remove(0);
+    c.overlays.insert(0, retry(|| c.hosts[0].start(&c.topology)));
+    transfer(&outgoing);
     for _ in 0..2 * SILENT_ROUNDS {
         let before = c.received_bytes();
         c.on(0, Overlay::watch_connections);
@@ -97,10 +104,40 @@ fn a_lost_node_keeps_its_connections_until_its_tunnel_is_silent() {
 }
 
 #[test]
+fn a_waiting_socket_is_reset_when_its_peer_has_forgotten_it() {
+    let c = Cluster::start();
+    let other = connect(c.at(0, 2), c.at(1, 2));
+    let [client, server] = connect(c.at(0, 2), c.at(1, 3));
+    // A delayed ACK would be answered with a reset too.
+    rustix::net::sockopt::set_tcp_quickack(&client, true).unwrap();
+    // As in a reboot, the socket ends without a packet, and its address stays.
+    sh(c.at(1, 3).0, "iptables -I OUTPUT -p tcp -j DROP");
+    rustix::net::sockopt::set_socket_linger(&server, Some(Duration::ZERO)).unwrap();
+    drop(server);
+    sh(c.at(1, 3).0, "iptables -D OUTPUT 1");
+    c.expect_reset(&client);
+    transfer(&other);
+}
+
+#[test]
+fn the_connections_of_a_proxy_wait_for_its_key() {
+    let mut c = Cluster::start();
+    let open = connect(c.at(1, 1), c.at(0, 5));
+    let whole = c.topology.clone();
+    c.lose_second();
+    c.topology.lost.clear();
+    c.apply(0);
+    c.on(0, Overlay::watch_connections);
+    c.topology = whole;
+    c.apply(0);
+    transfer(&open);
+}
+
+#[test]
 fn a_node_that_learns_of_its_own_loss_resets_nothing() {
     let c = Cluster::start();
     let open = connect(c.at(0, 2), c.at(0, 3));
-    let lost = Topology { lost: [c.hosts[0].config.block].into(), ..Topology::default() };
+    let lost = Topology { lost: [(c.hosts[0].config.block, None)].into(), ..Topology::default() };
     c.on(0, |overlay| overlay.apply(&lost));
     for _ in 0..2 * SILENT_ROUNDS {
         c.on(0, Overlay::watch_connections);
