@@ -305,7 +305,7 @@ fn an_ended_writer_is_stopped_again_when_its_job_stops() {
     cluster.step(&Step::Report(0, AllocStatus::Stopped));
     let mut alloc = Allocation::clone(cluster.state.alloc(AllocId(1)).expect("an allocation"));
     let id = VolumeId { name: "data".to_owned(), is_process: true };
-    alloc.grant.volumes = vec![VolumeGrant { id, number: 0, writes: true, expected: None }].into();
+    alloc.grant.volumes = vec![VolumeGrant::new(id, 0, true)].into();
     let mut sent = SentAssignments::default();
     let mut orders = |state: &State| {
         let mut pieces = OrderChunks::default();
