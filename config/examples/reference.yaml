@@ -162,6 +162,8 @@ healthcheck:                   # liveness: a task that fails it is restarted [no
   http: /                      # GET must return a status from 200 to 399
   port: http                   # port name, for http and grpc; or { number: 8081 } for one that is
                                # not under ports [the task's only TCP port]
+  # host: shop.example.org     # the header Host [the address; if that is refused, the exposed name]
+  # headers: { X-Forwarded-Proto: https }
   # tcp: http                  # or: this port must accept a connection
   # grpc: shop.Cart            # or: gRPC health check of this service, "" for the whole server
   # command: ["/bin/check"]    # or: runs in the task, must exit with 0

@@ -17,6 +17,7 @@ mod backups;
 mod bench_schedule;
 mod bench_mesos;
 mod bench_volume;
+mod check_hosts;
 mod chronos;
 mod cluster_network;
 mod completion;

@@ -109,7 +109,7 @@ const CLASSES_WITHOUT_OPTIONS: &[(&str, &str, KeyClass)] = &[
     ("registry", "username", Harmless),
     ("registry", "password secret", SECRETS),
     ("healthcheck", "http tcp grpc command test disable port interval timeout retries successes \
-                     start_period start_interval image unhealthy_after", Harmless),
+                     start_period start_interval image unhealthy_after host headers", Harmless),
     ("healthcheck.port", "number", Harmless),
     ("metrics", "port path job", Harmless),
     ("logs", "keep size", Harmless),

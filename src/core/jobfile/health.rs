@@ -1,5 +1,7 @@
 //! Reads health checks; liveness and readiness have the same form.
 
+mod headers;
+
 use crate::keys;
 use crate::limits::{CHECK_RETRIES_MAX, CHECKS_MAX, JOB_DELAY_MS_MAX};
 use crate::model::health::ImageCheck;
@@ -51,7 +53,7 @@ pub(super) fn read_image_check(
     }
     for other in KINDS
         .iter()
-        .chain(&["port", "disable", "unhealthy_after"])
+        .chain(&["port", "host", "headers", "disable", "unhealthy_after"])
         .filter_map(|key| fields.get(key))
     {
         other.invalid(report, "conflicts with image; keep one of them");
@@ -120,6 +122,12 @@ fn read_check(
         };
         port.invalid(report, format!("has no effect here: {remedy}; remove it"));
     }
+    if *kind != "http" {
+        for item in ["host", "headers"].into_iter().filter_map(|key| fields.get(key)) {
+            item.invalid(report, "has no effect here: it applies to http; remove it");
+        }
+    }
+    let headers = headers::read(&fields, report);
     let probe = match *kind {
         "http" => http(&fields, asked, ports, report)?,
         "tcp" => Probe::Tcp { port: any_port(asked, ports, report)? },
@@ -142,7 +150,7 @@ fn read_check(
     } else {
         HealthCheck::new(probe)
     };
-    let mut check = settings.applied_to(defaults);
+    let mut check = HealthCheck { headers, ..settings.applied_to(defaults) };
     if let Some(after) = fields.get("unhealthy_after") {
         let list = item.path.split('[').rfind(|part| part.contains(char::is_alphabetic));
         if list.is_some_and(|key| key.ends_with("readiness")) {

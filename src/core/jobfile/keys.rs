@@ -540,6 +540,12 @@ pub(super) const HEALTHCHECK: &[Key] = &[
         "http and grpc only: the port name, or { number: N } for one that is not under ports \
          [default: the task's only TCP port]",
     ),
+    key(
+        "host",
+        "http only: the header Host [default: the task's address; after status 400 or 421, the \
+         port's first host name under expose]",
+    ),
+    key("headers", "http only: a map of further headers"),
     key("interval", "time from the end of one check to the start of the next [default: 5s]"),
     key("timeout", "a check that takes longer has failed [default: 2s]"),
     key(

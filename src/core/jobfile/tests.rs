@@ -10,6 +10,7 @@ use crate::model::job::{
 use crate::model::time::Millis;
 use crate::*;
 
+mod check_headers;
 mod expose;
 mod networks;
 mod options;

@@ -137,6 +137,9 @@ fn texts(task: &TaskSpec, add: &mut impl FnMut(&str, &str, TextConsumer)) {
     let options = &task.options;
     let checks = task.healthcheck.iter().chain(&options.healthchecks);
     for check in checks.chain(&task.readiness).chain(&options.readiness) {
+        for (name, value) in &check.headers {
+            add(&format!("healthcheck.headers.{name}"), value, TextConsumer::Program);
+        }
         match &check.probe {
             Probe::Command { command } => {
                 let words: Vec<&String> = command.iter().collect();

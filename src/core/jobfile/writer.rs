@@ -2,6 +2,7 @@
 //!
 //! Defaults are left out. Amounts and durations are exact.
 
+mod check_headers;
 mod expose;
 mod schedule;
 mod step_options;
@@ -12,6 +13,7 @@ use std::sync::Arc;
 
 use serde_json::{Map, Value, json};
 
+pub use self::check_headers::hide_check_headers;
 use self::expose::expose;
 use crate::model::configuration::{OnChange, Template, TemplateSource};
 use crate::model::dependency::{Dependency, DependencyCondition};
@@ -144,7 +146,9 @@ pub fn fill_hidden(job: &mut JobSpec, stored: Option<&JobSpec>) -> Result<(), St
             _ => None,
         };
         let files = task.options.config.values().filter(|file| file.secret);
-        files.map(|file| &file.content).chain(password).any(|text| text == WebhookTarget::HIDDEN)
+        let headers = task.checks().flat_map(|check| check.headers.values());
+        let mut texts = files.map(|file| &file.content).chain(password).chain(headers);
+        texts.any(|text| text == WebhookTarget::HIDDEN)
     };
     if job.parts().flat_map(|part| &part.tasks).any(is_hidden) {
         let same = stored.filter(|stored| {
@@ -153,8 +157,9 @@ pub fn fill_hidden(job: &mut JobSpec, stored: Option<&JobSpec>) -> Result<(), St
         });
         let same = same.ok_or_else(|| {
             format!(
-                "job {id}: a password under registry or a secret under config is (hidden), which is \
-                 only kept if nothing changes; set it again, or use orch secret put"
+                "job {id}: a password under registry, a secret under config or a header of a check \
+                 is (hidden), which is only kept if nothing changes; set it again, or for the first \
+                 two use orch secret put"
             )
         })?;
         job.clone_from(same);
@@ -165,12 +170,15 @@ pub fn fill_hidden(job: &mut JobSpec, stored: Option<&JobSpec>) -> Result<(), St
 fn is_same_or_hidden(given: &Value, stored: &Value) -> bool {
     match given {
         Value::Object(map) => map.iter().all(|(key, one)| is_same_or_hidden(one, &stored[key])),
+        Value::Array(items) => {
+            items.iter().enumerate().all(|(index, one)| is_same_or_hidden(one, &stored[index]))
+        }
         other => other == stored || other == WebhookTarget::HIDDEN,
     }
 }
 
-/// Only hides passwords under `registry`, secrets under `config`, and the address of a webhook:
-/// environment variables with such a name are kept.
+/// Only hides passwords under `registry`, secrets under `config`, headers of checks, and the address
+/// of a webhook: environment variables with such a name are kept.
 fn redact(value: &mut Value) {
     let Value::Object(map) = value else { return };
     for (key, value) in map.iter_mut() {
@@ -186,6 +194,7 @@ fn redact(value: &mut Value) {
                     secrets.for_each(|(_, value)| hide(value));
                 }
             }
+            ("healthcheck" | "readiness", checks) => hide_check_headers(key, checks),
             ("on_failure", Value::Object(notice)) => {
                 notice.get_mut("webhook").into_iter().for_each(hide);
             }
@@ -591,6 +600,9 @@ fn healthcheck(check: &HealthCheck) -> Value {
             put(&mut map, "port", checked_port(port));
         }
     }
+    let mut headers = check.headers.clone();
+    put_unless_empty(&mut map, "host", json!(headers.remove(HealthCheck::HOST)));
+    put_unless_empty(&mut map, "headers", json!(headers));
     put(&mut map, "interval", duration(check.interval));
     put(&mut map, "timeout", duration(check.timeout));
     let is_unlimited = check.retries == HealthCheck::UNLIMITED;

@@ -65,6 +65,8 @@ pub enum Capability {
     ReplicaAddresses,
     /// The agent puts the containers of `orch exec --new` on cluster networks.
     CommandAddresses,
+    /// The agent sends `host` and `headers` of a check.
+    CheckHeaders,
 }
 
 impl Capability {
@@ -97,7 +99,8 @@ impl Capability {
             | Self::KeepsSnapshots
             | Self::ConnectionRules
             | Self::ReplicaAddresses
-            | Self::CommandAddresses => false,
+            | Self::CommandAddresses
+            | Self::CheckHeaders => false,
         }
     }
 

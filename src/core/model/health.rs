@@ -1,5 +1,6 @@
 //! Health checks: the probes that an agent runs for liveness and readiness.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
@@ -36,11 +37,26 @@ pub struct HealthCheck {
     /// receives no traffic, though it is not restarted yet [default: `retries`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unhealthy_after: Option<u32>,
+    /// The headers of an HTTP probe, with its host name under [`Self::HOST`].
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub headers: BTreeMap<String, String>,
 }
 
 impl HealthCheck {
     /// The `retries` of a check that never restarts its task.
     pub const UNLIMITED: u32 = u32::MAX;
+    /// The name of the host among the headers.
+    pub const HOST: &str = "Host";
+
+    /// The host name that the job sets for it.
+    pub fn host(&self) -> Option<&str> {
+        self.headers.get(Self::HOST).map(String::as_str)
+    }
+
+    /// Whether release 0.4.0 would drop a part of it.
+    pub fn needs_format_5(&self) -> bool {
+        !self.headers.is_empty()
+    }
 
     /// Whether it probes a port that the job does not declare.
     pub fn has_unpublished_port(&self) -> bool {
@@ -63,6 +79,7 @@ impl HealthCheck {
             start_period: Millis(0),
             start_interval: None,
             unhealthy_after: None,
+            headers: BTreeMap::new(),
         }
     }
 
@@ -189,6 +206,7 @@ impl ImageCheck {
             start_period: self.start_period.unwrap_or(check.start_period),
             start_interval: self.start_interval.or(check.start_interval),
             unhealthy_after: check.unhealthy_after,
+            headers: check.headers,
         }
     }
 }

@@ -82,6 +82,7 @@ impl JobSpec {
     pub fn needs_format_5(&self) -> bool {
         self.all_tasks().any(TaskSpec::has_exclusive_mount)
             || self.expose.values().any(|exposed| exposed.rules.needs_format_5())
+            || self.all_tasks().flat_map(TaskSpec::checks).any(HealthCheck::needs_format_5)
     }
 
     /// Converts the persistent volumes of an app to those of release 0.3.0: one on each node.

@@ -18,6 +18,7 @@ pub mod autoscale;
 pub mod backup;
 pub mod capability;
 pub mod certificate;
+mod check_hosts;
 pub mod checks;
 pub mod chronos;
 pub mod cluster_network;

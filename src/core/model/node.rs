@@ -123,6 +123,10 @@ impl NodeSpec {
                 lacks(Capability::EnforcesWriters) && task.has_exclusive_mount(),
                 "writers: exclusive",
             ),
+            (
+                lacks(Capability::CheckHeaders) && task.checks().any(HealthCheck::needs_format_5),
+                "host or headers of a check",
+            ),
         ];
         if let Some((_, key)) = newer.into_iter().find(|(is_unsupported, _)| *is_unsupported) {
             return Some((key, "a newer agent"));

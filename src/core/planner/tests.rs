@@ -22,6 +22,7 @@ use crate::state::{AllocMove, Reply, Stamp, State};
 
 mod autoscale;
 mod batch;
+mod check_hosts;
 mod checks;
 mod dependencies;
 mod deployments;

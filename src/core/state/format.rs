@@ -100,7 +100,7 @@ impl Command {
             Self::SubmitJob { spec, .. } | Self::AdoptJob { spec, .. } | Self::ResizeJob { spec, .. }
                 if spec.needs_format_5() =>
             {
-                Rule::SingleWriters.format()
+                Rule::ConnectionKeys.format()
             }
             Self::ReportAllocs { reports, .. } if reports.iter().any(AllocReport::needs_format_5) => {
                 Rule::SingleWriters.format()

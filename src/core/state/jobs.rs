@@ -491,6 +491,9 @@ impl ApplyContext<'_> {
         job.retain_databases(&spec);
         let other_writers =
             self.state.has(Rule::SingleWriters) && job.changes_writers(runs_as, &spec);
+        let running = job.versions.iter().rfind(|known| known.runs_as == runs_as);
+        let other_hosts = self.state.has(Rule::CheckHosts)
+            && running.is_some_and(|known| spec.changes_check_hosts(&known.spec));
         let before = job.spec();
         // Agents apply these policies, also to running allocations.
         let needs_new_orders = job.current().runs_as == runs_as
@@ -539,7 +542,7 @@ impl ApplyContext<'_> {
         self.state.put_job(id.clone(), Arc::new(job.clone()));
         if needs_new_orders {
             self.resend_orders(id, &Reason::StopSettingsChanged, false);
-        } else if other_files || other_writers {
+        } else if other_files || other_writers || other_hosts {
             self.resend_orders(id, &Reason::ConfigChanged, false);
         }
         if is_replaced {

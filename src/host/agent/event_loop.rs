@@ -17,6 +17,7 @@ use super::docker::{self, EngineFacts};
 use super::drain::SelfDrain;
 use super::error::AgentError;
 use super::event::Event;
+use super::host_names::HostNames;
 use super::journal::AllocJournal;
 use super::launch_spec::{TaskKey, TaskOwner};
 use super::link::{self, ToLink};
@@ -283,6 +284,7 @@ async fn run_agent(
         hooks: hooks::HookTasks::default(),
         start_cancels: BTreeMap::new(),
         probes: BTreeMap::new(),
+        host_names: BTreeMap::new(),
         strays: BTreeSet::new(),
         fetching: BTreeSet::new(),
         fetched: BTreeMap::new(),
@@ -350,6 +352,7 @@ struct EventLoop {
     /// Cancels starts in flight.
     start_cancels: BTreeMap<TaskKey, CancellationToken>,
     probes: BTreeMap<(TaskKey, CheckKind), AbortOnDropHandle<()>>,
+    host_names: BTreeMap<AllocId, Arc<HostNames>>,
     /// Handles of stray tasks that are being removed.
     strays: BTreeSet<String>,
     /// Versions of jobs whose images are being fetched.
@@ -632,6 +635,7 @@ impl EventLoop {
             self.execute(action).await;
         }
         self.unsaved.extend(self.converge.take_dirty());
+        self.refresh_host_names();
         if !self.unsaved.is_empty() && self.save_at.is_none() {
             self.save_at = Some(Instant::now() + SAVE_DELAY);
         }

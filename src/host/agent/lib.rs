@@ -33,6 +33,7 @@ mod error;
 mod event;
 mod facts;
 mod host_faults;
+mod host_names;
 mod host_ports;
 mod images;
 mod journal;

@@ -2,7 +2,7 @@
 
 use serde_json::{Map, Value};
 
-use crate::jobfile::writer::HIDDEN_FIELDS;
+use crate::jobfile::writer::{HIDDEN_FIELDS, hide_check_headers};
 use crate::view::job::FieldChange;
 
 /// Replaces the values of secret fields.
@@ -46,7 +46,9 @@ fn compare(
             } else {
                 HIDDEN_FIELDS.contains(&name) && !is_name
             };
-            if hidden { Value::from(HIDDEN) } else { value.clone() }
+            let mut shown = if hidden { Value::from(HIDDEN) } else { value.clone() };
+            hide_check_headers(field, &mut shown);
+            shown
         };
         changes.push(FieldChange {
             field: field.to_owned(),

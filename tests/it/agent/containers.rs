@@ -70,6 +70,7 @@ async fn a_container_has_all_that_its_task_asks_for() {
         start_period: Millis(0),
         start_interval: None,
         unhealthy_after: None,
+        headers: Default::default(),
     });
     let mut order = service(1, vec![web]);
     let port = free_port();
@@ -370,6 +371,7 @@ async fn what_fails_its_checks_is_started_again() {
             start_period: Millis(0),
             start_interval: None,
             unhealthy_after: None,
+            headers: Default::default(),
         });
     }
     leader.order(&[order], &[], &[]).await;

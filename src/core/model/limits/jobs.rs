@@ -83,6 +83,10 @@ pub const JOB_CONFIG_BYTES_MAX: usize = 512 << 10;
 pub const TASK_OPTION_ITEMS_MAX: usize = 64;
 /// Health checks, and readiness checks, of one task.
 pub const CHECKS_MAX: usize = 16;
+/// `headers` of one check.
+pub const CHECK_HEADERS_MAX: usize = 32;
+/// Bytes of a header's value in a check.
+pub const CHECK_HEADER_BYTES_MAX: usize = 4 << 10;
 /// Files of environment variables of one task.
 pub const ENV_FILES_MAX: usize = 16;
 /// Arguments of a command.

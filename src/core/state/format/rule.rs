@@ -359,9 +359,14 @@ rules! {
         /// A mount can have `writers: exclusive`, agents' reports have the databases in volumes, the
         /// records have their holders, and agents get new orders when `writers` changes.
         SingleWriters,
+        /// A job can have the keys of `JobSpec::needs_format_5`, such as `buffer_requests`.
+        ConnectionKeys,
         /// Each replica of a job can have a service address.
         ReplicaAddresses,
         /// The container of a command can lease an address on cluster networks.
         CommandAddresses,
+        /// A check can have `host` and `headers`, and agents get new orders when `expose` changes the
+        /// host name for checks or scrapes.
+        CheckHosts,
     }
 }

@@ -29,7 +29,7 @@ impl Change for MarathonChange {
         let Self::Deploy(deploy) = self else { return Rule::MarathonApi.format() };
         let specs = || deploy.writes.iter().filter_map(|write| Some(&write.after.as_ref()?.spec));
         if specs().any(|spec| spec.needs_format_5()) {
-            Rule::SingleWriters.format()
+            Rule::ConnectionKeys.format()
         } else if specs().any(|spec| spec.needs_format_4()) {
             Rule::JobKeysOfFormat4.format()
         } else if specs().any(|spec| spec.needs_format_3()) {

@@ -38,7 +38,7 @@ impl Change for SourceChange {
             SourceAction::Step(_, SyncStep::Write(_, writes))
                 if writes.iter().any(|write| has_job(&write.action, JobSpec::needs_format_5)) =>
             {
-                Rule::SingleWriters
+                Rule::ConnectionKeys
             }
             SourceAction::Step(_, SyncStep::Write(_, writes))
                 if writes.iter().any(|write| has_job(&write.action, JobSpec::needs_format_4)) =>

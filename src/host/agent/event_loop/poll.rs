@@ -8,6 +8,7 @@ use tokio::time::Instant;
 
 use super::{Event, EventLoop};
 use crate::agent::converge;
+use crate::agent::host_names::HostNames;
 use crate::agent::launch_spec::{TaskKey, published_ports};
 use crate::agent::log_store::LogMeta;
 use crate::agent::measurements::MeasureTarget;
@@ -125,7 +126,7 @@ impl EventLoop {
     }
 
     /// The tasks to measure: those that run, or have had a kill for memory.
-    pub(super) fn targets(&self) -> Vec<MeasureTarget> {
+    pub(super) fn targets(&mut self) -> Vec<MeasureTarget> {
         let mut targets = Vec::new();
         for (alloc, known) in self.converge.allocs() {
             let assignment = &known.assignment;
@@ -149,6 +150,10 @@ impl EventLoop {
                     Some((source, SocketAddr::new(ip, port.host)))
                 });
                 let disk = self.disk_usage.get(task.runtime());
+                let host_names = self
+                    .host_names
+                    .entry(*alloc)
+                    .or_insert_with(|| HostNames::new(&assignment.spec));
                 targets.push(MeasureTarget {
                     disk_used: disk.and_then(|disk| disk.used.get(&key).copied()),
                     key,
@@ -164,6 +169,7 @@ impl EventLoop {
                     is_running: task.running(),
                     oom_kills: task.oom_kills(),
                     metrics,
+                    host_names: host_names.clone(),
                 });
             }
         }

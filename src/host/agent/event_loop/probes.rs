@@ -1,15 +1,29 @@
-//! Starts the health checks of a task.
+//! Starts the health checks of a task, and keeps their host names current.
 
 use tokio_util::task::AbortOnDropHandle;
 
 use super::EventLoop;
 use crate::agent::converge::CheckKind;
+use crate::agent::host_names::HostNames;
 use crate::agent::launch_spec::{TaskKey, published_ports};
 use crate::agent::probe;
 use crate::model::allocation::Assignment;
 use crate::model::time::Millis;
 
 impl EventLoop {
+    /// Passes changed assignments on to the checks and scrapes that run.
+    pub(super) fn refresh_host_names(&mut self) {
+        for id in &self.unsaved {
+            let Some(alloc) = self.converge.allocs().get(id) else {
+                self.host_names.remove(id);
+                continue;
+            };
+            if let Some(names) = self.host_names.get(id) {
+                names.set_spec(&alloc.assignment.spec);
+            }
+        }
+    }
+
     pub(super) fn probe(
         &mut self,
         key: TaskKey,
@@ -25,10 +39,14 @@ impl EventLoop {
         let task = task.and_then(|alloc| alloc.tasks.get(&key.task));
         let started_at = task.and_then(|task| task.started_at());
         let adopted = task.is_some_and(|task| task.is_adopted());
+        let host_names =
+            self.host_names.entry(key.alloc).or_insert_with(|| HostNames::new(&assignment.spec));
         let mut target = probe::ProbeTarget {
             key: key.clone(),
             run,
+            kind,
             handle,
+            host_names: host_names.clone(),
             // A check may use the port of another task of the job.
             ports: assignment.grant.ports.clone().into(),
             addresses: probe::addresses(&assignment.spec),
@@ -49,7 +67,7 @@ impl EventLoop {
             Some(settings) if kind == CheckKind::Liveness => {
                 tokio::spawn(probe::watch_image(target, settings, events))
             }
-            _ => tokio::spawn(probe::watch(target, kind, probe::checks(spec, kind), events)),
+            _ => tokio::spawn(probe::watch(target, probe::checks(spec, kind), events)),
         };
         self.probes.insert((key, kind), AbortOnDropHandle::new(watching));
     }

@@ -21,7 +21,9 @@ use super::exposition::{ExpositionError, parse};
 use super::series::names::{JOB, METRIC_INFO, PROJECT};
 use super::series::{Sample, SampleGroup};
 use super::target::MeasureTarget;
+use crate::agent::host_names::{HostNames, refuses_host};
 use crate::limits::{SCRAPE_BYTES_MAX, SCRAPE_REDIRECTS_MAX};
+use crate::model::job::CheckPort;
 use crate::model::name::PortName;
 
 /// Timeout for one scrape: it has to finish before the next is due.
@@ -75,7 +77,9 @@ pub(super) async fn scrape(
 ) -> Option<(SampleGroup, Result<(), ScrapeError>)> {
     let (source, address) = target.metrics.as_ref()?;
     let began = Instant::now();
-    let read = tokio::time::timeout(SCRAPE_TIMEOUT, fetch_page(*address, &source.path)).await;
+    let port = CheckPort::Named(source.port.clone());
+    let fetch = fetch_with_hosts(&target.host_names, *address, &port, &source.path);
+    let read = tokio::time::timeout(SCRAPE_TIMEOUT, fetch).await;
     let read = read.unwrap_or(Err(MetricsPageError::Timeout));
     let samples = read.and_then(|text| parse(&text, series_max).map_err(MetricsPageError::Format));
     let mut group = target.scrape_group();
@@ -124,19 +128,53 @@ fn rename_conflicting_labels(mut sample: Sample, known: &[String]) -> Sample {
     sample
 }
 
+/// Fetches the page, again with each further host while the task refuses them.
+async fn fetch_with_hosts(
+    names: &HostNames,
+    address: SocketAddr,
+    port: &CheckPort,
+    path: &str,
+) -> Result<String, MetricsPageError> {
+    let hosts = names.candidates(port, path, names.spec().scrape_host(port));
+    let mut page = Err(MetricsPageError::NoResponse);
+    for host in hosts {
+        page = fetch_page(address, host.as_deref(), path).await;
+        if page.is_ok() {
+            names.record(port, path, host);
+        }
+        if !matches!(&page, Err(MetricsPageError::Status { status, .. }) if refuses_host(*status)) {
+            break;
+        }
+    }
+    page
+}
+
 /// Never connects to another address, whatever the task answers.
-async fn fetch_page(address: SocketAddr, path: &str) -> Result<String, MetricsPageError> {
+async fn fetch_page(
+    address: SocketAddr,
+    host: Option<&str>,
+    path: &str,
+) -> Result<String, MetricsPageError> {
+    let host = host.map_or_else(|| address.to_string(), str::to_owned);
+    let origin = format!("http://{host}");
     let mut path = path.to_owned();
     for _ in 0..=SCRAPE_REDIRECTS_MAX {
-        let response = get(address, &path).await?;
+        let response = get(address, &host, &path).await?;
         let location = response.headers().get("location").and_then(|to| to.to_str().ok());
         let status = response.status().as_u16();
         let remedy = match (status, location) {
             (200..=299, _) => return decode(response.body()),
             (301..=303 | 307 | 308, Some(location)) => {
+                let location = match location.strip_prefix(origin.as_str()) {
+                    Some(rest) if rest.starts_with('/') => rest,
+                    _ => location,
+                };
                 path = redirect_path(address, &path, location)
                     .ok_or(MetricsPageError::RedirectedAway)?;
                 continue;
+            }
+            _ if refuses_host(status) => {
+                "if the task needs a host name, set one that it accepts as host in a check of this port"
             }
             (401 | 403, _) => "serve the page without authentication",
             (500.., _) => "look for the cause in the task's output",
@@ -185,12 +223,16 @@ fn decode(body: &[u8]) -> Result<String, MetricsPageError> {
     }
 }
 
-async fn get(address: SocketAddr, path: &str) -> Result<Response<Bytes>, MetricsPageError> {
+async fn get(
+    address: SocketAddr,
+    host: &str,
+    path: &str,
+) -> Result<Response<Bytes>, MetricsPageError> {
     let stream = TcpStream::connect(address).await.map_err(|_| MetricsPageError::NoResponse)?;
     let (mut client, connection) =
         http1::handshake(TokioIo::new(stream)).await.map_err(|_| MetricsPageError::NoResponse)?;
     let request = Request::get(path)
-        .header("host", address.to_string())
+        .header("host", host)
         .header("user-agent", "orch")
         // Libraries rename some series as soon as OpenMetrics is named.
         .header("accept", "text/plain;version=0.0.4,*/*;q=0.1")
@@ -241,7 +283,39 @@ mod tests {
                 let _ = stream.write_all(answer.as_bytes()).await;
             }
         });
-        fetch_page(address, "/metrics").await
+        fetch_page(address, None, "/metrics").await
+    }
+
+    #[tokio::test]
+    async fn a_refused_scrape_is_repeated_with_the_exposed_host_and_follows_its_redirects() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        tokio::spawn(async move {
+            while let Ok((mut stream, _)) = listener.accept().await {
+                let mut request = [0_u8; 1024];
+                let length = stream.read(&mut request).await.unwrap();
+                let request = String::from_utf8_lossy(&request[..length]).into_owned();
+                let answer = if !request.contains("host: a.example\r\n") {
+                    "HTTP/1.1 421 x\r\n\r\n"
+                } else if request.starts_with("GET /metrics/ ") {
+                    OK
+                } else {
+                    "HTTP/1.1 301 x\r\nlocation: http://a.example/metrics/\r\n\r\n"
+                };
+                let _ = stream.write_all(answer.as_bytes()).await;
+            }
+        });
+        let spec = serde_json::json!({
+            "name": "web",
+            "project": "default",
+            "kind": { "service": { "replicas": 1 } },
+            "tasks": [],
+            "expose": { "http": { "hosts": ["a.example"] } },
+        });
+        let names = HostNames::new(&std::sync::Arc::new(serde_json::from_value(spec).unwrap()));
+        let port: CheckPort = "http".parse().unwrap();
+        assert_eq!(fetch_with_hosts(&names, address, &port, "/metrics").await.unwrap(), "a 1\n");
+        assert_eq!(names.candidates(&port, "/metrics", None), [Some("a.example".to_owned()), None]);
     }
 
     #[tokio::test]

@@ -1,11 +1,13 @@
 //! A task as it is measured.
 
+use crate::agent::host_names::HostNames;
 use crate::agent::launch_spec::TaskKey;
 use crate::model::job::{MetricsSource, TaskRuntime};
 use crate::model::name::JobId;
 use crate::model::time::Timestamp;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use super::series::names::{ALLOCATION_ID, CANARY};
 use super::series::{SampleGroup, job_label};
@@ -33,6 +35,7 @@ pub(crate) struct MeasureTarget {
     pub(crate) disk_used: Option<u64>,
     /// Where its own metrics are.
     pub(crate) metrics: Option<(MetricsSource, SocketAddr)>,
+    pub(crate) host_names: Arc<HostNames>,
 }
 
 impl MeasureTarget {

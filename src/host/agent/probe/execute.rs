@@ -4,7 +4,6 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tonic::Code;
@@ -14,12 +13,11 @@ use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
 
 use super::ProbeTarget;
+use super::http::{self, HttpCheckError};
 use crate::agent::runtime::{ExecOutput, ExecSpec, RuntimeError};
 use crate::limits::{CHECK_ANSWER_BYTES_MAX, CHECK_MESSAGE_BYTES_MAX, CHECK_OUTPUT_BYTES_MAX};
 use crate::model::job::{CheckPort, HealthCheck, Probe};
 
-/// Maximum length of an HTTP status line. Internal.
-const STATUS_LINE_MAX: usize = 64;
 /// How long a connection to a published port must stay open to count.
 const PROXY_WAIT: Duration = Duration::from_millis(200);
 /// Separates output lines that are shown as one.
@@ -50,12 +48,11 @@ pub(super) async fn run_check(target: &ProbeTarget, check: &HealthCheck) -> Resu
     let limit = check.timeout.as_duration();
     let asked = describe_probe(&check.probe);
     let answered = async {
-        let probe = &check.probe;
-        let outcome = probe_at(target, target.bind_address, probe, &asked, limit / 2).await;
-        let is_command = matches!(probe, Probe::Command { .. });
+        let outcome = probe_at(target, target.bind_address, check, &asked, limit / 2).await;
+        let is_command = matches!(check.probe, Probe::Command { .. });
         match (outcome, target.own_address) {
             (Err(trouble), Some(own)) if !is_command => {
-                probe_at(target, own, probe, &asked, limit / 2).await.map_err(|_| trouble)
+                probe_at(target, own, check, &asked, limit / 2).await.map_err(|_| trouble)
             }
             (outcome, _) => outcome,
         }
@@ -90,18 +87,26 @@ fn describe_probe(probe: &Probe) -> String {
 async fn probe_at(
     target: &ProbeTarget,
     at: IpAddr,
-    probe: &Probe,
+    check: &HealthCheck,
     asked: &str,
     limit: Duration,
 ) -> Result<(), ProbeError> {
-    match probe {
+    match &check.probe {
         Probe::Http { path, port } => {
             let address = address(target, at, port).await?;
-            match http_status(address, path).await {
-                Ok(200..=399) => Ok(()),
-                Ok(status) => Err(format!("{asked} answered {status}").into()),
-                Err(why) => Err(format!("{asked}: {why}").into()),
-            }
+            let number = address.port();
+            let why = match http::run(target, check, address, port, path).await {
+                Ok(()) => return Ok(()),
+                Err(HttpCheckError::Status(status)) => format!(" answered {status}"),
+                Err(HttpCheckError::Connection(error)) => {
+                    format!(": {}", describe_connect_error(&error, address))
+                }
+                Err(HttpCheckError::Closed) => {
+                    format!(": port {number} closed the connection without an answer")
+                }
+                Err(HttpCheckError::NotHttp) => format!(": port {number} does not speak HTTP"),
+            };
+            Err(format!("{asked}{why}").into())
         }
         Probe::Tcp { port } => {
             let address = address(target, at, port).await?;
@@ -174,37 +179,6 @@ fn describe_connect_error(error: &io::Error, address: SocketAddr) -> String {
         _ => error.to_string(),
     };
     format!("{what} on port {}", address.port())
-}
-
-/// The status of a GET request. Only the status line is read, so that the check stays cheap for
-/// pages of any size.
-async fn http_status(address: SocketAddr, path: &str) -> Result<u16, String> {
-    let wrong = |error: io::Error| describe_connect_error(&error, address);
-    let mut stream = TcpStream::connect(address).await.map_err(wrong)?;
-    let slash = if path.starts_with('/') { "" } else { "/" };
-    let request = format!(
-        "GET {slash}{path} HTTP/1.1\r\nHost: {address}\r\nUser-Agent: orch\r\nAccept: */*\r\n\
-         Connection: close\r\n\r\n"
-    );
-    stream.write_all(request.as_bytes()).await.map_err(wrong)?;
-    let mut line = Vec::with_capacity(STATUS_LINE_MAX);
-    while !line.contains(&b'\n') && line.len() < STATUS_LINE_MAX {
-        let mut piece = [0; STATUS_LINE_MAX];
-        let read = stream.read(&mut piece).await.map_err(wrong)?;
-        if read == 0 {
-            break;
-        }
-        line.extend_from_slice(&piece[..read]);
-    }
-    let text = String::from_utf8_lossy(&line);
-    let mut words = text.split_whitespace();
-    match (words.next(), words.next().and_then(|status| status.parse().ok())) {
-        (Some(version), Some(status)) if version.starts_with("HTTP/") => Ok(status),
-        (None, _) => {
-            Err(format!("port {} closed the connection without an answer", address.port()))
-        }
-        _ => Err(format!("port {} does not speak HTTP", address.port())),
-    }
 }
 
 /// Uses the gRPC health checking protocol, over HTTP/2 without TLS. The error text is appended to

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 
 use super::{ProbeTarget, watch};
-use crate::agent::converge::{self, CheckKind};
+use crate::agent::converge;
 use crate::agent::event::Event;
 use crate::model::health::ImageCheck;
 
@@ -23,13 +23,7 @@ pub(crate) async fn watch_image(
     loop {
         match runtime.image_check(&target.handle).await {
             Ok(Some(check)) => {
-                return watch(
-                    target,
-                    CheckKind::Liveness,
-                    vec![settings.applied_to(check)],
-                    events,
-                )
-                .await;
+                return watch(target, vec![settings.applied_to(check)], events).await;
             }
             Ok(None) => break,
             Err(_) => tokio::time::sleep(RETRY_DELAY).await,

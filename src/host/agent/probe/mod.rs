@@ -6,6 +6,7 @@
 //! counts results, `verdict` combines them, `execute` runs one check.
 
 mod execute;
+mod http;
 mod image;
 mod schedule;
 mod suspension;
@@ -26,6 +27,7 @@ pub(super) use self::suspension::Suspension;
 use self::verdict::CombinedVerdict;
 use super::converge::{self, CheckKind};
 use super::event::Event;
+use super::host_names::HostNames;
 use super::launch_spec::TaskKey;
 use super::runtime::Runtime;
 use crate::model::job::{HealthCheck, JobSpec, TaskSpec};
@@ -38,7 +40,9 @@ pub(super) struct ProbeTarget {
     pub(super) key: TaskKey,
     /// The run of the task; results of an earlier one are ignored.
     pub(super) run: u64,
+    pub(super) kind: CheckKind,
     pub(super) handle: String,
+    pub(super) host_names: Arc<HostNames>,
     /// Its host ports, by name.
     pub(super) ports: BTreeMap<PortName, u16>,
     /// The addresses of those that are not published on `bind_address`.
@@ -70,7 +74,6 @@ pub(super) fn checks(task: &TaskSpec, kind: CheckKind) -> Vec<HealthCheck> {
 /// Runs the checks until it is dropped, and reports their common result.
 pub(super) async fn watch(
     target: ProbeTarget,
-    kind: CheckKind,
     checks: Vec<HealthCheck>,
     events: mpsc::Sender<Event>,
 ) {
@@ -90,6 +93,7 @@ pub(super) async fn watch(
         if let Some(finding) = verdict.update(place, finding) {
             let key = target.key.clone();
             let run = target.run;
+            let kind = target.kind;
             let event = converge::Event::Checked { key, run, kind, finding };
             if events.send(Event::Reconcile(event)).await.is_err() {
                 return;
