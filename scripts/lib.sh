@@ -128,11 +128,19 @@ need_zookeeper() {
   fail 'ZooKeeper is missing' 'Run as root:  apt-get install --no-install-recommends zookeeper'
 }
 
-# need_without_service NAME : only the program; the service that its package starts would listen on
-# all addresses.
+# need_without_service NAME [PACKAGE] : only the program; the service of that name would listen on
+# all addresses. A policy keeps it from starting, unless the machine has a policy of its own.
 need_without_service() {
   has "$1" && return 0
-  need "$1" "$1"
+  local policy=/usr/sbin/policy-rc.d
+  if [ ! -e "$policy" ] && can_be_root; then
+    # It names only this service, so that it does no harm after an interruption.
+    printf '#!/bin/sh\ncase " $* " in *" %s"[.\\ ]*) exit 101 ;; esac\n' "$1" | as_root tee "$policy" >/dev/null
+    as_root chmod 755 "$policy"
+    install_packages "${2:-$1}" || true
+    as_root rm "$policy"
+  fi
+  need "$1" "${2:-$1}"
   if [ -d /run/systemd/system ]; then
     as_root systemctl -q disable --now "$1"
   else

@@ -371,6 +371,19 @@ fn certificates() {
 }
 
 #[test]
+fn keys_and_responses_of_name_servers() {
+    let commented = "# a key\nkey a.b. { secret \"//8=\"; algorithm HMAC-SHA512; }; // its end\n";
+    // A header, a question, a CNAME record and a TSIG record.
+    let response = b"\0\x07\x84\0\0\x01\0\x01\0\0\0\x01\
+        \x01a\0\0\x05\0\x01\
+        \xc0\x0c\0\x05\0\x01\0\0\0\x05\0\x04\x01b\xc0\x0c\
+        \x04acme\0\0\xfa\0\xff\0\0\0\0\0\x21\x0bhmac-sha256\0\
+        \0\0\0\0\0\0\x01\x2c\0\x04mac!\0\x07\0\0\0\0";
+    let inputs = [Vec::from(readers::tsig::KEY), Vec::from(commented), response.to_vec()];
+    feed(&inputs, readers::tsig::feed);
+}
+
+#[test]
 fn sessions_of_browsers() {
     let inputs = [
         "a=b; __Host-orch=b3JjaF94; c=d\nAAAAAAAA",

@@ -56,7 +56,7 @@ pub struct AcmeFlags {
     /// File with the TSIG key for that server, as tsig-keygen writes it
     #[arg(long, env = "ORCH_ACME_DNS_KEY_FILE", value_name = "FILE")]
     pub acme_dns_key_file: Option<PathBuf>,
-    /// Webhook that sets all other DNS records, for wildcards and those zones, in the format of lego's httpreq
+    /// Webhook that sets DNS records for wildcards, and for zones without that server (lego's httpreq)
     #[arg(long, env = "ORCH_ACME_DNS_WEBHOOK", value_name = "URL", value_parser = private_url)]
     pub acme_dns_webhook: Option<Url>,
     /// File with USER:PASSWORD for that webhook
@@ -142,7 +142,7 @@ fn name_server(text: &str) -> Result<String, &'static str> {
 }
 
 /// Reads one `key` statement of BIND. No error quotes the file, which has a secret.
-fn tsig_key(text: &str) -> Result<TsigKey, &'static str> {
+pub fn tsig_key(text: &str) -> Result<TsigKey, &'static str> {
     const INVALID: &str = "not a valid TSIG key; use one statement, as tsig-keygen writes it: \
         key \"NAME\" { algorithm hmac-sha256; secret \"BASE64\"; };";
     let words: Vec<&str> = text

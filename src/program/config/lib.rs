@@ -34,7 +34,7 @@ mod show;
 mod trace_flags;
 mod zk_flags;
 
-pub use self::acme_flags::AcmeFlags;
+pub use self::acme_flags::{AcmeFlags, tsig_key};
 pub use self::bench_flags::{
     BenchArgs, BenchVerb, MesosBenchArgs, PartArg, VolumeBenchArgs, VolumePart, WorkloadArg,
 };

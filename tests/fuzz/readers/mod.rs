@@ -28,6 +28,7 @@ pub mod replica_response;
 pub mod session;
 pub mod snapshot;
 pub mod step_outputs;
+pub mod tsig;
 pub mod volume;
 pub mod zookeeper_log;
 pub mod zookeeper_message;
@@ -65,6 +66,7 @@ pub const ALL: &[(&str, Reader)] = &[
     ("session", session::feed),
     ("snapshot", snapshot::feed),
     ("step_outputs", step_outputs::feed),
+    ("tsig", tsig::feed),
     ("volume", volume::feed),
     ("zookeeper_log", zookeeper_log::feed),
     ("zookeeper_message", zookeeper_message::feed),

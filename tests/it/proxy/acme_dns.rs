@@ -2,8 +2,9 @@
 
 use std::fs;
 use std::net::{SocketAddr, TcpListener};
-use std::path::Path;
 use std::process::Command;
+
+use tempfile::TempDir;
 
 use super::acme::{expose, wait_for_rows};
 use super::certificates::Pebble;
@@ -15,11 +16,15 @@ const ZONE_HEAD: &str = "$TTL 60\n@ SOA ns ops 1 60 60 600 1\n@ NS ns\nns A 127.
 struct Bind {
     address: SocketAddr,
     process: Process,
+    /// Has the key in `acme.key`.
+    directory: TempDir,
 }
 
 impl Bind {
-    /// Writes the key to `acme.key`.
-    fn start(directory: &Path) -> Self {
+    fn start() -> Self {
+        // Debian's AppArmor profile keeps BIND out of other directories.
+        let temporary = tempfile::tempdir_in("/var/cache/bind").expect("root, and Debian's bind9");
+        let directory = temporary.path();
         // BIND only listens on the addresses that an interface has.
         let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
         let port = address.port();
@@ -51,7 +56,7 @@ impl Bind {
         let mut command = Command::new("/usr/sbin/named");
         command.args(["-g", "-n", "1", "-c"]).arg(path);
         let process = Process::start("named", &mut command, &directory.join("named.log"));
-        Self { address, process }
+        Self { address, process, directory: temporary }
     }
 
     fn wait_for_texts(&self, name: &str, expected: &str) {
@@ -80,14 +85,16 @@ fn names_in_listed_zones_are_validated_through_bind() {
     let mut cluster = Cluster::empty();
     cluster.set_secure(true);
     let own = LoopbackAddress::next();
-    let bind = Bind::start(cluster.path());
+    let bind = Bind::start();
+    let key_file = bind.directory.path().join("acme.key");
     let names = bind.address;
     let _pebble = Pebble::with_name_server(cluster.path(), own, names);
     let flags = format!(
         "--acme --acme-directory https://{own}:14000/dir --acme-ca {files}/pebble.pem \
          --acme-dns-zone corp.example --acme-dns-server {names} \
-         --acme-dns-key-file {files}/acme.key --acme-dns-wait 1ms",
-        files = cluster.path().display()
+         --acme-dns-key-file {key} --acme-dns-wait 1ms",
+        files = cluster.path().display(),
+        key = key_file.display()
     );
     cluster.server("s1", &flags.split(' ').collect::<Vec<_>>());
     bind.wait_for_texts("_acme-challenge.corp.example", "\"kept\"");
@@ -108,7 +115,7 @@ fn names_in_listed_zones_are_validated_through_bind() {
     bind.wait_for_texts("_acme-challenge.corp.example", "\"kept\"");
     bind.wait_for_texts("alias.challenges.example", "");
     assert!(!bind.process.log().contains("updating zone 'other.example"));
-    let key = fs::read_to_string(cluster.path().join("acme.key")).unwrap();
+    let key = fs::read_to_string(key_file).unwrap();
     assert!(!cluster.log("s1").contains(key.split('"').nth(3).unwrap()));
 }
 

@@ -27,6 +27,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use self::schedule::AcmeSchedule;
+pub use self::tsig::TsigRequest;
 use self::worker::AcmeWorker;
 use crate::auth::signer::Signer;
 use crate::consensus::Consensus;

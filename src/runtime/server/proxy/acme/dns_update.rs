@@ -82,8 +82,10 @@ impl DnsUpdater<'_> {
         for _ in 0..=ALIASES_MAX {
             let Some(target) = self.alias(&name).await? else { return Ok(name) };
             // Only a wildcard also answers for the names below. The new record takes precedence
-            // over it, whereas its target is the name of some host.
-            if self.alias(&name.prepend_label("x")?).await?.is_some() {
+            // over it, whereas its target is the name of some host. A record that another order has
+            // just added can hide the wildcard, so the first query is repeated.
+            let below = name.prepend_label("x")?;
+            if self.alias(&below).await?.is_some() || self.alias(&name).await?.is_none() {
                 return Ok(name);
             }
             name = target;

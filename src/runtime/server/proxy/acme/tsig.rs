@@ -16,18 +16,15 @@ const CLOCK_TOLERANCE: u16 = 300;
 const HEADER_BYTES: usize = 12;
 
 /// A signed request, which can check its response.
-pub(super) struct TsigRequest {
+pub struct TsigRequest {
     pub(super) bytes: Vec<u8>,
     key: hmac::Key,
     mac: Vec<u8>,
 }
 
 impl TsigRequest {
-    pub(super) fn new(
-        mut message: Message,
-        key: &TsigKey,
-        now: Timestamp,
-    ) -> Result<Self, ProtoError> {
+    /// Signs `message`.
+    pub fn new(mut message: Message, key: &TsigKey, now: Timestamp) -> Result<Self, ProtoError> {
         let (algorithm, hash) = match key.hash {
             TsigHash::Sha256 => (TsigAlgorithm::HmacSha256, hmac::HMAC_SHA256),
             TsigHash::Sha384 => (TsigAlgorithm::HmacSha384, hmac::HMAC_SHA384),
@@ -45,7 +42,7 @@ impl TsigRequest {
 
     /// Whether the key has signed `response`. The signature includes that of the request, so an
     /// earlier response does not pass.
-    pub(super) fn is_answered_by(&self, response: &[u8]) -> Result<bool, ProtoError> {
+    pub fn is_answered_by(&self, response: &[u8]) -> Result<bool, ProtoError> {
         let mut decoder = BinDecoder::new(response);
         let counts = Header::read(&mut decoder)?.counts;
         let Some(additionals) = counts.additionals.checked_sub(1) else { return Ok(false) };
