@@ -26,7 +26,6 @@ use crate::rpc::AgentErrorCode;
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::session_request::Kind;
 use crate::rpc::v1::{NetworkCheckRequest, SessionRequest};
-use crate::server::ProxyReach;
 use crate::server::networks::{NetworkCatalog, NetworkLayout};
 use crate::view::Page;
 use crate::view::network::{
@@ -40,12 +39,7 @@ pub(crate) const ROUTES: &[Route] = &[
     route!(check_paths, Read, Node, Cluster),
 ];
 
-fn network_row(
-    state: &crate::state::State,
-    id: &NetworkId,
-    layout: &NetworkLayout,
-    reach: &ProxyReach<'_>,
-) -> NetworkRow {
+fn network_row(state: &crate::state::State, id: &NetworkId, layout: &NetworkLayout) -> NetworkRow {
     let contents = &layout.contents;
     let mut members = Vec::new();
     let mut warnings = BTreeSet::new();
@@ -93,10 +87,6 @@ fn network_row(
         replica: service.replica,
     });
     let present: BTreeSet<_> = contents.members.values().map(|member| &member.job).collect();
-    for job in present.iter().filter_map(|job| state.job(job)) {
-        let ports = job.spec().expose.keys();
-        warnings.extend(ports.flat_map(|port| reach.of_port(job.spec(), port)));
-    }
     for job in layout.allow.iter().filter(|job| !present.contains(job)) {
         warnings.insert(format!(
             "{job} is allowed, but has no address; run it with a cluster network of its own"
@@ -124,14 +114,10 @@ pub(super) async fn list_networks(
 ) -> Result<Indexed<Page<NetworkRow>>, ProblemResponse> {
     let view = context.view(query.consistency).await?;
     listed.check_exists(&view.state)?;
-    let reports = context.proxies.clone();
-    let now = context.consensus.state_time();
     Ok(blocking(&context, move || {
-        let reach = ProxyReach::new(&reports, &view.state, now);
         let catalog = NetworkCatalog::of(&view.state);
         let visible = catalog.ids().filter(|id| listed.includes(&id.project));
-        let items =
-            visible.map(|id| network_row(&view.state, id, &catalog.layout(id), &reach)).collect();
+        let items = visible.map(|id| network_row(&view.state, id, &catalog.layout(id))).collect();
         Indexed(view.applied_index, Page { items, next_cursor: None })
     })
     .await?)

@@ -9,7 +9,6 @@ use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 
 use super::images::{self, ImageChanges};
-use super::proxies::reach_warnings;
 use super::submit::JobFileBody;
 use super::view::plan::{JobPlan, PlanReply, PlannedPlacement, PlannedStop, VolumePlanReply};
 use super::view::query::{PlanQuery, ProjectRead};
@@ -33,6 +32,7 @@ use crate::planner::{GROUP_PLACEMENT_DELAY, PlanInputs, PlanScope, plan};
 use crate::query::job::{changes, unplaced, warnings};
 use crate::query::volumes::{submission as volume_warnings, unused_data};
 use crate::query::{expose, network_warnings, workflow_warnings};
+use crate::server::ProxyReach;
 use crate::state::policies::PolicyChange;
 use crate::state::{Command, Job, Reply, Stamp, State as ClusterState, format};
 use crate::view::reason::Render;
@@ -68,18 +68,21 @@ pub(super) async fn plan_jobs(
     let changes = images::changes(&context, &view.state, &specs, query.pull).await?;
     let state = (*view.state).clone();
     let reader = caller.clone();
+    let reports = context.proxies.clone();
+    let cluster_time = context.consensus.state_time();
     let planned = work_queues::read(&context.work.dry_runs, timeout, move |cancellation| {
+        let reach = ProxyReach::new(&reports, &state, cluster_time);
         let mut copy = DryRun { state: state.clone(), now, cancellation: cancellation.clone() };
         let mut plans = copy.plan_file(&specs, &changes)?;
         for (plan, spec) in plans.iter_mut().zip(&specs) {
             plan.warnings.extend(rename_warnings(&reader, &state, spec, &specs));
+            plan.warnings.extend(reach.of_job(spec));
         }
         Ok((plans, specs))
     });
     let (mut jobs, specs) = planned.await?;
     for ((plan, spec), ignored) in jobs.iter_mut().zip(&specs).zip(ignored) {
         plan.warnings.extend(ignored);
-        plan.warnings.extend(reach_warnings(&context, &view.state, spec));
         if caller.may(Permission::new(Verb::Use, Kind::Secret), Some(&spec.project)) {
             plan.warnings
                 .extend(view.state.secrets().check(spec).err().map(|missing| missing.message));
@@ -143,12 +146,14 @@ pub(super) async fn plan_change(
     spec: Arc<JobSpec>,
     command: Command,
 ) -> Result<JobPlan, Problem> {
-    let of_proxies = reach_warnings(context, state, &spec);
+    let reports = context.proxies.clone();
+    let cluster_time = context.consensus.state_time();
     let state = state.clone();
     let now = context.clock.now();
     let timeout = ("the plan", "try again when the server is less busy");
     let planned = work_queues::read(&context.work.dry_runs, timeout, move |cancellation| {
         let before = state.job(&spec.id()).cloned();
+        let of_proxies = ProxyReach::new(&reports, &state, cluster_time).of_job(&spec);
         let said = [warnings(&state, &spec), of_proxies].concat();
         let mut copy = DryRun { state, now, cancellation: cancellation.clone() };
         copy.plan_command(command, spec, before.as_ref(), said)

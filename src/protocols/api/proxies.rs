@@ -100,18 +100,6 @@ pub(super) async fn remove_proxy(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// A warning for each proxy that can't reach a job, or has not seen its last change.
-pub(super) fn reach_warnings(
-    context: &Context,
-    state: &crate::state::State,
-    job: &JobSpec,
-) -> Vec<String> {
-    if job.expose.is_empty() {
-        return Vec::new();
-    }
-    ProxyReach::new(&context.proxies, state, context.consensus.state_time()).of_job(job)
-}
-
 /// Names the replicas of a port, given as `PROJECT/JOB:PORT`, whose connections a proxy no longer
 /// reuses.
 fn unshared_problem(proxy: &ProxyStatus, port: &str) -> Option<String> {

@@ -8,7 +8,6 @@ use axum::{Extension, Json};
 
 use super::images::{self, ImageChanges};
 use super::plan::rename_warnings;
-use super::proxies::reach_warnings;
 use super::view::job::{SubmitReply, SubmittedJob};
 use super::view::query::{ConsistencyChoice, Submit, WriteHeaders};
 use crate::control::admission::{MissingSecret, admit};
@@ -26,6 +25,7 @@ use crate::model::policy::Policy;
 use crate::query::job::warnings;
 use crate::query::volumes::{submission as volume_warnings, unused_data};
 use crate::query::{expose, network_warnings, workflow_warnings};
+use crate::server::ProxyReach;
 use crate::server::alerts::read_rule_file;
 use crate::state::dependencies::cycle_message;
 use crate::state::{Command, Reply};
@@ -242,12 +242,17 @@ pub(super) async fn submit_jobs(
 /// Warnings need no linearizable read: nodes change at any time.
 async fn warn(context: &Context, spec: Arc<JobSpec>, bytes: usize) -> Result<Vec<String>, Problem> {
     let view = context.view(ConsistencyChoice::Stale).await?;
-    let of_proxies = reach_warnings(context, &view.state, &spec);
+    let reports = context.proxies.clone();
+    let now = context.consensus.state_time();
     match context
         .work
         .parse(bytes, move || {
-            [warnings(&view.state, &spec), expose::warnings(&view.state, &spec), of_proxies]
-                .concat()
+            let mut found =
+                [warnings(&view.state, &spec), expose::warnings(&view.state, &spec)].concat();
+            if !spec.expose.is_empty() {
+                found.extend(ProxyReach::new(&reports, &view.state, now).of_job(&spec));
+            }
+            found
         })
         .await
     {

@@ -107,18 +107,18 @@ pub(crate) async fn wait(
     timeout: Option<Millis>,
     context: &Context,
 ) -> Result<Vec<JobVerdict>, Failure> {
-    let verdicts = wait_for_replicas(goals, timeout, context).await?;
-    let warnings = proxy_warnings::collect(goals, &verdicts, context).await;
+    let (verdicts, warnings) = wait_with_warnings(goals, timeout, context).await?;
     warnings.iter().flatten().for_each(|text| warn(text));
     Ok(verdicts)
 }
 
-/// Waits until each job is up or has failed, the timeout expires, or the user interrupts.
-pub(super) async fn wait_for_replicas(
+/// Waits until each job is up or has failed, the timeout expires, or the user interrupts. With the
+/// verdicts come each job's warnings about proxies, which the caller has to print.
+pub(super) async fn wait_with_warnings(
     goals: &[WaitTarget],
     timeout: Option<Millis>,
     context: &Context,
-) -> Result<Vec<JobVerdict>, Failure> {
+) -> Result<(Vec<JobVerdict>, Vec<Vec<String>>), Failure> {
     let context = &Context { client: context.client.quietly(), ..context.clone() };
     let mut board = ProgressDisplay::new(goals);
     let mut goals = goals.to_vec();
@@ -126,6 +126,7 @@ pub(super) async fn wait_for_replicas(
         goals.iter().map(|_| JobVerdict::Waiting(String::new())).collect();
     let mut changes = watch(&goals, context);
     let mut warnings: Vec<String> = Vec::new();
+    let mut exposed: Vec<JobId> = Vec::new();
     let ended = async {
         loop {
             for (i, (goal, verdict)) in goals.iter_mut().zip(&mut verdicts).enumerate() {
@@ -140,6 +141,11 @@ pub(super) async fn wait_for_replicas(
                         why.push_str(&output_of(last.iter().map(String::as_str)));
                     }
                     board.show(i, goal, verdict);
+                    if matches!(verdict, JobVerdict::Up(_) | JobVerdict::NeedsPromotion(_))
+                        && !status.exposed.is_empty()
+                    {
+                        exposed.push(goal.id.clone());
+                    }
                     if verdict.is_final() {
                         let own = status.start_warnings.iter();
                         warnings.extend(own.map(|text| format!("job {}: {text}", goal.id)));
@@ -185,8 +191,9 @@ pub(super) async fn wait_for_replicas(
                 *verdict = JobVerdict::TimedOut;
             }
         }
+        return Ok((verdicts, Vec::new()));
     }
-    Ok(verdicts)
+    Ok((verdicts, proxy_warnings::collect(&goals, &exposed, context).await))
 }
 
 /// Prints the result of each job and returns the exit code.
@@ -292,7 +299,7 @@ impl ProgressDisplay {
                 format!("{} version {}: {how}", goal.id, goal.version)
             }
             JobVerdict::Failed(_) => format!("{} version {}: failed", goal.id, goal.version),
-            // Printed by `wait_for_replicas`.
+            // Printed by `wait_with_warnings`.
             JobVerdict::TimedOut => return,
         };
         let Some(shown) = self.shown.get_mut(i).filter(|shown| **shown != text) else { return };

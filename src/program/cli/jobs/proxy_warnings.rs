@@ -5,27 +5,27 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::progress::WaitTarget;
-use super::verdict::JobVerdict;
 use crate::context::Context;
+use crate::model::name::JobId;
 use crate::observe::status::fetch;
 
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Servers await a proxy for a shorter time, so this only ends the wait for a job that keeps
 /// changing.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// For each job, the problems of its exposed ports. Only jobs that are up have any.
+/// For each job, the problems of its exposed ports. Only the jobs in `exposed` are checked.
 pub(super) async fn collect(
     goals: &[WaitTarget],
-    verdicts: &[JobVerdict],
+    exposed: &[JobId],
     context: &Context,
 ) -> Vec<Vec<String>> {
     let deadline = Instant::now() + CONFIRM_TIMEOUT;
     let mut all = vec![Vec::new(); goals.len()];
-    for ((goal, verdict), warnings) in goals.iter().zip(verdicts).zip(&mut all) {
-        if matches!(verdict, JobVerdict::Up(_) | JobVerdict::NeedsPromotion(_)) {
+    for (goal, warnings) in goals.iter().zip(&mut all) {
+        if exposed.contains(&goal.id) {
             tokio::select! {
-                found = of_job(goal, deadline, context) => *warnings = found,
+                found = of_job(&goal.id, deadline, context) => *warnings = found,
                 _ = tokio::signal::ctrl_c() => break,
             }
         }
@@ -33,8 +33,7 @@ pub(super) async fn collect(
     all
 }
 
-async fn of_job(goal: &WaitTarget, deadline: Instant, context: &Context) -> Vec<String> {
-    let id = &goal.id;
+async fn of_job(id: &JobId, deadline: Instant, context: &Context) -> Vec<String> {
     loop {
         let Ok(status) = fetch(id, context).await else {
             return vec![format!("the proxies of {id} were not checked; see: orch status {id}")];

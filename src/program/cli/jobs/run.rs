@@ -10,7 +10,6 @@ use super::compose::{
 };
 use super::job_file::{JobFile, JobFiles, read_all};
 use super::progress::{self, WaitTarget};
-use super::proxy_warnings;
 use super::runs::{self, NameValue};
 use super::source::warnings::ManualChange;
 use super::unused_data::{confirm_unused_data, new_volume_line};
@@ -183,8 +182,8 @@ pub(crate) async fn run(args: RunArgs, context: &Context) -> Outcome {
         rows.extend(submitted.into_iter().map(|job| SubmitResult::new(job, "submitted")));
     } else if !goals.is_empty() {
         progress::add_dependents(&mut goals, context).await?;
-        let verdicts = progress::wait_for_replicas(&goals, args.timeout, context).await?;
-        let of_proxies = proxy_warnings::collect(&goals, &verdicts, context).await;
+        let (verdicts, of_proxies) =
+            progress::wait_with_warnings(&goals, args.timeout, context).await?;
         for (job, warnings) in submitted.iter_mut().zip(of_proxies) {
             for text in warnings {
                 if !job.warnings.contains(&text) {

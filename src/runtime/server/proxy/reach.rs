@@ -1,10 +1,10 @@
 //! Which proxies can't reach a job, or have not seen its changes.
 //!
 //! Proxies report to all servers, so each server answers from its own reports. A report has the
-//! last event that the proxy knows. A later event of a job is awaited for a while; then the proxy
-//! is named, whether it is cut off or follows a server that is behind.
+//! last event that the proxy knows. Once the next event is a few seconds old, the proxy is named
+//! for each job that has changed since, whether it is cut off or follows a server that is behind.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::reports::{ProxyReports, ReceivedReport};
@@ -89,15 +89,18 @@ struct ProxyKnowledge {
     /// Why the proxy does not reach cluster networks.
     access: Option<ReachProblem>,
     failing: Vec<JobId>,
-    /// The jobs that have changed since the proxy's last report.
-    changed: BTreeMap<JobId, Confirmation>,
-    /// The confirmation of all other jobs.
-    others: Confirmation,
+    /// The jobs that have changed since the proxy's last report; none if any may have.
+    changed: Option<BTreeSet<JobId>>,
+    /// The confirmation of those jobs.
+    pending: Confirmation,
 }
 
 impl ProxyKnowledge {
     fn confirmation(&self, job: &JobId) -> Confirmation {
-        self.changed.get(job).copied().unwrap_or(self.others)
+        match &self.changed {
+            Some(jobs) if !jobs.contains(job) => Confirmation::Received,
+            _ => self.pending,
+        }
     }
 }
 
@@ -133,18 +136,15 @@ impl<'s> ProxyReach<'s> {
         }
         let mut proxies = Vec::new();
         for ReceivedReport { first_at, status, .. } in received {
-            // A proxy that has just started gets the time to catch up with older events too.
-            let known_for = first_at.elapsed();
             let events = state.events_after(status.position.unwrap_or_default());
-            let mut changed = BTreeMap::new();
-            for record in events.iter().flatten() {
-                if let Some(job) = changed_job(&record.event)
-                    && !changed.contains_key(job)
-                {
-                    let age = now.since(record.at).as_duration();
-                    changed.insert(job.clone(), after(age.min(known_for)));
-                }
-            }
+            let behind_since = match &events {
+                Ok(events) => events.first().map(|record| record.at),
+                Err(gone) => state.event_time_after(gone.oldest),
+            };
+            let age = behind_since.map_or(Duration::MAX, |at| now.since(at).as_duration());
+            let changed: Option<BTreeSet<JobId>> = events.ok().map(|events| {
+                events.iter().filter_map(|record| changed_job(&record.event)).cloned().collect()
+            });
             proxies.push(ProxyKnowledge {
                 access: access_problem(&status, &agents),
                 name: status.name,
@@ -152,7 +152,8 @@ impl<'s> ProxyReach<'s> {
                 is_silent: false,
                 failing: status.failing,
                 changed,
-                others: if events.is_ok() { Confirmation::Received } else { after(known_for) },
+                // A proxy that has just started gets the time to catch up with older events too.
+                pending: after(age.min(first_at.elapsed())),
             });
         }
         for record in reports.unreported(state) {
@@ -163,8 +164,8 @@ impl<'s> ProxyReach<'s> {
                 is_silent: true,
                 access: None,
                 failing: Vec::new(),
-                changed: BTreeMap::new(),
-                others: if is_lost { Confirmation::Overdue } else { after(reports.age()) },
+                changed: None,
+                pending: if is_lost { Confirmation::Overdue } else { after(reports.age()) },
             });
         }
         Self { state, proxies }

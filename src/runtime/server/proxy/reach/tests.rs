@@ -1,3 +1,5 @@
+//! Which proxies are named for a job, given their reports and the state.
+
 use super::*;
 use crate::model::cluster_network::SUPPORT_ATTRIBUTE;
 use crate::state::Command;
@@ -106,4 +108,18 @@ fn a_new_server_awaits_the_first_report_of_a_proxy_that_is_not_lost() {
     };
     assert_starts(&found(Duration::MAX), &["p2 sends no reports"]);
     assert_starts(&found(Duration::ZERO), &["p1 sends no reports", "p2 sends no reports"]);
+}
+
+#[test]
+fn a_proxy_that_has_long_been_behind_is_not_awaited() {
+    let mut state = cluster();
+    let reports = ProxyReports::default();
+    put(&reports, report("p1", None, &state));
+    apply(&mut state, Command::RegisterNode { spec: Node::example("n2").spec });
+    let timeout = Duration::from_millis(1);
+    std::thread::sleep(timeout);
+    let job = web("");
+    apply(&mut state, Command::SubmitJob { spec: job.clone().into(), if_version: None });
+    let reach = ProxyReach::with_timeout(&reports, &state, state.stamp().at, timeout);
+    assert_starts(&reach.of_job(&job), &["p1 has not seen"]);
 }
