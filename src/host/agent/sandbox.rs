@@ -260,7 +260,7 @@ impl Sandboxes {
             fetch,
             credentials.map(String::as_str),
             loopback,
-            self.services.filter_for(request.job.project.as_str(), None),
+            self.services.filter_for(request.job.project.as_str(), request.job.name.as_str(), None),
             &mut to,
             request.progress,
         )

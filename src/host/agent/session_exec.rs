@@ -47,21 +47,20 @@ fn exec_spec(request: CustomExecRequest) -> Result<ExecSpec, SessionFailure> {
 }
 
 /// Gives a task the networks of the one that has the address: its command runs without that task.
-/// Refuses to run outside of them, where their names would have another meaning.
-fn take_cluster_networks(assignment: &mut Assignment, name: &str) -> Result<(), SessionFailure> {
+/// False if it belongs on cluster networks, but has no address.
+fn take_cluster_networks(assignment: &mut Assignment, name: &str) -> bool {
     let job = &assignment.spec;
     let mut tasks = job.tasks.iter();
     let at = tasks.position(|task| task.name.as_str() == name && job.is_on_cluster_networks(task));
-    let Some((at, owner)) = at.zip(job.cluster_task()) else { return Ok(()) };
+    let Some((at, owner)) = at.zip(job.cluster_task()) else { return true };
     if assignment.grant.address.is_none() {
-        let why = "the server does not support --new on cluster networks; upgrade the servers";
-        return Err(SessionFailure::refused(why.to_owned()));
+        return false;
     }
     let networks = owner.options.networks.clone();
     let options = &mut Arc::make_mut(&mut assignment.spec).tasks[at].options;
     options.network_of = None;
     options.networks = networks;
-    Ok(())
+    true
 }
 
 async fn receive_secrets(
@@ -109,7 +108,11 @@ impl AgentSession {
         let command = exec_spec(request.command.unwrap_or_default())?;
         let mut assignment: Assignment = rpc::unpack(&request.assignment)
             .map_err(|error| SessionFailure::refused(format!("{error}; upgrade the agent")))?;
-        take_cluster_networks(&mut assignment, task)?;
+        // A server that sends an ID warns by itself.
+        if !take_cluster_networks(&mut assignment, task) && request.id == 0 {
+            let warning = rpc::outside_networks_warning("upgrade the servers", command.tty);
+            self.send(Frame::Stderr(warning.into())).await?;
+        }
         let permit = ContainerPermit::acquire(assignment.spec.project.as_str())?;
         let EngineAccess { docker, owner, config, dns, secrets, tasks } = self.engine().await?;
         let order = task.parse().ok().and_then(|task| {

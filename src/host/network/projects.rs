@@ -9,13 +9,13 @@ use crate::env::egress::AddressFilter;
 use crate::model::name::JobId;
 use crate::net::own_addresses;
 use crate::rpc::v1;
-use crate::services::{Service, ServiceCatalog, Services};
+use crate::services::{ServiceCatalog, Services};
 
 impl ServiceCatalog {
-    /// The project that owns a host name, or else its wildcard. `host` is normalized.
-    pub(crate) fn host_owner(&self, host: &str) -> Option<&str> {
+    /// Whether a host name, or else its wildcard, is kept for others. `host` is normalized.
+    pub(crate) fn is_foreign_host(&self, host: &str, project: &str) -> bool {
         let wildcard = || self.host_owners.get(&format!("*.{}", host.split_once('.')?.1));
-        self.host_owners.get(host).or_else(wildcard).map(String::as_str)
+        self.host_owners.get(host).or_else(wildcard).is_some_and(|all| !all.contains(project))
     }
 
     /// Replaces the host names of these projects.
@@ -24,64 +24,80 @@ impl ServiceCatalog {
             return;
         }
         let projects: BTreeSet<&str> = rows.iter().map(|row| row.project.as_str()).collect();
-        self.host_owners.retain(|_, owner| !projects.contains(owner.as_str()));
+        self.host_owners.retain(|_, owners| {
+            owners.retain(|owner| !projects.contains(owner.as_str()));
+            !owners.is_empty()
+        });
         for v1::ProjectHosts { project, hosts } in rows {
-            self.host_owners.extend(hosts.into_iter().map(|host| (host, project.clone())));
+            for host in hosts {
+                self.host_owners.entry(host).or_default().insert(project.clone());
+            }
         }
     }
 
     pub(crate) fn hosts_by_project(&self) -> Vec<v1::ProjectHosts> {
         let mut all = BTreeMap::<String, Vec<String>>::new();
-        for (host, project) in &self.host_owners {
-            all.entry(project.clone()).or_default().push(host.clone());
+        for (host, owners) in &self.host_owners {
+            for project in owners {
+                all.entry(project.clone()).or_default().push(host.clone());
+            }
         }
         all.into_iter().map(|(project, hosts)| v1::ProjectHosts { project, hosts }).collect()
     }
 
-    /// Whether a connection to an address would go past a service's rules: into its cluster
-    /// networks, or to a port whose route has `allow` or `auth`.
-    fn is_protected(&self, service: &Service, to: SocketAddr) -> bool {
+    /// Whether any job of a project admits `caller` to one of these networks.
+    fn admits(&self, project: &str, networks: &[v1::AdmittedJobs], caller: &str) -> bool {
+        let jobs = self.all_services().filter(|(of, ..)| *of == project);
+        let protected = jobs.filter_map(|(_, _, service)| service.protected.as_ref());
+        protected.flat_map(|all| &all.networks).any(|list| {
+            list.allow.iter().any(|job| job == caller)
+                && networks.iter().any(|own| own.network == list.network)
+        })
+    }
+
+    /// Whether an address leads to a published port, which is open at all addresses of its node.
+    fn leads_to(&self, to: SocketAddr, port: &v1::ProtectedPort) -> bool {
+        if port.number != u32::from(to.port()) {
+            return false;
+        }
         let ip = to.ip().to_canonical();
-        if matches!(ip, IpAddr::V4(ip) if service.cluster_addresses.contains(&ip)) {
+        let node = self.addresses(&port.host);
+        if node.contains(&ip) {
             return true;
         }
-        // A published port is open at all addresses of its node.
-        let is_on_this_node = |node: &str| {
-            let own = own_addresses();
-            own.contains(&ip) && self.addresses(node).iter().any(|at| own.contains(at))
-        };
-        let mut restricted = service.exposed.iter().filter(|(_, how)| how.rules.restricts_access());
-        restricted.any(|(name, _)| {
-            let is_port = |at: usize| {
-                service.ports.get(at).is_some_and(|port| !port.udp && port.name == name.as_str())
-            };
-            service.replicas.iter().chain(&service.not_ready).any(|replica| {
-                replica.ports.iter().any(|(at, number, host)| {
-                    *number == to.port()
-                        && is_port(*at)
-                        && (self.addresses(host.as_ref().unwrap_or(&replica.host)).contains(&ip)
-                            || (host.is_none() && is_on_this_node(&replica.host)))
-                })
-            })
-        })
+        let own = own_addresses();
+        (ip.is_loopback() || own.contains(&ip)) && node.iter().any(|at| own.contains(at))
     }
 }
 
 impl Services {
-    /// The filter for calls that this host makes for a project. It refuses the protected addresses
-    /// of other projects' jobs, except for those of `shared`.
-    pub fn filter_for(&self, project: &str, shared: Option<JobId>) -> Arc<AddressFilter> {
+    /// The filter for calls that this host makes for a job. It refuses the protected addresses of
+    /// other projects, except for those of `shared` and on networks that admit the job.
+    pub fn filter_for(
+        &self,
+        project: &str,
+        job: &str,
+        shared: Option<JobId>,
+    ) -> Arc<AddressFilter> {
         let services = self.clone();
-        let caller = project.to_owned();
+        let own_project = project.to_owned();
+        let caller = format!("{project}/{job}");
         AddressFilter::new(move |to| {
             let known = services.read();
             let mut all = known.all_services();
             all.all(|(project, job, service)| {
+                let Some(protected) = &service.protected else { return true };
                 let is_shared =
                     |id: &JobId| id.project.as_str() == project && id.name.as_str() == job;
-                project == caller
-                    || shared.as_ref().is_some_and(is_shared)
-                    || !known.is_protected(service, to)
+                if project == own_project || shared.as_ref().is_some_and(is_shared) {
+                    return true;
+                }
+                match to.ip().to_canonical() {
+                    IpAddr::V4(ip) if protected.members.contains(&u32::from(ip)) => {
+                        known.admits(project, &protected.networks, &caller)
+                    }
+                    _ => !protected.ports.iter().any(|port| known.leads_to(to, port)),
+                }
             })
         })
     }
@@ -92,45 +108,41 @@ mod tests {
     use std::net::Ipv4Addr;
 
     use super::*;
-    use crate::rpc;
 
     #[test]
-    fn only_a_job_s_project_may_call_its_protected_addresses() {
-        let file = "{ job: db, image: a, replicas: 1, ports: { admin: 1, open: 2 }, expose: \
-                    { admin: { host: a.example, allow: 198.51.100.0/24 }, open: { host: b.example } } }";
-        let job = orch_jobfile::read(file, orch_jobfile::Format::Yaml).unwrap().remove(0);
-        let [exposed, restricted] = rpc::pack_exposed(&job.expose);
-        let port = |port| v1::ReplicaPort { port, number: 8000 + port, host: String::new() };
-        let ports = vec![port(0), port(1)];
-        let service = v1::Service {
+    fn protected_addresses_are_open_to_their_project_and_to_admitted_jobs() {
+        let member = |job: &str, last: u8, network: &str, allow: &str| v1::Service {
             project: "bank".into(),
-            job: "db".into(),
-            ports: ["admin", "open"]
-                .map(|name| v1::ServicePort { name: name.into(), udp: false })
-                .into(),
-            replicas: vec![v1::ServiceReplica {
-                host: "203.0.113.1".into(),
-                ports,
-                ..Default::default()
-            }],
-            exposed,
-            restricted,
-            cluster_addresses: vec![Ipv4Addr::new(10, 192, 0, 7).into()],
+            job: job.into(),
+            protected: Some(v1::ProtectedAddresses {
+                members: vec![Ipv4Addr::new(10, 192, 0, last).into()],
+                networks: vec![v1::AdmittedJobs {
+                    network: network.into(),
+                    allow: vec![allow.into()],
+                }],
+                ports: vec![v1::ProtectedPort { host: format!("203.0.113.{last}"), number: 8000 }],
+            }),
             ..Default::default()
         };
+        let all = vec![
+            member("db", 7, "back", "shop/web"),
+            member("api", 8, "back", "blog/copy"),
+            member("cache", 9, "front", "blog/web"),
+        ];
         let services = Services::default();
-        services.apply(v1::Services { services: vec![service], ..Default::default() });
-        for (address, is_open) in [
-            ("203.0.113.1:8000", false),
-            ("[::ffff:203.0.113.1]:8000", false),
-            ("10.192.0.7:5432", false),
-            ("203.0.113.1:8001", true),
-            ("203.0.113.2:8000", true),
+        services.apply(v1::Services { services: all, ..Default::default() });
+        for (address, is_open, is_admitted) in [
+            ("203.0.113.7:8000", false, false),
+            ("[::ffff:203.0.113.7]:8000", false, false),
+            ("10.192.0.7:5432", false, true),
+            ("203.0.113.7:8001", true, true),
+            ("203.0.113.2:8000", true, true),
         ] {
             let to: SocketAddr = address.parse().unwrap();
-            assert_eq!(services.filter_for("blog", None).allows(to), is_open, "{address}");
-            assert!(services.filter_for("bank", None).allows(to));
-            assert!(services.filter_for("blog", "bank/db".parse().ok()).allows(to));
+            assert_eq!(services.filter_for("blog", "web", None).allows(to), is_open, "{to}");
+            assert_eq!(services.filter_for("blog", "copy", None).allows(to), is_admitted, "{to}");
+            assert!(services.filter_for("bank", "web", None).allows(to));
+            assert!(services.filter_for("blog", "web", "bank/db".parse().ok()).allows(to));
         }
     }
 
@@ -152,6 +164,7 @@ mod tests {
         next.load(&path);
         let known = next.read();
         let hosts = ["bank.apps.example", "a.apps.example", "old.example"];
-        assert_eq!(hosts.map(|host| known.host_owner(host)), [Some("bank"), Some("web"), None]);
+        assert_eq!(hosts.map(|host| known.is_foreign_host(host, "web")), [true, false, false]);
+        assert_eq!(hosts.map(|host| known.is_foreign_host(host, "bank")), [false, true, false]);
     }
 }

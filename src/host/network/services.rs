@@ -1,7 +1,7 @@
 //! The copy of all services with their endpoints. Clones share it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
@@ -18,10 +18,10 @@ use crate::rpc;
 use crate::rpc::v1;
 
 /// A copy that was saved in another format is used, but fetched again as a whole.
-const SAVED_FORMAT: u32 = 3;
+const SAVED_FORMAT: u32 = 4;
 
 /// A service: a job with the replicas that receive traffic.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, PartialEq, Default)]
 pub struct Service {
     pub ports: Vec<CatalogPort>,
     /// By replica number. Two may have the same one while a new version replaces the old one.
@@ -37,8 +37,8 @@ pub struct Service {
     pub canary_share: u16,
     /// Identifies the running check of its deployment; 0: none.
     pub check_round: u64,
-    /// The addresses of its allocations on cluster networks, ready or not.
-    pub cluster_addresses: Vec<Ipv4Addr>,
+    /// The addresses that other projects must not call.
+    pub protected: Option<v1::ProtectedAddresses>,
 }
 
 /// A port of a service.
@@ -85,8 +85,8 @@ pub(crate) struct ServiceCatalog {
     legacy_labels: BTreeMap<String, BTreeSet<(String, String)>>,
     /// The addresses of hosts that are known by name.
     hosts: BTreeMap<String, Vec<IpAddr>>,
-    /// The project of each host name and wildcard that has an owner.
-    pub(crate) host_owners: BTreeMap<String, String>,
+    /// The projects for which each host name and wildcard is kept; with tokens, only one.
+    pub(crate) host_owners: BTreeMap<String, BTreeSet<String>>,
 }
 
 impl ServiceCatalog {
@@ -196,6 +196,10 @@ impl ServiceCatalog {
             self.nodes().into_iter().chain(self.server_hosts()).chain([self.leader.as_str()]);
         let not_ready = self.all_services().flat_map(|(_, _, service)| &service.not_ready);
         let hosts = hosts.chain(not_ready.map(|replica| replica.host.as_str()));
+        let protected =
+            self.all_services().filter_map(|(_, _, service)| service.protected.as_ref());
+        let hosts =
+            hosts.chain(protected.flat_map(|all| &all.ports).map(|port| port.host.as_str()));
         let by_name = hosts.filter(|host| !host.is_empty() && host.parse::<IpAddr>().is_err());
         by_name.map(str::to_owned).collect()
     }
@@ -236,7 +240,7 @@ impl From<&v1::Service> for Service {
             legacy_name,
             exposed,
             check_round: from.check_round,
-            cluster_addresses: from.cluster_addresses.iter().copied().map(Ipv4Addr::from).collect(),
+            protected: from.protected.clone(),
             canary_share: u16::try_from(from.canary_share).unwrap_or_default(),
         }
     }
@@ -495,7 +499,7 @@ impl Service {
             exposed,
             restricted,
             check_round: self.check_round,
-            cluster_addresses: self.cluster_addresses.iter().copied().map(u32::from).collect(),
+            protected: self.protected.clone(),
             canary_share: u32::from(self.canary_share),
         }
     }

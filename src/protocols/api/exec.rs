@@ -167,7 +167,7 @@ pub(super) async fn exec(
     };
     let request = SessionRequest { node: alloc.node.to_string(), alloc: id.0, task, kind };
     let session = context.agents.open_session(request).await?;
-    Ok(socket::serve(&context, upgrade, session, slot))
+    Ok(socket::serve(&context, upgrade, session, slot, None))
 }
 
 /// The name of the requested task [default: the first one].

@@ -66,7 +66,7 @@ pub(super) async fn forward(
     };
     let mut session = context.agents.open_session(request).await?;
     match session.from.recv().await.and_then(|frame| frame.frame) {
-        Some(Frame::Opened(_)) => Ok(socket::serve(&context, upgrade, session, slot)),
+        Some(Frame::Opened(_)) => Ok(socket::serve(&context, upgrade, session, slot, None)),
         Some(Frame::Error(error)) => Err(Problem::from_agent(error.code(), error.message).into()),
         _ => Err(Problem::from_agent(
             AgentErrorCode::Failed,

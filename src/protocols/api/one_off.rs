@@ -17,7 +17,6 @@ use super::exec::{check_options, parse, request_of, task_of};
 use super::socket::{self, Upgrade};
 use super::view::allocation::ExecExit;
 use super::view::query::{Exec, ExecReplica};
-use crate::control::agents::require_capability;
 use crate::control::{Caller, Context, Problem, blocking, project};
 use crate::http::extract::{PathParam, names};
 use crate::http::reply::ProblemResponse;
@@ -98,10 +97,13 @@ pub(super) async fn exec_new(
         let value = context.vault.open(&secret, state.secrets().newest(&secret)?).await?;
         secrets.push(SecretValue { name: name.to_string(), value: value.to_vec().into() });
     }
-    let mut lease = AllocId(0);
+    let lease = AllocId::of_command(context.clock.random());
+    let mut warning = None;
     if assignment.spec.is_on_cluster_networks(spec) {
-        lease = AllocId::of_command(context.clock.random());
-        assignment.grant.address = Some(lease_address(&context, &state, &alloc, lease).await?);
+        match missing_upgrade(&state, &alloc) {
+            Some(remedy) => warning = Some(rpc::outside_networks_warning(&remedy, query.tty)),
+            None => assignment.grant.address = Some(lease_address(&context, &alloc, lease).await?),
+        }
     }
     let assignment = rpc::pack(&assignment).map_err(|error| Problem::internal(error.0))?.into();
     let command = Some(request_of(query));
@@ -112,27 +114,26 @@ pub(super) async fn exec_new(
         // If the agent has ended the session, its error follows.
         let _ = session.to.send(SessionFrame { frame: Some(Frame::Secret(secret)) }).await;
     }
-    Ok(socket::serve(&context, upgrade, session, slot))
+    Ok(socket::serve(&context, upgrade, session, slot, warning))
+}
+
+/// What has to be upgraded before a command can join the cluster networks of an allocation.
+fn missing_upgrade(state: &ClusterState, alloc: &Allocation) -> Option<String> {
+    if !state.has(Rule::CommandAddresses) {
+        return Some("finish the cluster's upgrade: orch help upgrade".to_owned());
+    }
+    let is_old = !state.node(&alloc.node)?.can(Capability::CommandAddresses);
+    is_old.then(|| format!("upgrade the agent of {}", alloc.node))
 }
 
 /// Puts the command `id` on the cluster networks of an allocation's job. The leader ends the lease
 /// when the agent does not claim it.
 async fn lease_address(
     context: &Context,
-    state: &ClusterState,
     alloc: &Allocation,
     id: AllocId,
 ) -> Result<Ipv4Addr, Problem> {
     let name = &alloc.node;
-    let node = state.node(name).ok_or_else(|| Problem::not_found("node", name))?;
-    if !state.has(Rule::CommandAddresses) {
-        return Err(Problem::conflict(format!(
-            "--new can't join the cluster networks of {} until the cluster's format is raised; \
-             remove --new, or finish the upgrade: orch help upgrade",
-            alloc.job
-        )));
-    }
-    require_capability(node, Capability::CommandAddresses, "--new on cluster networks")?;
     let edit = NetworkEdit::StartCommand(name.clone(), id, alloc.job.clone());
     context.propose_internal(NetworkChange(vec![edit]).into()).await?;
     let state = context.newest().await?.state;

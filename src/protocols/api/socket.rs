@@ -48,12 +48,14 @@ pub(super) fn bounded(upgrade: WebSocketUpgrade) -> WebSocketUpgrade {
     upgrade.max_write_buffer_size(SOCKET_WAITING_BYTES_MAX).protocols([PROTOCOL])
 }
 
-/// Relays the session over the connection until either ends.
+/// Relays the session over the connection until either ends. `warning` precedes its standard error,
+/// where clients of all releases show it.
 pub(super) fn serve(
     context: &Context,
     upgrade: WebSocketUpgrade,
     session: SessionChannels,
     slot: StreamSlot,
+    warning: Option<String>,
 ) -> Response {
     let stop = context.stop.clone();
     bounded(upgrade).max_message_size(EXEC_MESSAGE_BYTES_MAX).on_upgrade(move |socket| async move {
@@ -62,7 +64,7 @@ pub(super) fn serve(
             tokio::time::sleep(SHUTDOWN_SEND_TIMEOUT).await;
         };
         tokio::select! {
-            () = relay(socket, session, slot, &stop) => {}
+            () = relay(socket, session, slot, warning, &stop) => {}
             () = too_slow => {}
         }
     })
@@ -73,9 +75,17 @@ async fn relay(
     socket: WebSocket,
     session: SessionChannels,
     _slot: StreamSlot,
+    warning: Option<String>,
     stop: &CancellationToken,
 ) {
-    let (sink, stream) = socket.split();
+    let (mut sink, stream) = socket.split();
+    if let Some(warning) = warning {
+        let mut message = vec![exec_channel::STDERR];
+        message.extend_from_slice(warning.as_bytes());
+        if sink.send(Message::Binary(message.into())).await.is_err() {
+            return;
+        }
+    }
     let SessionChannels { to, from } = session;
     let mut input = std::pin::pin!(relay_input(stream, to));
     tokio::select! {

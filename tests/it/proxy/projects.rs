@@ -11,7 +11,13 @@ fn no_project_gets_past_the_rules_of_another_or_takes_its_requests() {
     cluster.agent("n1", &["--runtime", "process"]);
     let proxy = cluster.proxy("p1", &[]);
     let runtime = runtime();
-    let hosts = ["bank.example", "auth.bank.example", "auth.blog.example", "free.example"];
+    let hosts = [
+        "bank.example",
+        "auth.bank.example",
+        "auth.blog.example",
+        "early.blog.example",
+        "free.example",
+    ];
     let client = browser(&cluster, &hosts, &[proxy]);
     let expect = |host: &str, status: u16| {
         wait_until(&format!("{status} from {host}"), LONG, || {
@@ -54,6 +60,20 @@ fn no_project_gets_past_the_rules_of_another_or_takes_its_requests() {
     // The route of `bank` passes its check, and then finds no replica.
     assert!(!expect("auth.bank.example", 503).contains("auth.forward"));
     assert!(expect("auth.blog.example", 503).contains(refusal));
+
+    // A replica that never becomes ready is protected too.
+    let more = "project: bank\nexpose: { http: { host: new.bank.example, allow: 127.0.0.0/8 } }";
+    let job = web(1, 1, more).replace("job: web", "job: new").replace("http: /,", "http: /no,");
+    cluster.submit(&job.replace("http: auto", "http: '19104:19104'"));
+    let host = url.rsplit_once(':').unwrap().0;
+    cluster.submit(&format!(
+        "job: early\nproject: blog\nreplicas: 0\ncommand: [sleep, '9']\nports: {{ http: auto }}\n\
+         expose: {{ http: {{ host: early.blog.example, auth: {{ forward: '{host}:19104/' }} }} }}"
+    ));
+    wait_until(refusal, LONG, || {
+        let (_, text) = runtime.block_on(get(&client, "http://early.blog.example/"))?;
+        if text.contains(refusal) { Ok(()) } else { Err(text) }
+    });
 
     cluster.orch(&["stop", "bank/web"]).ok();
     expect("bank.example", 404);

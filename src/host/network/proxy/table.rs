@@ -111,12 +111,11 @@ impl RoutingTable {
         host: &str,
         chosen: &Backend,
     ) -> bool {
-        if !chosen.exposed.confined {
+        if !chosen.exposed.hosts.is_empty() {
             return true;
         }
         let host = normalize_host(host);
-        self.has_host(&host)
-            || services.read().host_owner(&host).is_none_or(|owner| owner == chosen.project)
+        self.has_host(&host) || !services.read().is_foreign_host(&host, &chosen.project)
     }
 
     /// The service that ends TLS for a server name itself.

@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::projects::{all_projects, project_hosts, protected_addresses};
 use crate::limits::SERVICES_BYTES;
 use crate::model::expose::ExposeSpec;
 use crate::model::job::Protocol;
-use crate::model::name::{AllocId, JobId, PortName, ProjectName};
+use crate::model::name::{AllocId, JobId, PortName};
 use crate::model::node::NodeState;
-use crate::model::ownership::NameKind;
 use crate::rpc;
 use crate::rpc::v1;
 use crate::state::format::Rule;
@@ -47,15 +47,11 @@ pub(crate) fn add_affected(state: &State, event: &Event, jobs: &mut BTreeSet<Job
 /// The size of a service in a message.
 pub(super) fn approximate_bytes(service: &v1::Service) -> usize {
     let replicas = 1 + service.replicas.len() + service.not_ready.len();
-    let addresses = size_of_val(service.cluster_addresses.as_slice());
-    replicas * REPLICA_BYTES + addresses + service.exposed.len() + service.restricted.len()
-}
-
-/// The host names that a project owns, whether or not they have a route.
-pub(super) fn project_hosts(state: &State, project: &ProjectName) -> v1::ProjectHosts {
-    let names = state.ownership().owned_by(project).map(|(name, _)| name);
-    let hosts = names.filter(|name| name.kind == NameKind::Host).map(|name| name.text.clone());
-    v1::ProjectHosts { project: project.to_string(), hosts: hosts.collect() }
+    let protected = service.protected.as_ref().map_or(0, |all| {
+        let admitted: usize = all.networks.iter().map(|network| 1 + network.allow.len()).sum();
+        size_of_val(all.members.as_slice()) + (all.ports.len() + admitted) * REPLICA_BYTES
+    });
+    replicas * REPLICA_BYTES + protected + service.exposed.len() + service.restricted.len()
 }
 
 /// All services, in messages of limited size.
@@ -76,12 +72,15 @@ pub(crate) fn all_services(state: &State, leader: &str) -> Vec<v1::Services> {
             last.services.push(service);
         }
     }
-    for project in state.ownership().owners() {
+    for project in all_projects(state) {
+        let hosts = project_hosts(state, &project);
+        if hosts.hosts.is_empty() {
+            continue;
+        }
         if bytes > SERVICES_BYTES {
             messages.push(v1::Services::default());
             bytes = 0;
         }
-        let hosts = project_hosts(state, project);
         bytes += hosts.hosts.iter().map(String::len).sum::<usize>();
         if let Some(last) = messages.last_mut() {
             last.hosts.push(hosts);
@@ -105,13 +104,10 @@ pub(crate) fn all_services(state: &State, leader: &str) -> Vec<v1::Services> {
 pub(crate) fn service(state: &State, id: &JobId) -> v1::Service {
     let project = id.project.to_string();
     let name = id.name.to_string();
-    let mut gone = v1::Service { project, job: name, ..v1::Service::default() };
-    if !state.networks().hosts().is_empty() {
-        let addresses = state.live_of(id).filter_map(|alloc| alloc.grant.address);
-        gone.cluster_addresses = addresses.map(u32::from).collect();
-    }
+    let protected = protected_addresses(state, id);
     // Other projects must not call these addresses, also while the job is no service.
-    gone.gone = gone.cluster_addresses.is_empty();
+    let is_gone = protected.is_none();
+    let gone = v1::Service { project, job: name, gone: is_gone, protected, ..Default::default() };
     let Some(job) = state.job(id) else { return gone };
     // A framework's tasks are unrelated programs, not replicas behind one name.
     if state.frameworks().of_job(id).is_some() {

@@ -16,17 +16,18 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
 
-use super::convert::{add_affected, all_services, approximate_bytes, project_hosts, service};
+use super::convert::{add_affected, all_services, approximate_bytes, service};
+use super::projects::{changed_projects, project_hosts};
 use crate::consensus::{Consensus, Consistency, Leadership, View};
 use crate::env::Offload;
 use crate::limits::{
     ENDPOINTS_GATHER_MS, ENDPOINTS_LEADERLESS_MS, RPC_MESSAGE_BYTES_MAX, SERVICES_QUEUE_MAX,
 };
-use crate::model::name::{JobId, ProjectName};
+use crate::model::name::JobId;
 use crate::rpc::v1;
 use crate::rpc::v1::endpoints_server::EndpointsServer;
+use crate::state::State;
 use crate::state::totals::JobCheckpoint;
-use crate::state::{Event, State};
 
 /// The pause after converting changes, as a multiple of the time that took.
 const PAUSE_FACTOR: u32 = 4;
@@ -197,37 +198,6 @@ fn changed_jobs(
     events.iter().all(|record| add_affected(state, &record.event, &mut jobs)).then_some(jobs)
 }
 
-/// The projects whose host names may have changed since an event. `is_first` adds all owners, since
-/// the caller may have followed a server that did not send them.
-fn changed_owners(state: &State, since: u64, is_first: bool) -> BTreeSet<ProjectName> {
-    let mut projects = BTreeSet::new();
-    if !state.ownership().is_active() {
-        return projects;
-    }
-    let Ok(events) = state.events_after(since) else {
-        let all = state.projects().all().map(|project| &project.name);
-        return all.chain(state.ownership().owners()).cloned().collect();
-    };
-    for record in &events {
-        match &record.event {
-            Event::JobChanged { job, .. } => {
-                let mut versions = state.job(job).into_iter().flat_map(|job| job.versions.iter());
-                if versions.any(|version| !version.spec.expose.is_empty()) {
-                    projects.insert(job.project.clone());
-                }
-            }
-            Event::ProjectChanged { project, .. } => {
-                projects.insert(project.clone());
-            }
-            _ => {}
-        }
-    }
-    if is_first {
-        projects.extend(state.ownership().owners().cloned());
-    }
-    projects
-}
-
 /// The services that have changed since an event; all if that is unknown, or too much for a message.
 fn changes(
     state: &State,
@@ -235,7 +205,11 @@ fn changes(
     checkpoint: Option<&JobCheckpoint>,
     leader: &str,
 ) -> Vec<v1::Services> {
-    let owners = changed_owners(state, since, checkpoint.is_none());
+    let mut owners = changed_projects(state, since);
+    if checkpoint.is_none() {
+        // The caller may have followed a server that did not send them.
+        owners.extend(state.ownership().owners().cloned());
+    }
     let hosts: Vec<_> = owners.iter().map(|project| project_hosts(state, project)).collect();
     let mut bytes: usize = hosts.iter().flat_map(|of| &of.hosts).map(String::len).sum();
     if bytes > RPC_MESSAGE_BYTES_MAX / 2 {

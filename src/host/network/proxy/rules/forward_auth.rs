@@ -29,17 +29,18 @@ const BODY_BYTES: usize = 1 << 20;
 /// With this many clients, all are dropped, so that those of former routes don't accumulate.
 const CLIENTS_KEPT: usize = 1024;
 
-/// The project that has written a URL, with what else its client's filter depends on.
+/// The job that has written a URL, with what else its client's filter depends on.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct UrlOwner {
     project: String,
-    job: Option<JobId>,
+    job: String,
+    called: Option<JobId>,
     port: Option<u16>,
     calls_loopback: bool,
 }
 
 /// The clients of all routes, by the owner of the URL and by whether they reuse connections. No
-/// project gets a connection that the filter has allowed to another.
+/// job gets a connection that the filter has allowed to another.
 #[derive(Debug)]
 pub(super) struct AuthClients {
     egress: SharedEgress,
@@ -66,7 +67,9 @@ impl AuthClients {
         let client = all.entry((owner, reuses_connections)).or_insert_with_key(|(owner, _)| {
             let may_be_local = owner.as_ref().is_none_or(|owner| owner.calls_loopback);
             let loopback = if may_be_local { Loopback::Allowed } else { Loopback::Refused };
-            let filter = owner.as_ref().map(|it| services.filter_for(&it.project, it.job.clone()));
+            let filter = owner
+                .as_ref()
+                .map(|it| services.filter_for(&it.project, &it.job, it.called.clone()));
             let rules = EgressRules::new(EgressRoute::Restricted(loopback));
             let rules = EgressRules { filter, reuses_connections, ..rules };
             Arc::new(EgressClient::new(&self.egress, rules))
@@ -166,7 +169,8 @@ impl ForwardAuth {
         else {
             let owner = UrlOwner {
                 project: of.backend.project.clone(),
-                job: self.job.clone(),
+                job: of.backend.job.clone(),
+                called: self.job.clone(),
                 port: url.port_or_known_default(),
                 calls_loopback: of.backend.exposed.rules.calls_loopback(),
             };

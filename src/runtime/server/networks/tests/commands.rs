@@ -73,6 +73,6 @@ fn a_member_has_its_node_s_address_only_if_it_publishes_a_port_there() {
         );
         let service = crate::endpoints::convert::service(&cluster.state, &job.parse().unwrap());
         assert_eq!(!service.replicas[0].host.is_empty(), is_published);
-        assert_eq!(service.cluster_addresses, [u32::from(own)]);
+        assert_eq!(service.protected.unwrap().members, [u32::from(own)]);
     }
 }
