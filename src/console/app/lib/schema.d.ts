@@ -675,6 +675,27 @@ export interface components {
              */
             total: number;
         };
+        /** @description A volume that has lost most of its data. Its last full snapshot does not expire. */
+        BackupLossRow: {
+            /**
+             * Format: int64
+             * @description The volume's size in the first snapshot that shows the loss, in bytes.
+             */
+            bytes_after: number;
+            /**
+             * Format: int64
+             * @description The volume's size in that snapshot, in bytes.
+             */
+            bytes_before: number;
+            /** @description The node that last saved the volume. */
+            node: string;
+            /** @description The ID of the volume's last full snapshot. */
+            snapshot: string;
+            /** @description The time of that snapshot. */
+            snapshot_at: components["schemas"]["Time"];
+            /** @description The volume's name in the engine. */
+            volume: string;
+        };
         /** @description The outcome of restoring a volume from a backup. */
         BackupRestored: {
             /** @description The snapshot that the volume's contents come from. */
@@ -685,6 +706,8 @@ export interface components {
         /** @description A backup. */
         BackupRow: {
             last_success_at?: components["schemas"]["Time"] | null;
+            /** @description The volumes that have lost most of their data; each is in `warnings` too. */
+            losses?: components["schemas"]["BackupLossRow"][];
             /** @description The backup's current problem; may be empty. */
             message: string;
             /** @description The backup's name. */
@@ -741,7 +764,7 @@ export interface components {
              * @description The bytes that the run has written to the target for the saved data.
              */
             uploaded_bytes: number;
-            /** @description A warning about what the run has left for a later one. */
+            /** @description A warning about a loss of data, or about what the run has left for a later one. */
             warning?: string | null;
         };
         /**
@@ -1656,13 +1679,15 @@ export interface components {
         };
         /** @description A port that is exposed through proxies. */
         ExposedPort: {
+            /** @description The proxies that have not yet confirmed the job's last change, which is a few seconds old. */
+            awaited_proxies?: string[];
             /** @description The places where the port is exposed: a host name with a path, or `port 10000`. */
             places: string[];
             /** @description The port's name. */
             port: string;
             /**
-             * @description Problems of the exposed port: proxies on which a port for it is not open, and warnings about
-             *     its rules.
+             * @description Problems of the exposed port: proxies that can't reach the job, have not seen its last
+             *     change or could not open a port for it, and warnings about its rules.
              */
             problems?: string[];
             /** @description The keys of the rules that apply to the port, such as `auth`. */
@@ -2452,6 +2477,11 @@ export interface components {
             /** @description The URL to which the issuer redirects the browser. */
             redirect_uri: string;
         };
+        /**
+         * @description How a move back ends whose outcome the cluster has lost.
+         * @enum {string}
+         */
+        LostMoveEnd: "finish" | "cancel";
         /** @description A page, or with `search` a section that was found. */
         ManualRow: {
             /** @description Other names of the page. */
@@ -2810,7 +2840,7 @@ export interface components {
             name: string;
             /** @description The owning project. */
             project: string;
-            /** @description The jobs with a service address. */
+            /** @description The service addresses of jobs and of their replicas. */
             services?: components["schemas"]["NetworkServiceRow"][];
             /** @description Warnings about what needs attention. */
             warnings: string[];
@@ -2823,6 +2853,11 @@ export interface components {
             job: string;
             /** @description The names that resolve to the address. */
             names: string[];
+            /**
+             * Format: int32
+             * @description The replica that the address leads to while that is ready; none if it leads to all.
+             */
+            replica?: number | null;
         };
         /** @description A message to publish. */
         NewMessage: {
@@ -3254,6 +3289,8 @@ export interface components {
             /** @description The rows, in the list's order. */
             items: {
                 last_success_at?: components["schemas"]["Time"] | null;
+                /** @description The volumes that have lost most of their data; each is in `warnings` too. */
+                losses?: components["schemas"]["BackupLossRow"][];
                 /** @description The backup's current problem; may be empty. */
                 message: string;
                 /** @description The backup's name. */
@@ -3580,7 +3617,7 @@ export interface components {
                 name: string;
                 /** @description The owning project. */
                 project: string;
-                /** @description The jobs with a service address. */
+                /** @description The service addresses of jobs and of their replicas. */
                 services?: components["schemas"]["NetworkServiceRow"][];
                 /** @description Warnings about what needs attention. */
                 warnings: string[];
@@ -5078,6 +5115,8 @@ export interface components {
             items: components["schemas"]["ProxyRow"][];
             /** @description The names of the proxies that have stopped reporting without signing off. */
             lost?: string[];
+            /** @description The jobs of proxies from which this server has no report, with the remedies. */
+            warnings?: string[];
         };
         /** @description A port of a proxy. */
         ProxyPort: {
@@ -5106,6 +5145,11 @@ export interface components {
             name: string;
             /** @description The proxy's ports. */
             ports: components["schemas"]["ProxyPort"][];
+            /**
+             * @description The jobs that the proxy can't reach or whose last change it has not seen, and the replicas
+             *     whose connections it no longer reuses, with the remedies.
+             */
+            problems?: string[];
             /**
              * Format: double
              * @description Requests and connections a second, over the last seconds.
@@ -6946,6 +6990,7 @@ export interface components {
             allow_empty?: boolean;
             /** @description Whether to only check the choice, and describe it. */
             dry_run?: boolean;
+            lost_move?: components["schemas"]["LostMoveEnd"] | null;
             /** @description The node of the copy. */
             node: string;
             /**
