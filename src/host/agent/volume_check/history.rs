@@ -390,7 +390,7 @@ mod tests {
     }
 
     #[test]
-    fn a_probe_tells_a_missing_disk_from_a_volume_that_its_program_has_emptied() {
+    fn a_probe_distinguishes_a_missing_disk_from_a_volume_that_its_program_has_emptied() {
         use ProbeMoment::{AfterStart, BeforeUse};
         let full = (BeforeUse, 10, None);
         let below = (BeforeUse, 20, Some(5));

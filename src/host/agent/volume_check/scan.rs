@@ -7,7 +7,7 @@ use std::fs;
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, UNIX_EPOCH};
 
 use serde::{Deserialize, Serialize};
 
@@ -107,7 +107,7 @@ pub(crate) fn has_files(top: &Path, ignored: &[PathBuf]) -> io::Result<bool> {
 
 /// The time since 1970 on the clock from which files get their times.
 pub(super) fn file_time() -> Duration {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
+    Duration::from_nanos(crate::clock::wall_nanos())
 }
 
 /// Whether a directory has an entry that was last written, copied or moved before `time`. No copy

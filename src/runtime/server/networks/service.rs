@@ -187,8 +187,8 @@ impl NodeStream {
                 hub.announce(&self.node, AnnouncedTunnel { tunnel, issue: self.issue });
             }
             // The lease of a command has no event.
-            let has_news = !report.tunnel.is_empty() || !report.commands.is_empty();
-            if has_news || hub.awaits_key(&self.node) {
+            let has_contents = !report.tunnel.is_empty() || !report.commands.is_empty();
+            if has_contents || hub.awaits_key(&self.node) {
                 self.shared.reported.notify_one();
             }
         }
