@@ -314,8 +314,9 @@ impl Forwarding<'_> {
         if self.backend.exposed.rules.without_reuse || !replica.pool.is_shared() {
             request.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         }
-        let conn = replica.pooled_conn(client.thread, reuse, &self.connector()).await;
+        let conn = replica.pooled_conn(client.thread, client.id, reuse, &self.connector()).await;
         let (mut conn, idle_since) = conn.map_err(AttemptError::connect)?;
+        conn.client = client.id;
         if idle_since.is_none() && !conn.is_idle() {
             let why = "it closed the connection, or answered, before the request".to_owned();
             return Err(AttemptError {
@@ -347,7 +348,7 @@ impl Forwarding<'_> {
             }
             error
         })?;
-        accept_http1(&mut response, false)?;
+        accept_http1(&mut response, false).inspect_err(|_| replica.pool.stop_sharing())?;
         // After such a challenge, the client's credential gets a new connection.
         let is_challenge = authenticates_connection(response.headers());
         let thread = if is_challenge { None } else { Some(client.thread) };

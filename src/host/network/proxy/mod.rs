@@ -28,6 +28,7 @@ mod interim;
 mod listeners;
 mod liveness;
 mod metrics;
+mod plain_stream;
 mod pool;
 mod pooled_conn;
 mod private_conns;

@@ -1,7 +1,8 @@
-//! The idle HTTP/1.1 connections to one replica, which all clients share.
+//! The idle HTTP/1.1 connections to one replica.
 //!
-//! What a replica sends beyond a response would be taken for the next one, and reach another
-//! client. So the pool watches its connections, and stops sharing at the first such byte.
+//! What a replica sends beyond a response would be taken for the next one. So a client gets its own
+//! connection back, and that of another only if many are idle. The pool also watches them, and ends
+//! all reuse at the first such byte.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
@@ -24,6 +25,8 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Idle connections of a thread to a replica. Internal.
 const IDLE_MAX: usize = 256;
+/// With fewer idle connections than this, a client gets none of another.
+const SHARED_FROM: usize = 32;
 /// How long a connection that leaves the pool is still watched for unasked bytes.
 const RETIRED_PERIOD: Duration = Duration::from_secs(1);
 /// Connections that are watched in that period, since each leaves a port in TIME-WAIT. Internal.
@@ -96,10 +99,11 @@ impl ConnPool {
         }
     }
 
-    /// An idle connection of this thread, with the time of its last response.
+    /// An idle connection of this thread for the client with this ID, with the time of its last response.
     pub(super) fn take(
         self: &Arc<Self>,
         thread: usize,
+        client: u64,
         reuse: ConnReuse,
     ) -> Option<(Box<PooledConn>, Instant)> {
         let mut idle = self.idle.get(thread)?.lock();
@@ -111,14 +115,24 @@ impl ConnPool {
             return None;
         }
         let fresh = Duration::from_millis(self.fresh_ms.load(Relaxed));
-        while let Some((mut conn, since)) =
-            idle.conns.pop_if(|(_, since)| reuse == ConnReuse::Any || since.elapsed() <= fresh)
-        {
+        loop {
+            let conns = &idle.conns;
+            let is_usable = |since: &Instant| reuse == ConnReuse::Any || since.elapsed() <= fresh;
+            let own =
+                conns.iter().rposition(|(conn, since)| conn.client == client && is_usable(since));
+            let index = match own {
+                Some(index) => index,
+                None if conns.len() < SHARED_FROM => return None,
+                // The oldest has had the most time to show unasked bytes.
+                None => {
+                    conns.iter().position(|(conn, since)| conn.may_share() && is_usable(since))?
+                }
+            };
+            let (mut conn, since) = idle.conns.remove(index);
             if self.may_reuse(&mut conn, Waker::noop()) {
                 return Some((conn, since));
             }
         }
-        None
     }
 
     /// Takes a connection back after its response has ended. Without a thread, it is closed.
@@ -139,7 +153,10 @@ impl ConnPool {
             // The task stores its own when it first runs.
             Waker::noop().clone()
         });
-        if self.may_reuse(&mut conn, watcher) && idle.conns.len() < IDLE_MAX {
+        if self.may_reuse(&mut conn, watcher) {
+            if idle.conns.len() >= IDLE_MAX {
+                idle.conns.remove(0);
+            }
             idle.conns.push((conn, Instant::now()));
         }
     }

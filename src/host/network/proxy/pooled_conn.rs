@@ -46,6 +46,10 @@ pub(super) struct PooledConn {
     is_last: bool,
     /// Whether the replica may send a body for HEAD, or take an unread body for a request.
     is_doubtful: bool,
+    /// Whether the last request had a body, which the replica may have left unread.
+    had_body: bool,
+    /// The ID of the client that has used it last.
+    pub(super) client: u64,
     /// The request's body with its remaining bytes, until everything is sent.
     upload: Option<(RequestBody, u64)>,
     pub(super) decoder: ResponseDecoder,
@@ -63,6 +67,8 @@ impl PooledConn {
             has_grown: false,
             is_last: false,
             is_doubtful: false,
+            had_body: false,
+            client: 0,
             upload: None,
             decoder,
             error: None,
@@ -82,6 +88,7 @@ impl PooledConn {
         (self.upload, self.decoder) = (Some((body, length)), ResponseDecoder::default());
         let is_head = request.method() == Method::HEAD;
         let takes_body = matches!(*request.method(), Method::POST | Method::PUT | Method::PATCH);
+        self.had_body = length > 0;
         self.is_last = headers::has(request.headers(), &CONNECTION);
         loop {
             if !std::future::poll_fn(|cx| self.poll_receive(cx)).await? {
@@ -173,6 +180,11 @@ impl PooledConn {
                 });
             }
         }
+    }
+
+    /// Whether another client may get it. A replica may quote an unread body in its next response.
+    pub(super) fn may_share(&self) -> bool {
+        !self.had_body
     }
 
     /// Ends an exchange whose response is complete.

@@ -126,10 +126,11 @@ impl Replica {
     pub(super) async fn pooled_conn(
         &self,
         thread: usize,
+        client: u64,
         reuse: ConnReuse,
         connector: &Connector<'_>,
     ) -> io::Result<(Box<PooledConn>, Option<Instant>)> {
-        if let Some((conn, since)) = self.pool.take(thread, reuse) {
+        if let Some((conn, since)) = self.pool.take(thread, client, reuse) {
             return Ok((conn, Some(since)));
         }
         // Boxed, since most requests reuse a connection and need not carry its state.

@@ -36,6 +36,8 @@ const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// A client's connection.
 #[derive(Debug)]
 pub(super) struct ClientConn {
+    /// Unique in this process.
+    pub(super) id: u64,
     pub(super) shared: Arc<Shared>,
     pub(super) thread: usize,
     /// Its two ends; with the PROXY protocol, those of the original connection.

@@ -38,6 +38,7 @@ pub(super) struct LastRequest {
     unread_body: AtomicU64,
     /// Whether its response is an event stream, which only the client ends.
     pub(super) is_event_stream: AtomicBool,
+    pub(super) is_http10: AtomicBool,
     pub(super) interim: InterimQueue,
 }
 

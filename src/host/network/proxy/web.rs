@@ -3,6 +3,7 @@
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use http::{HeaderValue, Request, Version};
@@ -20,9 +21,10 @@ use super::connector::HANDSHAKE_TIMEOUT;
 use super::headers::ClientOrigin;
 use super::listeners::ListenerKind;
 use super::liveness::enable_keepalive;
+use super::plain_stream::PlainStream;
 use super::proxy_protocol::{self, AddressPair};
 use super::request::{ClientConn, handle_request};
-use super::timeout_stream::TimeoutStream;
+use super::timeout_stream::{LastRequest, TimeoutStream};
 use super::workers::AcceptedConn;
 use super::write_batch::BatchedStream;
 use super::{Shared, client_hello, tcp};
@@ -37,15 +39,18 @@ const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(20);
 /// The HTTP/2 window of an upload. An adaptive one would be as large as that of its connection.
 const STREAM_WINDOW_BYTES: u32 = 1 << 20;
 
+static NEXT_CLIENT_ID: AtomicU64 = AtomicU64::new(1);
+
 /// Serves a connection until it ends.
 pub(super) async fn serve(shared: Arc<Shared>, thread: usize, accepted: AcceptedConn) {
     let AcceptedConn { stream, from, kind, permit: _permit } = accepted;
+    let last_request = Arc::<LastRequest>::default();
     let opening = async {
         let mut stream = TcpStream::from_std(stream)?;
         stream.set_nodelay(true)?;
         enable_keepalive(&stream, tcp::SILENCE_TIMEOUT)?;
         let addresses = addresses(&shared, &mut stream, from).await?;
-        io::Result::Ok((addresses, open(&shared, stream, kind).await?))
+        io::Result::Ok((addresses, open(&shared, stream, kind, &last_request).await?))
     };
     let ((peer, local), (stream, handling)) =
         match timeout(HANDSHAKE_TIMEOUT, Box::pin(opening)).await {
@@ -72,11 +77,12 @@ pub(super) async fn serve(shared: Arc<Shared>, thread: usize, accepted: Accepted
     };
     let port = if let ListenerKind::Service(port) = kind { Some(port) } else { None };
     let client = ClientConn {
+        id: NEXT_CLIENT_ID.fetch_add(1, Relaxed),
         shared,
         thread,
         peer,
         local,
-        last_request: Arc::default(),
+        last_request,
         origin,
         port,
         callers: Mutex::default(),
@@ -129,6 +135,7 @@ async fn open(
     shared: &Shared,
     stream: TcpStream,
     kind: ListenerKind,
+    last_request: &Arc<LastRequest>,
 ) -> io::Result<(Connection, Handling)> {
     let table = shared.table.load_full();
     let encrypted: Connection = match kind {
@@ -142,16 +149,14 @@ async fn open(
         ListenerKind::Https => Box::new(stream),
         ListenerKind::Service(port) => {
             let backend = table.ports.get(&port).ok_or(io::ErrorKind::NotFound)?;
-            return Ok((
-                Box::new(stream),
-                if backend.exposed.mode == Mode::Http {
-                    Handling::Http
-                } else {
-                    Handling::Relay(backend.clone())
-                },
-            ));
+            if backend.exposed.mode != Mode::Http {
+                return Ok((Box::new(stream), Handling::Relay(backend.clone())));
+            }
+            return Ok((PlainStream::boxed(stream, last_request.clone()), Handling::Http));
         }
-        ListenerKind::Http | ListenerKind::Udp => return Ok((Box::new(stream), Handling::Http)),
+        ListenerKind::Http | ListenerKind::Udp => {
+            return Ok((PlainStream::boxed(stream, last_request.clone()), Handling::Http));
+        }
     };
     let stream = shared.certificates.accept(shared, encrypted).await?;
     let is_http2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
@@ -187,6 +192,7 @@ async fn http(client: Arc<ClientConn>, stream: Connection) {
         // Before hyper reads on.
         if request.version() < Version::HTTP_2 {
             client.last_request.record(!request.body().is_end_stream());
+            client.last_request.is_http10.store(request.version() == Version::HTTP_10, Relaxed);
         }
         // Boxed, since hyper would copy its state several times.
         Box::pin(handle_request(client.clone(), request))

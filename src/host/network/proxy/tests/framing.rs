@@ -71,6 +71,47 @@ async fn a_new_client_gets_nothing_that_a_replica_has_left_over() {
 }
 
 #[tokio::test]
+async fn a_known_client_gets_its_own_connection_back() {
+    let fixture = Fixture::start(ORCH, &[]).await;
+    let mut clients = Vec::new();
+    // They meet every thread of the proxy twice.
+    for _ in 0..2 * super::super::workers::count() {
+        clients.push(fixture.client("").await);
+    }
+    // A first request closes an idle connection, so only the later ones show the choice.
+    for client in &mut clients {
+        client.send(GET).await;
+        fixture.respond(CLOSING_OK).await;
+        client.read_until("hello").await;
+    }
+    let mut replicas = Vec::new();
+    for client in &mut clients {
+        replicas.push(fixture.relay(client, POST, EMPTY).await);
+    }
+    for (client, replica) in clients.iter_mut().zip(&mut replicas) {
+        client.send(GET).await;
+        replica.head().await;
+        replica.send(EMPTY).await;
+        assert_eq!(client.status().await, 200);
+    }
+}
+
+#[tokio::test]
+async fn a_client_of_http_1_0_gets_a_reset_if_its_response_breaks() {
+    let fixture = Fixture::start(ORCH, &[]).await;
+    for (end, is_whole) in [("0\r\n\r\n", true), ("", false)] {
+        let mut client = fixture.client("GET / HTTP/1.0\r\nhost: shop.test\r\n\r\n").await;
+        let mut replica = fixture.accept().await;
+        replica.head().await;
+        replica.send("HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n2\r\nab\r\n").await;
+        client.read_until("ab").await;
+        replica.send(end).await;
+        drop(replica);
+        assert_eq!(soon(client.0.read(&mut [0])).await.is_ok(), is_whole);
+    }
+}
+
+#[tokio::test]
 async fn a_connection_ends_after_head_and_after_a_refused_body() {
     let fixture = Fixture::start(ORCH, &[]).await;
     let mut client = fixture.client("").await;
