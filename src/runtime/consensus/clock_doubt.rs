@@ -32,6 +32,13 @@ pub enum ClockDoubt {
     /// No majority of the voters agrees with cluster time.
     #[error("schedules, backups and expiry wait until the clocks of the servers agree with it")]
     Servers,
+    /// The cluster has nodes, and none has reported. An agent refuses the certificate of a server
+    /// whose clock is far ahead.
+    #[error(
+        "schedules, backups and expiry wait until an agent connects; check the clocks of the \
+         servers, or remove the nodes that are gone"
+    )]
+    NoAgent,
     /// This node is one of those whose clocks contradict the gap.
     #[error(
         "schedules, backups and expiry wait while the clocks of nodes such as {0} show no such \
@@ -44,7 +51,8 @@ pub enum ClockDoubt {
 #[derive(Debug, Default)]
 pub(super) struct ClockEvidence {
     /// When each agent reported, and by how many milliseconds its clock was ahead of cluster time.
-    agents: BTreeMap<NodeName, (Instant, i64)>,
+    /// Agents up to 0.4 send no clock.
+    agents: BTreeMap<NodeName, (Instant, Option<i64>)>,
     /// When the clocks were first read.
     since: Option<Instant>,
     doubt: Option<ClockDoubt>,
@@ -63,7 +71,8 @@ impl ClockEvidence {
             if since.elapsed() < wait && ready.any(|node| !self.agents.contains_key(&node.name)) {
                 Some(ClockDoubt::Unread)
             } else {
-                self.compare(servers, held)
+                let is_silent = self.agents.is_empty() && state.nodes().next().is_some();
+                self.compare(servers, held).or(is_silent.then_some(ClockDoubt::NoAgent))
             };
         self.doubt.clone()
     }
@@ -74,9 +83,10 @@ impl ClockEvidence {
         if agreeing_servers * 2 <= servers.len() {
             return Some(ClockDoubt::Servers);
         }
-        let agreeing_agents = self.agents.values().filter(|(_, ahead)| agrees(*ahead)).count();
+        let clocks = self.agents.iter().filter_map(|(node, (_, ahead))| Some((node, (*ahead)?)));
+        let agreeing_agents = clocks.clone().filter(|(_, ahead)| agrees(*ahead)).count();
         // A clock that shows a time before the gap is wrong in any case.
-        let against = Vec::from_iter(self.agents.iter().filter(|(_, (_, ahead))| {
+        let against = Vec::from_iter(clocks.filter(|(_, ahead)| {
             !agrees(*ahead) && ahead.unsigned_abs() <= held.0 + CLOCK_DIFFERENCE_MS
         }));
         let node = against.first()?.0;
@@ -93,11 +103,11 @@ impl Core {
 }
 
 impl Consensus {
-    /// Records the time of day that an agent has just sent.
-    pub fn record_agent_clock(&self, node: &NodeName, clock: Timestamp) {
+    /// Records a heartbeat of an agent, with the time of day in it.
+    pub fn record_agent_clock(&self, node: &NodeName, clock: Option<Timestamp>) {
         let now = self.state_time();
         if self.core().has_held_gap(now) {
-            let report = (Instant::now(), clock.ahead_of(now));
+            let report = (Instant::now(), clock.map(|clock| clock.ahead_of(now)));
             self.core().clock_evidence.lock().agents.insert(node.clone(), report);
         }
     }
@@ -122,7 +132,9 @@ mod tests {
     fn doubt(servers: &[Option<i64>], agents: &[i64]) -> Option<ClockDoubt> {
         let mut evidence = ClockEvidence::default();
         for (number, ahead) in agents.iter().enumerate() {
-            evidence.agents.insert(format!("n{number}").parse().unwrap(), (Instant::now(), *ahead));
+            evidence
+                .agents
+                .insert(format!("n{number}").parse().unwrap(), (Instant::now(), Some(*ahead)));
         }
         evidence.compare(servers, Millis(DAY.unsigned_abs()))
     }

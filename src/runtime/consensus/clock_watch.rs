@@ -112,7 +112,8 @@ async fn follow_gaps(core: &Core) {
         if end.is_some() || (is_due && state.has_recent_start(core.state_time())) {
             read_at = Some(Instant::now());
             let doubt = settle_gaps(core).await;
-            if let Some(new @ (ClockDoubt::Servers | ClockDoubt::Agents(_))) = &doubt
+            if let Some(new) = &doubt
+                && *new != ClockDoubt::Unread
                 && doubt != logged_doubt
             {
                 tracing::warn!("cluster time has jumped; {new}");

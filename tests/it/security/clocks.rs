@@ -191,7 +191,7 @@ fn one_start_with_a_wrong_clock_deletes_nothing() {
 }
 
 #[test]
-fn a_jump_that_the_clock_of_an_agent_contradicts_is_not_confirmed() {
+fn a_jump_that_keeps_the_agents_out_is_not_confirmed() {
     let mut cluster = Cluster::secure(1);
     cluster.agent("n1", &["--runtime", "process"]);
     cluster.orch(&["topic", "create", "orders", "--keep", "1h"]).ok();
@@ -199,8 +199,9 @@ fn a_jump_that_the_clock_of_an_agent_contradicts_is_not_confirmed() {
 
     cluster.set_clock(DAY);
     cluster.set_environment("s1", HOLD, Some("0"));
+    cluster.set_environment("s1", "ORCH_TEST_AGENT_CLOCK_WAIT_MS", Some("0"));
     cluster.restart("s1");
-    let warning = "the clocks of nodes such as n1 show no such jump";
+    let warning = "wait until an agent connects";
     logs(&cluster, "s1", warning);
     warns(&cluster, "s1", &["server", "ls"], &[warning]);
 

@@ -10,7 +10,7 @@ use super::{AddressBlock, NetworkId, NetworkRange, Tunnel, TunnelKey, host_name}
 use crate::name::{AllocId, JobId, NodeName};
 
 /// The members that share the traffic of an absent replica. Without a limit, the rules of each
-/// container would grow with the square of a job's replicas.
+/// container would grow with the square of a job's replicas. Internal.
 const SUBSTITUTES_MAX: usize = 16;
 
 /// An allocation with an address.

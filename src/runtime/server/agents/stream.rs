@@ -303,11 +303,9 @@ impl AgentReader {
                 let mut stats = heartbeat.stats;
                 if let Some(stats) = &mut stats {
                     self.record_fault(std::mem::take(&mut stats.fault));
-                    if stats.clock_ms > 0 {
-                        let clock = Timestamp(stats.clock_ms);
-                        self.inner.consensus.record_agent_clock(&self.node, clock);
-                    }
                 }
+                let clock = stats.as_ref().map(|stats| stats.clock_ms).filter(|clock| *clock > 0);
+                self.inner.consensus.record_agent_clock(&self.node, clock.map(Timestamp));
                 self.record_capabilities();
                 for millis in stats.iter().flat_map(|s| &s.start_millis).take(HEARTBEAT_STARTS_MAX)
                 {

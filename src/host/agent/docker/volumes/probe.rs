@@ -29,7 +29,7 @@ use crate::model::volume::{VolumeId, VolumeIdentity};
 
 /// The start of the names of the containers that probes create.
 pub(super) const PROBE_PREFIX: &str = "orch-volume-probe";
-/// A volume with a longer archive counts as one with files.
+/// A volume with a longer archive counts as one with files. Internal.
 const ARCHIVE_BYTES_MAX: usize = 128 << 10;
 
 /// The relative paths of the directories in the beginning of an archive; none if it has files.
