@@ -58,8 +58,10 @@ impl VolumeTable {
             // Its replicas still wait for that copy, or for a choice.
             return false;
         }
-        let kept = volume.kept_copies().map(|(_, copy)| copy);
-        let written: Vec<_> = kept.filter(|copy| copy.last_write.is_some()).collect();
+        // A replica may be about to start on a copy that its node has not listed yet.
+        let kept = volume.kept_copies();
+        let written = kept.filter(|(id, copy)| copy.last_write.is_some() || volume.is_assigned(id));
+        let written: Vec<_> = written.map(|(_, copy)| copy).collect();
         let is_later = |copy: &&VolumeCopy| copy.origin.as_ref().is_some_and(|it| it.at >= since);
         // Beside several older copies, it is that of a further replica.
         written.len() == 1 || written.iter().any(is_later)
