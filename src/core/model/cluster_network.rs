@@ -5,7 +5,7 @@
 //! address too, from blocks at the end of the range. `topology` has what agents know of them.
 
 use std::fmt;
-use std::net::{Ipv4Addr, SocketAddrV4};
+use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
 use std::str::FromStr;
 
 use ipnet::Ipv4Net;
@@ -31,6 +31,8 @@ pub const PROXY_ATTRIBUTE: &str = "network.proxy";
 pub const HOST_ATTRIBUTE: &str = "network.host";
 /// The attribute of nodes that have service addresses, and answer their peers' tests of forwarding.
 pub const VIP_ATTRIBUTE: &str = "network.vip";
+/// The attribute of nodes whose engine's default bridge has IPv6.
+pub const IPV6_ATTRIBUTE: &str = "network.ipv6";
 /// The node attribute with the fault that the node's own test has found on its host.
 pub const FAULT_ATTRIBUTE: &str = "network.fault";
 /// The node attribute that names a peer which the node does not reach, with the likely cause.
@@ -207,6 +209,12 @@ impl TaskSpec {
     pub fn has_cluster_network(&self) -> bool {
         self.cluster_networks().next().is_some()
     }
+}
+
+/// Whether a port that is published on this address is open to IPv6. The engine passes such clients
+/// to a program that listens on `0.0.0.0` only if its container has no IPv6 address.
+pub fn takes_ipv6_clients(address: IpAddr) -> bool {
+    address.is_unspecified() || address.is_ipv6()
 }
 
 impl JobSpec {

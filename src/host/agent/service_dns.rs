@@ -16,7 +16,7 @@ use crate::model::agent::{Config, DOMAIN, DnsListen};
 use crate::model::cluster_network::AddressBlock;
 use crate::model::job::NetworkMode;
 use crate::model::node::NodeSpec;
-use crate::network::dns::{Dns, resolver_options, search_domains};
+use crate::network::dns::{Dns, SHORT_LABEL, resolver_options, search_domains};
 use crate::network::{ServiceSource, Services, follow};
 
 /// The cache of all services in the agent's data directory.
@@ -103,7 +103,9 @@ pub(super) fn resolver(dns: Option<&Dns>, order: &LaunchSpec) -> Option<Containe
     };
     let mut search = options.dns_search.clone();
     if search.is_empty() {
-        search.push(format!("{}.{DOMAIN}", order.job.project));
+        let domain = format!("{}.{DOMAIN}", order.job.project);
+        let is_member = order.cluster_address.is_some();
+        search.push(if is_member { format!("{SHORT_LABEL}.{domain}") } else { domain });
         search.extend(search_domains());
     }
     let mut resolver = ContainerResolver { address, search, options: options.dns_opt.clone() };

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::model::cluster_network::{IPV6_ATTRIBUTE, takes_ipv6_clients};
 use crate::model::job::{JobSpec, TaskSpec};
 use crate::model::workflow::StepAction;
 use crate::state::State;
@@ -19,9 +20,36 @@ fn tasks(spec: &JobSpec) -> impl Iterator<Item = &TaskSpec> {
     spec.tasks.iter().chain(of_steps.flatten())
 }
 
+/// The warnings about a job's networks.
+pub fn warnings(state: &State, spec: &JobSpec, file: &[JobSpec]) -> Vec<String> {
+    let mut found = local_networks(state, spec, file);
+    if forgoes_ipv6(spec) && state.nodes().any(|node| node.attributes.contains_key(IPV6_ATTRIBUTE))
+    {
+        found.push(format!(
+            "job {}: it gets no outgoing IPv6, so that IPv6 clients reach its published port; to \
+             have both, publish on one IPv4 address or through a proxy",
+            spec.id()
+        ));
+    }
+    found
+}
+
+/// Whether it is only on cluster networks, and publishes a port to IPv6 clients.
+fn forgoes_ipv6(spec: &JobSpec) -> bool {
+    let Some(owner) = spec.cluster_task() else { return false };
+    let publishes = |task: &TaskSpec| {
+        task.ports.iter().filter(|port| !spec.is_cluster_port(port)).any(|port| {
+            !task.options.addresses.contains_key(&port.name)
+                || task.options.addresses_of(&port.name).any(takes_ipv6_clients)
+        })
+    };
+    owner.options.networks.values().all(|network| network.cluster)
+        && spec.tasks.iter().any(|task| spec.is_on_cluster_networks(task) && publishes(task))
+}
+
 /// Names a job's networks of one node that have the name of a cluster network of its project. The
 /// jobs of its `file` count as submitted.
-pub fn warnings(state: &State, spec: &JobSpec, file: &[JobSpec]) -> Vec<String> {
+fn local_networks(state: &State, spec: &JobSpec, file: &[JobSpec]) -> Vec<String> {
     let mut local: BTreeSet<_> = tasks(spec)
         .flat_map(|task| &task.options.networks)
         .filter(|(_, network)| !network.cluster && network.external.is_none())
@@ -50,4 +78,34 @@ pub fn warnings(state: &State, spec: &JobSpec, file: &[JobSpec]) -> Vec<String> 
         }
     }
     found
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::job::{JobKind, PortSpec, Protocol, SharedNetwork, TaskRuntime};
+
+    #[test]
+    fn only_a_port_that_ipv6_clients_reach_costs_outgoing_ipv6() {
+        for (host, address, expected) in [
+            (None, None, false),
+            (Some(80), None, true),
+            (Some(80), Some("0.0.0.0"), true),
+            (Some(80), Some("2001:db8::1"), true),
+            (Some(80), Some("192.0.2.1"), false),
+        ] {
+            let mut task = TaskSpec::new("web".parse().unwrap(), TaskRuntime::Process);
+            let network = SharedNetwork { cluster: true, ..SharedNetwork::default() };
+            task.options.networks.insert("shop".parse().unwrap(), network);
+            let name = "http".parse().unwrap();
+            let port = PortSpec { name, container: Some(80), host, protocol: Protocol::Tcp };
+            if let Some(address) = address {
+                task.options.addresses.insert(port.name.clone(), address.parse().unwrap());
+            }
+            task.ports.push(port);
+            let kind = JobKind::Service { replicas: 1 };
+            let spec = JobSpec::new("web".parse().unwrap(), kind, vec![task]);
+            assert_eq!(forgoes_ipv6(&spec), expected, "{host:?} {address:?}");
+        }
+    }
 }

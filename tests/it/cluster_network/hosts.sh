@@ -226,6 +226,7 @@ has_other_key() {
 job() {
   nodes[${1#*/}]=$2
   printf '%s\n' --- "job: ${1#*/}" "project: ${1%/*}" "placement: { require: [node.name == $2] }" "${@:3}"
+  [[ $* == *ports:* ]] || echo 'shutdown_delay: 0s'
   cat <<'END'
 replicas: 1
 image: busybox:1

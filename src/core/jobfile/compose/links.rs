@@ -25,6 +25,7 @@ pub(super) fn read(services: &[&Entry], notes: &mut ServiceNotes) -> Links {
     let mut order: BTreeMap<&str, BTreeSet<String>> =
         services.iter().map(|service| (service.key.as_str(), declared(service))).collect();
     let mut links = Links::default();
+    let mut alias_targets = BTreeMap::<String, String>::new();
     for service in services {
         let name = service.key.as_str();
         let mut seen = BTreeSet::new();
@@ -32,6 +33,15 @@ pub(super) fn read(services: &[&Entry], notes: &mut ServiceNotes) -> Links {
             let (target, alias) = link.split_once(':').unwrap_or((&link, ""));
             if !alias.is_empty() {
                 links.aliases.entry(target.to_owned()).or_default().insert(alias.to_owned());
+                let first =
+                    alias_targets.entry(alias.to_owned()).or_insert_with(|| target.to_owned());
+                if first.as_str() != target {
+                    let note = format!(
+                        "links give the alias {alias} to several services, and on a shared \
+                         network it leads to all of them; use an alias for each"
+                    );
+                    notes.add(name, note);
+                }
             }
             if !seen.insert(target.to_owned()) || order[name].contains(target) {
                 continue;

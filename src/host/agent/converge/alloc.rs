@@ -231,7 +231,9 @@ impl Alloc {
     /// No delay if it has received no traffic for a while.
     pub(super) fn lingers_until(&self) -> Timestamp {
         let spec = &self.assignment.spec;
-        let callable = self.stop && !self.is_batch() && spec.ports().next().is_some();
+        // Members of cluster networks are called on all ports, declared or not.
+        let has_callers = spec.ports().next().is_some() || spec.cluster_task().is_some();
+        let callable = self.stop && !self.is_batch() && has_callers;
         match self.left_at {
             Some(at) if callable && !self.gone && !self.cut_off && self.failing.is_none() => {
                 at + spec.shutdown_delay

@@ -18,6 +18,7 @@ use super::engine::{Docker, LABEL_CLUSTER, LABEL_NODE, error};
 use super::networks::{self, NetworkAttachment};
 use crate::agent::launch_spec::{LaunchSpec, TaskOwner};
 use crate::agent::runtime::{ListedTask, Runtime, RuntimeError};
+use crate::model::cluster_network::takes_ipv6_clients;
 use crate::model::job::SharedNetwork;
 
 /// The engine's network with the cluster's range.
@@ -83,6 +84,13 @@ async fn running(engine: &Engine, id: &str) -> Result<Option<Value>, RuntimeErro
 }
 
 impl Docker {
+    /// Tells the servers whether the engine has IPv6, so that they can warn of members without it.
+    pub(super) async fn publish_ipv6(&self) {
+        if let Ok(default) = self.engine.get::<Value>("/networks/bridge").await {
+            self.settings.network.engine_has_ipv6.send_replace(default["EnableIPv6"] == true);
+        }
+    }
+
     /// Waits for the data path, if the task has a cluster address.
     pub(super) async fn cluster_member(
         &self,
@@ -205,7 +213,7 @@ pub(super) async fn prepare(
         ));
     }
     if order.spec.options.networks.values().all(|network| network.cluster) {
-        let outside = create_outside(engine, &order.owner).await?;
+        let outside = create_outside(engine, order).await?;
         joined.push((outside.to_owned(), EndpointSettings::default()));
     }
     Ok(joined)
@@ -213,13 +221,24 @@ pub(super) async fn prepare(
 
 /// Creates the network that leads outside, with the default bridge's MTU and IPv6, which a new
 /// network does not inherit. Returns its name.
-async fn create_outside(engine: &Engine, owner: &TaskOwner) -> Result<&'static str, RuntimeError> {
+async fn create_outside(engine: &Engine, order: &LaunchSpec) -> Result<&'static str, RuntimeError> {
+    let owner = &order.owner;
     let default: Value = match engine.get("/networks/bridge").await {
         Err(RuntimeError::NotFound(_)) => Value::Null,
         found => found?,
     };
     let mtu = default["Options"][OPTION_MTU].as_str().unwrap_or("1500");
-    if default["EnableIPv6"] == true {
+    let has_ipv6 = default["EnableIPv6"] == true;
+    let publishes_on_ipv6 = order.opened_ports().any(|port| {
+        takes_ipv6_clients(port.address_on(order.bind_address))
+            || order.further_addresses(port).any(takes_ipv6_clients)
+    });
+    if has_ipv6 && publishes_on_ipv6 {
+        tracing::warn!(
+            task = %order.key,
+            "a member of a cluster network gets no outgoing IPv6, since it publishes a port on IPv6"
+        );
+    } else if has_ipv6 {
         match create_outside_ipv6(engine, owner, mtu).await {
             Ok(()) => return Ok(OUTSIDE_IPV6),
             Err(error @ RuntimeError::Unavailable(_)) => return Err(error),

@@ -157,6 +157,7 @@ impl Docker {
             warm,
         };
         this.publish_networks().await;
+        this.publish_ipv6().await;
         Ok((this, facts))
     }
 

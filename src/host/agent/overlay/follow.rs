@@ -21,7 +21,9 @@ use crate::env::Env;
 use crate::limits::TOPOLOGY_BYTES_MAX;
 use crate::model::agent::Config;
 use crate::model::cluster_network::topology::{NetworkHello, NodeTopology};
-use crate::model::cluster_network::{HOST_ATTRIBUTE, PROXY_ATTRIBUTE, Tunnel, VIP_ATTRIBUTE};
+use crate::model::cluster_network::{
+    HOST_ATTRIBUTE, IPV6_ATTRIBUTE, PROXY_ATTRIBUTE, Tunnel, VIP_ATTRIBUTE,
+};
 use crate::model::node::NodeSpec;
 use crate::model::reason::legacy;
 use crate::net::{KeepAlive, MemberClient, host_id};
@@ -119,12 +121,16 @@ impl NetworkFollower {
     async fn watch_range(&self) {
         let mut ranges = self.handle.range.subscribe();
         let mut engine = self.handle.engine_problem.subscribe();
+        let mut ipv6 = self.handle.engine_has_ipv6.subscribe();
         loop {
+            let has_ipv6 = *ipv6.borrow_and_update();
+            set_attribute(&self.spec, IPV6_ATTRIBUTE, has_ipv6.then_some("yes"));
             let range = *ranges.borrow_and_update();
             let collides = self.on_node(move |node| node.check_range(range)).await.is_err();
             tokio::select! {
                 _ = ranges.changed() => {}
                 _ = engine.changed() => {}
+                _ = ipv6.changed() => {}
                 () = tokio::time::sleep(COLLISION_INTERVAL), if collides => {}
             }
         }

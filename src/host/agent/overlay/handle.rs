@@ -37,6 +37,8 @@ pub(crate) struct ClusterNetwork {
     pub(crate) term: watch::Sender<u64>,
     /// Why the engine's containers can't take part.
     pub(crate) engine_problem: watch::Sender<Option<&'static str>>,
+    /// Whether the engine's default bridge has IPv6.
+    pub(crate) engine_has_ipv6: watch::Sender<bool>,
     /// A replica needs them.
     pub(super) wanted: Arc<Notify>,
     pub(super) released: Arc<AtomicBool>,

@@ -8,7 +8,7 @@ use hickory_proto::rr::rdata::{A, AAAA, PTR, SOA, SRV};
 use hickory_proto::rr::{DNSClass, Name, RData, Record, RecordType};
 use hickory_proto::serialize::binary::{BinEncodable as _, BinEncoder};
 
-use super::names::{Resolution, SrvTarget, resolve};
+use super::names::{Resolution, SrvTarget, expand_short, is_member_name, resolve};
 use crate::limits::{DNS_QUESTION_BYTES_MAX, DNS_TTL_SECONDS};
 use crate::model::agent::{DOMAIN, LegacyDomain};
 use crate::services::{ServiceCatalog, Services};
@@ -90,8 +90,13 @@ pub(super) fn answer_member(
         (OpCode::Query, [query]) if query.query_class() == DNSClass::IN => {
             let known = services.read();
             let labels = query.name().iter().map(|label| String::from_utf8_lossy(label));
-            let labels: Vec<String> = labels.map(|label| label.to_ascii_lowercase()).collect();
-            let of_member = on_network(&labels);
+            let mut labels: Vec<String> = labels.map(|label| label.to_ascii_lowercase()).collect();
+            let is_short = expand_short(&mut labels);
+            let mut of_member = on_network(&labels);
+            // They share no network, and at the job's node, another project's port may answer.
+            if of_member.is_none() && is_short && is_member_name(&known, &labels) {
+                of_member = Some(Resolution::Empty);
+            }
             let is_known = of_member.is_some() || known.is_populated();
             let meaning = of_member.unwrap_or_else(|| resolve(&known, legacy, &labels));
             if meaning == Resolution::Foreign && asked.is_local {

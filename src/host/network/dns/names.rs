@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use super::SHORT_LABEL;
 use crate::model::agent::{DOMAIN, LegacyDomain};
 use crate::services::{ReadyReplica, Service, ServiceCatalog};
 
@@ -53,6 +54,23 @@ pub(super) fn resolve(
         return resolve_orch(known, rest);
     }
     resolve_mesos(known, legacy.labels(), labels)
+}
+
+/// Turns a name in a member's search domain into the full name. False if it is not in one.
+pub(super) fn expand_short(labels: &mut Vec<String>) -> bool {
+    let is_short =
+        matches!(labels.as_slice(), [.., mark, _, top] if mark == SHORT_LABEL && top == DOMAIN);
+    if is_short {
+        labels.remove(labels.len() - 3);
+    }
+    is_short
+}
+
+/// Whether it is the full name of a job on cluster networks, or of one of its replicas.
+pub(super) fn is_member_name(known: &ServiceCatalog, labels: &[String]) -> bool {
+    let ([job, project, _] | [_, job, project, _]) = labels else { return false };
+    let protected = known.service(project, job).and_then(|service| service.protected.as_ref());
+    protected.is_some_and(|addresses| !addresses.members.is_empty())
 }
 
 /// Resolves a name under `orch`; `labels` exclude that suffix.

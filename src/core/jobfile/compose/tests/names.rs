@@ -73,6 +73,17 @@ fn a_link_is_a_dependency() {
 }
 
 #[test]
+fn one_alias_for_two_services_gets_a_note() {
+    for (target, is_noted) in [("a", false), ("b", true)] {
+        let found = good(&format!(
+            "services:\n  a: {{ image: x }}\n  b: {{ image: x }}\n  \
+             c: {{ image: x, links: ['a:db'] }}\n  d: {{ image: x, links: ['{target}:db'] }}\n"
+        ));
+        assert_eq!(found.notes.iter().any(|note| note.contains("alias db")), is_noted);
+    }
+}
+
+#[test]
 fn links_that_compose_refuses_give_no_order() {
     let found = good(
         "services:\n  a: { image: x, links: [b, a, gone, off, idle] }\n  b: { image: x, links: [c] }\n  \

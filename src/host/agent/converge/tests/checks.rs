@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::model::allocation::CheckResult;
-use crate::model::job::PortSpec;
+use crate::model::job::{PortSpec, SharedNetwork};
 
 /// A service with a readiness check, on a port, with a delay of two seconds.
 fn ready_checked() -> Assignment {
@@ -165,6 +165,22 @@ fn who_was_not_called_or_has_no_port_does_not_linger() {
         bench.settle();
         assert_eq!(bench.report(id).status, AllocStatus::Stopped, "{id}");
     }
+}
+
+#[test]
+fn a_member_of_a_cluster_network_lingers_without_a_port() {
+    let mut bench = synced();
+    let mut order = ready_checked();
+    let task = &mut Arc::make_mut(&mut order.spec).tasks[0];
+    task.ports.clear();
+    let network = SharedNetwork { cluster: true, ..SharedNetwork::default() };
+    task.options.networks.insert("shop".parse().unwrap(), network);
+    bench.order(vec![order], Vec::new());
+    bench.settle();
+    readiness(&mut bench, 1, CheckOutcome::Passes);
+    bench.order(Vec::new(), vec![(1, 2)]);
+    bench.pass(60_000);
+    assert_eq!(bench.world.stopped_at, Some(2000));
 }
 
 #[test]

@@ -113,6 +113,29 @@ fn services_replicas_and_ports_have_names() {
 }
 
 #[test]
+fn a_members_short_name_never_gives_the_node_of_another_member() {
+    let services = services(1);
+    let db = v1::Service {
+        project: "default".into(),
+        job: "db".into(),
+        replicas: vec![v1::ServiceReplica { host: "10.0.0.7".into(), ..Default::default() }],
+        protected: Some(v1::ProtectedAddresses { members: vec![1], ..Default::default() }),
+        ..v1::Service::default()
+    };
+    services.apply(v1::Services { services: vec![db], ..Default::default() });
+    for (name, records) in [
+        ("db._short.default.orch", 0),
+        ("0.db._short.default.orch", 0),
+        ("db.default.orch", 1),
+        ("0.db.default.orch", 1),
+        ("web._short.default.orch", 1),
+    ] {
+        let reply = ask(&services, ASKED, &question(name, RecordType::A)).unwrap();
+        assert_eq!(reply.answers.len(), records, "{name}");
+    }
+}
+
+#[test]
 fn names_of_mesos_dns_go_on_working() {
     let a = RecordType::A;
     let http = "0 1 25000 a10.web.default.orch., 0 1 25001 a11.web.default.orch.";
