@@ -84,7 +84,7 @@ async fn running(engine: &Engine, id: &str) -> Result<Option<Value>, RuntimeErro
 }
 
 impl Docker {
-    /// Tells the servers whether the engine has IPv6, so that they can warn of members without it.
+    /// Reports whether the engine has IPv6, so that the servers can warn of members without it.
     pub(super) async fn publish_ipv6(&self) {
         if let Ok(default) = self.engine.get::<Value>("/networks/bridge").await {
             self.settings.network.engine_has_ipv6.send_replace(default["EnableIPv6"] == true);

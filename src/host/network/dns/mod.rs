@@ -33,9 +33,9 @@ use crate::services::Services;
 /// and 127.0.0.54.
 pub const OWN_ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 53, 53, 53));
 const PORT: u16 = 53;
-/// Members of cluster networks search `_short.PROJECT.orch`, so that a short name can be told from a
-/// full one. No job can have this name.
-pub const SHORT_LABEL: &str = "_short";
+/// Members of cluster networks search `orch-member.PROJECT.orch`, so that a short name differs from
+/// a full one. It has no underscore, since older resolvers refuse such a host name.
+pub const SHORT_LABEL: &str = "orch-member";
 
 /// A running DNS server. Clones refer to the same one.
 #[derive(Debug, Clone)]

@@ -59,7 +59,7 @@ pub(super) fn resolve(
 /// Turns a name in a member's search domain into the full name. False if it is not in one.
 pub(super) fn expand_short(labels: &mut Vec<String>) -> bool {
     let is_short =
-        matches!(labels.as_slice(), [.., mark, _, top] if mark == SHORT_LABEL && top == DOMAIN);
+        matches!(labels.as_slice(), [_, .., mark, _, top] if mark == SHORT_LABEL && top == DOMAIN);
     if is_short {
         labels.remove(labels.len() - 3);
     }

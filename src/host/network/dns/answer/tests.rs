@@ -124,11 +124,11 @@ fn a_members_short_name_never_gives_the_node_of_another_member() {
     };
     services.apply(v1::Services { services: vec![db], ..Default::default() });
     for (name, records) in [
-        ("db._short.default.orch", 0),
-        ("0.db._short.default.orch", 0),
+        ("db.orch-member.default.orch", 0),
+        ("0.db.orch-member.default.orch", 0),
         ("db.default.orch", 1),
         ("0.db.default.orch", 1),
-        ("web._short.default.orch", 1),
+        ("web.orch-member.default.orch", 1),
     ] {
         let reply = ask(&services, ASKED, &question(name, RecordType::A)).unwrap();
         assert_eq!(reply.answers.len(), records, "{name}");
