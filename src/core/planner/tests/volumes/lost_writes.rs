@@ -8,7 +8,7 @@ const UNREPORTED: [&str; 2] = ["no node has reported", "orch volume reset data -
 const DISASTERS: [fn(Site) -> Site; 2] = [restored, recovered];
 
 fn restored(old: Site) -> Site {
-    let mut site = Site { disks: old.disks.clone(), ..Site::new(5) };
+    let mut site = Site { disks: old.disks.clone(), made: old.made, ..Site::new(5) };
     site.cluster.apply(Command::FoundCluster { cluster_id: 2 });
     site.restore(&old.snapshot());
     site
