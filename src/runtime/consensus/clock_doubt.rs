@@ -13,6 +13,7 @@ use super::Consensus;
 use super::core::Core;
 use crate::fault;
 use crate::limits::{CLOCK_DIFFERENCE_MS, TIME_GAP_MS};
+use crate::model::access::{MemberId, MemberRole};
 use crate::model::name::NodeName;
 use crate::model::node::NodeState;
 use crate::model::time::{Millis, Timestamp};
@@ -39,12 +40,25 @@ pub enum ClockDoubt {
          servers, or remove the nodes that are gone"
     )]
     NoAgent,
+    /// Of the nodes of a single server, only one has reported, which may be on the server's host.
+    #[error(
+        "expiry waits until a second agent connects, since the first may have the server's clock; \
+         check that clock, or remove the nodes that are gone"
+    )]
+    OneAgent,
     /// This node is one of those whose clocks contradict the gap.
     #[error(
         "schedules, backups and expiry wait while the clocks of nodes such as {0} show no such \
          jump; if those are wrong, correct them"
     )]
     Agents(NodeName),
+}
+
+impl ClockDoubt {
+    /// Whether schedules and backups wait too. One node that stays off is too usual for that.
+    pub fn holds_runs(&self) -> bool {
+        *self != Self::OneAgent
+    }
 }
 
 /// The leader's knowledge of the clocks; empty while no gap is held.
@@ -67,14 +81,23 @@ impl ClockEvidence {
         let wait = Duration::from_millis(fault::number("AGENT_CLOCK_WAIT_MS", AGENT_CLOCK_WAIT_MS));
         let mut ready = state.nodes().filter(|node| node.state == NodeState::Ready);
         let held = state.held_gaps(state.stamp().at).length();
-        self.doubt =
-            if since.elapsed() < wait && ready.any(|node| !self.agents.contains_key(&node.name)) {
-                Some(ClockDoubt::Unread)
-            } else {
-                let is_silent = self.agents.is_empty() && state.nodes().next().is_some();
-                self.compare(servers, held).or(is_silent.then_some(ClockDoubt::NoAgent))
-            };
+        self.doubt = if since.elapsed() < wait
+            && ready.any(|node| !self.agents.contains_key(&node.name))
+        {
+            Some(ClockDoubt::Unread)
+        } else {
+            let nodes = state.nodes().filter(|node| may_connect(state, &node.name)).take(2).count();
+            self.compare(servers, held).or_else(|| self.lack_of_agents(servers.len(), nodes))
+        };
         self.doubt.clone()
+    }
+
+    fn lack_of_agents(&self, servers: usize, nodes: usize) -> Option<ClockDoubt> {
+        match self.agents.len() {
+            0 if nodes > 0 => Some(ClockDoubt::NoAgent),
+            1 if nodes > 1 && servers == 1 => Some(ClockDoubt::OneAgent),
+            _ => None,
+        }
     }
 
     fn compare(&self, servers: &[Option<i64>], held: Millis) -> Option<ClockDoubt> {
@@ -94,6 +117,12 @@ impl ClockEvidence {
         let agreeing = agreeing_servers.max(agreeing_agents);
         (against.len() >= agreeing).then(|| ClockDoubt::Agents(node.clone()))
     }
+}
+
+/// Whether a node was not revoked. A cluster without certificates admits none, and refuses none.
+fn may_connect(state: &State, node: &NodeName) -> bool {
+    let member = MemberId { role: MemberRole::Agent, name: node.to_string() };
+    state.access().has_admitted(&member) || !state.access().refuses(&member, 0)
 }
 
 impl Core {
@@ -145,6 +174,18 @@ mod tests {
         assert_eq!(doubt(&[Some(0), Some(-DAY), None], &[0]), Some(ClockDoubt::Servers));
         assert_eq!(doubt(&[Some(0), Some(-DAY), Some(0)], &[]), None);
         assert_eq!(doubt(&[Some(0)], &[]), None);
+    }
+
+    #[test]
+    fn one_agent_does_not_confirm_the_clock_of_a_single_server_with_further_nodes() {
+        let mut evidence = ClockEvidence::default();
+        assert_eq!(evidence.lack_of_agents(1, 0), None);
+        assert_eq!(evidence.lack_of_agents(3, 1), Some(ClockDoubt::NoAgent));
+        evidence.agents.insert("n0".parse().unwrap(), (Instant::now(), Some(0)));
+        assert_eq!(evidence.lack_of_agents(1, 2), Some(ClockDoubt::OneAgent));
+        assert_eq!(evidence.lack_of_agents(1, 1), None);
+        assert_eq!(evidence.lack_of_agents(3, 2), None);
+        assert!(!ClockDoubt::OneAgent.holds_runs() && ClockDoubt::NoAgent.holds_runs());
     }
 
     #[test]
