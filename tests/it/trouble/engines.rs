@@ -1,8 +1,10 @@
 //! Engines that can't hold all limits, and agents that can't reach what they have started.
 
-use std::io::{BufRead as _, BufReader, Write as _};
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::net::Shutdown;
 use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::net::{UnixListener, UnixStream};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use serde_json::json;
 
@@ -69,6 +71,52 @@ fn a_node_says_which_limits_its_kernel_does_not_hold() {
     let cluster = start_with_stand_in();
     let node = cluster.orch(&["node", "status", "n1", "-o", "json"]).ok().json();
     assert_eq!(node["attributes"]["docker.limits"], "not enforced: memory", "{node}");
+}
+
+/// Relays a connection to the real engine, but answers the first start as if runc had died.
+fn fail_first_start(mut agent: UnixStream, has_failed: &AtomicBool) -> std::io::Result<()> {
+    let host = std::env::var("DOCKER_HOST").unwrap_or_default();
+    let socket = host.strip_prefix("unix://").unwrap_or("/var/run/docker.sock");
+    let mut engine = UnixStream::connect(socket)?;
+    let mut from = engine.try_clone()?;
+    let mut to = agent.try_clone()?;
+    std::thread::spawn(move || {
+        let _ = std::io::copy(&mut from, &mut to);
+        to.shutdown(Shutdown::Both)
+    });
+    let mut buffer = vec![0; 1 << 16];
+    while let Ok(length @ 1..) = agent.read(&mut buffer) {
+        let is_start = String::from_utf8_lossy(&buffer[..length]).contains("/start");
+        if is_start && !has_failed.swap(true, Ordering::Relaxed) {
+            let message = "OCI runtime create failed: runc create failed: unable to start \
+                container process: waiting for init preliminary setup: read init-p: connection \
+                reset by peer: unknown";
+            let body = json!({ "message": message }).to_string();
+            let head = "HTTP/1.1 500 Internal Server Error\r\ncontent-type: application/json";
+            write!(agent, "{head}\r\ncontent-length: {}\r\n\r\n{body}", body.len())?;
+        } else {
+            engine.write_all(&buffer[..length])?;
+        }
+    }
+    engine.shutdown(Shutdown::Both)
+}
+
+#[test]
+fn a_step_does_not_fail_because_the_container_runtime_has_died_once() {
+    static HAS_FAILED: AtomicBool = AtomicBool::new(false);
+    let image = require_image();
+    let mut cluster = Cluster::start(1);
+    let socket = cluster.path().join("engine");
+    let listener = UnixListener::bind(&socket).unwrap();
+    std::thread::spawn(move || {
+        for agent in listener.incoming().flatten() {
+            std::thread::spawn(move || fail_first_start(agent, &HAS_FAILED));
+        }
+    });
+    cluster.agent("n1", &["--runtime", "docker", "--docker-socket", socket.to_str().unwrap()]);
+    let job = format!("job: once\nsteps: {{ it: {{ image: \"{image}\", run: echo }} }}\n");
+    cluster.orch(&["run", &cluster.job_file(&job)]).ok();
+    assert!(HAS_FAILED.load(Ordering::Relaxed));
 }
 
 #[test]

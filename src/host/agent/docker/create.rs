@@ -21,6 +21,7 @@ use super::engine::{
 };
 use super::files;
 use super::images;
+use super::messages::has_runtime_died;
 use super::networks::{self, SharedNetworks};
 use super::options::{self, HostAccess};
 use super::owners;
@@ -37,6 +38,9 @@ const PATH_CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 /// Log rotation of a container.
 const LOG_FILE_SIZE: &str = "10m";
 const LOG_FILES: &str = "3";
+/// Attempts to start a container whose runtime dies first. The task has not run then, so this is no
+/// attempt of a step and no restart.
+const START_ATTEMPTS: usize = 3;
 
 /// Creates and starts the task's container, in place of its previous one.
 pub(super) async fn start(
@@ -137,7 +141,14 @@ pub(super) async fn start_existing(
     id: &str,
     member: Option<&ClusterMember>,
 ) -> Result<(), RuntimeError> {
-    engine.start_container(id, None).await.map_err(error)?;
+    let mut started = Ok(());
+    for _ in 0..START_ATTEMPTS {
+        started = engine.start_container(id, None).await;
+        if !started.as_ref().is_err_and(|why| has_runtime_died(&why.to_string())) {
+            break;
+        }
+    }
+    started.map_err(error)?;
     match member {
         Some(member) => member.attach(engine, id).await,
         None => Ok(()),

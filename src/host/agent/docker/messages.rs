@@ -83,6 +83,12 @@ pub(super) fn is_freeze_failure(text: &str) -> bool {
     text.contains("unable to freeze")
 }
 
+/// Whether runc's own process has died before it could run the container's command, which happens
+/// now and then on a busy host.
+pub(super) fn has_runtime_died(text: &str) -> bool {
+    text.contains("OCI runtime create failed") && text.contains("init-p: connection reset by peer")
+}
+
 /// Whether the output of a credential helper says that it has no credentials for the registry.
 pub(super) fn has_no_credentials(output: &str) -> bool {
     output.contains("credentials not found")

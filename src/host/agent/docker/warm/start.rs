@@ -122,7 +122,7 @@ impl Docker {
         blocking(move || dir.create()).await?;
         let options = CreateContainerOptionsBuilder::new().name(name).build();
         let id = self.engine.create_container(Some(options), body).await.map_err(error)?.id;
-        self.engine.start_container(&id, None).await.map_err(error)?;
+        create::start_existing(&self.engine, &id, None).await?;
         cgroups::check_weight(&self.engine, &id, &order.spec).await;
         let ready = async {
             loop {
