@@ -243,7 +243,7 @@ fn lack_capacity(pass: &Pass<'_>, id: &JobId, job: &Job, missing: &[u32]) -> boo
         }
         Err(wait) => matches!(
             wait,
-            VolumeWait::Missing { .. } | VolumeWait::Unreported { .. } | VolumeWait::Moving { .. }
+            VolumeWait::Missing { .. } | VolumeWait::Unconfirmed | VolumeWait::Moving { .. }
         ),
     };
     // Without local data, all replicas have the same choice of nodes.

@@ -602,7 +602,6 @@ impl ApplyContext<'_> {
             spec = self.accept_again(&spec)?;
         }
         job.volumes_left_on = None;
-        self.dismiss_renames(id, &job);
         self.push_version(id, &mut job, spec, JobChange::Restarted, None);
         Ok(Reply::Job { version: job.current().version, changed: true })
     }

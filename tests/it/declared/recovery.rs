@@ -149,11 +149,10 @@ fn a_volume_that_has_moved_to_a_later_node_does_not_start_on_its_old_copy() {
         });
     };
     status_says(&cluster, "db", "a move has sent it to n2");
-    status_says(&cluster, "queue", "orch volume reset queue -p default");
+    status_says(&cluster, "queue", "orch volume confirm");
     let plan = cluster.orch(&["plan", &cluster.job_file(&late("new", "node.name == n1"))]);
     plan.says(&["a node that the cluster has forgotten"]);
-    cluster.orch(&["volume", "reset", "new"]).says(&["volume new not found"]);
-    cluster.orch(&["volume", "reset", "queue", "-p", "default"]).ok();
+    cluster.orch(&["volume", "confirm"]).ok();
     cluster.submit(&late("queue", "node.name == n1"));
     running(&cluster, "queue");
     cluster.start_member("n2");

@@ -237,6 +237,7 @@ const EXPECTED: &[(&str, &[&str])] = &[
             "DELETE /v1/nodes/{name}",
             "DELETE /v1/proxies/{name}",
             "GET /v1/nodes/{name}/drain",
+            "POST /v1/volume-nodes/confirm",
             "POST /v1/certificate-orders/retry",
             "POST /v1/certificates",
             "POST /v1/nodes/{name}/drain",

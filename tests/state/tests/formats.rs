@@ -143,6 +143,7 @@ pub(super) fn later_commands() -> Vec<Command> {
             issue: 1,
             certificate: IssuedCertificate { key: Digest([1; 32]), expires_at: Timestamp(1) },
         })),
+        VolumeChange::NodesConfirmed.into(),
         VolumeChange::Chosen(crate::state::volumes::CopyChoice {
             project: Default::default(),
             node: name(),

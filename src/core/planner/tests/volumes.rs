@@ -227,6 +227,10 @@ impl Site {
         self.cluster.apply(VolumeChange::Chosen(choice.unwrap()).into());
     }
 
+    fn confirm(&mut self) {
+        self.cluster.apply(VolumeChange::NodesConfirmed.into());
+    }
+
     /// As the manual says.
     fn move_db(&mut self, to: &str) {
         self.cluster.apply(Command::StopJob { job: "db".parse().unwrap(), purge: false });

@@ -51,8 +51,8 @@ impl CopyCondition {
 pub enum VolumeWait {
     /// This node has to list its volumes first.
     Listing { volume: String, node: NodeName },
-    /// A node that a recovery or restore has left out may have its copy.
-    Unreported { volume: String, project: ProjectName },
+    /// A node that a recovery or restore has left out may have its data.
+    Unconfirmed,
     /// Its copy is gone.
     Missing { volume: String, project: ProjectName, node: NodeName, status: CopyCondition },
     /// It has several copies, each in words, and none is the job's.
@@ -75,7 +75,7 @@ impl VolumeWait {
     /// The API's `reason_code`.
     pub fn code(&self) -> &'static str {
         match self {
-            Self::Listing { .. } | Self::Unreported { .. } => "volume_unknown",
+            Self::Listing { .. } | Self::Unconfirmed => "volume_unknown",
             Self::Missing { .. } => "volume_missing",
             Self::Choice { .. } | Self::Sent { .. } | Self::Withheld { .. } => "volume_ambiguous",
             Self::Split { .. } => "volumes_apart",
@@ -93,11 +93,10 @@ impl fmt::Display for VolumeWait {
                 "waiting for {node} to list its volumes, since it may have {volume}; check its \
                  agent and its engine, or if it is gone for good: orch node remove {node}"
             ),
-            Self::Unreported { volume, project } => write!(
-                f,
-                "volume {volume} may have a copy that no node has reported, on a node that the \
-                 cluster has forgotten in its recovery or restore; start the agent of that node, or \
-                 continue without that copy: orch volume reset {volume} -p {project}"
+            Self::Unconfirmed => f.write_str(
+                "its data may be on a node that the cluster has forgotten in its recovery or \
+                 restore; start all agents, pin each job with a host directory to the node that has \
+                 it, then: orch volume confirm",
             ),
             Self::Missing { volume, project, node, status } => {
                 let remedies =
@@ -274,7 +273,8 @@ impl State {
         let replica = Replica::new(id, spec, index);
         if !spec.has_local_data() || spec.kind == JobKind::System {
             // It has no data on a node, or runs on each node with the copy that is there.
-            return self.node_during_moves(replica, None);
+            let node = self.node_during_moves(replica, None)?;
+            return self.unconfirmed_wait(replica, &[]).map_or(Ok(node), Err);
         }
         let copies = self.bound_copies(replica)?;
         // Data without a record stays on the node where the replica first ran.
@@ -284,13 +284,15 @@ impl State {
         };
         let bound = copies.first().map(|(_, copy)| &copy.node).or_else(home);
         let node = self.node_during_moves(replica, bound)?;
-        self.writer_wait(replica, &copies).map_or(Ok(node), Err)
+        let wait = self.unconfirmed_wait(replica, &copies);
+        wait.or_else(|| self.writer_wait(replica, &copies)).map_or(Ok(node), Err)
     }
 
     /// Why the replicas or steps of a job could not start now.
     pub fn volume_waits(&self, id: &JobId, job: &Job) -> Vec<VolumeWait> {
         let spec = job.spec();
-        let indices = if spec.has_local_data() { 0..job.replicas() } else { 0..0 };
+        let is_held = self.volumes.is_unconfirmed && !job.volume_nodes.is_empty();
+        let indices = if spec.has_local_data() || is_held { 0..job.replicas() } else { 0..0 };
         let steps = spec.workflow.iter().flat_map(|workflow| &workflow.steps);
         let steps = steps.filter_map(|step| match &step.action {
             StepAction::Task(task) => Some((&*task.spec, 0)),
@@ -315,11 +317,6 @@ impl State {
                 if self.begins_second_copy(replica, &mount, volume, &copies) {
                     copies.clear();
                 }
-            }
-            if copies.is_empty()
-                && let Some(wait) = self.unreported_wait(replica, &mount)
-            {
-                return Err(wait);
             }
             choices.push((copies, mount));
         }
@@ -441,6 +438,9 @@ impl State {
                 });
                 copies.extend(moved.map(|(id, _)| id));
             }
+            let mut later = self.later_copies(replica, volume, own);
+            later.retain(|copy| !copies.contains(copy));
+            copies.extend(later);
             return Ok(copies);
         }
         if !replica.needs_the_one_copy(mount) {

@@ -26,7 +26,7 @@ pub enum VolumeChange {
     Restored { node: NodeName, volume: FoundVolume },
     /// An operator has removed a copy.
     Removed { id: VolumeId, copy: CopyId },
-    /// An operator gives up the data of copies that are gone; without any, of unreported ones.
+    /// An operator gives up the data of copies that are gone.
     Reset { id: VolumeId, copies: Vec<CopyId> },
     /// A move to another node.
     Move(MoveChange),
@@ -36,6 +36,8 @@ pub enum VolumeChange {
     Chosen(CopyChoice),
     /// An operator has removed the anonymous volume that a replica had at a path.
     AnonymousRemoved { job: JobId, replica: u32, target: String },
+    /// An operator confirms that each node which a recovery may have forgotten is connected.
+    NodesConfirmed,
 }
 
 /// The volumes of a node at one moment.
@@ -82,6 +84,7 @@ impl Change for VolumeChange {
             Self::Reset { .. } => "reset_volume",
             Self::Move(_) => "move_volume",
             Self::Chosen(_) => "use_volume",
+            Self::NodesConfirmed => "confirm_nodes",
         }
     }
 
@@ -90,6 +93,7 @@ impl Change for VolumeChange {
             Self::Listed(listing) if listing.volumes.iter().any(|one| one.sent_to.is_some()) => {
                 Rule::CopyHandovers.format()
             }
+            Self::NodesConfirmed => Rule::CopyHandovers.format(),
             Self::Chosen(_) => Rule::ChosenCopies.format(),
             Self::Move(change) => change.rule().format(),
             Self::AnonymousRemoved { .. } => Rule::DroppedVolumes.format(),
@@ -111,7 +115,7 @@ impl Change for VolumeChange {
             Self::Reset { id, copies } => work(id) * copies.len() as u64,
             Self::Move(_) => cost::ALLOCATION,
             Self::Chosen(choice) => choice.by_volume().keys().map(work).sum(),
-            Self::AnonymousRemoved { .. } => cost::ROW,
+            Self::AnonymousRemoved { .. } | Self::NodesConfirmed => cost::ROW,
         }
     }
 
@@ -128,18 +132,12 @@ impl Change for VolumeChange {
                 context.record_anonymous_removal(job, *replica, target);
             }
             Self::Removed { id, copy } => {
-                context.prune_unreported();
                 context.release_copy(&copy.node, id.copy(copy.number));
                 context.record_removal(id, copy);
             }
-            Self::Reset { id, copies }
-                if copies.is_empty() && context.state.has(Rule::CopyHandovers) =>
-            {
-                context.reset_unreported(id);
-            }
+            Self::NodesConfirmed => context.confirm_nodes(),
             Self::Reset { id, copies } => {
                 context.state.check_reset(id, copies)?;
-                context.prune_unreported();
                 copies.iter().for_each(|copy| context.reset_copy(id, copy));
             }
         }
@@ -263,7 +261,6 @@ impl ApplyContext<'_> {
             self.record_found(&id, listed, origin);
         }
         self.renew_volume_grants(node);
-        self.prune_unreported();
         let was_awaited = self.state.volumes.awaited.remove(node).is_some();
         if was_unlisted || (was_awaited && self.state.awaited_node(false).is_none()) {
             let change = VolumeEvent::Listed;
@@ -409,7 +406,9 @@ impl ApplyContext<'_> {
         };
         // A restore over a copy that is lost, or that a replica has, takes the place of no other.
         let replaced = if is_spare { lost.into_iter().min_by_key(rank) } else { None };
+        let has_lost_writes = self.state.volumes.writes_lost_at.is_some();
         let known = self.put_found(&copy, restored);
+        known.is_confirmed = has_lost_writes;
         known.is_restored = true;
         known.origin = origin;
         known.twin_removed_at = None;

@@ -30,8 +30,8 @@ impl State {
     }
 
     /// Why a framework's task has to wait before it starts on a node: the copy there may be an older
-    /// one, or a node that has not listed its volumes may have the data.
-    pub(crate) fn task_volume_wait(
+    /// one, or a node that is unknown or has not listed its volumes may have the data.
+    pub fn task_volume_wait(
         &self,
         job: &JobId,
         spec: &JobSpec,
@@ -41,8 +41,8 @@ impl State {
             return None;
         }
         let replica = Replica::new(job, spec, 0);
-        let mut uses = self.volume_uses(spec).into_iter();
-        uses.find_map(|mount| {
+        let mut bound = Vec::new();
+        let wait = self.volume_uses(spec).into_iter().find_map(|mount| {
             if !self.is_binding(replica, &mount) {
                 return None;
             }
@@ -52,6 +52,7 @@ impl State {
             {
                 return Some(wait);
             }
+            bound.extend(here.map(|(copy, _)| (mount.id.clone(), copy)));
             let is_doubtful = record.is_some_and(|one| one.origin == RecordOrigin::Snapshot);
             if here.is_some() && !is_doubtful {
                 return None;
@@ -66,7 +67,8 @@ impl State {
             };
             let node = awaited.or_else(|| self.returning_node(&mount.id))?.clone();
             Some(VolumeWait::Listing { volume: mount.id.name, node })
-        })
+        });
+        wait.or_else(|| self.unconfirmed_wait(replica, &bound))
     }
 
     /// The first volume that a framework's task would miss on a node.

@@ -1,32 +1,39 @@
-//! Copies on nodes that the state does not know, because they joined in the writes that a recovery
+//! Data on nodes that the state does not know, because they joined in the writes that a recovery
 //! has undone, or after the snapshot of another cluster was saved.
 //!
-//! A replica without a copy may have got one there. It waits until a node reports that, or an
-//! operator resets the volume. A job that is submitted later only gets a warning, since most are
-//! new; if its copy appears after all, that counts as returned.
-
-use serde::{Deserialize, Serialize};
+//! Any job may have got its data there, or may have moved there, and nothing in the state shows it.
+//! So after a recovery, no task with data on a node starts until an operator confirms that those
+//! nodes are connected. Exempt is only data that is known to be current: a task has run with it
+//! since, or an operator has chosen or restored it.
+//!
+//! A restore has to bring a cluster back without a further step. After it, only the snapshot's jobs
+//! wait, and only for a volume that has no copy at all.
 
 use super::binding::{Replica, VolumeWait};
-use super::table::{CopyId, RecordOrigin, VolumeCopy, VolumeTable};
+use super::history::CopyOriginKind;
+use super::table::{CopyId, RecordOrigin, Volume, VolumeCopy, VolumeTable};
+use crate::model::allocation::{AllocStatus, Allocation, Desired, StopReason};
 use crate::model::job::{JobKind, JobSpec};
-use crate::model::name::{JobId, ProjectName};
-use crate::model::ownership::{ClusterName, NameKind};
-use crate::model::time::{Millis, Timestamp};
+use crate::model::name::JobId;
+use crate::model::time::Timestamp;
 use crate::model::volume::{VolumeEvent, VolumeId, VolumeUse};
 use crate::state::format::Rule;
 use crate::state::{ApplyContext, Event, State, cost};
 
-/// How long after a recovery or restore a new volume gets a warning.
-const WARNING_PERIOD: Millis = Millis::from_secs(30 * 24 * 3600);
+/// Whether an allocation has outlasted the lost writes, or is newer. An agent answers the order to
+/// run one that has ended in them with that end, and a restore stops allocations as moved.
+fn has_run_after(alloc: &Allocation, since: Timestamp) -> bool {
+    let has_finished_later = || {
+        alloc.status != AllocStatus::Lost
+            && alloc.tasks.values().any(|task| task.finished_at > Some(since))
+    };
+    (!alloc.ended() && alloc.desired != Desired::Stop(StopReason::Moved))
+        || alloc.created_at > since
+        || has_finished_later()
+}
 
-/// A volume that may have more copies than nodes have reported.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct UnreportedVolume {
-    /// The project that may reset it.
-    project: ProjectName,
-    /// How many copies it has if each replica has got one.
-    copies: usize,
+fn is_service(spec: &JobSpec) -> bool {
+    matches!(spec.kind, JobKind::Service { .. })
 }
 
 impl VolumeTable {
@@ -35,27 +42,12 @@ impl VolumeTable {
         self.writes_lost_at
     }
 
-    /// The project of a volume whose replicas get no new copy, since one may be unreported.
-    pub fn unreported_project(&self, id: &VolumeId) -> Option<&ProjectName> {
-        let volume = self.unreported.get(id)?;
-        (self.current_copies(id).len() < volume.copies).then_some(&volume.project)
-    }
-
-    /// The kept copies that no move has left behind.
-    fn current_copies(&self, id: &VolumeId) -> Vec<&CopyId> {
-        let Some(volume) = self.get(id) else { return Vec::new() };
-        let current = volume.kept_copies().filter(|(copy, known)| {
-            !known.may_be_outdated() && volume.outdated_since(copy).is_none()
-        });
-        current.map(|(copy, _)| copy).collect()
-    }
-
     /// Whether the replicas of a volume have continued without a copy that a node is about to add.
     pub(super) fn has_continued(&self, id: &VolumeId) -> bool {
         let Some(since) = self.writes_lost_at else { return false };
         let Some(volume) = self.get(id) else { return false };
-        if volume.origin != RecordOrigin::Placement || self.unreported_project(id).is_some() {
-            // Its replicas still wait for that copy, or for a choice.
+        if volume.origin != RecordOrigin::Placement {
+            // Its replicas still wait for a choice.
             return false;
         }
         // A replica may be about to start on a copy that its node has not listed yet.
@@ -69,109 +61,165 @@ impl VolumeTable {
 }
 
 impl State {
-    /// Why a replica may not begin with an empty copy.
-    pub(super) fn unreported_wait(
+    /// Whether a job has data on its nodes. A system job uses that of each node, and so misses none.
+    fn has_node_data(&self, id: &JobId, spec: &JobSpec) -> bool {
+        spec.kind != JobKind::System
+            && (self.stays_with_data(id, spec) || self.has_anonymous_data(id))
+    }
+
+    fn has_anonymous_data(&self, id: &JobId) -> bool {
+        self.job(id).is_some_and(|job| !job.volume_nodes.is_empty())
+    }
+
+    /// Whether a job of a restored snapshot would begin a volume that an unknown node may have.
+    fn lacks_first_copy(&self, id: &JobId, spec: &JobSpec) -> bool {
+        let without_copy = &self.volumes.without_copy;
+        if without_copy.is_empty() || spec.kind == JobKind::System {
+            return false;
+        }
+        self.volume_uses(spec).iter().any(|mount| {
+            !mount.is_disposable
+                && without_copy.get(&mount.id).is_some_and(|jobs| jobs.contains(id))
+        })
+    }
+
+    /// Whether a replica of a service has run with its data after the lost writes.
+    fn has_replica_run(&self, replica: Replica<'_>, since: Timestamp) -> bool {
+        is_service(replica.spec)
+            && self.newest_of(replica.job).any(|alloc| {
+                alloc.index == replica.slot
+                    && has_run_after(alloc, since)
+                    && self.spec_of(alloc).is_some_and(|spec| self.has_node_data(replica.job, spec))
+            })
+    }
+
+    /// Whether a copy is known to have the data that a replica needs.
+    fn is_current_copy(
         &self,
         replica: Replica<'_>,
         mount: &VolumeUse,
+        copy: &CopyId,
+        since: Timestamp,
+    ) -> bool {
+        let known = self.volumes.get(&mount.id).and_then(|volume| volume.copies.get(copy));
+        if known.is_some_and(|known| known.is_confirmed) {
+            return true;
+        }
+        if mount.writes && is_service(replica.spec) {
+            // It may have left the other writers of that copy.
+            return false;
+        }
+        self.allocs_on(&copy.node).any(|alloc| {
+            alloc.grant_of(&mount.id).is_some_and(|it| it.writes && it.number == copy.number)
+                && has_run_after(alloc, since)
+                && self.spec_of(alloc).is_some_and(|spec| spec.kind != JobKind::System)
+        })
+    }
+
+    /// Why a replica may not start before the confirmation. `bound` are the copies that it gets.
+    pub(super) fn unconfirmed_wait(
+        &self,
+        replica: Replica<'_>,
+        bound: &[(VolumeId, &CopyId)],
     ) -> Option<VolumeWait> {
-        let project = self.volumes.unreported_project(&mount.id)?.clone();
-        self.is_binding(replica, mount)
-            .then(|| VolumeWait::Unreported { volume: mount.id.name.clone(), project })
-    }
-
-    /// The warnings for a job that is submitted with volumes which an unknown node may have.
-    pub fn lost_write_warnings(&self, spec: &JobSpec) -> Vec<String> {
-        let Some(since) = self.volumes.writes_lost_at else { return Vec::new() };
-        let id = spec.id();
-        let mut warnings = Vec::new();
-        for part in spec.parts().filter(|part| part.kind != JobKind::System) {
-            let replica = Replica::new(&id, part, 0);
-            for mount in self.volume_uses(part) {
-                if !self.is_binding(replica, &mount)
-                    || !self.volumes.current_copies(&mount.id).is_empty()
-                {
-                    continue;
-                }
-                if let Some(wait) = self.unreported_wait(replica, &mount) {
-                    warnings.push(wait.to_string());
-                } else if self.last.at.since(since) < WARNING_PERIOD {
-                    warnings.push(format!(
-                        "volume {} has no known copy, and may start empty; its data may be on a node \
-                         that the cluster has forgotten in its recovery or restore at {}; if the \
-                         job has run before, start the agent of that node first",
-                        mount.id.name,
-                        since.to_rfc3339()
-                    ));
-                }
-            }
+        let since = self.volumes.writes_lost_at?;
+        if self.lacks_first_copy(replica.job, replica.spec) {
+            return Some(VolumeWait::Unconfirmed);
         }
-        warnings.sort();
-        warnings.dedup();
-        warnings
-    }
-
-    /// How many copies a volume has if each replica of a job has got one; 0 if none lacks one.
-    fn possible_copies(&self, id: &JobId, spec: &JobSpec, mount: &VolumeUse) -> usize {
-        let replica = Replica::new(id, spec, 0);
-        if spec.kind == JobKind::System || !self.is_binding(replica, mount) {
-            return 0;
-        }
-        let user = self.volumes.get(&mount.id).and_then(|volume| volume.users.get(id));
-        let own = user.map(|user| user.replicas.clone()).unwrap_or_default();
-        let current = self.volumes.current_copies(&mount.id);
-        if let JobKind::Service { replicas } = spec.kind
-            && !replica.needs_the_one_copy(mount)
+        if !self.volumes.is_unconfirmed
+            || !self.has_node_data(replica.job, replica.spec)
+            || self.has_replica_run(replica, since)
         {
-            let lacking = replicas as usize - own.range(..replicas).count();
-            let used = current.iter().filter(|copy| own.values().any(|one| one == **copy)).count();
-            return if lacking == 0 { 0 } else { used + lacking };
+            return None;
         }
-        let is_lacking =
-            own.is_empty() && current.iter().all(|copy| self.excludes_node(spec, &copy.node));
-        if is_lacking { current.len() + 1 } else { 0 }
+        let mut uses = self.volume_uses(replica.spec);
+        uses.retain(|mount| self.is_binding(replica, mount));
+        let is_current = |mount: &VolumeUse| {
+            let own = bound.iter().find(|(id, _)| *id == mount.id);
+            own.is_some_and(|(_, copy)| self.is_current_copy(replica, mount, copy, since))
+        };
+        // Anonymous volumes move with the named ones, whereas a host directory has no record.
+        let is_known =
+            !uses.is_empty() && uses.iter().all(is_current) && !self.has_home(replica.spec);
+        if is_known { None } else { Some(VolumeWait::Unconfirmed) }
+    }
+
+    /// The copies from the lost writes to which a replica may have changed from its own.
+    pub(super) fn later_copies<'v>(
+        &self,
+        replica: Replica<'_>,
+        volume: &'v Volume,
+        own: &CopyId,
+    ) -> Vec<&'v CopyId> {
+        let Some(since) = self.volumes.writes_lost_at else { return Vec::new() };
+        let Some(known) = volume.copies.get(own) else { return Vec::new() };
+        if known.is_confirmed || known.last_write.as_ref().is_some_and(|last| last.at > since) {
+            return Vec::new();
+        }
+        let later = volume.kept_copies().filter(|(id, copy)| {
+            copy.origin
+                .as_ref()
+                .is_some_and(|it| it.kind == CopyOriginKind::Found && it.at >= since)
+                && !volume.is_assigned(id)
+                && !self.has_replica_run(replica, since)
+        });
+        later.map(|(id, _)| id).collect()
+    }
+
+    /// The warning for a job whose next start may wait for the confirmation.
+    pub fn unconfirmed_warning(&self, spec: &JobSpec) -> Option<String> {
+        let id = spec.id();
+        let may_wait = if self.volumes.is_unconfirmed {
+            spec.kind == JobKind::Framework || spec.parts().any(|it| self.has_node_data(&id, it))
+        } else {
+            spec.parts().any(|it| self.lacks_first_copy(&id, it))
+        };
+        may_wait.then(|| format!("a start may have to wait, since {}", VolumeWait::Unconfirmed))
     }
 }
 
 impl ApplyContext<'_> {
-    /// Records the volumes for which the lost writes may have placed a replica.
+    /// Follows a recovery.
     pub(super) fn record_lost_writes(&mut self) {
+        if self.state.has(Rule::CopyHandovers) {
+            self.state.volumes.writes_lost_at = Some(self.stamp.at);
+            self.state.volumes.is_unconfirmed = true;
+        }
+    }
+
+    /// Follows the restore of another cluster's snapshot.
+    pub(super) fn record_foreign_snapshot(&mut self) {
         if !self.state.has(Rule::CopyHandovers) {
             return;
         }
         self.state.volumes.writes_lost_at = Some(self.stamp.at);
+        self.state.volumes.without_copy.clear();
         let jobs = self.state.jobs.clone();
         for (id, job) in jobs.iter().filter(|(_, job)| !job.purged) {
             for spec in job.spec().parts() {
                 for mount in self.state.volume_uses(spec) {
-                    let copies = self.state.possible_copies(id, spec, &mount);
-                    let name = ClusterName::new(NameKind::Volume, &mount.id.name);
-                    let claim = self.state.ownership().get(&name);
-                    let project = claim.map_or(&id.project, |claim| &claim.owner).clone();
-                    let all = &mut self.state.volumes.unreported;
-                    if copies > all.get(&mount.id).map_or(0, |known| known.copies) {
-                        all.insert(mount.id, UnreportedVolume { project, copies });
+                    let table = &mut self.state.volumes;
+                    if table.get(&mount.id).is_none() {
+                        table.without_copy.entry(mount.id).or_default().insert(id.clone());
                     }
                 }
             }
         }
     }
 
-    /// Forgets the volumes whose copies are all reported, so that a later removal causes no wait.
-    pub(super) fn prune_unreported(&mut self) {
+    /// An operator states that each node with data is connected, or is given up.
+    pub(super) fn confirm_nodes(&mut self) {
         let table = &mut self.state.volumes;
-        self.work.add_each(table.unreported.len(), cost::LOOKUP);
-        for id in table.unreported.clone().keys() {
-            if table.unreported_project(id).is_none() {
-                table.unreported.remove(id);
-            }
+        if !table.is_unconfirmed && table.without_copy.is_empty() {
+            return;
         }
-    }
-
-    /// Lets the replicas of a volume begin without the copies that no node has reported.
-    pub(super) fn reset_unreported(&mut self, id: &VolumeId) {
-        self.state.volumes.unreported.remove(id);
-        // The planner tries all replicas again after this event, whichever node it names.
+        table.is_unconfirmed = false;
+        table.without_copy.clear();
+        // A node that has only just connected has not listed its copies yet.
+        self.work.add_each(self.state.nodes.len(), cost::LOOKUP);
+        self.state.await_listings(std::iter::empty());
+        // After this event the leader asks for those listings, and the planner tries all replicas
+        // again, whichever node it names.
         let first = self.state.nodes().next().map(|node| node.name.clone());
         if let Some(node) = first {
             let change = VolumeEvent::Listed;

@@ -31,6 +31,7 @@ impl Volume {
         }
         for (id, copy) in &mut self.copies {
             copy.seen = 0;
+            copy.is_confirmed = false;
             copy.twin_removed_at = None;
             copy.is_unlisted |= absent.contains(&id.node);
         }
@@ -50,7 +51,7 @@ impl Volume {
 
 impl State {
     /// Waits for the ready nodes to list the copies that they have made for these clusters.
-    fn await_listings(&mut self, clusters: impl Iterator<Item = u64>) {
+    pub(super) fn await_listings(&mut self, clusters: impl Iterator<Item = u64>) {
         let ready = self.nodes().filter(|one| one.state == NodeState::Ready && one.lists_volumes());
         let ready: Vec<_> = ready.map(|node| node.name.clone()).collect();
         let table = &mut self.volumes;
@@ -168,7 +169,7 @@ impl ApplyContext<'_> {
                     self.put_former(&id, former);
                 }
             }
-            self.record_lost_writes();
+            self.record_foreign_snapshot();
         }
         let awaited = self.state.volumes.awaited.iter();
         let known = awaited.filter(|node| self.state.node(node).is_some()).cloned().collect();

@@ -263,13 +263,4 @@ impl ApplyContext<'_> {
             }
         }
     }
-
-    /// An operator restarts a running job, and so accepts that it continues no other.
-    pub(crate) fn dismiss_renames(&mut self, id: &JobId, job: &Job) {
-        if job.active() {
-            let mut own = self.state.dropped_volumes.of(id).to_vec();
-            own.retain(|one| one.former_job.is_none());
-            self.state.dropped_volumes.set(id, own);
-        }
-    }
 }

@@ -1,6 +1,6 @@
 //! The records of volumes, and their index by node.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet};
@@ -8,7 +8,6 @@ use serde::{Deserialize, Serialize};
 
 use super::handover::CopyHandover;
 use super::history::{CopyOrigin, FormerCopy};
-use super::lost_writes::UnreportedVolume;
 use super::renames::MountPurpose;
 use crate::model::backup::CopyBackup;
 use crate::model::name::{JobId, NodeName, ProjectName};
@@ -103,6 +102,9 @@ pub struct VolumeCopy {
     /// An operator has chosen it, also for jobs that have had no copy yet.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_chosen: bool,
+    /// An operator has chosen or restored it since writes were last lost.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_confirmed: bool,
 }
 
 /// What is known of a copy.
@@ -252,7 +254,11 @@ pub struct VolumeTable {
     /// The log index at which an operator last changed a copy; older listings are void.
     pub(super) changed: u64,
     pub(super) writes_lost_at: Option<Timestamp>,
-    pub(super) unreported: OrdMap<VolumeId, UnreportedVolume>,
+    /// No operator has confirmed since a recovery that all nodes with data are connected.
+    pub(super) is_unconfirmed: bool,
+    /// The volumes that have had no copy since the restore of another cluster's snapshot, with their
+    /// jobs in that snapshot, until the same confirmation.
+    pub(super) without_copy: OrdMap<VolumeId, BTreeSet<JobId>>,
     by_node: OrdSet<(NodeName, VolumeId)>,
     pub(super) moves: OrdMap<u64, Arc<VolumeMove>>,
     pub(super) last_move: u64,
@@ -275,7 +281,8 @@ pub(crate) enum VolumeRow {
     Inactive((NodeName, VolumeId), InactiveCopy),
     Former(VolumeId, Arc<Vec<FormerCopy>>),
     WritesLost(Timestamp),
-    Unreported(VolumeId, UnreportedVolume),
+    Unconfirmed,
+    WithoutCopy(VolumeId, BTreeSet<JobId>),
 }
 
 impl VolumeTable {
@@ -397,6 +404,7 @@ impl VolumeTable {
         project: &ProjectName,
         copy: &CopyId,
     ) -> &mut VolumeCopy {
+        self.without_copy.remove(id);
         self.by_node.insert((copy.node.clone(), id.clone()));
         self.record(id, project, RecordOrigin::Placement).copies.entry(copy.clone()).or_default()
     }
@@ -443,10 +451,11 @@ impl Table for VolumeTable {
             )
             .chain(self.former.iter().map(|(id, all)| VolumeRow::Former(id.clone(), all.clone())))
             .chain(self.writes_lost_at.map(VolumeRow::WritesLost))
+            .chain(self.is_unconfirmed.then_some(VolumeRow::Unconfirmed))
             .chain(
-                self.unreported
+                self.without_copy
                     .iter()
-                    .map(|(id, one)| VolumeRow::Unreported(id.clone(), one.clone())),
+                    .map(|(id, jobs)| VolumeRow::WithoutCopy(id.clone(), jobs.clone())),
             )
     }
 
@@ -465,7 +474,8 @@ impl Table for VolumeTable {
             VolumeRow::Inactive(key, copy) => drop(self.inactive.insert(key, copy)),
             VolumeRow::Former(id, all) => drop(self.former.insert(id, all)),
             VolumeRow::WritesLost(at) => self.writes_lost_at = Some(at),
-            VolumeRow::Unreported(id, one) => drop(self.unreported.insert(id, one)),
+            VolumeRow::Unconfirmed => self.is_unconfirmed = true,
+            VolumeRow::WithoutCopy(id, jobs) => drop(self.without_copy.insert(id, jobs)),
         }
     }
 

@@ -133,6 +133,10 @@ pub(crate) async fn run(args: &RecoverArgs, context: &Context, backends: &Backen
             Ok(Exit::USAGE)
         }
         None => {
+            note(
+                "jobs with data that don't run will wait until you have started all agents, and \
+                 have run: orch volume confirm",
+            );
             note("next: start this server, then see \"Majority lost\" in orch help backup");
             Ok(Exit::DONE)
         }

@@ -104,6 +104,8 @@ enum VolumeVerb {
         #[command(flatten)]
         scope: VolumeScope,
     },
+    /// After a recovery, confirm that all nodes with data are connected, so that their jobs start
+    Confirm,
     /// Remove volumes that are not in use, with their data
     Rm {
         /// The volumes
@@ -144,6 +146,7 @@ pub(crate) async fn run(args: VolumeArgs, context: &Context) -> Outcome {
         }
         VolumeVerb::Status { name, scope } => status(&name, &scope, context).await?,
         VolumeVerb::Reset { name, scope } => reset(&name, &scope, context).await?,
+        VolumeVerb::Confirm => confirm_nodes(context).await?,
         VolumeVerb::Rm { names, yes, scope } => remove(&names, yes, &scope, context).await?,
     }
     Ok(Exit::DONE)
@@ -230,7 +233,6 @@ async fn reset(name: &str, scope: &VolumeScope, context: &Context) -> Result<(),
             .is_none_or(|one| !row.is_lost() && one.status != VolumeCopyState::Replaced)
     };
     rows.sort_by_key(|row| (is_there(row), row.name != name));
-    // A volume of which no node has reported a copy has no row.
     let volume = rows.first();
     if let Some(volume) = volume {
         scope.check_explicit(name, volume)?;
@@ -246,9 +248,15 @@ async fn reset(name: &str, scope: &VolumeScope, context: &Context) -> Result<(),
     })?;
     reset.warning.iter().for_each(|text| warn(text));
     context.output.value(&reset, || {
-        let on = if reset.nodes.is_empty() { "" } else { " on " };
         let nodes = reset.nodes.join(", ");
-        format!("reset volume {}{on}{nodes}; its jobs no longer wait for it", reset.name)
+        format!("reset volume {} on {nodes}; its jobs no longer wait for it", reset.name)
+    })
+}
+
+async fn confirm_nodes(context: &Context) -> Result<(), Failure> {
+    context.client.send(ApiCall::new(Method::POST, ["volume-nodes", "confirm"])).await?;
+    context.output.value(&serde_json::json!({ "confirmed": true }), || {
+        "confirmed; jobs no longer wait for nodes that the cluster has forgotten".to_owned()
     })
 }
 

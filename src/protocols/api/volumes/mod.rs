@@ -6,7 +6,8 @@ mod choice;
 pub(super) mod list;
 mod lost_move;
 pub(super) mod moves;
+mod recovery;
 pub(super) mod single;
 
 pub(crate) const RESOURCES: crate::http::routes::Resources =
-    &[choice::ROUTES, list::ROUTES, moves::ROUTES, single::ROUTES];
+    &[choice::ROUTES, list::ROUTES, moves::ROUTES, recovery::ROUTES, single::ROUTES];

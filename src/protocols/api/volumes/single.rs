@@ -421,13 +421,6 @@ pub(super) fn own_records(
     all.into_iter()
 }
 
-/// The project's volume of this name, if its replicas wait for a copy that no node has reported.
-fn unreported(catalog: &VolumeCatalog, name: &str, project: &ProjectName) -> Option<VolumeId> {
-    let name = catalog.resolve(name, project);
-    let ids = [false, true].map(|is_process| VolumeId { name: name.clone(), is_process });
-    ids.into_iter().find(|id| catalog.state.volumes().unreported_project(id) == Some(project))
-}
-
 /// Gives up the data of a copy that is gone, so that the replicas which wait for it start without.
 /// Deletes nothing.
 #[utoipa::path(
@@ -457,14 +450,6 @@ pub(crate) async fn reset_volume(
     let is_lost = |(id, copy): &(VolumeId, CopyId)| state.lost_copies(id).contains(copy);
     if copies.iter().any(is_lost) {
         copies.retain(is_lost);
-    } else if only.is_none()
-        && let Some(id) = unreported(&catalog, &name, &project)
-    {
-        let name = id.name.clone();
-        context
-            .propose(&caller, key, VolumeChange::Reset { id, copies: Vec::new() }.into())
-            .await?;
-        return Ok(Json(VolumeReset { name, nodes: Vec::new(), warning: None }));
     }
     let (id, _) = copies.first().cloned().ok_or_else(|| Problem::not_found("volume", &name))?;
     let copies: Vec<_> =

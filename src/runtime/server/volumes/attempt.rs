@@ -10,7 +10,8 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::inspection::{
-    check_containers, empty_leftovers, id_of, inspect_move, is_anonymous_member, volumes_on,
+    MoveInspection, check_containers, check_writers, empty_leftovers, id_of, inspect_move,
+    is_anonymous_member, volumes_on,
 };
 use super::moves::VolumeMoves;
 use super::staging::{end_staged, ending_requests, exchange_staged, staged_by};
@@ -78,7 +79,7 @@ pub(super) async fn run(leader: &VolumeMoves, one: &mut VolumeMove) -> Result<()
     }
     drop(state);
     let size = found.iter().map(|source| source.facts.bytes).fold(0, u64::saturating_add);
-    let sources = found.into_iter().map(|found| found.source).collect();
+    let sources = found.iter().map(|found| found.source.clone()).collect();
     leader.propose(MoveStep::Prepare(sources).of(one)).await?;
     let prepared = leader.state().volumes().get_move(one.id).cloned();
     *one = prepared.filter(|now| now.epoch == one.epoch + 1).ok_or_else(superseded)?;
@@ -86,7 +87,7 @@ pub(super) async fn run(leader: &VolumeMoves, one: &mut VolumeMove) -> Result<()
     let attempt = MoveAttempt { leader, one: one.clone(), size, pass, counts: Default::default() };
     tokio::select! {
         biased;
-        done = attempt.copy_and_switch() => done?,
+        done = attempt.copy_and_switch(&found) => done?,
         failed = attempt.report() => return failed,
     }
     let staged = staged_by(&leader.state(), one);
@@ -95,7 +96,7 @@ pub(super) async fn run(leader: &VolumeMoves, one: &mut VolumeMove) -> Result<()
 }
 
 impl MoveAttempt<'_> {
-    async fn copy_and_switch(&self) -> Result<(), MoveError> {
+    async fn copy_and_switch(&self, found: &[MoveInspection]) -> Result<(), MoveError> {
         let VolumeMove { order, members, .. } = &self.one;
         let mut fetched = Vec::new();
         self.fetch_images(&mut fetched).await?;
@@ -124,6 +125,8 @@ impl MoveAttempt<'_> {
             .await?;
         check_still_free(&self.leader.state(), order, members)
             .map_err(|error| MoveError::Failed(error.to_string()))?;
+        // Another service may have been submitted since the inspection.
+        check_writers(&self.leader.state(), order, members, found)?;
         self.step(MoveStep::Switch(self.progress())).await
     }
 

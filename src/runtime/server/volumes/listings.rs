@@ -102,6 +102,10 @@ impl ListingSchedule {
                         self.add(node, BATCH_DELAY);
                     }
                 }
+                // An operator's confirmation makes all ready nodes awaited again.
+                Event::VolumeChanged { change: VolumeEvent::Listed, .. } => {
+                    table.awaited().iter().for_each(|node| self.add(node, BATCH_DELAY));
+                }
                 // A second copy makes the sizes of all worth knowing.
                 Event::VolumeChanged { name, node, change, .. } => {
                     if matches!(
@@ -333,9 +337,7 @@ fn recorded(state: &State, node: &NodeName, volumes: Vec<EngineVolume>) -> Vec<F
         // Several agents may share an engine.
         let is_elsewhere = is_ours
             && volume.node.parse().is_ok_and(|own| own != *node && state.node(&own).is_some());
-        let unreported = table.unreported_project(&id);
-        let is_named = unreported.is_some() || named.contains_key(id.name.as_str());
-        let is_wanted = is_ours || record.is_some() || is_named;
+        let is_wanted = is_ours || record.is_some() || named.contains_key(id.name.as_str());
         if !is_volume_name(&volume.name)
             || !volume.job.is_empty()
             || !(is_known || (is_wanted && !is_elsewhere))
@@ -345,7 +347,6 @@ fn recorded(state: &State, node: &NodeName, volumes: Vec<EngineVolume>) -> Vec<F
         let claim = state.ownership().get(&ClusterName::new(NameKind::Volume, &id.name));
         let project = if is_ours { volume.creator.parse().ok() } else { None };
         let project = project.or_else(|| claim.map(|claim| claim.owner.clone()));
-        let project = project.or_else(|| unreported.cloned());
         let project =
             project.or_else(|| named.get(id.name.as_str()).map(|project| (*project).clone()));
         let sent_to = unknown_move(state, &volume);

@@ -57,6 +57,7 @@ impl AuditDetails for VolumeChange {
             | Self::RestoredFrom { .. }
             | Self::Removed { .. }
             | Self::AnonymousRemoved { .. }
+            | Self::NodesConfirmed
             | Self::Move(_) => Value::Null,
         }
     }

@@ -377,7 +377,17 @@ fn a_job_that_is_renamed_with_its_volume_is_warned_and_a_second_database_is_not(
         cluster.deploy(&renamed);
         assert!(cluster.status_warnings().contains(&expected));
         assert_eq!(cluster.planned(&service("third", "image: 'a:1', volumes: ['own:/d']")), "");
-        cluster.apply(Command::RestartJob { job: db() });
+        for change in [
+            Command::RestartJob { job: db() },
+            Command::RollbackJob { job: db(), to: Some(1) },
+            Command::StopJob { job: db(), purge: false },
+        ] {
+            cluster.apply(change);
+            assert!(cluster.status_warnings().contains(&expected));
+        }
+        cluster.deploy(&renamed);
+        assert!(cluster.has_dropped());
+        cluster.remove_copy("data");
         assert!(!cluster.has_dropped());
     }
 }

@@ -64,16 +64,9 @@ pub(crate) fn left_by(state: &State, spec: &JobSpec) -> Vec<String> {
 
 /// The warnings for the status of a job.
 pub(crate) fn of_job(state: &State, id: &JobId, job: &Job) -> Vec<String> {
-    let dropped = state.unused_data(id).into_iter().map(|data| {
-        let text = with_remedy(id, &data);
-        match data.volume.former_job {
-            Some(_) => {
-                format!("{text}; if the jobs are unrelated, this ends with: orch restart {id}")
-            }
-            None => text,
-        }
-    });
-    dropped.chain(older_copies(state, job.spec())).take(WARNINGS_SHOWN).collect()
+    let dropped = state.unused_data(id).into_iter().map(|data| with_remedy(id, &data));
+    let all = dropped.chain(older_copies(state, job.spec()));
+    all.chain(state.unconfirmed_warning(job.spec())).take(WARNINGS_SHOWN).collect()
 }
 
 /// The named volumes of a job that the cluster does not have yet, and that an agent would create.

@@ -182,6 +182,7 @@ impl ApplyContext<'_> {
 
     fn assign_chosen(&mut self, choice: &CopyChoice, id: &VolumeId, chosen: &CopyId) {
         let mut lost = self.state.lost_copies(id);
+        let has_lost_writes = self.state.volumes.writes_lost_at.is_some();
         let Some(volume) = self.state.volumes.get_mut(id) else { return };
         lost.retain(|copy| volume.is_assigned(copy) && !choice.spares(volume, copy));
         if let ChoiceScope::Replica(index) = choice.scope {
@@ -202,6 +203,7 @@ impl ApplyContext<'_> {
         for (other, copy) in &mut volume.copies {
             copy.is_chosen = other == chosen;
             if copy.is_chosen {
+                copy.is_confirmed = has_lost_writes;
                 copy.settle_handover();
             }
             // A returned copy of a replica that keeps its own still awaits a choice.

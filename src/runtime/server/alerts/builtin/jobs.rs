@@ -420,11 +420,10 @@ pub(super) fn failed_moves(input: &RuleInput) -> Vec<Condition> {
 pub(super) fn missing_volumes(input: &RuleInput) -> Vec<Condition> {
     input.each_job(&|id, job| {
         let mut waits = input.state.volume_waits(id, job).into_iter();
-        let wait = waits.find(|wait| {
-            matches!(wait, VolumeWait::Missing { .. } | VolumeWait::Unreported { .. })
-        })?;
-        let remedy = if matches!(wait, VolumeWait::Unreported { .. }) {
-            "Start the agents that the cluster has forgotten, or reset the volume"
+        let wait = waits
+            .find(|wait| matches!(wait, VolumeWait::Missing { .. } | VolumeWait::Unconfirmed))?;
+        let remedy = if matches!(wait, VolumeWait::Unconfirmed) {
+            "Start the agents that the cluster has forgotten, then run orch volume confirm"
         } else {
             "Mount the disk of the volume if it is not mounted, restore the volume from a backup, \
              or reset it to start without its data"

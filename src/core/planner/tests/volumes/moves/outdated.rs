@@ -34,6 +34,7 @@ fn recovered(mut site: Site) -> Site {
         RecoveryRequest { at: site.cluster.now, term: 3, survivor, switched_off: Vec::new() };
     site.cluster.state = site.cluster.state.recovered(&request).unwrap();
     site.cluster.view = Default::default();
+    site.confirm();
     site
 }
 

@@ -217,3 +217,29 @@ fn services_that_shared_a_database_share_the_next_copy_or_the_move_fails() {
     assert!(site.take(MoveStep::Settle));
     assert_eq!(site.last_move().error.as_deref(), Some("app did not become ready on n1"));
 }
+
+#[test]
+fn below_format_5_a_database_of_two_services_does_not_move() {
+    for (format, keys, has_database, is_refused) in [
+        (4, "", true, true),
+        (4, "", false, false),
+        (4, "read_only: true", true, false),
+        (4, "writers: many", true, false),
+        (5, "", true, false),
+    ] {
+        let mut site = Site::new(format);
+        site.run(db("n0"));
+        site.run(with_data("app", keys, "replicas: 1"));
+        let refusal = |site: &Site| {
+            let state = &site.cluster.state;
+            let order = order("n0", "n1");
+            let members = state.check_move(&order, None).unwrap();
+            state.rival_writer_refusal(&order, &members, &data(), has_database)
+        };
+        let why = refusal(&site);
+        assert_eq!(why.is_some(), is_refused, "{format} {keys}");
+        assert!(why.is_none_or(|why| why.starts_with("app and db both write")));
+        site.cluster.apply(Command::StopJob { job: "app".parse().unwrap(), purge: false });
+        assert_eq!(refusal(&site), None);
+    }
+}
