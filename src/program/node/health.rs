@@ -1,7 +1,7 @@
 //! `/healthz` and `/readyz` of agents and proxies.
 //!
 //! Both work without servers, so they stay ready when those are down: otherwise an outage of the
-//! servers would take every proxy out of its load balancer.
+//! servers would take every proxy out of its load balancer. A proxy that serves nothing fails.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -20,6 +20,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::error::NodeError;
 use crate::config::ProcessConfig;
 use crate::network::Services;
+use crate::network::proxy::Proxy;
 
 /// A further connection ends the oldest, so that idle ones can't block a probe. Internal.
 const CONNECTIONS_MAX: usize = 64;
@@ -34,8 +35,8 @@ pub(super) struct Readiness {
     stop: CancellationToken,
     /// Cancelled once a leader has registered the agent.
     pub(super) registered: CancellationToken,
-    /// The proxy's copy of the services.
-    pub(super) services: OnceLock<Services>,
+    /// The proxy, with its copy of the services.
+    pub(super) proxy: OnceLock<(Proxy, Services)>,
 }
 
 impl Readiness {
@@ -45,26 +46,36 @@ impl Readiness {
             has_proxy: process.proxy.is_some(),
             stop: stop.clone(),
             registered: CancellationToken::new(),
-            services: OnceLock::new(),
+            proxy: OnceLock::new(),
         })
     }
 
-    fn why_not_ready(&self) -> Option<&'static str> {
+    async fn why_not_ready(&self) -> Option<&'static str> {
         if self.stop.is_cancelled() {
             Some("stopping")
-        } else if self.has_proxy && !self.services.get().is_some_and(Services::is_populated) {
+        } else if self.has_proxy
+            && !self.proxy.get().is_some_and(|(_, services)| services.is_populated())
+        {
             Some("waiting for a server to send the services; see the log")
         } else if self.has_agent && !self.registered.is_cancelled() {
             Some("waiting for a leader to register this node; see the log")
+        } else if !self.has_agent
+            && let Some((proxy, _)) = self.proxy.get()
+        {
+            // An agent runs its replicas whether or not its proxy serves.
+            proxy.why_not_ready().await
         } else {
             None
         }
     }
 
-    fn respond(&self, path: &str) -> Response<String> {
-        let (status, text) = match (path, self.why_not_ready()) {
-            ("/healthz", _) | ("/readyz", None) => (StatusCode::OK, "ok"),
-            ("/readyz", Some(why)) => (StatusCode::SERVICE_UNAVAILABLE, why),
+    async fn respond(&self, path: &str) -> Response<String> {
+        let (status, text) = match path {
+            "/healthz" => (StatusCode::OK, "ok"),
+            "/readyz" => match self.why_not_ready().await {
+                None => (StatusCode::OK, "ok"),
+                Some(why) => (StatusCode::SERVICE_UNAVAILABLE, why),
+            },
             _ => (StatusCode::NOT_FOUND, "not found; use /healthz or /readyz"),
         };
         let mut response = Response::new(format!("{text}\n"));
@@ -101,7 +112,9 @@ async fn accept(listener: TcpListener, readiness: Arc<Readiness>) {
 
 async fn answer(stream: TcpStream, readiness: Arc<Readiness>) {
     let service = service_fn(move |request: Request<Incoming>| {
-        std::future::ready(Ok::<_, Infallible>(readiness.respond(request.uri().path())))
+        let readiness = readiness.clone();
+        let path = request.uri().path().to_owned();
+        async move { Ok::<_, Infallible>(readiness.respond(&path).await) }
     });
     let mut builder = http1::Builder::new();
     builder.keep_alive(false).max_buf_size(HEAD_BYTES_MAX);

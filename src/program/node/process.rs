@@ -96,7 +96,7 @@ async fn run_parts(
         None => None,
     };
     if let Some(proxy) = &proxy {
-        let _ = readiness.services.set(proxy.services.clone());
+        let _ = readiness.proxy.set((proxy.proxy.clone(), proxy.services.clone()));
     }
     let env = match &server {
         Some(server) => server.hosted_env(MemberRole::Agent, &env),

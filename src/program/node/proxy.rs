@@ -42,7 +42,7 @@ pub(super) fn member(config: &Config) -> MemberId {
 
 /// A proxy; its helpers end when it is dropped.
 pub(super) struct RunningProxy {
-    proxy: Proxy,
+    pub(super) proxy: Proxy,
     pub(super) services: Services,
     end: DropGuard,
     following: tokio::task::JoinHandle<()>,

@@ -99,7 +99,7 @@ pub(super) async fn read_job(
         let mut status = job::status(&view.state, now, &id, known);
         if !status.exposed.is_empty() {
             let reach = ProxyReach::new(&proxies, &view.state, cluster_time);
-            add_port_problems(&mut status.exposed, known.spec(), &proxies.all(), &reach);
+            add_port_problems(&mut status.exposed, known.spec(), &reach);
         }
         Ok(Indexed(view.applied_index, status))
     })

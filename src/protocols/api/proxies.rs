@@ -19,7 +19,7 @@ use crate::http::extract::{IdempotencyKey, NoParams, Params, PathParam, WholeBod
 use crate::http::reply::{Indexed, ProblemResponse};
 use crate::http::routes::{Route, route};
 use crate::limits::CERTIFICATE_BYTES_MAX;
-use crate::model::capability::{Capabilities, Capability};
+use crate::model::capability::Capabilities;
 use crate::model::certificate::CertificateOrigin;
 use crate::model::expose::HostPattern;
 use crate::model::job::JobSpec;
@@ -39,9 +39,6 @@ pub(crate) const ROUTES: &[Route] = &[
     route!(retry_certificates, Write, Proxy, Cluster),
 ];
 
-/// The names of the proxy ports that route by host name.
-const HOST_ROUTED_PORTS: [&str; 2] = ["http", "https"];
-
 /// The proxies that have reported within the last seconds, by name, and those that are lost.
 #[utoipa::path(
     get, path = "/v1/proxies", tag = "proxies",
@@ -59,9 +56,7 @@ pub(super) async fn list_proxies(
     let mut problems =
         blocking(&context, move || ProxyReach::new(&reports, &state, now).by_proxy()).await?;
     let row = |report: ProxyStatus| ProxyRow {
-        problems: (problems.remove(&report.name).into_iter().flatten())
-            .chain(report.unshared.keys().filter_map(|port| unshared_problem(&report, port)))
-            .collect(),
+        problems: problems.remove(&report.name).unwrap_or_default(),
         name: report.name,
         address: report.address,
         version: report.version,
@@ -100,62 +95,19 @@ pub(super) async fn remove_proxy(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Names the replicas of a port, given as `PROJECT/JOB:PORT`, whose connections a proxy no longer
-/// reuses.
-fn unshared_problem(proxy: &ProxyStatus, port: &str) -> Option<String> {
-    let replicas = proxy.unshared.get(port)?;
-    let (job, port_name) = port.split_once(':')?;
-    let names: Vec<_> = replicas.iter().map(|index| format!("{job}.{index}")).collect();
-    Some(format!(
-        "{}: connections to port {port_name} of {} are no longer reused, after a response with \
-         wrong framing; fix the program, or set reuse_connections: false",
-        proxy.name,
-        names.join(", ")
-    ))
-}
-
 /// Adds the problems of proxies to a job's exposed ports.
 pub(super) fn add_port_problems(
     exposed: &mut [ExposedPort],
     job: &JobSpec,
-    proxies: &[ProxyStatus],
     reach: &ProxyReach<'_>,
 ) {
     for one in exposed {
-        let own = format!("{}/{}:{}", job.project, job.name, one.port);
         let Some((name, spec)) = job.expose.iter().find(|(port, _)| port.as_str() == one.port)
         else {
             continue;
         };
         one.problems.extend(reach.of_port(job, name));
         one.awaited_proxies = reach.awaited(&job.id(), spec);
-        let is_named = spec.is_routed_by_name();
-        for proxy in proxies {
-            if !proxy.can(Capability::RouteRules)
-                && (spec.needs_new_proxy() || !spec.rules.keys().is_empty())
-            {
-                let effect =
-                    if spec.needs_new_proxy() { "does not serve it" } else { "ignores its rules" };
-                one.problems.push(format!(
-                    "{}: orch {} {effect}; upgrade the proxy",
-                    proxy.name, proxy.version
-                ));
-            } else if spec.rules.needs_format_5() && !proxy.can(Capability::ConnectionRules) {
-                one.problems.push(format!(
-                    "{}: orch {} ignores buffer_requests, keep_header_case and reuse_connections; \
-                     upgrade the proxy",
-                    proxy.name, proxy.version
-                ));
-            }
-            one.problems.extend(unshared_problem(proxy, &own));
-            let closed = proxy.ports.iter().filter(|port| {
-                port.what == own || (is_named && HOST_ROUTED_PORTS.contains(&port.what.as_str()))
-            });
-            one.problems.extend(closed.filter_map(|port| {
-                let why = port.problem.as_ref()?;
-                Some(format!("{}: port {} is not open: {why}", proxy.name, port.port))
-            }));
-        }
     }
 }
 

@@ -13,7 +13,6 @@ use crate::http::reply::{Indexed, ProblemResponse};
 use crate::http::routes::{Route, route};
 use crate::model::expose::ExposeSpec;
 use crate::model::name::{JobId, PortName};
-use crate::model::proxy::ProxyStatus;
 use crate::server::ProxyReach;
 use crate::state::{Job, State as ClusterState};
 
@@ -35,10 +34,6 @@ pub(super) async fn list_routes(
     let now = context.consensus.state_time();
     Ok(blocking(&context, move || {
         let reach = ProxyReach::new(&reports, &view.state, now);
-        let mut proxies = reports.all();
-        for proxy in &mut proxies {
-            proxy.ports.retain(|port| port.problem.is_some());
-        }
         let after = request.after.as_ref().map(|(id, port)| (id, port));
         let rows = view
             .state
@@ -46,9 +41,7 @@ pub(super) async fn list_routes(
             .filter(|(id, job)| listed.includes(&id.project) && job.active())
             .flat_map(|(id, job)| job.spec().expose.iter().map(move |port| (id, job, port)))
             .filter(|(id, _, (port, _))| Some((*id, *port)) > after)
-            .map(|(id, job, port)| {
-                ((id, port.0), row(&view.state, id, job, port, &proxies, &reach))
-            });
+            .map(|(id, job, port)| ((id, port.0), row(&view.state, id, job, port, &reach)));
         Indexed(view.applied_index, page::page(request.limit, rows))
     })
     .await?)
@@ -59,7 +52,6 @@ fn row(
     id: &JobId,
     job: &Job,
     (name, exposed): (&PortName, &ExposeSpec),
-    proxies: &[ProxyStatus],
     reach: &ProxyReach<'_>,
 ) -> RouteRow {
     let taken = exposed.route_keys().filter(|place| {
@@ -67,7 +59,7 @@ fn row(
     });
     let mut port = crate::query::expose::port(state, job.spec(), name, exposed);
     port.problems.extend(taken.map(|place| format!("waits for {place}, which another job has")));
-    add_port_problems(std::slice::from_mut(&mut port), job.spec(), proxies, reach);
+    add_port_problems(std::slice::from_mut(&mut port), job.spec(), reach);
     let ready = state.endpoints(id, job).filter(|alloc| alloc.grant.ports.contains_key(name));
     RouteRow {
         project: id.project.to_string(),

@@ -1,7 +1,6 @@
 //! Opens connections to replicas: TCP, then the PROXY protocol and TLS if the route has them.
 
 use std::io;
-use std::net::SocketAddr;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
@@ -12,12 +11,12 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
 use tokio::io::AsyncWriteExt as _;
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
 use super::backend::Backend;
 use super::proxy_protocol::{self, AddressPair};
+use super::replica::Replica;
 use super::replica_stream::ReplicaStream;
 use crate::model::agent::DOMAIN;
 use crate::model::route_rules::Upstream;
@@ -40,19 +39,20 @@ impl Connector<'_> {
     /// Without `ack_timeout`, the connection is for short requests.
     pub(super) async fn connect(
         &self,
-        address: SocketAddr,
+        replica: &Replica,
         ack_timeout: Option<Duration>,
         is_http2: bool,
     ) -> io::Result<Connection> {
         let rules = &self.backend.exposed.rules;
-        let mut stream = timeout(self.timeout, TcpStream::connect(address)).await??;
+        let sockets = replica.sockets.clone();
+        let mut stream = timeout(self.timeout, sockets.connect(replica.address)).await??;
         stream.set_nodelay(true)?;
         if let Some(version) = rules.proxy_protocol {
             stream.write_all(&proxy_protocol::header(version, self.client)?).await?;
         }
         let stream: Connection = Box::new(match ack_timeout {
-            Some(ack_timeout) => ReplicaStream::for_streams(stream, ack_timeout)?,
-            None => ReplicaStream::for_short_requests(stream),
+            Some(ack_timeout) => ReplicaStream::for_streams(stream, sockets, ack_timeout)?,
+            None => ReplicaStream::for_short_requests(stream, sockets),
         });
         if rules.upstream != Upstream::Https {
             return Ok(stream);

@@ -417,6 +417,9 @@ impl Forwarding<'_> {
         }
         let mut response = conn.try_send_request(take_request(request)).await.map_err(|error| {
             let is_response = error.error().is_parse();
+            if is_response {
+                replica_guard.replica.pool.stop_sharing();
+            }
             let mut error = AttemptError::of_hyper(error, request);
             if is_reused && error.fault == FailureCause::Replica && !is_response {
                 error.fault = FailureCause::ClosedIdle;
@@ -426,7 +429,8 @@ impl Forwarding<'_> {
         let is_delimited = [CONTENT_LENGTH, TRANSFER_ENCODING]
             .iter()
             .any(|name| headers::has(response.headers(), name));
-        accept_http1(&mut response, upgrade.is_some())?;
+        accept_http1(&mut response, upgrade.is_some())
+            .inspect_err(|_| replica_guard.replica.pool.stop_sharing())?;
         if response.status() == StatusCode::SWITCHING_PROTOCOLS
             && let Some(client) = upgrade
         {

@@ -1,20 +1,22 @@
-//! The two health paths of a proxy, for keepalived and for balancers in front.
+//! Whether a proxy is ready, and its two health paths for keepalived and for balancers in front.
 //!
 //! A proxy that has lost the servers may still have the right routes. So the first path fails only
 //! if no replica answers either, and the second lets a balancer prefer a proxy that is up to date.
 
-use std::net::SocketAddr;
+use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{StreamExt as _, stream};
 use http::{Response, StatusCode};
 use parking_lot::Mutex;
-use tokio::net::TcpStream;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep_until};
 
-use super::Shared;
+use super::backend::Backend;
 use super::bodies::ResponseBody;
 use super::error::text_response;
+use super::replica::Replica;
+use super::{Proxy, Shared, replica_probe};
 use crate::model::expose::Mode;
 
 const HEALTH_PATH: &str = "/.well-known/orch-proxy";
@@ -25,7 +27,8 @@ const STOP_NOTICE: Duration = Duration::from_secs(8);
 const BALANCER_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long the result of a probe is used, since any client can cause one.
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
-const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
+/// How long the replica that answered last is probed alone, so that one connection usually does.
+const FIRST_PROBE_LEAD: Duration = Duration::from_millis(200);
 const PROBES_AT_ONCE: usize = 64;
 
 #[derive(Debug, Default)]
@@ -37,8 +40,7 @@ pub(super) struct ProxyHealth {
 #[derive(Debug, Default)]
 struct ReplicaProbe {
     ended_at: Option<Instant>,
-    /// The replica that has accepted a connection.
-    answered: Option<SocketAddr>,
+    has_answer: bool,
 }
 
 impl ProxyHealth {
@@ -49,69 +51,118 @@ impl ProxyHealth {
     }
 }
 
+impl Proxy {
+    /// Why it serves none of its routes. A job's own port that is taken is no reason, since one job
+    /// could otherwise hold up the rollout of all proxies.
+    pub async fn why_not_ready(&self) -> Option<&'static str> {
+        let shared = &self.0;
+        let table = shared.table.load_full();
+        let serves_names =
+            table.has_names() && (shared.config.http_port > 0 || shared.config.https_port > 0);
+        if !serves_names && !table.all().is_empty() && open_routes(shared).is_empty() {
+            return None;
+        }
+        why_not_ready(shared).await
+    }
+}
+
 /// The response, if this is one of the paths.
 pub(super) async fn respond(shared: &Shared, path: &str) -> Option<Response<ResponseBody>> {
     if path != HEALTH_PATH && path != CONNECTED_PATH {
         return None;
     }
     *shared.health.asked_at.lock() = Some(Instant::now());
-    let is_lost = shared.services.has_lost_servers();
-    let problem = if shared.tasks.is_draining() {
-        "stopping\n"
-    } else if is_lost && path == CONNECTED_PATH {
-        "not connected to a server\n"
-    } else if is_lost && !Box::pin(any_route_answers(shared)).await {
-        "not connected to a server, and no route answers\n"
+    let problem = if path == CONNECTED_PATH && shared.services.has_lost_servers() {
+        Some("not connected to a server")
     } else {
-        return Some(text_response(StatusCode::OK, "ready\n"));
+        Box::pin(why_not_ready(shared)).await
     };
-    Some(text_response(StatusCode::SERVICE_UNAVAILABLE, problem))
+    Some(match problem {
+        Some(why) => text_response(StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")),
+        None => text_response(StatusCode::OK, "ready\n"),
+    })
 }
 
-/// Connects to replicas, since a proxy that has been taken out has no traffic to judge them by.
-async fn any_route_answers(shared: &Shared) -> bool {
+async fn why_not_ready(shared: &Shared) -> Option<&'static str> {
+    if shared.tasks.is_draining() {
+        return Some("stopping");
+    }
+    let routes = open_routes(shared);
+    if routes.is_empty() {
+        has_routes(shared).then_some("no route has an open port; see: orch proxy status")
+    } else if shared.services.has_lost_servers() && !any_route_answers(shared, &routes).await {
+        Some("not connected to a server, and no route answers")
+    } else {
+        None
+    }
+}
+
+/// Reads the copy of all services, since the table of a new proxy is still empty.
+fn has_routes(shared: &Shared) -> bool {
+    let known = shared.services.read();
+    let mut exposed = known.all_services().flat_map(|(_, _, service)| service.exposed.values());
+    exposed.any(|how| how.is_served_by(&shared.config.groups))
+}
+
+/// The routes that clients can reach on at least one address.
+fn open_routes(shared: &Shared) -> Vec<Arc<Backend>> {
+    let mut open = BTreeSet::new();
+    for (port, listener) in shared.listeners.lock().iter() {
+        if listener.problem().is_none() || listener.sockets().next().is_some() {
+            open.insert(*port);
+        }
+    }
+    let has_http = open.contains(&(shared.config.http_port, false));
+    let has_https = open.contains(&(shared.config.https_port, false));
+    let mut routes = shared.table.load().all().to_vec();
+    routes.retain(|backend| {
+        let exposed = &backend.exposed;
+        let own = exposed.port.and_then(|port| port.number());
+        own.is_some_and(|port| open.contains(&(port, exposed.mode == Mode::Udp)))
+            || (exposed.is_routed_by_name()
+                && (has_https || (has_http && exposed.mode != Mode::Tls)))
+    });
+    routes
+}
+
+/// Probes replicas, since a proxy that has been taken out has no traffic to judge them by.
+async fn any_route_answers(shared: &Shared, routes: &[Arc<Backend>]) -> bool {
     let mut probe = shared.health.last_probe.lock().await;
     if probe.ended_at.is_none_or(|at| at.elapsed() >= PROBE_INTERVAL) {
-        let table = shared.table.load_full();
-        let is_udp_only = table.all().iter().all(|backend| backend.exposed.mode == Mode::Udp);
         let now = shared.now();
-        let mut addresses = Vec::new();
-        for backend in table.all() {
-            if is_udp_only || backend.exposed.mode != Mode::Udp {
-                let pool = backend.replicas.load();
-                let available = pool.all().filter(|replica| replica.is_available(now));
-                addresses.extend(available.map(|replica| replica.address));
-            }
+        let mut targets: Vec<(Arc<Backend>, Arc<Replica>)> = Vec::new();
+        for backend in routes {
+            let pool = backend.replicas.load();
+            let available = pool.all().filter(|replica| replica.is_available(now));
+            targets.extend(available.map(|replica| (backend.clone(), replica.clone())));
         }
-        probe.answered = if is_udp_only {
-            // UDP can't be probed, so only the refusals of its traffic count.
-            addresses.first().copied()
+        probe.has_answer = if routes.iter().all(|backend| backend.exposed.mode == Mode::Udp) {
+            // UDP can't be probed, and many services never reply.
+            targets.iter().any(|(_, replica)| !replica.has_stopped_replying(now))
         } else {
-            first_to_accept(probe.answered, addresses).await
+            any_answers(targets).await
         };
         probe.ended_at = Some(Instant::now());
     }
-    probe.answered.is_some()
+    probe.has_answer
 }
 
-/// Tries the one that accepted last time alone, so that a probe usually takes one connection.
-async fn first_to_accept(last: Option<SocketAddr>, all: Vec<SocketAddr>) -> Option<SocketAddr> {
-    if let Some(last) = last
-        && all.contains(&last)
-        && connect(last).await.is_some()
-    {
-        return Some(last);
+async fn any_answers(mut targets: Vec<(Arc<Backend>, Arc<Replica>)>) -> bool {
+    targets.sort_by_cached_key(|(_, replica)| replica.sockets.silence().unwrap_or(Duration::MAX));
+    let began = Instant::now();
+    let mut probes = Vec::new();
+    for (backend, replica) in targets {
+        let start = if probes.is_empty() { began } else { began + FIRST_PROBE_LEAD };
+        probes.push(async move {
+            sleep_until(start).await;
+            Box::pin(replica_probe::answers(&backend, &replica)).await
+        });
     }
-    let mut attempts = stream::iter(all).map(connect).buffer_unordered(PROBES_AT_ONCE);
-    while let Some(accepted) = attempts.next().await {
-        if accepted.is_some() {
-            return accepted;
+    let mut results = stream::iter(probes).buffer_unordered(PROBES_AT_ONCE);
+    while let Some(has_answer) = results.next().await {
+        if has_answer {
+            return true;
         }
     }
-    None
-}
-
-async fn connect(address: SocketAddr) -> Option<SocketAddr> {
-    timeout(PROBE_TIMEOUT, TcpStream::connect(address)).await.ok()?.ok()?;
-    Some(address)
+    false
 }

@@ -35,6 +35,8 @@ mod private_conns;
 mod proxy_protocol;
 mod reconciler;
 mod replica;
+mod replica_probe;
+mod replica_sockets;
 mod replica_stream;
 mod request;
 mod request_buffer;

@@ -10,7 +10,7 @@ use std::task::{Context, Poll, Waker, ready};
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use http::header::{CONNECTION, CONTENT_LENGTH, TRANSFER_ENCODING};
-use http::{Method, Request, Response};
+use http::{Method, Request, Response, StatusCode};
 use hyper::body::{Body, Frame};
 use tokio::io::{AsyncReadExt as _, AsyncWrite as _, AsyncWriteExt as _};
 
@@ -46,8 +46,8 @@ pub(super) struct PooledConn {
     is_last: bool,
     /// Whether the replica may send a body for HEAD, or take an unread body for a request.
     is_doubtful: bool,
-    /// Whether the last request had a body, which the replica may have left unread.
-    had_body: bool,
+    /// Whether the last exchange may have left a body behind: that of the request, or one after 304.
+    may_have_rest: bool,
     /// The ID of the client that has used it last.
     pub(super) client: u64,
     /// The request's body with its remaining bytes, until everything is sent.
@@ -67,7 +67,7 @@ impl PooledConn {
             has_grown: false,
             is_last: false,
             is_doubtful: false,
-            had_body: false,
+            may_have_rest: false,
             client: 0,
             upload: None,
             decoder,
@@ -88,7 +88,7 @@ impl PooledConn {
         (self.upload, self.decoder) = (Some((body, length)), ResponseDecoder::default());
         let is_head = request.method() == Method::HEAD;
         let takes_body = matches!(*request.method(), Method::POST | Method::PUT | Method::PATCH);
-        self.had_body = length > 0;
+        self.may_have_rest = length > 0;
         self.is_last = headers::has(request.headers(), &CONNECTION);
         loop {
             if !std::future::poll_fn(|cx| self.poll_receive(cx)).await? {
@@ -98,6 +98,10 @@ impl PooledConn {
                 if !self.decoder.awaits_head() {
                     let is_body_accepted = takes_body && head.status().is_success();
                     self.is_doubtful = is_head || (length > 0 && !is_body_accepted);
+                    self.may_have_rest |= head.status() == StatusCode::NOT_MODIFIED
+                        && [CONTENT_LENGTH, TRANSFER_ENCODING]
+                            .iter()
+                            .any(|name| headers::has(head.headers(), name));
                     return Ok(head);
                 }
                 on_interim(head);
@@ -184,7 +188,7 @@ impl PooledConn {
 
     /// Whether another client may get it. A replica may quote an unread body in its next response.
     pub(super) fn may_share(&self) -> bool {
-        !self.had_body
+        !self.may_have_rest
     }
 
     /// Ends an exchange whose response is complete.

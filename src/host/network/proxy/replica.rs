@@ -18,6 +18,7 @@ use super::counters::StatusCounters;
 use super::liveness::{ACK_TIMEOUT, STREAM_SILENCE};
 use super::pool::{ConnPool, ConnReuse};
 use super::pooled_conn::PooledConn;
+use super::replica_sockets::ReplicaSockets;
 use crate::net::Connection;
 
 /// Consecutive failures after which a replica is ejected.
@@ -28,6 +29,8 @@ const EJECTION_BASE_MS: u64 = 2_000;
 const EJECTION_CAP_MS: u64 = 60_000;
 /// How long a replica stays ejected while one trial request tests it.
 const TRIAL_MS: u64 = 2_000;
+/// How long unanswered datagrams count, since a proxy that is taken out sends no further ones.
+const UNANSWERED_MS: u64 = 10_000;
 /// Requests at a time on one HTTP/2 connection to a replica. Internal.
 const STREAMS_MAX: usize = 100;
 /// The HTTP/2 window of a response. It is fixed, since adapting it takes pings.
@@ -60,6 +63,10 @@ pub(super) struct Replica {
     /// Start and end of its ejection, in milliseconds since the proxy's start.
     ejected_at: AtomicU64,
     ejected_until: AtomicU64,
+    /// The datagrams since its last reply, and the time of the last one.
+    unanswered: AtomicU32,
+    asked_at: AtomicU64,
+    pub(super) sockets: Arc<ReplicaSockets>,
     pub(super) pool: Arc<ConnPool>,
     /// By thread.
     http2_conns: Vec<Mutex<Vec<Http2Conn>>>,
@@ -78,6 +85,9 @@ impl Replica {
             failures: AtomicU32::new(0),
             ejected_at: AtomicU64::new(0),
             ejected_until: AtomicU64::new(0),
+            unanswered: AtomicU32::new(0),
+            asked_at: AtomicU64::new(0),
+            sockets: Arc::default(),
             pool: ConnPool::new(alloc, threads),
             http2_conns: (0..threads).map(|_| Mutex::default()).collect(),
         }
@@ -121,6 +131,23 @@ impl Replica {
         }
     }
 
+    pub(super) fn record_datagram(&self, now: u64) {
+        self.unanswered.fetch_add(1, Relaxed);
+        self.asked_at.store(now, Relaxed);
+    }
+
+    pub(super) fn record_reply(&self) {
+        self.unanswered.store(0, Relaxed);
+        self.sockets.record_answer();
+    }
+
+    /// Whether it has replied to datagrams before, but not to the recent ones.
+    pub(super) fn has_stopped_replying(&self, now: u64) -> bool {
+        self.sockets.silence().is_some()
+            && self.unanswered.load(Relaxed) >= EJECTION_THRESHOLD
+            && now < self.asked_at.load(Relaxed) + UNANSWERED_MS
+    }
+
     /// A connection that is ready for a request: an idle one of this thread, or a new one.
     /// An idle one comes with the time of its last response.
     pub(super) async fn pooled_conn(
@@ -134,13 +161,13 @@ impl Replica {
             return Ok((conn, Some(since)));
         }
         // Boxed, since most requests reuse a connection and need not carry its state.
-        let stream = Box::pin(connector.connect(self.address, None, false)).await?;
+        let stream = Box::pin(connector.connect(self, None, false)).await?;
         Ok((PooledConn::new(stream), None))
     }
 
     /// A connection that never enters the pool.
     pub(super) async fn dedicated_conn(&self, connector: &Connector<'_>) -> io::Result<Http1Conn> {
-        let stream = connector.connect(self.address, Some(STREAM_SILENCE), false).await?;
+        let stream = connector.connect(self, Some(STREAM_SILENCE), false).await?;
         open_http1(stream, connector.backend.exposed.rules.keep_header_case).await
     }
 
@@ -173,7 +200,7 @@ impl Replica {
         {
             return Ok(bundle);
         }
-        let stream = connector.connect(self.address, Some(ACK_TIMEOUT), true).await?;
+        let stream = connector.connect(self, Some(ACK_TIMEOUT), true).await?;
         let handshake = http2::Builder::new(TokioExecutor::new())
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             // So that clients that don't read hold up no others.
@@ -205,6 +232,18 @@ pub(super) async fn open_http1(stream: Connection, keeps_case: bool) -> io::Resu
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_replica_that_has_replied_before_can_stop_replying() {
+        let replica = Replica::new(1, 0, "127.0.0.1:1".parse().unwrap(), 1);
+        for has_replied in [false, true] {
+            (0..EJECTION_THRESHOLD).for_each(|_| replica.record_datagram(0));
+            assert_eq!(replica.has_stopped_replying(0), has_replied);
+            assert!(!replica.has_stopped_replying(UNANSWERED_MS));
+            replica.record_reply();
+            assert!(!replica.has_stopped_replying(0));
+        }
+    }
 
     #[test]
     fn a_replica_that_fails_is_left_out_for_longer_each_time() {

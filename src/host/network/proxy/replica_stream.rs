@@ -2,27 +2,36 @@
 //! a replica sent before it closed the connection, such as the refusal of an upload.
 
 use std::io::{self, ErrorKind, IoSlice};
+use std::os::fd::{AsFd as _, OwnedFd};
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use rustix::net::{Shutdown, sockopt};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
+use tokio::runtime::Handle;
+use tokio::time::timeout;
 
 use super::liveness::{LivenessCheck, is_acknowledged};
+use super::replica_sockets::ReplicaSockets;
 use super::write_batch::write_joined;
 
 /// Bytes that fit into one packet on any usual path.
 const PACKET_BYTES: usize = 1200;
+/// How long a dropped connection waits for the replica to close it too.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(super) struct ReplicaStream {
     stream: TcpStream,
+    sockets: Arc<ReplicaSockets>,
     liveness: LivenessCheck,
     /// Whether everything that the replica sent has been read.
     is_at_end: bool,
-    is_for_short_requests: bool,
+    /// Whether the proxy has closed its half before the replica did.
+    has_closed_first: bool,
     /// Whether the replica has sent something since the last write.
     is_answered: bool,
     /// An upper bound of the packets that were written.
@@ -30,39 +39,65 @@ pub(super) struct ReplicaStream {
 }
 
 impl Drop for ReplicaStream {
-    /// A regular close keeps a port in TIME-WAIT for a minute, so that 500 new connections a second
-    /// would use up all ports. A reset frees it, and after a FIN the replica reads a regular end.
+    /// A regular close keeps a port in TIME-WAIT. A reset frees it, and after a FIN the replica
+    /// reads a regular end. Where a reset is too late or not safe, the port is used again instead.
     fn drop(&mut self) {
-        if !self.is_for_short_requests || !self.is_answered || self.is_at_end {
+        if self.is_at_end {
+            if self.has_closed_first {
+                self.sockets.release_port(&self.stream);
+            }
             return;
         }
         // A reset discards what has not arrived, and a replica may answer before it reads a body.
         // An answer to a single packet is proof enough, which saves the calls to the kernel.
-        if self.packets == 1 || is_acknowledged(&self.stream) {
-            let _ = rustix::net::shutdown(&self.stream, Shutdown::Write);
+        let may_reset = !self.has_closed_first
+            && self.is_answered
+            && (self.packets == 1 || is_acknowledged(&self.stream));
+        let _ = rustix::net::shutdown(&self.stream, Shutdown::Write);
+        if may_reset {
             let _ = sockopt::set_socket_linger(&self.stream, Some(Duration::ZERO));
+        } else if let Ok(runtime) = Handle::try_current()
+            && let Ok(socket) = self.stream.as_fd().try_clone_to_owned()
+        {
+            runtime.spawn(release_at_end(socket, self.sockets.clone()));
         }
+    }
+}
+
+/// Waits for the replica to close a connection, or to send more, such as the end of TLS. With those
+/// bytes unread, the kernel resets a connection that is still open.
+async fn release_at_end(socket: OwnedFd, sockets: Arc<ReplicaSockets>) {
+    let Ok(stream) = TcpStream::from_std(socket.into()) else { return };
+    let mut byte = [0];
+    let peeked = timeout(CLOSE_TIMEOUT, stream.peek(&mut byte)).await;
+    if matches!(peeked, Ok(Ok(_))) {
+        sockets.release_port(&stream);
     }
 }
 
 impl ReplicaStream {
     /// For requests that fit into the host's window.
-    pub(super) fn for_short_requests(stream: TcpStream) -> Self {
-        Self::new(stream, LivenessCheck::for_short_requests(), true)
+    pub(super) fn for_short_requests(stream: TcpStream, sockets: Arc<ReplicaSockets>) -> Self {
+        Self::new(stream, sockets, LivenessCheck::for_short_requests())
     }
 
     /// For any amount of data, which the host has to acknowledge in time while it has space for it.
-    pub(super) fn for_streams(stream: TcpStream, ack_timeout: Duration) -> io::Result<Self> {
+    pub(super) fn for_streams(
+        stream: TcpStream,
+        sockets: Arc<ReplicaSockets>,
+        ack_timeout: Duration,
+    ) -> io::Result<Self> {
         let liveness = LivenessCheck::for_streams(&stream, ack_timeout)?;
-        Ok(Self::new(stream, liveness, false))
+        Ok(Self::new(stream, sockets, liveness))
     }
 
-    fn new(stream: TcpStream, liveness: LivenessCheck, is_for_short_requests: bool) -> Self {
+    fn new(stream: TcpStream, sockets: Arc<ReplicaSockets>, liveness: LivenessCheck) -> Self {
         Self {
             stream,
+            sockets,
             liveness,
             is_at_end: false,
-            is_for_short_requests,
+            has_closed_first: false,
             is_answered: false,
             packets: 0,
         }
@@ -80,6 +115,9 @@ impl AsyncRead for ReplicaStream {
         if Pin::new(&mut this.stream).poll_read(cx, buffer)?.is_ready() {
             this.is_at_end = buffer.remaining() == space;
             this.is_answered = true;
+            if !this.is_at_end {
+                this.sockets.record_answer();
+            }
             return Poll::Ready(this.liveness.on_read(&this.stream));
         }
         this.liveness.poll(&this.stream, cx)?;
@@ -132,6 +170,9 @@ impl AsyncWrite for ReplicaStream {
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        if !self.is_at_end {
+            self.has_closed_first = true;
+        }
         Pin::new(&mut self.stream).poll_shutdown(cx)
     }
 }
@@ -142,7 +183,6 @@ mod tests {
 
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     use tokio::net::TcpListener;
-    use tokio::time::timeout;
 
     use super::*;
 
@@ -164,7 +204,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_host_is_probed_while_a_response_is_late_or_pauses() {
         let (ours, mut replica) = connection("127.0.0.1:0").await;
-        let mut ours = ReplicaStream::for_short_requests(ours);
+        let mut ours = ReplicaStream::for_short_requests(ours, Arc::default());
         for is_late in [true, false, true] {
             ours.write_all(b"?").await.unwrap();
             assert_eq!(after(2, &mut ours).await, (false, 3));
@@ -182,7 +222,7 @@ mod tests {
         // The last one exceeds the replica's window.
         for bytes in [100, 10_000, 1 << 20] {
             let (ours, mut replica) = connection("127.0.0.1:0").await;
-            let mut ours = ReplicaStream::for_short_requests(ours);
+            let mut ours = ReplicaStream::for_short_requests(ours, Arc::default());
             let written = ours.write(&vec![0; bytes]).await.unwrap();
             replica.write_all(b"!").await.unwrap();
             ours.read_u8().await.unwrap();
@@ -213,7 +253,7 @@ mod tests {
         let connections = [connection("127.0.0.1:0").await, connection("[::1]:0").await];
         link("down");
         for (ours, _replica) in connections {
-            let mut ours = ReplicaStream::for_streams(ours, SECOND).unwrap();
+            let mut ours = ReplicaStream::for_streams(ours, Arc::default(), SECOND).unwrap();
             assert!(sockopt::socket_keepalive(&ours.stream).unwrap());
             ours.write_all(b"?").await.unwrap();
             let error = timeout(60 * SECOND, ours.read_u8()).await.unwrap().unwrap_err();

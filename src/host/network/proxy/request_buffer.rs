@@ -31,10 +31,11 @@ impl BufferBudget {
     }
 }
 
-/// A part of a body. It counts for its route and its proxy until it has been sent.
+/// A part of a body. It counts for its route and its proxy until it has been sent, unless it is the
+/// first: a few large uploads must not block all small requests.
 struct BufferBlock {
     bytes: Vec<u8>,
-    _permits: [OwnedSemaphorePermit; 2],
+    _permits: Option<[OwnedSemaphorePermit; 2]>,
 }
 
 impl AsRef<[u8]> for BufferBlock {
@@ -51,9 +52,11 @@ fn append(blocks: &mut Vec<BufferBlock>, mut data: Bytes, budgets: [&BufferBudge
         {
             let count = data.len().min(BLOCK_BYTES - last.bytes.len());
             last.bytes.extend_from_slice(&data.split_to(count));
+        } else if blocks.is_empty() {
+            blocks.push(BufferBlock { bytes: Vec::with_capacity(BLOCK_BYTES), _permits: None });
         } else if let [Some(route), Some(proxy)] = budgets.map(BufferBudget::take_block) {
             let bytes = Vec::with_capacity(BLOCK_BYTES);
-            blocks.push(BufferBlock { bytes, _permits: [route, proxy] });
+            blocks.push(BufferBlock { bytes, _permits: Some([route, proxy]) });
         } else {
             break;
         }
@@ -114,9 +117,10 @@ mod tests {
         let proxy = BufferBudget::new(2 * BLOCK_BYTES);
         for _ in 0..2 {
             let mut blocks = Vec::new();
-            let rests = [1, 2 * BLOCK_BYTES - 2, 5]
+            let rests = [1, 3 * BLOCK_BYTES - 2, 5]
                 .map(|bytes| append(&mut blocks, vec![0; bytes].into(), [&route, &proxy]).len());
             assert_eq!(rests, [0, 0, 4]);
+            assert!(append(&mut Vec::new(), vec![0; 3].into(), [&route, &proxy]).is_empty());
         }
     }
 }

@@ -67,7 +67,7 @@ async fn connect(
             .ok_or(error)?;
         let guard = ReplicaGuard::new(permit.clone(), replica.clone());
         let checked = replica.check.begin();
-        match connector.connect(replica.address, Some(SILENCE_TIMEOUT), false).await {
+        match connector.connect(&replica, Some(SILENCE_TIMEOUT), false).await {
             Ok(stream) => {
                 checked.succeed();
                 replica.record_success();

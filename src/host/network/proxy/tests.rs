@@ -5,6 +5,7 @@ mod buffering;
 mod connection_auth;
 mod differential;
 mod framing;
+mod health;
 mod http2;
 mod reuse;
 mod rules;

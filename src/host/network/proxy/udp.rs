@@ -99,7 +99,9 @@ impl UdpPort<'_> {
         let known =
             self.flows.remove(&peer.address).filter(|flow| !flow.socket.has_failed.load(Relaxed));
         let flow = known.map_or_else(|| self.open(backend, peer), Ok)?;
-        flow.socket.used_at.store(self.shared.now(), Relaxed);
+        let now = self.shared.now();
+        flow.socket.used_at.store(now, Relaxed);
+        flow.socket.replica.record_datagram(now);
         // Not `try_send`, which fails until the runtime has polled a new socket.
         if let Err(error) = send(&flow.socket.socket, datagram, SendFlags::empty())
             && error.kind() != io::ErrorKind::WouldBlock
@@ -191,6 +193,7 @@ async fn return_replies(
     };
     while flow.socket.async_io(Interest::READABLE | Interest::ERROR, relay).await.is_ok() {
         flow.used_at.store(shared.now(), Relaxed);
+        flow.replica.record_reply();
     }
     flow.replica.record_failure(shared.now(), shared.now(), true);
     flow.has_failed.store(true, Relaxed);

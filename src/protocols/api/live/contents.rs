@@ -310,7 +310,7 @@ fn one_job(view: &View, now: Timestamp, id: &JobId, sources: &ViewInputs) -> Opt
     let mut status = job::status(&view.state, now, id, known);
     if !status.exposed.is_empty() {
         let reach = ProxyReach::new(&sources.proxies, &view.state, sources.cluster_time);
-        add_port_problems(&mut status.exposed, known.spec(), &sources.proxies.all(), &reach);
+        add_port_problems(&mut status.exposed, known.spec(), &reach);
     }
     let next_steps = next_steps(&status, &id.to_string());
     let replicas = std::mem::take(&mut status.allocations).into_iter().map(|row| {

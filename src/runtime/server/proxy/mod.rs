@@ -6,4 +6,5 @@ pub(crate) mod certificates;
 mod password_files;
 pub(crate) mod reach;
 pub(crate) mod reports;
+mod route_problems;
 pub(crate) mod service;

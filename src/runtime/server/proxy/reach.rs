@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::reports::{ProxyReports, ReceivedReport};
+use super::route_problems;
 use crate::env::fault;
 use crate::limits::PROXY_CONFIRM_MS;
 use crate::model::cluster_network::{HOST_ATTRIBUTE, PROXY_ATTRIBUTE};
@@ -85,10 +86,10 @@ enum Confirmation {
 struct ProxyKnowledge {
     name: String,
     groups: Vec<GroupName>,
-    is_silent: bool,
     /// Why the proxy does not reach cluster networks.
     access: Option<ReachProblem>,
-    failing: Vec<JobId>,
+    /// None if the proxy is silent.
+    report: Option<ProxyStatus>,
     /// The jobs that have changed since the proxy's last report; none if any may have.
     changed: Option<BTreeSet<JobId>>,
     /// The confirmation of those jobs.
@@ -147,10 +148,9 @@ impl<'s> ProxyReach<'s> {
             });
             proxies.push(ProxyKnowledge {
                 access: access_problem(&status, &agents),
-                name: status.name,
-                groups: status.groups,
-                is_silent: false,
-                failing: status.failing,
+                name: status.name.clone(),
+                groups: status.groups.clone(),
+                report: Some(status),
                 changed,
                 // A proxy that has just started gets the time to catch up with older events too.
                 pending: after(age.min(first_at.elapsed())),
@@ -161,9 +161,8 @@ impl<'s> ProxyReach<'s> {
             proxies.push(ProxyKnowledge {
                 name: record.name.to_string(),
                 groups: record.groups.clone(),
-                is_silent: true,
                 access: None,
-                failing: Vec::new(),
+                report: None,
                 changed: None,
                 pending: if is_lost { Confirmation::Overdue } else { after(reports.age()) },
             });
@@ -193,10 +192,12 @@ impl<'s> ProxyReach<'s> {
         let mut found = Vec::new();
         for proxy in self.serving(exposed) {
             let access = if needs_access { proxy.access.clone() } else { None };
+            let is_failing =
+                proxy.report.as_ref().is_some_and(|report| report.failing.contains(&id));
             let link = match proxy.confirmation(&id) {
-                Confirmation::Overdue if proxy.is_silent => Some(ReachProblem::Silent),
+                Confirmation::Overdue if proxy.report.is_none() => Some(ReachProblem::Silent),
                 Confirmation::Overdue => Some(ReachProblem::Behind),
-                Confirmation::Received if access.is_none() && proxy.failing.contains(&id) => {
+                Confirmation::Received if access.is_none() && is_failing => {
                     Some(ReachProblem::Failing)
                 }
                 Confirmation::Received | Confirmation::Awaited => None,
@@ -210,7 +211,15 @@ impl<'s> ProxyReach<'s> {
     pub fn of_port(&self, job: &JobSpec, name: &PortName) -> Vec<String> {
         let id = job.id().to_string();
         let problems = self.problems(job, name);
-        problems.iter().map(|(proxy, problem)| problem.describe(proxy, &id)).collect()
+        let mut found: Vec<_> =
+            problems.iter().map(|(proxy, problem)| problem.describe(proxy, &id)).collect();
+        if let Some(exposed) = job.expose.get(name) {
+            let route = format!("{}/{}:{name}", job.project, job.name);
+            for report in self.serving(exposed).iter().filter_map(|proxy| proxy.report.as_ref()) {
+                found.extend(route_problems::of_route(report, &route, exposed));
+            }
+        }
+        found
     }
 
     /// The same for all ports of a job, each after its key in the job file.
@@ -248,6 +257,12 @@ impl<'s> ProxyReach<'s> {
             }
             let sentence = problem.describe(proxy, &jobs.join(", "));
             sentences.entry(proxy.to_owned()).or_default().push(sentence);
+        }
+        for report in self.proxies.iter().filter_map(|proxy| proxy.report.as_ref()) {
+            for route in report.unshared.keys() {
+                let own = sentences.entry(report.name.clone()).or_default();
+                own.extend(route_problems::unshared(report, route));
+            }
         }
         sentences
     }

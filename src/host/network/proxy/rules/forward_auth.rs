@@ -7,7 +7,9 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::header::{CONTENT_LENGTH, CONTENT_TYPE, EXPECT, HOST, SET_COOKIE, TE, UPGRADE};
+use http::header::{
+    CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, EXPECT, HOST, SET_COOKIE, TE, UPGRADE,
+};
 use http::{HeaderName, HeaderValue, Response, request};
 use parking_lot::Mutex;
 
@@ -132,6 +134,10 @@ impl ForwardAuth {
         // The service may sign in the connection, which no other request must use then.
         let is_shared =
             !authenticates_connection(&question.headers) && !of.backend.exposed.rules.without_reuse;
+        if !is_shared {
+            // The service then closes first, and no port of the proxy stays in TIME-WAIT.
+            question.headers.insert(CONNECTION, HeaderValue::from_static("close"));
+        }
         let client = shared.rules.auth_clients.get(&shared.services, owner, is_shared);
         let mut answer = client.send(question).await.map_err(|error| match error {
             EgressError::Forbidden => unavailable("proxies don't call this address"),

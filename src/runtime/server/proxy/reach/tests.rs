@@ -2,6 +2,8 @@
 
 use super::*;
 use crate::model::cluster_network::SUPPORT_ATTRIBUTE;
+use crate::model::expose::ServicePort;
+use crate::model::proxy::PortReport;
 use crate::state::Command;
 use crate::state::proxies::ProxyChange;
 use crate::tests::apply;
@@ -122,4 +124,26 @@ fn a_proxy_that_has_long_been_behind_is_not_awaited() {
     apply(&mut state, Command::SubmitJob { spec: job.clone().into(), if_version: None });
     let reach = ProxyReach::with_timeout(&reports, &state, state.stamp().at, timeout);
     assert_starts(&reach.of_job(&job), &["p1 has not seen"]);
+}
+
+#[test]
+fn a_plan_names_the_closed_ports_that_its_job_needs() {
+    let state = cluster();
+    let reports = ProxyReports::default();
+    let taken = |port, what: &str| PortReport {
+        port,
+        what: what.to_owned(),
+        problem: Some("taken".to_owned()),
+    };
+    let ports = vec![taken(443, "https"), taken(7000, "default/web:http")];
+    put(&reports, ProxyStatus { ports, ..report("p1", None, &state) });
+    let reach = ProxyReach::new(&reports, &state, Timestamp(0));
+    let with_port = |port| {
+        let mut job = web("");
+        job.expose.values_mut().for_each(|exposed| exposed.port = Some(ServicePort::Fixed(port)));
+        reach.of_job(&job)
+    };
+    let closed = [443, 7000].map(|port| format!("expose.http: p1: port {port} is not open: taken"));
+    assert_eq!(with_port(7000), closed);
+    assert_eq!(with_port(7001), closed[..1]);
 }
