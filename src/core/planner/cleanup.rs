@@ -123,7 +123,7 @@ fn is_expired(pass: &Pass<'_>, since: Timestamp, kept_ms: u64) -> bool {
 
 /// The time before which replies to idempotency keys expire.
 fn oldest_kept_reply(pass: &Pass<'_>) -> Timestamp {
-    pass.state.confirmed_time(pass.inputs.now) - Millis(IDEMPOTENCY_KEPT_MS)
+    pass.state.expiry_cutoff(Millis(IDEMPOTENCY_KEPT_MS), pass.inputs.now)
 }
 
 /// Expires objects that belong to no job; part of a full pass.

@@ -8,8 +8,6 @@ pub(crate) use orch_model::limits::*;
 pub const MISSED_RUNS_MAX: usize = 100;
 /// How long schedules wait after a jump of cluster time, in milliseconds.
 pub const SCHEDULE_HOLD_MS: u64 = 2 * 60_000;
-/// Milliseconds of a jump of cluster time above which schedules wait for its confirmation.
-pub const LONG_GAP_MS: u64 = 4 * 24 * 60 * 60 * 1000;
 
 // --- versions, events and retries ---
 

@@ -7,7 +7,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::Pass;
 use super::scheduler::{PlacementRequest, PreparedNodes};
-use crate::limits::{LONG_GAP_MS, MISSED_RUNS_MAX, SCHEDULE_HOLD_MS};
+use crate::limits::{MISSED_RUNS_MAX, SCHEDULE_HOLD_MS};
 use crate::model::allocation::StopReason;
 use crate::model::name::JobId;
 use crate::model::run::RunId;
@@ -139,13 +139,13 @@ fn plan_schedules(pass: &mut Pass<'_>, id: &JobId, job: &Job) {
 }
 
 /// Until when a schedule waits at least, because a wrong clock may have caused a gap and a run can't
-/// be undone. A short gap is usually downtime, so unless clocks contradict it, it only leaves the
+/// be undone. A gap is usually downtime, so unless clocks contradict it, it only leaves the
 /// time that NTP needs.
 fn held_until(pass: &Pass<'_>, schedule: &Schedule) -> Option<Timestamp> {
     let now = pass.inputs.now;
     let held = pass.state.held_gaps(now);
     let until = held.seen_at()? + Millis(SCHEDULE_HOLD_MS);
-    if pass.inputs.is_time_in_doubt || held.length().0 > LONG_GAP_MS {
+    if pass.inputs.is_time_in_doubt {
         return Some(now + HOLD_CHECK_INTERVAL);
     }
     // A schedule that makes up for nothing would lose its run by waiting.

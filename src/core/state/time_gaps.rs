@@ -1,11 +1,14 @@
 //! Gaps in cluster time: long intervals without a log entry, in which all servers were down or the
 //! first leader after them had a wrong clock. The state can't tell which.
 //!
-//! A leader writes an entry even when it is idle, so the first entry after a gap shows it. A new gap
-//! is held: it does not count towards any deadline whose end can't be undone. The code that checks
-//! such a deadline passes its start through [`State::postponed`]. The leader ends the hold once the
+//! A leader writes an entry even when it is idle, so the first entry after a gap shows it. Clocks that
+//! agree may still share a host or a wrong source, so no gap ever counts towards an age or a timeout
+//! whose end can't be undone. The code that checks one uses [`State::postponed`] or
+//! [`State::expiry_cutoff`]. Refusals, such as that of an expired token, don't wait.
+//!
+//! A new gap is also held: the timers that it has passed wait. The leader ends the hold once the
 //! clocks of a majority have agreed for a while, or sets cluster time back when they were corrected
-//! (`consensus/clock_watch`). Refusals, such as that of an expired token, don't wait.
+//! (`consensus/clock_watch`).
 //!
 //! Hosts without a real-time clock boot at the time of their shutdown, so their downtime only shows
 //! when NTP advances the clocks. A long step forward soon after a start of all servers is therefore
@@ -24,7 +27,7 @@ use crate::limits::{
 use crate::model::time::{Millis, Timestamp, ahead_or_behind};
 
 /// The number of gaps that are kept after their hold.
-const GAPS_KEPT: usize = 32;
+const GAPS_KEPT: usize = 512;
 
 /// An interval without a log entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -146,29 +149,38 @@ impl TimeGapTable {
     }
 }
 
-/// The gaps that don't count yet, oldest first; usually none.
+/// The gaps that expiry does not count, oldest first. The latest ones may be held.
 #[derive(Debug, Clone, Default)]
 pub struct HeldGaps(Vec<TimeGap>);
 
+/// The length of the gaps after `since`.
+fn length_after(gaps: impl DoubleEndedIterator<Item = TimeGap>, since: Timestamp) -> Millis {
+    Millis(gaps.rev().take_while(|gap| since < gap.end()).map(|gap| gap.length().0).sum())
+}
+
 impl HeldGaps {
-    /// The time of the last entry before the first gap, and of the first entry after the last one.
+    fn held(&self) -> impl DoubleEndedIterator<Item = TimeGap> {
+        self.0.iter().copied().filter(|gap| gap.is_held)
+    }
+
+    /// The time of the last entry before the first held gap, and of the first entry after the last.
     pub fn span(&self) -> Option<(Timestamp, Timestamp)> {
-        Some((self.0.first()?.from, self.0.last()?.to))
+        Some((self.held().next()?.from, self.held().next_back()?.to))
     }
 
-    /// When cluster time last jumped.
+    /// When cluster time last jumped, while that gap is held.
     pub fn seen_at(&self) -> Option<Timestamp> {
-        self.0.last().map(|gap| gap.seen_at)
+        self.held().next_back().map(|gap| gap.seen_at)
     }
 
-    /// The sum of their lengths.
+    /// The sum of the lengths of the held gaps.
     pub fn length(&self) -> Millis {
-        self.delay(Timestamp(0))
+        length_after(self.held(), Timestamp(0))
     }
 
     /// By how much the gaps postpone a deadline that is measured from `since`.
     pub fn delay(&self, since: Timestamp) -> Millis {
-        Millis(self.0.iter().filter(|gap| since < gap.end()).map(|gap| gap.length().0).sum())
+        length_after(self.0.iter().copied(), since)
     }
 
     /// A time, later by the gaps after it.
@@ -176,9 +188,14 @@ impl HeldGaps {
         at + self.delay(at)
     }
 
-    /// The earliest time that is not postponed; none without gaps.
+    /// The time of a timer, later by the held gaps after it.
+    pub fn postpone_timer(&self, at: Timestamp) -> Timestamp {
+        at + length_after(self.held(), at)
+    }
+
+    /// The earliest time of a timer that is not postponed; none without held gaps.
     pub(crate) fn end(&self) -> Option<Timestamp> {
-        self.0.last().map(TimeGap::end)
+        self.held().next_back().map(|gap| gap.end())
     }
 
     /// The same gaps by a clock that is `by` milliseconds ahead of cluster time.
@@ -188,12 +205,12 @@ impl HeldGaps {
         Self(self.0.iter().map(shift).collect())
     }
 
-    /// The sentence for operators; none without gaps.
+    /// The sentence for operators; none without held gaps.
     pub fn warning(&self) -> Option<String> {
         let (from, to) = self.span()?;
         Some(format!(
             "cluster time has jumped {} the last log entry at {}; expired tokens are refused, but \
-             nothing is deleted because of the jump before {}",
+             nothing is deleted because of the jump, and the timers that it has passed wait until {}",
             ahead_or_behind(to.ahead_of(from)),
             from.to_rfc3339(),
             (self.seen_at()? + Millis(EXPIRY_HOLD_MS)).to_rfc3339(),
@@ -209,22 +226,32 @@ impl State {
     }
 
     /// The known gaps up to `now`, oldest first.
-    pub(crate) fn gaps_until(&self, now: Timestamp) -> impl Iterator<Item = TimeGap> {
+    pub(crate) fn gaps_until(&self, now: Timestamp) -> impl DoubleEndedIterator<Item = TimeGap> {
         self.time_gaps.gaps.iter().copied().chain(self.open_gap(now))
     }
 
     /// The gaps that don't count at `now`, also before the first entry after them.
     pub fn held_gaps(&self, now: Timestamp) -> HeldGaps {
-        HeldGaps(self.gaps_until(now).filter(|gap| gap.is_held).collect())
+        HeldGaps(self.gaps_until(now).collect())
     }
 
-    /// A deadline or its start, later by the held gaps after it.
+    /// A deadline or its start, later by the gaps after it.
     pub fn postponed(&self, at: Timestamp, now: Timestamp) -> Timestamp {
-        self.held_gaps(now).postpone(at)
+        at + length_after(self.gaps_until(now), at)
     }
 
-    /// `now` without the held gaps, for the retention of files. It may be the time of a server's
-    /// own clock. A state without entries confirms no time.
+    /// The time since which the cluster has run for `age`: what is older has expired. `now` may be
+    /// the time of a server's own clock. Nothing expires by a state without entries.
+    pub fn expiry_cutoff(&self, age: Millis, now: Timestamp) -> Timestamp {
+        if self.last.at == Timestamp(0) {
+            return Timestamp(0);
+        }
+        let skip = |at: Timestamp, gap: TimeGap| if at < gap.to { at - gap.length() } else { at };
+        self.gaps_until(now).rev().fold(now - age, skip)
+    }
+
+    /// `now` without the held gaps, for the downsampling of measurements. It may be the time of a
+    /// server's own clock. A state without entries confirms no time.
     pub fn confirmed_time(&self, now: Timestamp) -> Timestamp {
         if self.last.at == Timestamp(0) {
             return Timestamp(0);

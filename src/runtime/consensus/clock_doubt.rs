@@ -13,7 +13,6 @@ use super::Consensus;
 use super::core::Core;
 use crate::fault;
 use crate::limits::{CLOCK_DIFFERENCE_MS, TIME_GAP_MS};
-use crate::model::access::{MemberId, MemberRole};
 use crate::model::name::NodeName;
 use crate::model::node::NodeState;
 use crate::model::time::{Millis, Timestamp};
@@ -28,37 +27,24 @@ const AGENT_CLOCK_KEPT: Duration = Duration::from_secs(120);
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ClockDoubt {
     /// This server does not lead, or has only just begun to.
-    #[error("schedules, backups and expiry wait if the leader finds clocks that show no such jump")]
+    #[error("schedules, backups and timers wait if the leader finds clocks that show no such jump")]
     Unread,
     /// No majority of the voters agrees with cluster time.
-    #[error("schedules, backups and expiry wait until the clocks of the servers agree with it")]
+    #[error("schedules, backups and timers wait until the clocks of the servers agree with it")]
     Servers,
     /// The cluster has nodes, and none has reported. An agent refuses the certificate of a server
     /// whose clock is far ahead.
     #[error(
-        "schedules, backups and expiry wait until an agent connects; check the clocks of the \
+        "schedules, backups and timers wait until an agent connects; check the clocks of the \
          servers, or remove the nodes that are gone"
     )]
     NoAgent,
-    /// Of the nodes of a single server, only one has reported, which may be on the server's host.
-    #[error(
-        "expiry waits until a second agent connects, since the first may have the server's clock; \
-         check that clock, or remove the nodes that are gone"
-    )]
-    OneAgent,
     /// This node is one of those whose clocks contradict the gap.
     #[error(
-        "schedules, backups and expiry wait while the clocks of nodes such as {0} show no such \
+        "schedules, backups and timers wait while the clocks of nodes such as {0} show no such \
          jump; if those are wrong, correct them"
     )]
     Agents(NodeName),
-}
-
-impl ClockDoubt {
-    /// Whether schedules and backups wait too. One node that stays off is too usual for that.
-    pub fn holds_runs(&self) -> bool {
-        *self != Self::OneAgent
-    }
 }
 
 /// The leader's knowledge of the clocks; empty while no gap is held.
@@ -81,23 +67,15 @@ impl ClockEvidence {
         let wait = Duration::from_millis(fault::number("AGENT_CLOCK_WAIT_MS", AGENT_CLOCK_WAIT_MS));
         let mut ready = state.nodes().filter(|node| node.state == NodeState::Ready);
         let held = state.held_gaps(state.stamp().at).length();
-        self.doubt = if since.elapsed() < wait
-            && ready.any(|node| !self.agents.contains_key(&node.name))
-        {
-            Some(ClockDoubt::Unread)
-        } else {
-            let nodes = state.nodes().filter(|node| may_connect(state, &node.name)).take(2).count();
-            self.compare(servers, held).or_else(|| self.lack_of_agents(servers.len(), nodes))
-        };
+        self.doubt =
+            if since.elapsed() < wait && ready.any(|node| !self.agents.contains_key(&node.name)) {
+                Some(ClockDoubt::Unread)
+            } else {
+                let is_alone = self.agents.is_empty()
+                    && state.nodes().any(|node| !state.is_node_revoked(&node.name));
+                self.compare(servers, held).or(is_alone.then_some(ClockDoubt::NoAgent))
+            };
         self.doubt.clone()
-    }
-
-    fn lack_of_agents(&self, servers: usize, nodes: usize) -> Option<ClockDoubt> {
-        match self.agents.len() {
-            0 if nodes > 0 => Some(ClockDoubt::NoAgent),
-            1 if nodes > 1 && servers == 1 => Some(ClockDoubt::OneAgent),
-            _ => None,
-        }
     }
 
     fn compare(&self, servers: &[Option<i64>], held: Millis) -> Option<ClockDoubt> {
@@ -117,12 +95,6 @@ impl ClockEvidence {
         let agreeing = agreeing_servers.max(agreeing_agents);
         (against.len() >= agreeing).then(|| ClockDoubt::Agents(node.clone()))
     }
-}
-
-/// Whether a node was not revoked. A cluster without certificates admits none, and refuses none.
-fn may_connect(state: &State, node: &NodeName) -> bool {
-    let member = MemberId { role: MemberRole::Agent, name: node.to_string() };
-    state.access().has_admitted(&member) || !state.access().refuses(&member, 0)
 }
 
 impl Core {
@@ -174,18 +146,6 @@ mod tests {
         assert_eq!(doubt(&[Some(0), Some(-DAY), None], &[0]), Some(ClockDoubt::Servers));
         assert_eq!(doubt(&[Some(0), Some(-DAY), Some(0)], &[]), None);
         assert_eq!(doubt(&[Some(0)], &[]), None);
-    }
-
-    #[test]
-    fn one_agent_does_not_confirm_the_clock_of_a_single_server_with_further_nodes() {
-        let mut evidence = ClockEvidence::default();
-        assert_eq!(evidence.lack_of_agents(1, 0), None);
-        assert_eq!(evidence.lack_of_agents(3, 1), Some(ClockDoubt::NoAgent));
-        evidence.agents.insert("n0".parse().unwrap(), (Instant::now(), Some(0)));
-        assert_eq!(evidence.lack_of_agents(1, 2), Some(ClockDoubt::OneAgent));
-        assert_eq!(evidence.lack_of_agents(1, 1), None);
-        assert_eq!(evidence.lack_of_agents(3, 2), None);
-        assert!(!ClockDoubt::OneAgent.holds_runs() && ClockDoubt::NoAgent.holds_runs());
     }
 
     #[test]

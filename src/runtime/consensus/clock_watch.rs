@@ -155,7 +155,7 @@ async fn settle_gaps(core: &Core) -> Option<ClockDoubt> {
         ClockVerdict::Advanced(_) | ClockVerdict::Unchanged if is_hold_over && doubt.is_none() => {
             let confirms = held.span().map(|(_, to)| to);
             if core.write_one(Command::MarkTime { confirms, started_at: None }).await.is_ok() {
-                tracing::info!("the clocks still agree with cluster time; expiry continues");
+                tracing::info!("the clocks still agree with cluster time; timers continue");
             }
         }
         ClockVerdict::Corrected(by) => {

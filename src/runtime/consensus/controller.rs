@@ -30,6 +30,8 @@ const MIN_RESTART_DELAY: Duration = Duration::from_secs(1);
 const MAX_RESTART_DELAY: Duration = Duration::from_secs(30);
 /// How long an error is reported unless it repeats, or the controller has recovered.
 const ERROR_LIFETIME: Duration = Duration::from_secs(10 * 60);
+/// How long a warning from the opening of the log is reported.
+const LOG_WARNING_LIFETIME: Duration = Duration::from_secs(24 * 3600);
 
 /// Where a controller runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -96,7 +98,7 @@ impl RunContext {
         let seconds = i64::try_from(at.0 / 1000).unwrap_or_default();
         metrics.controller_last_error.with_label_values(&[self.name]).set(seconds);
         let error = ControllerError { controller: self.name.to_owned(), at, message };
-        self.errors.0.last.lock().insert(self.name, (Instant::now(), error));
+        self.errors.0.last.lock().insert(self.name, (Instant::now() + ERROR_LIFETIME, error));
     }
 
     /// Stops reporting the last error.
@@ -122,6 +124,7 @@ pub(super) struct ControllerErrors(Arc<ErrorTable>);
 struct ErrorTable {
     clock: SharedClock,
     metrics: Metrics,
+    /// Each with the end of its report.
     last: Mutex<BTreeMap<&'static str, (Instant, ControllerError)>>,
 }
 
@@ -130,9 +133,17 @@ impl ControllerErrors {
         Self(Arc::new(ErrorTable { clock, metrics, last: Mutex::default() }))
     }
 
+    /// Reports a warning from the opening of the log like the error of a controller.
+    pub(super) fn report_log_warning(&self, message: String) {
+        tracing::warn!("{message}");
+        let at = self.0.clock.now();
+        let error = ControllerError { controller: "log".to_owned(), at, message };
+        self.0.last.lock().insert("log", (Instant::now() + LOG_WARNING_LIFETIME, error));
+    }
+
     pub(super) fn recent(&self) -> Vec<ControllerError> {
         let last = self.0.last.lock();
-        let recent = last.values().filter(|(at, _)| at.elapsed() < ERROR_LIFETIME);
+        let recent = last.values().filter(|(until, _)| Instant::now() < *until);
         recent.map(|(_, error)| error.clone()).collect()
     }
 }

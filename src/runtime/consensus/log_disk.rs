@@ -133,6 +133,11 @@ pub struct LogJob {
 
 /// The storage of a log.
 pub trait LogDisk: Send + 'static {
+    /// What operators have to know about the contents that were found.
+    fn warning(&self) -> Option<String> {
+        None
+    }
+
     /// Executes the jobs of `queue` in order, until it is closed.
     fn serve(self: Box<Self>, queue: mpsc::Receiver<LogJob>);
 }

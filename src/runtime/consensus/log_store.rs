@@ -17,6 +17,7 @@ mod large;
 mod open;
 mod salvage;
 mod spacers;
+mod tail;
 mod writer;
 
 #[cfg(test)]
@@ -114,9 +115,14 @@ fn remedy(error: &io::Error) -> &'static str {
 /// An open log directory.
 pub struct LogStore {
     writer: LogStoreWriter,
+    warning: Option<String>,
 }
 
 impl LogDisk for LogStore {
+    fn warning(&self) -> Option<String> {
+        self.warning.clone()
+    }
+
     fn serve(self: Box<Self>, queue: mpsc::Receiver<LogJob>) {
         let name = "log-writer".to_owned();
         let spawned =

@@ -149,6 +149,7 @@ impl Consensus {
                 let dir = config.data_dir.clone();
                 return Err(OpenError::SnapshotMissing { dir, purged: purged.index });
             }
+            let log_warning = storage.disk.warning();
             let log = RaftLog::new(storage.disk, storage.loaded);
             let empty = View { state: Arc::new(State::default()), applied_index: 0 };
             let (publish_view, views) = watch::channel(empty.clone());
@@ -251,6 +252,9 @@ impl Consensus {
                 zk_endpoint: OnceLock::new(),
                 declaration: OnceLock::new(),
             });
+            if let Some(warning) = log_warning {
+                core.controller_errors.report_log_warning(warning);
+            }
             core.tasks.spawn(background::follow_raft(core.clone(), publish_leadership));
             core.tasks.spawn(proposer::run(core.clone(), proposed));
             core.tasks.spawn(reader::run(core.clone(), reading));

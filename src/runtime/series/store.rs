@@ -331,12 +331,12 @@ impl SeriesStore {
     /// Syncs the logs, seals finished hours, downsamples old blocks and removes the oldest. To be
     /// called once for each point of the grid, by one caller; may take seconds.
     pub fn tick(&self, now: i64) {
-        self.tick_confirmed(now, now);
+        self.tick_confirmed(now, now, |age| now - age);
     }
 
-    /// Like [`tick`](Self::tick), for a clock that may be ahead: blocks are downsampled and removed
-    /// by the `confirmed` time.
-    pub fn tick_confirmed(&self, now: i64, confirmed: i64) {
+    /// Like [`tick`](Self::tick), for a clock that may be ahead: blocks are downsampled by the
+    /// `confirmed` time, and removed if they end before the `cutoff` of their retention.
+    pub fn tick_confirmed(&self, now: i64, confirmed: i64, cutoff: impl Fn(i64) -> i64) {
         let logs: Vec<_> =
             self.0.heads.lock().open.values().filter_map(HeadBlock::synced).collect();
         let synced = logs.iter().try_for_each(fs::File::sync_data);
@@ -345,7 +345,7 @@ impl SeriesStore {
             let dir = self.0.dir.display();
             tracing::warn!(%dir, %error, "can't write measurements; trying again in 15 s");
         }
-        self.remove_old(confirmed);
+        self.remove_old(cutoff);
     }
 
     fn seal(&self, now: i64) -> io::Result<()> {
@@ -413,14 +413,14 @@ impl SeriesStore {
         Ok(())
     }
 
-    fn remove_old(&self, now: i64) {
+    fn remove_old(&self, cutoff: impl Fn(i64) -> i64) {
         let mut blocks = self.0.blocks.lock();
         for (kind, blocks) in TIERS.iter().zip(blocks.iter_mut()) {
             let max_bytes = self.0.size / 8 * kind.share;
             let mut bytes: u64 = blocks.values().map(|block| block.bytes).sum();
             while let Some(first) = blocks.first_entry() {
                 let block = first.get();
-                if bytes <= max_bytes && block.span.end() > now - kind.retention {
+                if bytes <= max_bytes && block.span.end() > cutoff(kind.retention) {
                     break;
                 }
                 if let Err(error) = fs::remove_file(&block.path) {

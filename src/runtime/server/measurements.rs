@@ -36,6 +36,7 @@ use crate::limits::{
 use crate::model::name::{ProjectName, ServerName};
 use crate::model::server::Server;
 use crate::model::share::SharedLimit;
+use crate::model::time::Millis;
 use crate::net::MemberClient;
 use crate::observe::metrics::Metrics;
 use crate::queries::MetricsReader;
@@ -155,7 +156,9 @@ impl MetricsStore {
                 }
                 let now = clock.now();
                 let confirmed = state.confirmed_time(now);
-                store.tick_confirmed(now.0.cast_signed(), confirmed.0.cast_signed());
+                store.tick_confirmed(now.0.cast_signed(), confirmed.0.cast_signed(), |age| {
+                    state.expiry_cutoff(Millis(age.unsigned_abs()), now).0.cast_signed()
+                });
                 (store.size(), store.overflow(), store.fullest_limit())
             });
             if let Ok((size, overflow, fullest)) = kept.await {

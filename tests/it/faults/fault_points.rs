@@ -422,6 +422,12 @@ fn while_it_rests() {
         victim.has_died();
     }
     victim.dies_at([]);
+    victim.cluster.kill("s1");
+    // Without a loss of power, half of the write stays in the journal.
+    victim.disk = None;
+    victim.dies_at([(Point::JournalTorn, 2)]);
+    let warning = ["an incomplete last write of the log was discarded", "/discarded-"];
+    victim.cluster.orch(&["status"]).ok().says(&warning);
     victim.assert_well();
 }
 

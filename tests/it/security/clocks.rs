@@ -13,7 +13,7 @@ use crate::support::{Cluster, SHORT, wait_until};
 
 const DAY: i64 = 24 * 3600;
 const SERVERS: [&str; 3] = ["s1", "s2", "s3"];
-/// How long a jump of cluster time deletes nothing.
+/// How long a jump of cluster time is held.
 const HOLD: &str = "ORCH_TEST_EXPIRY_HOLD_MS";
 
 fn restart_all(cluster: &mut Cluster) {
@@ -238,8 +238,7 @@ fn a_cluster_that_was_off_for_months_comes_back_by_itself() {
     }
     logs(&cluster, "n2", "the certificate of agent n2 was revoked");
     cluster.run("job: web\ncommand: sleep 600\nreplicas: 1\n");
-    wait_until("the message to expire", SHORT, || {
-        let count = messages(&cluster);
-        if count == 0 { Ok(()) } else { Err(count.to_string()) }
-    });
+    logs(&cluster, "s1", "the clocks still agree with cluster time");
+    cluster.orch(&["topic", "publish", "orders", "later"]).ok();
+    assert_eq!(messages(&cluster), 2, "the downtime does not count");
 }

@@ -192,15 +192,24 @@ fn a_wrong_clock_deletes_nothing_and_its_correction_leaves_all_times_right() {
 }
 
 #[test]
-fn after_real_downtime_expiry_continues_once_the_gap_is_confirmed() {
+fn expiry_only_counts_the_time_that_the_cluster_has_run() {
     let mut site = Site::with_message();
-    site.now = START + days(60);
+    site.idle(days(1));
+    site.now = site.now + days(60);
     site.publish();
     let first_end = site.now;
     site.now = site.now + days(1);
     site.apply(Command::MarkTime { confirms: Some(first_end), started_at: None });
-    assert_eq!(site.messages(), 2, "a further gap needs its own confirmation");
+    let is_held = |site: &Site| site.state.held_gaps(site.now).span().is_some();
+    assert!(is_held(&site), "a further gap needs its own confirmation");
     site.confirm();
+    assert!(!is_held(&site));
+    site.idle(days(5));
+    assert_eq!(site.messages(), 2);
+    assert_eq!(site.state.expiry_cutoff(days(7), site.now), START - days(1));
+    assert_eq!(site.state.expiry_cutoff(days(2), site.now), site.now - days(2));
+    site.idle(days(1));
+    site.idle(MINUTE);
     assert_eq!(site.messages(), 1);
 }
 
@@ -239,7 +248,7 @@ fn clocks_that_advance_after_a_stale_start_show_a_gap_that_is_held() {
     assert_eq!(corrected.messages(), 2);
 
     site.confirm();
-    assert_eq!(site.messages(), 1, "the one from after the start is new");
+    assert_eq!(site.messages(), 2);
 }
 
 #[test]

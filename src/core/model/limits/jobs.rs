@@ -385,7 +385,7 @@ pub const CLOCK_DIFFERENCE_MS: u64 = 60_000;
 pub const TIME_MARK_MS: u64 = 10 * 60_000;
 /// Milliseconds without a log entry above which cluster time has jumped.
 pub const TIME_GAP_MS: u64 = 30 * 60_000;
-/// How long a jump of cluster time deletes nothing, in milliseconds.
+/// How long timers wait after a jump of cluster time, in milliseconds.
 pub const EXPIRY_HOLD_MS: u64 = 15 * 60_000;
 /// How long after a start of all servers cluster time jumps forward with their clocks, in
 /// milliseconds.

@@ -201,7 +201,7 @@ fn a_batch_job_that_is_over_is_forgotten_bit_by_bit() {
 }
 
 #[test]
-fn an_ended_job_outlasts_a_gap_in_cluster_time_until_that_is_confirmed() {
+fn an_ended_job_outlasts_a_gap_in_cluster_time_even_when_that_is_confirmed() {
     let mut cluster = Cluster::new(1);
     cluster.apply(Command::RaiseFormat { format: crate::state::format::FORMAT });
     cluster.apply(Command::MarkTime { confirms: None, started_at: None });
@@ -215,7 +215,7 @@ fn an_ended_job_outlasts_a_gap_in_cluster_time_until_that_is_confirmed() {
     let confirms = cluster.state.held_gaps(cluster.now).span().map(|(_, to)| to);
     cluster.apply(Command::MarkTime { confirms, started_at: None });
     cluster.settle();
-    assert_eq!(cluster.state.jobs().count(), 0);
+    assert_eq!(cluster.state.jobs().count(), 1);
 }
 
 /// A cluster with a daily job, after a gap of so many days.
@@ -241,16 +241,12 @@ fn runs_after(cluster: &mut Cluster, seconds: u64) -> usize {
 }
 
 #[test]
-fn a_schedule_waits_briefly_after_a_short_gap_and_for_the_confirmation_of_a_long_one() {
-    let mut cluster = scheduled_after_gap(1);
-    assert_eq!(runs_after(&mut cluster, 60), 0);
-    assert_eq!(runs_after(&mut cluster, 60), 1);
-
-    let mut cluster = scheduled_after_gap(365);
-    assert_eq!(runs_after(&mut cluster, 600), 0);
-    let confirms = cluster.state.held_gaps(cluster.now).span().map(|(_, to)| to);
-    cluster.apply(Command::MarkTime { confirms, started_at: None });
-    assert_eq!(runs_after(&mut cluster, 0), 1);
+fn a_schedule_waits_briefly_after_a_gap_of_any_length() {
+    for days in [1, 365] {
+        let mut cluster = scheduled_after_gap(days);
+        assert_eq!(runs_after(&mut cluster, 60), 0);
+        assert_eq!(runs_after(&mut cluster, 60), 1);
+    }
 }
 
 #[test]
@@ -299,7 +295,7 @@ fn a_time_that_passed_while_the_clock_was_wrong_runs_after_the_correction() {
 }
 
 #[test]
-fn a_lost_node_outlasts_a_gap_in_cluster_time_until_that_is_confirmed() {
+fn a_lost_node_outlasts_a_gap_in_cluster_time_even_when_that_is_confirmed() {
     let mut cluster = Cluster::new(5);
     cluster.apply(Command::RaiseFormat { format: crate::state::format::FORMAT });
     cluster.apply(Command::MarkTime { confirms: None, started_at: None });
@@ -314,7 +310,7 @@ fn a_lost_node_outlasts_a_gap_in_cluster_time_until_that_is_confirmed() {
     let confirms = cluster.state.held_gaps(cluster.now).span().map(|(_, to)| to);
     cluster.apply(Command::MarkTime { confirms, started_at: None });
     cluster.settle();
-    assert_eq!(cluster.state.nodes().count(), 4);
+    assert_eq!(cluster.state.nodes().count(), 5);
 }
 
 #[test]

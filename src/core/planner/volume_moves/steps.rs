@@ -53,7 +53,7 @@ pub fn plan_moves(state: &State, now: Timestamp, is_full: bool) -> Vec<MoveChang
 /// The outdated copies whose time is over.
 pub fn expired_copies(state: &State, now: Timestamp) -> impl Iterator<Item = (NodeName, VolumeId)> {
     let due = state.volumes().inactive_copies().filter(move |(node, _, copy)| {
-        let until = state.outdated_until(copy).map(|at| state.postponed(at, now));
+        let until = state.outdated_until(copy).map(|at| state.held_gaps(now).postpone_timer(at));
         is_ready(state, node) && until.is_some_and(|at| at <= now)
     });
     due.map(|(node, volume, _)| (node.clone(), volume.clone()))

@@ -4,6 +4,7 @@
 use super::AccessTable;
 use crate::limits::READMISSION_MS;
 use crate::model::access::{Admission, Digest, IssuedCertificate, MemberId, MemberRole};
+use crate::model::name::NodeName;
 use crate::model::node::{Node, NodeState};
 use crate::model::reason::Reason;
 use crate::model::time::{Millis, Timestamp};
@@ -73,6 +74,12 @@ impl State {
             return Err(ReadmissionError::TooLate);
         }
         Ok(())
+    }
+
+    /// Whether a node was revoked. A cluster without certificates admits none, and refuses none.
+    pub fn is_node_revoked(&self, node: &NodeName) -> bool {
+        let member = MemberId { role: MemberRole::Agent, name: node.to_string() };
+        !self.access.has_admitted(&member) && self.access.refuses(&member, 0)
     }
 
     /// The reason to show for a node's state. An expired certificate keeps its agent away, whatever

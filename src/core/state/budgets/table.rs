@@ -7,9 +7,7 @@ use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 
 use super::{Account, AccountId};
-use crate::limits::{
-    BUDGET_CHECK_MS, COST_DAYS_KEPT, COST_ROWS_KEPT, ESTIMATE_ATTEMPTS, STEPS_MAX,
-};
+use crate::limits::{BUDGET_CHECK_MS, COST_ROWS_KEPT, ESTIMATE_ATTEMPTS, STEPS_MAX};
 use crate::model::name::{AllocId, JobId, ProjectName};
 use crate::model::reason::Reason;
 use crate::model::run::RunId;
@@ -171,13 +169,13 @@ impl BudgetTable {
         }
     }
 
-    /// Adds to today's spending of a step, and expires a few rows that are old at `confirmed`.
+    /// Adds to today's spending of a step, and expires a few rows from before `cutoff`.
     pub(crate) fn add_to_day(
         &mut self,
         job: &JobId,
         step: &str,
         now: Timestamp,
-        confirmed: Timestamp,
+        cutoff: Timestamp,
         more: &Amounts,
     ) {
         let today = now.0 / DAY_MS;
@@ -186,7 +184,7 @@ impl BudgetTable {
         Arc::make_mut(sum).add_bounded(more, None);
         let oldest: Vec<DayKey> = days.keys().take(2).cloned().collect();
         for key in oldest {
-            if key.0 + COST_DAYS_KEPT < confirmed.0 / DAY_MS || days.len() > COST_ROWS_KEPT {
+            if key.0 < cutoff.0 / DAY_MS || days.len() > COST_ROWS_KEPT {
                 days.remove(&key);
             }
         }

@@ -6,14 +6,15 @@
 use std::sync::Arc;
 
 use super::cancel::StopMode;
-use crate::limits::STEPS_MAX;
+use crate::limits::{COST_DAYS_KEPT, STEPS_MAX};
 use crate::model::allocation::{AllocStatus, Allocation, Desired, StopReason};
 use crate::model::name::{AllocId, ProjectName};
 use crate::model::project::ProjectState;
 use crate::model::reason::Reason;
 use crate::model::run::{RunId, StepStatus};
+use crate::model::time::Millis;
 use crate::model::variable::{Layer, VariablePath};
-use crate::model::workflow::budget::{Amount, Amounts, Budget, BudgetPeriod, COST};
+use crate::model::workflow::budget::{Amount, Amounts, Budget, BudgetPeriod, COST, DAY_MS};
 use crate::state::apply::ApplyContext;
 use crate::state::backlog::FollowUp;
 use crate::state::budgets::{
@@ -241,8 +242,8 @@ impl ApplyContext<'_> {
             }
         }
         if !more.is_empty() && self.keeps_costs(&run.job.project) {
-            let confirmed = self.state.confirmed_time(now);
-            self.state.budgets.add_to_day(&run.job, &attempt.name, now, confirmed, &more);
+            let cutoff = self.state.expiry_cutoff(Millis(COST_DAYS_KEPT * DAY_MS), now);
+            self.state.budgets.add_to_day(&run.job, &attempt.name, now, cutoff, &more);
         }
         let refusal = self.budget_refusal(&meter.accounts, &Amounts::default());
         if let Some(refusal) = refusal

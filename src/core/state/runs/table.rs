@@ -183,7 +183,7 @@ impl RunTable {
             .end()
             .and_then(|end| self.timers.range((end, first.1.clone(), 0_u16, 0_u32)..).next());
         let candidates = std::iter::once(first).chain(after_gaps).cloned();
-        candidates.map(|(at, run, step, cell)| (held.postpone(at), run, step, cell)).min()
+        candidates.map(|(at, run, step, cell)| (held.postpone_timer(at), run, step, cell)).min()
     }
 
     /// The cells of a job that wait for a node, as run and cell: those of one version and step are

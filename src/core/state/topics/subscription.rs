@@ -267,7 +267,7 @@ impl Subscription {
         let timers = &self.index.timers;
         let after_gaps = held.end().and_then(|end| timers.range((end, 0_u64)..).next());
         let candidates = timers.get_min().into_iter().chain(after_gaps);
-        candidates.map(|(due, seq)| (held.postpone(*due), *seq)).min()
+        candidates.map(|(due, seq)| (held.postpone_timer(*due), *seq)).min()
     }
 
     /// Follows a change of the topic's clock, which moves each time by `step_at` milliseconds.

@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
 use super::block::OpenBlock;
+use super::downtime::skip_downtime;
 use super::meta::LogMeta;
 use super::retention::enforce_retention;
 use super::segments::{LogSegment, SegmentWriter, list_segments};
@@ -106,7 +107,12 @@ impl LogCollector {
             if tidied.is_none_or(|at| at.elapsed() >= RETENTION_INTERVAL) {
                 tidied = Some(Instant::now());
                 let active = |name: &str| self.followed.keys().any(|key| key.to_string() == name);
-                enforce_retention(&self.dir, time.read().unwrap_or_default(), active);
+                let mut now = time.read();
+                if let Some(Err(error)) = now.map(|now| skip_downtime(&self.dir, now)) {
+                    tracing::debug!(%error, "can't tell the age of output; it is removed by size");
+                    now = None;
+                }
+                enforce_retention(&self.dir, now.unwrap_or_default(), active);
             }
         }
         self.followed.values_mut().for_each(FollowedTask::write);

@@ -9,6 +9,7 @@
 mod meta;
 mod block;
 mod collect;
+mod downtime;
 mod reader;
 mod handle;
 mod segments;

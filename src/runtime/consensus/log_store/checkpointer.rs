@@ -6,11 +6,12 @@
 
 use std::io;
 use std::path::PathBuf;
-use std::sync::mpsc;
+use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
 use super::changes::Changes;
+use super::end_mark::EndMark;
 use super::open::check_blobs;
 use super::writer::{panicked, to_io};
 use super::{SYNCED, SyncHandle, encode_meta, large};
@@ -19,6 +20,8 @@ use crate::limits::LOG_UNSYNCED_BYTES;
 
 /// How long jobs collect once the queue is empty, so that not each write has to wake this thread.
 const COLLECT_DELAY: Duration = Duration::from_millis(5);
+/// How long writes have to pause for a sync of the end mark. Otherwise the next record has the mark.
+const MARK_SYNC_DELAY: Duration = Duration::from_millis(20);
 
 /// The databases that the thread writes to.
 pub(super) struct Sled {
@@ -60,11 +63,11 @@ impl Checkpointer {
     ///
     /// # Errors
     /// If no thread can be created.
-    pub(super) fn start(sled: Sled) -> io::Result<Self> {
+    pub(super) fn start(sled: Sled, mark: EndMark) -> io::Result<Self> {
         let (jobs, queue) = mpsc::channel();
         let thread = std::thread::Builder::new()
             .name("log-checkpointer".to_owned())
-            .spawn(move || sled.serve(&queue))?;
+            .spawn(move || sled.serve(&queue, &mark))?;
         Ok(Self { jobs: Some(jobs), thread: Some(thread), in_progress: None })
     }
 
@@ -177,14 +180,32 @@ impl Sled {
         self.sync.sync()
     }
 
-    fn serve(mut self, queue: &mpsc::Receiver<CheckpointerJob>) -> io::Result<()> {
-        let wait = |_| {
-            std::thread::sleep(COLLECT_DELAY);
-            queue.recv()
-        };
-        while let Ok(job) = queue.try_recv().or_else(wait) {
+    fn serve(mut self, queue: &mpsc::Receiver<CheckpointerJob>, mark: &EndMark) -> io::Result<()> {
+        let mut is_mark_synced = true;
+        loop {
+            let next = queue.try_recv().or_else(|_| {
+                std::thread::sleep(COLLECT_DELAY);
+                if is_mark_synced {
+                    queue.recv().map_err(RecvTimeoutError::from)
+                } else {
+                    queue.recv_timeout(MARK_SYNC_DELAY)
+                }
+            });
+            let job = match next {
+                Ok(job) => job,
+                Err(RecvTimeoutError::Timeout) => {
+                    mark.sync()?;
+                    is_mark_synced = true;
+                    continue;
+                }
+                Err(RecvTimeoutError::Disconnected) => return Ok(()),
+            };
             match job {
-                CheckpointerJob::Change(changes) => self.apply(changes)?,
+                CheckpointerJob::Change(changes) => {
+                    // The writer records the mark before it passes on the changes.
+                    is_mark_synced = false;
+                    self.apply(changes)?;
+                }
                 CheckpointerJob::Hint(hint, (before, behind)) => {
                     fault::point(before);
                     self.apply(hint)?;
@@ -202,7 +223,6 @@ impl Sled {
                 CheckpointerJob::Barrier(asked) => drop(asked.send(())),
             }
         }
-        Ok(())
     }
 
     fn checkpoint(&mut self, number: u64, gone: Vec<PathBuf>) -> io::Result<()> {

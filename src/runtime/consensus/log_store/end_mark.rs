@@ -4,13 +4,16 @@
 //! detect that its end is missing. So each sync has a number, kept with the data and, once the sync
 //! is done, here: if the log is opened and ends at a lower one, acknowledged writes are missing.
 //!
-//! That file is not synced, so each record of the journal also has the mark of the sync before it.
+//! No write waits for a sync of that file: the checkpointer syncs it when writes pause, and each
+//! record of the journal also has the mark of the sync before it.
 //! A record is only begun when that sync is done, so a torn write never shows too high a number.
 
 use std::fs::File;
 use std::io::{self, BufRead as _};
+use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
@@ -20,8 +23,8 @@ const FILE: &str = "synced";
 const BYTES: usize = 12;
 
 /// The file with the number of the last sync.
-#[derive(Debug)]
-pub(super) struct EndMark(File);
+#[derive(Debug, Clone)]
+pub(super) struct EndMark(Arc<File>);
 
 impl EndMark {
     /// Opens the mark in `dir`, or creates it; also returns its number. A mark that is incomplete
@@ -39,11 +42,11 @@ impl EndMark {
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => 0,
             Err(error) => return Err(error),
         };
-        Ok((Self(file), number))
+        Ok((Self(Arc::new(file)), number))
     }
 
-    /// Records that the sync with that number is done. The mark itself is not synced: after a power
-    /// failure it may have an older number, never a newer one.
+    /// Records that the sync with that number is done. Until [`Self::sync`], a power failure
+    /// may leave an older number, never a newer one.
     ///
     /// # Errors
     /// Of the file system.
@@ -52,6 +55,14 @@ impl EndMark {
         self.0.write_all_at(&encode(number), 0)?;
         fault::point(Point::MarkWritten);
         Ok(())
+    }
+
+    /// Makes the recorded number durable.
+    ///
+    /// # Errors
+    /// Of the file system.
+    pub(super) fn sync(&self) -> io::Result<()> {
+        self.0.sync_data()
     }
 }
 
@@ -69,6 +80,19 @@ impl EndMarkKey {
     /// The mark that the sync with that number is done.
     pub(super) fn mark(self, number: u64) -> Vec<u8> {
         [self.0.to_be_bytes().as_slice(), encode(number).as_slice()].concat()
+    }
+
+    /// The first place of the mark with that number in `bytes`.
+    pub(super) fn find(self, number: u64, bytes: &[u8]) -> Option<Range<usize>> {
+        let mark = self.mark(number);
+        let mut rest = bytes;
+        while rest.skip_until(mark[0]).is_ok_and(|skipped| skipped > 0) {
+            if rest.starts_with(&mark[1..]) {
+                let at = bytes.len() - rest.len() - 1;
+                return Some(at..at + mark.len());
+            }
+        }
+        None
     }
 
     /// The highest number of the marks anywhere in `bytes`, or 0.

@@ -24,8 +24,8 @@ use crate::env::disk::sync_directory;
 use crate::fault::{self, Point};
 use crate::limits::{LOG_JOURNAL_BYTES, LOG_JOURNAL_STEP_BYTES};
 
-const FILES: [&str; 2] = ["journal", "journal-2"];
-const HEAD_BYTES: usize = 4 + 4 + 8;
+pub(super) const FILES: [&str; 2] = ["journal", "journal-2"];
+pub(super) const HEAD_BYTES: usize = 4 + 4 + 8;
 
 /// The journal.
 #[derive(Debug)]
@@ -34,6 +34,8 @@ pub(super) struct Journal {
     files: [JournalFile; 2],
     /// The record that is being written.
     record: Vec<u8>,
+    /// For each of [`FILES`], the end of the records that were found in it when it was opened.
+    pub(super) found_ends: [usize; 2],
 }
 
 #[derive(Debug)]
@@ -58,15 +60,17 @@ impl Journal {
         let (first, first_bytes) = first?;
         let (second, second_bytes) = second?;
         let mut found = Vec::new();
+        let mut found_ends = [0; 2];
         // Either file may have the older records.
-        for bytes in [&first_bytes, &second_bytes, &first_bytes] {
+        for (file, bytes) in [(0, &first_bytes), (1, &second_bytes), (0, &first_bytes)] {
             let mut rest = bytes.as_slice();
             while let Some((changes, behind)) = read(rest, synced + 1 + found.len() as u64) {
                 found.push(changes);
                 rest = behind;
+                found_ends[file] = bytes.len() - rest.len();
             }
         }
-        Ok((Self { files: [first, second], record: Vec::new() }, found))
+        Ok((Self { files: [first, second], record: Vec::new(), found_ends }, found))
     }
 
     /// Whether a record of `changes` fits; a single one always does.
@@ -132,7 +136,11 @@ impl JournalFile {
             self.length += more;
         }
         fault::point(Point::JournalWrite);
-        fault::torn(Point::JournalTorn, record, |half| self.file.write_all_at(half, self.at));
+        fault::torn(Point::JournalTorn, record, |half| {
+            let mut cut = half.to_vec();
+            cut.resize(record.len(), 0);
+            self.file.write_all_at(&cut, self.at)
+        });
         self.blocks.write(&[record], self.at)?;
         fault::point(Point::JournalWritten);
         self.blocks.sync()?;

@@ -16,6 +16,7 @@ use super::end_mark::{EndMark, EndMarkKey};
 use super::journal::{self, Journal};
 use super::large::{self, FramePosition, LargeFiles};
 use super::spacers::{self, Spacers};
+use super::tail;
 use super::writer::{FrameInfo, LogStoreWriter, Records, Syncer, panicked, to_io};
 use super::{
     COMMITTED, IDENTITY, LOG, LogOpenError, LogStore, MARK_KEY, META, PURGED, SYNCED, SyncHandle,
@@ -131,6 +132,11 @@ fn open(dir: &Path, new_id: u64, metrics: Metrics) -> Result<OpenedLog, OpenFail
     };
     let identity: Option<ServerIdentity> = get(&meta, IDENTITY)?;
     identity.as_ref().map_or(Ok(()), newer)?;
+    if !tail::discard_incomplete(dir, journal.found_ends, synced, known_key)? {
+        let what = "the last write is complete but unreadable, and may have been acknowledged";
+        return Err(what.to_owned().into());
+    }
+    let warning = tail::warning(dir)?;
     let mut sled = Sled::new(db, log.clone(), meta.clone(), sync, dir.to_owned());
     if !found.is_empty() {
         fault::point(Point::HandOver);
@@ -185,10 +191,10 @@ fn open(dir: &Path, new_id: u64, metrics: Metrics) -> Result<OpenedLog, OpenFail
         sled.sync.sync()?;
         large::remove(large.take_unreferenced())?;
     }
+    let checkpointer = Checkpointer::start(sled, mark.clone())?;
     let syncs = Syncer { journal, large, mark, mark_key, number: synced };
-    let checkpointer = Checkpointer::start(sled)?;
     let writer = LogStoreWriter::new(log, checkpointer, syncs, records, dir.to_owned(), metrics);
-    Ok(OpenedLog { store: LogStore { writer }, loaded, identity })
+    Ok(OpenedLog { store: LogStore { writer, warning }, loaded, identity })
 }
 
 /// Makes the kernel read sled's file from the disk. After a failed sync, it keeps pages that look

@@ -550,7 +550,14 @@ async fn the_end_of_a_journal_is_only_missing_if_it_was_acknowledged() {
     };
     tear(torn.path());
     std::fs::write(torn.path().join("synced"), before).unwrap();
-    assert_eq!(found_in(torn.path()).await.1, entries(0..5, 50));
+    assert!(damage(torn.path()).starts_with("the last write is complete but unreadable"));
+    let mut bytes = std::fs::read(torn.path().join("journal")).unwrap();
+    bytes[at + 40..].fill(0);
+    std::fs::write(torn.path().join("journal"), bytes).unwrap();
+    let opened = LogStore::open(torn.path(), 7, Metrics::new().unwrap()).unwrap();
+    assert_eq!(opened.loaded.entries, entries(0..5, 50));
+    let warning = opened.store.warning().unwrap();
+    assert!(!std::fs::read(warning.rsplit(' ').next().unwrap()).unwrap().is_empty());
     tear(lost.path());
     assert_eq!(damage(lost.path()), "acknowledged writes are missing at the end (1 in all)");
     std::fs::remove_file(lost.path().join("journal")).unwrap();
@@ -558,7 +565,7 @@ async fn the_end_of_a_journal_is_only_missing_if_it_was_acknowledged() {
 }
 
 #[tokio::test]
-async fn a_destroyed_head_is_damage_unless_it_is_that_of_the_last_write() {
+async fn a_destroyed_head_is_damage_unless_the_last_write_is_incomplete() {
     let dir = TempDir::new().unwrap();
     let early = TempDir::new().unwrap();
     open(dir.path()).unwrap().0.close().await.unwrap();
@@ -572,18 +579,18 @@ async fn a_destroyed_head_is_damage_unless_it_is_that_of_the_last_write() {
     }
     let whole = std::fs::read(dir.path().join("journal")).unwrap();
     // As after a power failure: neither sled nor the file `synced` knows of these writes.
-    let destroy_head = |record: usize| {
+    let destroy_head = |record: usize, count: usize| {
         let length = |at: usize| u32::from_be_bytes(whole[at + 4..at + 8].try_into().unwrap());
         let at = (0..record).fold(0, |at: usize, _| at + 16 + length(at) as usize);
         let mut bytes = whole.clone();
-        bytes[at..at + 16].fill(0);
+        bytes[at..at + count].fill(0);
         std::fs::write(early.path().join("journal"), bytes).unwrap();
     };
-    destroy_head(0);
+    destroy_head(0, 16);
     assert_eq!(damage(early.path()), "acknowledged writes are missing at the end (2 in all)");
-    destroy_head(1);
+    destroy_head(1, 16);
     assert_eq!(damage(early.path()), "acknowledged writes are missing at the end (1 in all)");
-    destroy_head(2);
+    destroy_head(2, 1024);
     let (log, found) = found_in(early.path()).await;
     assert_eq!(found, written[..2]);
     assert_eq!(reopened(early.path(), log).await.1, written[..2]);

@@ -61,7 +61,7 @@ impl BackupController {
                 )
             }));
             // A snapshot with a wrong time would later be taken for the newest.
-            let is_held = consensus.clock_doubt().is_some_and(|doubt| doubt.holds_runs());
+            let is_held = consensus.clock_doubt().is_some();
             let due = if is_held { Vec::new() } else { due };
             for command in due {
                 if let Err(error) = consensus.propose(command.into()).await {

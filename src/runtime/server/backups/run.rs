@@ -154,8 +154,9 @@ impl BackupAttempt<'_> {
         let retention =
             self.controller.state().backup_plans().get(&self.plan.id).map(|it| it.spec.retention);
         let backup = self.plan.id.to_string();
-        let retention = retention.ok_or(BackupRunError::Cancelled)?;
-        let now = self.controller.state().confirmed_time(now);
+        let mut retention = retention.ok_or(BackupRunError::Cancelled)?;
+        let cutoff = self.controller.state().expiry_cutoff(retention.keep, now);
+        retention.keep = retention.keep.max(now.since(cutoff));
         let task = WorkerTask::Expire { backup, retention, current, now, kept };
         let reply = self.repository.run(task, node.as_ref().map(|it| (it, VolumeStep::None))).await;
         let reply = reply.map_err(BackupRunError::Expire)?;

@@ -275,7 +275,7 @@ impl PlanningLoop {
             node_timeout,
             suspect,
             replacements: None,
-            is_time_in_doubt: self.consensus.clock_doubt().is_some_and(|doubt| doubt.holds_runs()),
+            is_time_in_doubt: self.consensus.clock_doubt().is_some(),
         }
     }
 

@@ -21,7 +21,6 @@ use super::catalog::{NetworkCatalog, NetworkLayout, hosts_proxy};
 use super::commands::CommandClaims;
 use super::service_addresses;
 use crate::limits::{LOST_ADDRESS_HOLD_MS, NETWORK_DELTAS_KEPT};
-use crate::model::access::{MemberId, MemberRole};
 use crate::model::allocation::AllocStatus;
 use crate::model::cluster_network::topology::{NetworkContents, NetworkDelta, NodeAddressing};
 use crate::model::cluster_network::{AddressBlock, NetworkId, NetworkRange, PROXY_ATTRIBUTE};
@@ -49,12 +48,8 @@ fn hash_rows<K: Ord + serde::Serialize, V: serde::Serialize>(
 
 /// Whether a node is lost, and was not revoked.
 fn may_return(state: &State, node: &NodeName) -> bool {
-    if state.node(node).is_none_or(|known| known.state != NodeState::Lost) {
-        return false;
-    }
-    let member = MemberId { role: MemberRole::Agent, name: node.to_string() };
-    // A cluster without certificates has admitted no member, and refuses none.
-    state.access().has_admitted(&member) || !state.access().refuses(&member, 0)
+    state.node(node).is_some_and(|known| known.state == NodeState::Lost)
+        && !state.is_node_revoked(node)
 }
 
 #[derive(Debug, Default)]

@@ -346,7 +346,7 @@ fn found(cluster: &mut Cluster) -> UdpSocket {
 /// were taken, and then now. Returns those times.
 fn earlier_measurements(cluster: &mut Cluster) -> Vec<i64> {
     let mut times = Vec::new();
-    // Otherwise nothing is downsampled or removed after a jump.
+    // Otherwise nothing is downsampled after a jump.
     cluster.set_environment("s1", "ORCH_TEST_EXPIRY_HOLD_MS", Some("0"));
     // Less than the life of a certificate is between them.
     for days in [40, 20, 1, 0] {

@@ -240,7 +240,8 @@ impl State {
             return None;
         }
         // A node that has just returned may not have reported the loss of its copy yet.
-        Some((*since + Millis(OUTDATED_COPY_KEPT_MS)).max(ready.state_since + LISTING_TIME))
+        let listed = self.postponed(ready.state_since, self.last.at) + LISTING_TIME;
+        Some(listed.max(self.postponed(*since, self.last.at) + Millis(OUTDATED_COPY_KEPT_MS)))
     }
 }
 
