@@ -41,9 +41,12 @@ fn main() -> ExitCode {
     {
         return ExitCode::from(u8::try_from(code).unwrap_or(1));
     }
-    orch::network::proxy::inherit_sockets();
     #[cfg(debug_assertions)]
     orch::fault::arm();
+    if words.len() == 2 && words[1] == orch::network::proxy::WATCHDOG_COMMAND {
+        return ExitCode::from(u8::from(orch::network::proxy::run_watchdog().is_err()));
+    }
+    orch::network::proxy::inherit_sockets();
     let backends = orch::cli::Backends {
         parts: &orch::node::Parts,
         bench: orch::bench::run,

@@ -85,11 +85,13 @@ const SHUTDOWN_MARGIN: Duration = Duration::from_secs(20);
 /// If the data directory can't be used, or `--runtime docker` is set and the engine does not
 /// answer.
 pub async fn run(config: Config, env: Env, stop: CancellationToken) -> Result<(), AgentError> {
-    run_reloading(watch::channel(config).1, env, stop, CancellationToken::new()).await
+    let settings = watch::channel(config).1;
+    run_reloading(settings, env, stop, CancellationToken::new(), Box::pin(async {})).await
 }
 
 /// Like [`run`]. On a reload, applies the settings that describe the node, and those for log
-/// retention. Cancels `registered` once a leader has registered the node.
+/// retention. Cancels `registered` once a leader has registered the node. Once it has stopped its
+/// work, its tunnel and DNS continue until `linger` ends.
 ///
 /// # Errors
 /// As [`run`].
@@ -98,12 +100,13 @@ pub fn run_reloading(
     env: Env,
     stop: CancellationToken,
     registered: CancellationToken,
+    linger: BoxFuture<'static, ()>,
 ) -> BoxFuture<'static, Result<(), AgentError>> {
     Box::pin(async move {
         let mut config = settings.borrow_and_update().clone();
         service_dns::add_address(&mut config).await;
         let runtimes = Runtimes::detect(&config, &env).await?;
-        run_agent(config, env, stop, runtimes, Some(settings), registered).await
+        run_agent(config, env, stop, runtimes, Some(settings), registered, linger).await
     })
 }
 
@@ -117,7 +120,15 @@ pub fn run_with(
     stop: CancellationToken,
     runtimes: Runtimes,
 ) -> BoxFuture<'static, Result<(), AgentError>> {
-    Box::pin(run_agent(config, env, stop, runtimes, None, CancellationToken::new()))
+    Box::pin(run_agent(
+        config,
+        env,
+        stop,
+        runtimes,
+        None,
+        CancellationToken::new(),
+        Box::pin(async {}),
+    ))
 }
 
 /// Stops and removes the tasks of an agent that had [`Config::stop_work_on_exit`] and was killed.
@@ -144,6 +155,7 @@ async fn run_agent(
     runtimes: Runtimes,
     settings: Option<watch::Receiver<Config>>,
     registered: CancellationToken,
+    linger: BoxFuture<'static, ()>,
 ) -> Result<(), AgentError> {
     let clock = env.clock.clone();
     facts::validate_config(&config)?;
@@ -312,7 +324,7 @@ async fn run_agent(
         drain.run(&stop, &events).await;
         drained.cancel();
     };
-    tokio::join!(draining, event_loop.run(inbox, drained.clone(), leader_link));
+    tokio::join!(draining, event_loop.run(inbox, drained.clone(), leader_link, linger));
     down.cancel();
     drop(runtimes.service_dns);
     tracker.close();
@@ -393,6 +405,7 @@ impl EventLoop {
         mut inbox: mpsc::Receiver<Event>,
         stop: CancellationToken,
         leader_link: tokio::task::JoinHandle<()>,
+        linger: BoxFuture<'static, ()>,
     ) {
         let mut list = tokio::time::interval(LIST_INTERVAL);
         let mut usage = tokio::time::interval(USAGE_INTERVAL);
@@ -457,6 +470,7 @@ impl EventLoop {
             let _ = removal.await;
         }
         self.save_now().await;
+        linger.await;
     }
 
     async fn stop_all(&mut self) {

@@ -301,7 +301,8 @@ impl Services {
         self.has_lost_servers.load(Relaxed)
     }
 
-    pub(crate) fn set_lost_servers(&self, is_lost: bool) {
+    /// Records whether the copy may be outdated.
+    pub fn set_lost_servers(&self, is_lost: bool) {
         self.has_lost_servers.store(is_lost, Relaxed);
     }
 

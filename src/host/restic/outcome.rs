@@ -76,11 +76,16 @@ pub(crate) fn supervise<T: Send + 'static>(
         }
         text => fail(format!("{text:.300}; {CHECK}")),
     }));
+    let parent = std::os::unix::process::parent_id();
     let (done, results) = mpsc::channel();
     std::thread::spawn(move || done.send(work()).is_ok());
     loop {
         let result = results.recv_timeout(POLL_INTERVAL);
         check()?;
+        // The units don't kill what a crashed server or agent leaves.
+        if std::os::unix::process::parent_id() != parent {
+            return Err(io::Error::other("the process that started this one has ended"));
+        }
         if let Ok(result) = result {
             return result.inspect_err(|error| fail_with(worker_error(error)));
         }

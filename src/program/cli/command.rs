@@ -229,7 +229,7 @@ pub fn main(args: &[OsString], backends: &Backends) -> ExitCode {
     if completion::try_complete(args) {
         return ExitCode::SUCCESS;
     }
-    if let Err(failure) = start::exec_upgraded(args) {
+    if let Err(failure) = start::exec_upgraded(args, backends.parts) {
         return ExitCode::from(output::failure(&failure).0);
     }
     let command = command();

@@ -1,6 +1,8 @@
 //! The interface for running a process: `main` passes it to the command line, so that neither
 //! builds on the other.
 
+use std::process::Command;
+
 use futures::future::{BoxFuture, LocalBoxFuture};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -57,6 +59,9 @@ pub trait ProcessRunner: Sync {
         stop: StopSignals,
         started: Box<dyn FnOnce() + 'a>,
     ) -> LocalBoxFuture<'a, Result<(), ProcessFailure>>;
+
+    /// Passes a proxy's ports to the program that is about to replace this process.
+    fn prepare_exec(&self, _command: &mut Command) {}
 
     /// Validates the settings that only the components themselves can check.
     ///

@@ -3,6 +3,8 @@
 //! `main` passes [`Parts`] to the CLI, which so does not build on what it starts. Otherwise a
 //! change in `api` or `agent` would recompile all commands.
 
+use std::process::Command;
+
 use futures::future::{BoxFuture, LocalBoxFuture};
 use tokio::sync::watch;
 
@@ -11,6 +13,7 @@ use super::process;
 use crate::agent::{self, AgentError};
 use crate::config::{self, ProcessConfig, ProcessFailure, StopSignals};
 use crate::env::Env;
+use crate::network::proxy;
 
 /// Starts the servers and agents of this binary.
 #[derive(Debug, Clone, Copy)]
@@ -29,6 +32,10 @@ impl config::ProcessRunner for Parts {
                 immediate: matches!(error, NodeError::StoppedAtOnce),
             })
         })
+    }
+
+    fn prepare_exec(&self, command: &mut Command) {
+        proxy::pass_sockets(command);
     }
 
     fn check(&self, process: &ProcessConfig) -> Result<(), String> {

@@ -1,4 +1,5 @@
-//! Starts a process's parts in order, stops them in reverse.
+//! Starts a process's parts in order, stops them in reverse. The proxy serves first and last, since
+//! its clients wait while it does not.
 
 use std::time::Duration;
 
@@ -9,14 +10,14 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::error::NodeError;
 use super::health::{self, Readiness};
-use super::proxy::{RunningProxy, member};
+use super::proxy::{OfflineProxy, RunningProxy, member};
 use super::running_server::Server;
 use super::{security, simulate};
 use crate::config::{ProcessConfig, StopSignals};
 use crate::control;
 use crate::env::Env;
 use crate::model::access::{MemberId, MemberRole};
-use crate::network::proxy::close_inherited_sockets;
+use crate::network::proxy::{ProxyStop, close_inherited_sockets};
 use crate::observe::metrics::Metrics;
 use crate::{agent, auth};
 
@@ -33,14 +34,27 @@ pub(super) async fn run(
     started: impl FnOnce(),
 ) -> Result<(), NodeError> {
     let now = stop.now.clone();
+    let env = Env::machine();
+    let part = process.borrow().proxy.clone();
+    let offline = part.map(|part| OfflineProxy::start(&part.config, &env)).transpose()?;
+    let running = async {
+        run_parts(process, offline.clone(), env, stop, started).await?;
+        // The process may have been stopped while it started.
+        if let Some(offline) = &offline {
+            offline.proxy.stop().await;
+        }
+        Ok::<_, NodeError>(())
+    };
     tokio::select! {
-        ended = run_parts(process, stop, started) => ended,
+        ended = running => ended,
         () = now.cancelled() => Err(NodeError::StoppedAtOnce),
     }
 }
 
 async fn run_parts(
     mut settings: watch::Receiver<ProcessConfig>,
+    offline: Option<OfflineProxy>,
+    env: Env,
     signals: StopSignals,
     started: impl FnOnce(),
 ) -> Result<(), NodeError> {
@@ -62,9 +76,8 @@ async fn run_parts(
         let joins = process.joins.as_ref();
         return simulate::run(count, config, joins, &stop, &readiness.registered).await;
     }
-    let env = Env::machine();
     let metrics = Metrics::new()?;
-    let server = match process.server {
+    let mut server = match process.server {
         Some(part) => {
             let node =
                 process.agent.as_ref().map(|config| agent::startup_info(config).node.to_string());
@@ -81,15 +94,13 @@ async fn run_parts(
         }
         None => None,
     };
-    let proxy = match process.proxy {
-        Some(mut part) => {
-            // An upgraded server replaces its own program, which would find the ports taken.
-            part.config.keeps_ports &= server.is_none();
+    let proxy = match process.proxy.zip(offline) {
+        Some((part, offline)) => {
             let hosted = server.as_ref().map(|server| {
                 (server.hosted_env(MemberRole::Proxy, &env), server.security.is_some())
             });
             tokio::select! {
-                started = RunningProxy::start(part, hosted, &env) => Some(started?),
+                started = RunningProxy::start(offline, part, hosted, &env) => Some(started?),
                 () = stop.cancelled() => None,
             }
         }
@@ -115,13 +126,23 @@ async fn run_parts(
     };
     let drains = process.agent.as_ref().is_some_and(|config| config.drain_on_stop.is_some());
     let agent_stop = CancellationToken::new();
+    let agent_idle = CancellationToken::new();
+    let agent_end = CancellationToken::new();
     let of_agent = process.agent.map(|mut config| {
         config.network.proxy |= proxy.is_some();
         watch::Sender::new(config)
     });
     let mut agent = of_agent.as_ref().map(|config| {
         let registered = readiness.registered.clone();
-        tokio::spawn(agent::run_reloading(config.subscribe(), env, agent_stop.clone(), registered))
+        // An agent that fails drops this, and so counts as idle too.
+        let idle = agent_idle.clone().drop_guard();
+        let end = agent_end.clone();
+        let linger = Box::pin(async move {
+            drop(idle);
+            end.cancelled().await;
+        });
+        let stop = agent_stop.clone();
+        tokio::spawn(agent::run_reloading(config.subscribe(), env, stop, registered, linger))
     });
     let rates = server.as_ref().map(|server| server.rates.clone());
     let _reloading = AbortOnDropHandle::new(tokio::spawn(reload(settings, rates, of_agent)));
@@ -135,21 +156,36 @@ async fn run_parts(
     // The proxy serves until the node is empty.
     if let Some(agent) = agent.take_if(|_| drains && ended.is_ok()) {
         agent_stop.cancel();
+        agent_end.cancel();
         ended = match agent.await {
             Ok(drained) => drained.map_err(NodeError::from),
             Err(_) => Err(NodeError::Ended("the agent")),
         };
     }
-    // The proxy's traffic may pass through the agent's tunnel.
-    if let Some(proxy) = &proxy {
-        proxy.drain().await;
-    }
-    // The agent stops before the server, because it reports to it. The proxy signs off meanwhile,
-    // since its clients wait for the next process.
-    agent_stop.cancel();
+    let is_orderly = ended.is_ok();
     if let Some(proxy) = proxy {
-        proxy.sign_off().await;
+        let how = ProxyStop {
+            is_hosted: agent.is_some() || server.is_some(),
+            is_upgrade: signals.for_upgrade.is_cancelled(),
+        };
+        let has_agent = agent.is_some();
+        // The agent and the proxy report to the server, so that stops last.
+        let others = async {
+            agent_stop.cancel();
+            proxy.sign_off().await;
+            if has_agent {
+                agent_idle.cancelled().await;
+            }
+            if let Some(server) = server.take() {
+                server.stop(is_orderly).await;
+            }
+        };
+        proxy.proxy.stop_with(how, others).await;
+        proxy.finish().await;
     }
+    // Until here, the proxy's traffic may have needed the agent's tunnel and DNS.
+    agent_stop.cancel();
+    agent_end.cancel();
     if let Some(agent) = agent
         && !agent.is_finished()
     {
@@ -160,7 +196,7 @@ async fn run_parts(
         }
     }
     if let Some(server) = server {
-        server.stop(ended.is_ok()).await;
+        server.stop(is_orderly).await;
     }
     ended
 }

@@ -22,7 +22,7 @@ use crate::model::proxy::{Config, ProxyStatus};
 use crate::model::time::Timestamp;
 use crate::net::{host_id, host_name};
 use crate::network::proxy::{
-    BackendMetrics, Certificates, Issuer, Proxy, ProxyMetrics, ProxyRpcClient, UntrustedIssuer,
+    BackendMetrics, Certificates, LateIssuer, Proxy, ProxyMetrics, ProxyRpcClient, UntrustedIssuer,
 };
 use crate::network::{ServiceSource, Services, follow};
 use crate::series::names;
@@ -32,7 +32,7 @@ use crate::series::{SampleBatch, SampleGroup};
 const FILE: &str = "services";
 /// The least time between reports that ask for a first replica, or confirm a change.
 const EARLY_REPORT_INTERVAL: Duration = Duration::from_millis(500);
-/// It is short, since new clients wait for the next process meanwhile.
+/// It is short, since a server that does not answer delays the stop.
 const SIGN_OFF_MS: u64 = 600;
 
 /// The proxy as a member of its cluster.
@@ -40,32 +40,54 @@ pub(super) fn member(config: &Config) -> MemberId {
     MemberId { role: MemberRole::Proxy, name: config.name.to_string() }
 }
 
+/// A proxy that serves what its data directory has. It needs neither a server nor credentials, so
+/// it starts before all else.
+#[derive(Clone)]
+pub(super) struct OfflineProxy {
+    pub(super) proxy: Proxy,
+    services: Services,
+    certificates: Certificates,
+    issuer: LateIssuer,
+}
+
+impl OfflineProxy {
+    pub(super) fn start(config: &Config, env: &Env) -> Result<Self, NodeError> {
+        let services = Services::default();
+        services.load(&config.data_dir.join(FILE));
+        services.set_lost_servers(true);
+        let issuer = LateIssuer::default();
+        let certificates = Certificates::new(Arc::new(issuer.clone()), Some(&config.data_dir))?;
+        let proxy = Proxy::start(config.clone(), services.clone(), certificates.clone(), env);
+        Ok(Self { proxy, services, certificates, issuer })
+    }
+}
+
 /// A proxy; its helpers end when it is dropped.
 pub(super) struct RunningProxy {
     pub(super) proxy: Proxy,
     pub(super) services: Services,
     end: DropGuard,
+    end_reports: CancellationToken,
     following: tokio::task::JoinHandle<()>,
     reporter: Arc<StatusReporter>,
     _renewing: Option<AbortOnDropHandle<()>>,
 }
 
 impl RunningProxy {
-    /// Starts a proxy. `hosted` is its environment if there is a server in the same process, and
-    /// whether that has certificates.
+    /// Connects a proxy to its cluster. `hosted` is its environment if there is a server in the same
+    /// process, and whether that has certificates.
     #[expect(clippy::disallowed_methods, reason = "the simulation has its own proxy")]
     pub(super) async fn start(
+        offline: OfflineProxy,
         part: ProxyPart,
         hosted: Option<(Env, bool)>,
         env: &Env,
     ) -> Result<Self, NodeError> {
         let ProxyPart { config, servers, joins } = part;
-        let services = Services::default();
+        let OfflineProxy { proxy, services, certificates, issuer } = offline;
         std::fs::create_dir_all(&config.data_dir)
             .map_err(|error| NodeError::ProxyData { path: config.data_dir.clone(), error })?;
         let file = config.data_dir.join(FILE);
-        // Before the first request comes.
-        services.load(&file);
         let is_signed = joins.is_some() || hosted.as_ref().is_some_and(|(_, secure)| *secure);
         let (env, renewing) = match (hosted, &joins) {
             (Some((hosted, _)), _) => (hosted, None),
@@ -86,12 +108,11 @@ impl RunningProxy {
             configured: servers.clone(),
             services: services.clone(),
         };
-        let issuer: Arc<dyn Issuer> = if is_signed {
-            Arc::new(cluster.clone())
+        if is_signed {
+            issuer.set(Arc::new(cluster.clone()));
         } else {
-            Arc::new(UntrustedIssuer(env.clock.clone()))
-        };
-        let certificates = Certificates::new(issuer, Some(&config.data_dir))?;
+            issuer.set(Arc::new(UntrustedIssuer(env.clock.clone())));
+        }
         let (known, servers) = watch::channel(servers);
         let source = ServiceSource {
             net: env.members.clone(),
@@ -100,8 +121,7 @@ impl RunningProxy {
             file,
         };
         let following = tokio::spawn(follow(source, services.clone(), end.clone()));
-        tokio::spawn(cluster.clone().follow(certificates.clone(), end.clone()));
-        let proxy = Proxy::start(config.clone(), services.clone(), certificates, &env);
+        tokio::spawn(cluster.clone().follow(certificates, end.clone()));
         let checks = cluster.clone().report_checks(proxy.clone());
         tokio::spawn(end.clone().run_until_cancelled_owned(checks));
         let name = config.name.to_string();
@@ -119,33 +139,35 @@ impl RunningProxy {
         let reporting = async move {
             tokio::join!(own.report(), own.measure(&env, known, servers));
         };
-        tokio::spawn(end.clone().run_until_cancelled_owned(reporting));
+        let end_reports = end.child_token();
+        tokio::spawn(end_reports.clone().run_until_cancelled_owned(reporting));
         Ok(Self {
             proxy,
             services,
             end: end.drop_guard(),
+            end_reports,
             following,
             reporter,
             _renewing: renewing,
         })
     }
 
-    /// Waits a while for forwarded traffic to finish, and stops serving.
-    pub(super) async fn drain(&self) {
-        self.proxy.stop().await;
-    }
-
-    /// Signs off, and saves the services.
-    pub(super) async fn sign_off(self) {
-        drop(self.end);
+    /// Tells the servers that the proxy leaves. It still follows the services.
+    pub(super) async fn sign_off(&self) {
+        self.end_reports.cancel();
         let last = ProxyStatus {
             has_left: true,
             traffic: Vec::new(),
             ..self.reporter.current_report(0.0)
         };
         let limit = Duration::from_millis(fault::number("PROXY_SIGN_OFF_MS", SIGN_OFF_MS));
-        let signing_off = tokio::time::timeout(limit, self.reporter.cluster.report(&last, false));
-        let _ = tokio::join!(self.following, signing_off);
+        let _ = tokio::time::timeout(limit, self.reporter.cluster.report(&last, false)).await;
+    }
+
+    /// Ends its helpers, and saves the services.
+    pub(super) async fn finish(self) {
+        drop(self.end);
+        let _ = self.following.await;
     }
 }
 

@@ -61,10 +61,11 @@ class Unit:
         self.store = []
         self.process = None
 
-    def start(self, command):
+    def start(self, command, watchdog_ms=TIMEOUT * 1000):
         numbers = [number for _, number in self.store]
         names = ":".join(name for name, _ in self.store)
         variables = dict(os.environ, NOTIFY_SOCKET=self.path)
+        variables["ORCH_TEST_PROXY_WATCHDOG_MS"] = str(watchdog_ms)
         moves = "".join(f" {3 + index}<&{number} {number}<&-" for index, number in enumerate(numbers))
         passed = f"LISTEN_PID=$$ LISTEN_FDS={len(numbers)} LISTEN_FDNAMES={names}" if numbers else ""
         shell = ["bash", "-c", f'{passed} exec "$@"{moves}', "-"]
@@ -178,6 +179,14 @@ def restart(unit, address, ipv6, command):
     unit.process.kill()
     unit.process.wait()
     assert is_refused(address, HTTP), "the store keeps no port of a running proxy"
+
+    unit.start(command, watchdog_ms=50)
+    wait_for("the next process", lambda: serves(address))
+    unit.process.terminate()
+    assert unit.process.wait(TIMEOUT) == 0
+    unit.read_messages()
+    assert unit.store
+    wait_for("the ports to close without a process", lambda: is_refused(address, HTTP))
 
 
 if sys.argv[1] == "replica":

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::checks::CheckTable;
-use super::drain::ConnTracker;
+use super::drain::{ConnTracker, DrainSettings};
 use super::error_log::ErrorLog;
 use super::health::ProxyHealth;
 use super::listeners::ProxyListener;
@@ -28,6 +28,19 @@ use crate::services::Services;
 
 /// How long a stopping proxy waits for the replies to its last datagrams.
 const LAST_REPLIES_DELAY: Duration = Duration::from_millis(100);
+
+/// How long a proxy drains once its agent or server has stopped. It is well below the default of
+/// `--node-timeout`.
+const HOSTED_LAST_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// What a stopping proxy has to know of its process.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct ProxyStop {
+    /// The process also has an agent or a server.
+    pub is_hosted: bool,
+    /// The process will replace its program, and call [`pass_sockets`](super::pass_sockets).
+    pub is_upgrade: bool,
+}
 
 /// A running proxy. Clones refer to the same one.
 #[derive(Debug, Clone)]
@@ -101,8 +114,18 @@ impl Proxy {
     /// Serves until its connections have drained, for a limited time. Then it closes its ports, or
     /// leaves them to systemd for the next process if the configuration allows that.
     pub async fn stop(&self) {
+        self.stop_with(ProxyStop::default(), std::future::ready(())).await;
+    }
+
+    /// Like [`Self::stop`], and serves until `others` has stopped the rest of the process. It does
+    /// nothing if the proxy has stopped.
+    pub async fn stop_with(&self, how: ProxyStop, others: impl Future<Output = ()>) {
         let shared = &self.0;
-        let keeps_ports = shared.config.keeps_ports && socket_store::is_available();
+        if shared.closed.is_cancelled() {
+            return;
+        }
+        let keeps_ports =
+            shared.config.keeps_ports && (how.is_upgrade || socket_store::is_available());
         // Unless the next process takes over, a connection that waits would be reset. A refusal
         // lets its client try another proxy.
         let set_paused = |is_paused: bool| {
@@ -113,13 +136,20 @@ impl Proxy {
             }
         };
         let drain = shared.config.timeouts.drain;
+        let began = Instant::now();
         shared.stop.cancel();
-        shared.tasks.drain(shared.health.stop_notice(), drain, set_paused).await;
+        let settings = DrainSettings {
+            notice: shared.health.stop_notice(),
+            timeout: drain,
+            last_timeout: if how.is_hosted { HOSTED_LAST_TIMEOUT } else { drain },
+            closes_ports: !keeps_ports,
+        };
+        shared.tasks.drain(settings, others, set_paused).await;
         let left = shared.tasks.len();
         if left > 0 {
             tracing::warn!(
                 "closing {left} connections that did not end within {} s",
-                drain.as_secs()
+                began.elapsed().as_secs()
             );
         }
         if !shared.table.load_full().udp_ports.is_empty() {
@@ -129,7 +159,9 @@ impl Proxy {
         let listeners = std::mem::take(&mut *shared.listeners.lock());
         if keeps_ports {
             let sockets = listeners.values().flat_map(ProxyListener::sockets).collect();
-            if let Err(error) = socket_store::put(sockets) {
+            if how.is_upgrade {
+                socket_store::keep(sockets);
+            } else if let Err(error) = socket_store::put(sockets) {
                 tracing::warn!(%error, "can't leave the ports to systemd; they close until the next start");
             }
         }

@@ -27,15 +27,17 @@ pub(super) async fn run(shared: Arc<Shared>) {
     let change_feed = shared.services.subscribe();
     let mut backends = Backends::new();
     let mut changed = ChangedServices { all: true, ..ChangedServices::default() };
+    // The time below counts only once a server has answered, or an earlier process has left a copy.
+    while !shared.services.is_populated() {
+        if shared.closed.run_until_cancelled(change_feed.next()).await.is_none() {
+            return;
+        }
+    }
     // The first clients of a new proxy shall not see certificates that they don't trust.
     let _ = timeout(FIRST_CERTIFICATES_TIMEOUT, shared.certificates.wait_until_loaded()).await;
     loop {
-        // Read first, so that the table is at least as new.
-        let has_routes = shared.services.is_populated();
         reconcile(&shared, &mut backends, changed);
-        if has_routes {
-            socket_store::close_inherited_sockets();
-        }
+        socket_store::close_inherited_sockets();
         changed = tokio::select! {
             changed = change_feed.next() => changed,
             () = shared.closed.cancelled() => return,

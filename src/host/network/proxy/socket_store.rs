@@ -3,18 +3,22 @@
 //! when the unit stops.
 //!
 //! They are in the store only between two processes. So a port closes when its route goes, and when
-//! the next process fails to start.
+//! the next process fails to start; `socket_watchdog` closes it if there is no such process.
 
 use std::io::{self, IoSlice, IoSliceMut};
 use std::mem::MaybeUninit;
-use std::os::fd::{AsRawFd as _, OwnedFd, RawFd};
+use std::os::fd::{AsFd, AsRawFd as _, IntoRawFd as _, OwnedFd, RawFd};
 use std::os::linux::net::SocketAddrExt as _;
-use std::os::unix::net::{SocketAddr, UnixDatagram};
+use std::os::unix::net::{SocketAddr, UnixDatagram, UnixStream};
+use std::process::Command;
 use std::time::Duration;
 
 use nix::sys::socket::{ControlMessage, MsgFlags, sendmsg};
 use parking_lot::Mutex;
-use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, recvmsg};
+use rustix::net::sockopt::socket_domain;
+use rustix::net::{AddressFamily, RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, recvmsg};
+
+use super::socket_watchdog;
 
 /// The name of all sockets in the store.
 const NAME: &str = "orch-proxy";
@@ -36,9 +40,38 @@ pub fn inherit_sockets() {
     }
     let names = variable("LISTEN_FDNAMES");
     let own = (FIRST_DESCRIPTOR..).zip(names.split(':')).filter(|(_, name)| *name == NAME);
-    let sockets: Vec<_> = own.filter_map(|(number, _)| take_descriptor(number).ok()).collect();
-    *INHERITED.lock() = sockets;
+    let mut sockets = Vec::new();
+    let mut are_open = true;
+    for socket in own.filter_map(|(number, _)| take_descriptor(number).ok()) {
+        if socket_domain(&socket) == Ok(AddressFamily::UNIX) {
+            are_open &= socket_watchdog::cancel(&UnixStream::from(socket));
+        } else {
+            sockets.push(socket);
+        }
+    }
+    if are_open {
+        *INHERITED.lock() = sockets;
+    }
     let _ = notify("FDSTOREREMOVE=1", &[]);
+}
+
+/// Passes the sockets that no listener has to a program that replaces this process, as systemd
+/// would.
+pub fn pass_sockets(command: &mut Command) {
+    let sockets = std::mem::take(&mut *INHERITED.lock());
+    // Unlike the original, a duplicate stays open in the next program.
+    let duplicates = sockets.iter().filter_map(|socket| rustix::io::dup(socket).ok());
+    let numbers: Vec<_> = duplicates.map(OwnedFd::into_raw_fd).collect();
+    let last = numbers.iter().copied().max().unwrap_or_default();
+    let name = |number: RawFd| if numbers.contains(&number) { NAME } else { "" };
+    let names: Vec<_> = (FIRST_DESCRIPTOR..=last).map(name).collect();
+    command.env("LISTEN_PID", std::process::id().to_string());
+    command.env("LISTEN_FDNAMES", names.join(":"));
+}
+
+/// Keeps these sockets for [`pass_sockets`].
+pub(super) fn keep(sockets: Vec<OwnedFd>) {
+    INHERITED.lock().extend(sockets);
 }
 
 /// Closes the sockets of the previous proxy that no listener has taken.
@@ -61,8 +94,18 @@ pub(super) fn is_available() -> bool {
 /// Stores these sockets for the next process, and those that no listener has taken yet.
 pub(super) fn put(mut sockets: Vec<OwnedFd>) -> io::Result<()> {
     sockets.append(&mut INHERITED.lock());
+    if sockets.is_empty() {
+        return Ok(());
+    }
+    let watchdog = socket_watchdog::start()?;
+    watchdog.set_write_timeout(Some(NOTIFY_TIMEOUT))?;
+    notify("FDSTORE=1", &[watchdog.as_raw_fd()])?;
     let numbers: Vec<_> = sockets.iter().map(OwnedFd::as_raw_fd).collect();
-    numbers.chunks(DESCRIPTORS_PER_MESSAGE).try_for_each(|chunk| notify("FDSTORE=1", chunk))
+    for chunk in numbers.chunks(DESCRIPTORS_PER_MESSAGE) {
+        send(&watchdog, NAME, chunk)?;
+        notify("FDSTORE=1", chunk)?;
+    }
+    Ok(())
 }
 
 fn notify(command: &str, descriptors: &[RawFd]) -> io::Result<()> {
@@ -77,10 +120,10 @@ fn notify(command: &str, descriptors: &[RawFd]) -> io::Result<()> {
     send(&socket, &format!("{command}\nFDNAME={NAME}\n"), descriptors)
 }
 
-fn send(socket: &UnixDatagram, text: &str, descriptors: &[RawFd]) -> io::Result<()> {
+pub(super) fn send(socket: &impl AsFd, text: &str, descriptors: &[RawFd]) -> io::Result<()> {
     let rights = (!descriptors.is_empty()).then_some(ControlMessage::ScmRights(descriptors));
     let parts = [IoSlice::new(text.as_bytes())];
-    sendmsg::<()>(socket.as_raw_fd(), &parts, rights.as_slice(), MsgFlags::empty(), None)?;
+    sendmsg::<()>(socket.as_fd().as_raw_fd(), &parts, rights.as_slice(), MsgFlags::empty(), None)?;
     Ok(())
 }
 
@@ -90,13 +133,19 @@ fn take_descriptor(number: RawFd) -> io::Result<OwnedFd> {
     let (sender, receiver) = UnixDatagram::pair()?;
     send(&sender, NAME, &[number])?;
     nix::unistd::close(number)?;
-    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
+    receive(&receiver)?.pop().ok_or_else(|| io::ErrorKind::NotFound.into())
+}
+
+/// The descriptors of the next message; none once the sender has closed the connection.
+pub(super) fn receive(socket: &impl AsFd) -> io::Result<Vec<OwnedFd>> {
+    let mut space =
+        [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(DESCRIPTORS_PER_MESSAGE))];
     let mut control = RecvAncillaryBuffer::new(&mut space);
     let mut text = [0; NAME.len()];
-    recvmsg(&receiver, &mut [IoSliceMut::new(&mut text)], &mut control, RecvFlags::CMSG_CLOEXEC)?;
+    recvmsg(socket, &mut [IoSliceMut::new(&mut text)], &mut control, RecvFlags::CMSG_CLOEXEC)?;
     let received = control.drain().find_map(|message| match message {
-        RecvAncillaryMessage::ScmRights(mut descriptors) => descriptors.next(),
+        RecvAncillaryMessage::ScmRights(descriptors) => Some(descriptors.collect::<Vec<_>>()),
         _ => None,
     });
-    received.ok_or_else(|| io::ErrorKind::NotFound.into())
+    Ok(received.unwrap_or_default())
 }

@@ -22,7 +22,7 @@ use crate::failure::{Exit, Failure, Outcome};
 
 /// If `args` start a server that was upgraded, replaces this process with its newer program. That
 /// happens before the settings are parsed, since they may be newer too.
-pub(crate) fn exec_upgraded(args: &[OsString]) -> Result<(), Failure> {
+pub(crate) fn exec_upgraded(args: &[OsString], parts: &dyn ProcessRunner) -> Result<(), Failure> {
     let words: Vec<_> = args.iter().skip(1).take(3).filter_map(|word| word.to_str()).collect();
     let may_start = match words[..] {
         ["server"] | ["config", "check", "server"] => true,
@@ -34,17 +34,19 @@ pub(crate) fn exec_upgraded(args: &[OsString]) -> Result<(), Failure> {
         return Ok(());
     };
     match programs.preferred() {
-        Ok(Some(program)) => Err(exec_program(&program, &programs)),
+        Ok(Some(program)) => Err(exec_program(&program, &programs, parts)),
         // An error matters only if a server does start.
         _ => Ok(()),
     }
 }
 
 /// Replaces this process, and returns only if that fails.
-fn exec_program(program: &Path, programs: &StagedBinaries) -> Failure {
+fn exec_program(program: &Path, programs: &StagedBinaries, parts: &dyn ProcessRunner) -> Failure {
     let mut args = std::env::args_os();
     let name = args.next().unwrap_or_else(|| "orch".into());
-    let error = std::process::Command::new(program).arg0(name).args(args).exec();
+    let mut command = std::process::Command::new(program);
+    parts.prepare_exec(&mut command);
+    let error = command.arg0(name).args(args).exec();
     Failure::failed(format!("can't start {}: {error}", program.display()))
         .hint(format!("for the installed program, {}", move_entry_aside(programs.dir())))
 }
@@ -69,7 +71,7 @@ pub(crate) fn server(flags: &ServerFlags, parts: &'static dyn ProcessRunner) -> 
     })?;
     // Global options came before the command.
     if let Some(program) = preferred {
-        return Err(exec_program(&program, &programs));
+        return Err(exec_program(&program, &programs, parts));
     }
     run(parts, process, (&flags.log, logging::DEFAULT_FILTER), move || {
         if let Some(up) = up {
@@ -111,6 +113,7 @@ pub(crate) fn run(
     let levels = logging::start(logging::filter(log.log.as_deref().unwrap_or(usual))?);
     let programs =
         process.server.as_ref().map(|part| StagedBinaries::below(&part.consensus.data_dir));
+    let has_proxy = process.proxy.is_some();
     let stop = StopSignals::default();
     install_crypto();
     raise_open_file_limit();
@@ -134,12 +137,14 @@ pub(crate) fn run(
     // Threads that wait for a disk or the Docker engine must not delay the exit.
     runtime.shutdown_timeout(match &ended {
         Err(ended) if ended.immediate => std::time::Duration::ZERO,
+        // Its clients wait for the next process.
+        _ if has_proxy => std::time::Duration::from_millis(100),
         _ => std::time::Duration::from_secs(1),
     });
     let is_signalled = ended.map_err(|ended| Failure::failed(ended.message))?;
     match programs {
         Some(programs) if stop.for_upgrade.is_cancelled() && !is_signalled => {
-            Err(exec_program(&programs.next(), &programs))
+            Err(exec_program(&programs.next(), &programs, parts))
         }
         _ => Ok(Exit::DONE),
     }
