@@ -22,7 +22,7 @@ use crate::protocol::{
 };
 use crate::reservation::Download;
 
-const OPTIONS: [&str; 11] = [
+const OPTIONS: [&str; 12] = [
     "BatchMode=yes",
     "CheckHostIP=no",
     "ConnectTimeout=10",
@@ -31,6 +31,8 @@ const OPTIONS: [&str; 11] = [
     "IdentityAgent=none",
     "LogLevel=ERROR",
     "PreferredAuthentications=publickey",
+    // Ends an `ssh` that a crashed server has left, even if its peer is silent.
+    "ServerAliveInterval=15",
     "SetEnv=GIT_PROTOCOL=version=2",
     "StrictHostKeyChecking=yes",
     "UpdateHostKeys=no",

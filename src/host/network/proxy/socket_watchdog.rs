@@ -4,6 +4,7 @@
 //! command of the unit runs. So a stopping proxy leaves a process behind. That ends as soon as the
 //! other end of its connection, which is in the store too, is closed.
 
+use std::ffi::OsStr;
 use std::io::{self, Read as _, Write as _};
 use std::net::Shutdown;
 use std::os::fd::{AsFd as _, OwnedFd};
@@ -23,10 +24,21 @@ const TIMEOUT_MS: u64 = 5000;
 /// Starts a watchdog, and returns the connection on which it expects the sockets.
 pub(super) fn start() -> io::Result<UnixStream> {
     let (own, other) = UnixStream::pair()?;
-    let mut command = Command::new("/proc/self/exe");
+    watchdog_command(OsStr::new("/proc/self/exe"), other).spawn().map(|_| own)
+}
+
+/// Whether a program has a watchdog. Releases without one don't take sockets either.
+pub(super) fn is_known_to(program: &OsStr) -> bool {
+    let Ok((own, other)) = UnixStream::pair() else { return false };
+    drop(own);
+    watchdog_command(program, other).status().is_ok_and(|status| status.success())
+}
+
+fn watchdog_command(program: &OsStr, connection: UnixStream) -> Command {
+    let mut command = Command::new(program);
     command.arg0("orch").arg(WATCHDOG_COMMAND);
-    command.stdin(OwnedFd::from(other)).stdout(Stdio::null()).stderr(Stdio::null());
-    command.spawn().map(|_| own)
+    command.stdin(OwnedFd::from(connection)).stdout(Stdio::null()).stderr(Stdio::null());
+    command
 }
 
 /// Ends the watchdog at the other end. Returns false if it has already given up the sockets.
