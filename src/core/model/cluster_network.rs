@@ -5,7 +5,7 @@
 //! address too, from blocks at the end of the range. `topology` has what agents know of them.
 
 use std::fmt;
-use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
+use std::net::{Ipv4Addr, SocketAddrV4};
 use std::str::FromStr;
 
 use ipnet::Ipv4Net;
@@ -31,8 +31,6 @@ pub const PROXY_ATTRIBUTE: &str = "network.proxy";
 pub const HOST_ATTRIBUTE: &str = "network.host";
 /// The attribute of nodes that have service addresses, and answer their peers' tests of forwarding.
 pub const VIP_ATTRIBUTE: &str = "network.vip";
-/// The attribute of nodes whose engine's default bridge has IPv6.
-pub const IPV6_ATTRIBUTE: &str = "network.ipv6";
 /// The node attribute with the fault that the node's own test has found on its host.
 pub const FAULT_ATTRIBUTE: &str = "network.fault";
 /// The node attribute that names a peer which the node does not reach, with the likely cause.
@@ -211,10 +209,40 @@ impl TaskSpec {
     }
 }
 
-/// Whether a port that is published on this address is open to IPv6. The engine passes such clients
-/// to a program that listens on `0.0.0.0` only if its container has no IPv6 address.
-pub fn takes_ipv6_clients(address: IpAddr) -> bool {
-    address.is_unspecified() || address.is_ipv6()
+/// What an agent has found in the container of a member. Each has a node attribute, with the last
+/// bytes of those members' addresses, so that a whole block fits into one value.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum MemberWarning {
+    /// It was created with a search domain in which a short name equals the full one.
+    OldSearchDomain,
+    /// It has no outgoing IPv6, although the engine's default bridge has.
+    NoIpv6,
+}
+
+impl MemberWarning {
+    /// Every warning.
+    pub const ALL: [Self; 2] = [Self::OldSearchDomain, Self::NoIpv6];
+
+    /// The name of the node attribute.
+    pub fn attribute(self) -> &'static str {
+        match self {
+            Self::OldSearchDomain => "network.old_search_domain",
+            Self::NoIpv6 => "network.no_ipv6",
+        }
+    }
+
+    /// The attribute's value for these members; none without any.
+    pub fn value(members: impl Iterator<Item = Ipv4Addr>) -> Option<String> {
+        let numbers: Vec<_> = members.map(|member| member.octets()[3].to_string()).collect();
+        (!numbers.is_empty()).then(|| numbers.join(" "))
+    }
+
+    /// Whether a node reports it for its member with this address.
+    pub fn applies_to(self, node: &NodeSpec, member: Ipv4Addr) -> bool {
+        let number = member.octets()[3].to_string();
+        let value = node.attributes.get(self.attribute());
+        value.is_some_and(|value| value.split(' ').any(|listed| listed == number))
+    }
 }
 
 impl JobSpec {

@@ -102,11 +102,15 @@ pub(super) fn resolver(dns: Option<&Dns>, order: &LaunchSpec) -> Option<Containe
         None => dns.container_address()?,
     };
     let mut search = options.dns_search.clone();
+    let domain = format!("{}.{DOMAIN}", order.job.project);
     if search.is_empty() {
-        let domain = format!("{}.{DOMAIN}", order.job.project);
-        let is_member = order.cluster_address.is_some();
-        search.push(if is_member { format!("{SHORT_LABEL}.{domain}") } else { domain });
+        search.push(domain.clone());
         search.extend(search_domains());
+    }
+    if order.cluster_address.is_some() {
+        for entry in search.iter_mut().filter(|entry| **entry == domain) {
+            *entry = format!("{SHORT_LABEL}.{domain}");
+        }
     }
     let mut resolver = ContainerResolver { address, search, options: options.dns_opt.clone() };
     // With the host's `ndots`, `db.PROJECT.orch` would hide `db` of a shared network.

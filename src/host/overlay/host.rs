@@ -22,7 +22,7 @@ use crate::types::{
     PeerStatus, PrivateKey, Status, TUNNEL, Topology, node_address,
 };
 use crate::userspace::UserspaceTunnel;
-use crate::{iptables, links, ping, routing};
+use crate::{iptables, ipv6, links, ping, routing};
 
 /// Peers by block.
 pub(crate) type Peers = BTreeMap<Ipv4Net, Peer>;
@@ -201,6 +201,14 @@ impl Overlay {
             .map_err(context("can't bind the container's interface"))?;
         host.update_filter()?;
         links::probe_neighbour(address, mac)
+    }
+
+    /// Gives outgoing IPv6 to the running container with that MAC address, which has none from its
+    /// engine. It outlives this process and ends with the container.
+    pub fn connect_ipv6(&self, address: Ipv4Addr, mac: &str, pid: u32, mtu: u32) -> io::Result<()> {
+        // A start and a listing may both find the container new.
+        let _turn = self.host.lock();
+        ipv6::connect(address, mac, pid, mtu)
     }
 
     /// Restores what other programs have removed, and follows the MTU of the host's routes. Call it

@@ -5,7 +5,7 @@
 //! `filter` marks what is allowed, and `routing` routes only marked packets, so that a host whose
 //! firewall rules were flushed is closed. Every call blocks, and acts in the network namespace of
 //! its thread. `nat` translates service addresses, `connections` resets sockets whose peer is gone,
-//! and `probes` test the path of containers.
+//! `ipv6` gives containers a way out, and `probes` test the path of containers.
 //!
 //! Never names another package of orch. Start at `Overlay`.
 
@@ -20,6 +20,7 @@ mod nat;
 mod filter;
 mod connections;
 mod iptables;
+mod ipv6;
 mod kernel;
 mod sessions;
 mod userspace;
@@ -36,6 +37,7 @@ pub use iptables::isolates_ipv6;
 pub use netlink::{Attributes, read_replies};
 pub use routing::{check_range, route_collisions};
 pub use types::{
-    BRIDGE, Backend, Config, ContainerProcess, HostFault, MTU, Network, OUTSIDE_BRIDGE, PathCheck,
-    Peer, PeerStatus, PrivateKey, PublicKey, Status, Topology, node_address,
+    BRIDGE, Backend, Config, ContainerProcess, HostFault, MTU, Network, OUTSIDE_BRIDGE,
+    OUTSIDE_IPV6_BRIDGE, OUTSIDE_IPV6_SUBNET, PathCheck, Peer, PeerStatus, PrivateKey, PublicKey,
+    Status, Topology, node_address,
 };

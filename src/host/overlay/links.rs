@@ -77,7 +77,7 @@ impl Link {
     }
 }
 
-fn parse_mac(text: &str) -> Option<[u8; 6]> {
+pub(crate) fn parse_mac(text: &str) -> Option<[u8; 6]> {
     let bytes = text.split(':').map(|part| u8::from_str_radix(part, 16).ok());
     bytes.collect::<Option<Vec<_>>>()?.try_into().ok()
 }

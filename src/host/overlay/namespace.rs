@@ -43,9 +43,9 @@ impl Namespace {
         })
     }
 
-    /// Creates a veth from the thread's namespace to `eth0` of this one.
-    pub(crate) fn connect(&self, name: &str, mac: [u8; 6]) -> io::Result<()> {
-        let peer = links::header(0).text(IFLA_IFNAME, "eth0").bytes(IFLA_ADDRESS, &mac);
+    /// Creates a veth from the thread's namespace to the device `inner` of this one.
+    pub(crate) fn connect(&self, name: &str, inner: &str, mac: [u8; 6]) -> io::Result<()> {
+        let peer = links::header(0).text(IFLA_IFNAME, inner).bytes(IFLA_ADDRESS, &mac);
         let peer = peer.u32(IFLA_NET_NS_FD, self.0.as_raw_fd().cast_unsigned());
         links::create(
             name,

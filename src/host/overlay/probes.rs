@@ -59,7 +59,7 @@ impl Probes {
             let name = port_name(last);
             let own = address(config.block, last);
             links::delete(&name)?;
-            namespace.connect(&name, [2, 0x6f, 0x72, 0x63, 0x68, last])?;
+            namespace.connect(&name, "eth0", [2, 0x6f, 0x72, 0x63, 0x68, last])?;
             let port = links::up(links::index(&name)?).u32(IFLA_MTU, MTU);
             links::change(&port.u32(IFLA_MASTER, bridge))?;
             let listener = namespace.enter(|| {

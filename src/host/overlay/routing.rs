@@ -22,10 +22,13 @@ const RTM_GETROUTE: u16 = 26;
 const RTM_NEWRULE: u16 = 32;
 const RTM_DELRULE: u16 = 33;
 const RTM_GETRULE: u16 = 34;
+const AF_INET6: u8 = 10;
 const IFA_LOCAL: u16 = 2;
+const IFA_F_NODAD: u8 = 2;
 /// Also `FRA_DST`.
 const RTA_DST: u16 = 1;
 const RTA_OIF: u16 = 4;
+const RTA_GATEWAY: u16 = 5;
 /// Also `FRA_PRIORITY`.
 const RTA_PRIORITY: u16 = 6;
 const RTA_PREFSRC: u16 = 7;
@@ -61,6 +64,22 @@ pub(crate) fn add_address(device: u32, address: Ipv4Addr, prefix: u8) -> io::Res
     let request = Payload([[AF_INET, prefix, 0, 0], device.to_ne_bytes()].concat())
         .bytes(IFA_LOCAL, &address.octets());
     ignore(Errno::EXIST, route(RTM_NEWADDR, NLM_F_CREATE | NLM_F_EXCL, &request)).map(drop)
+}
+
+/// Gives a new device an IPv6 address that is usable at once, and the default route.
+pub(crate) fn add_ipv6(
+    device: u32,
+    own: Ipv6Addr,
+    prefix: u8,
+    gateway: Ipv6Addr,
+) -> io::Result<()> {
+    let request = Payload([[AF_INET6, prefix, IFA_F_NODAD, 0], device.to_ne_bytes()].concat());
+    route(RTM_NEWADDR, NLM_F_CREATE | NLM_F_EXCL, &request.bytes(IFA_LOCAL, &own.octets()))?;
+    let request =
+        Payload(vec![AF_INET6, 0, 0, 0, RT_TABLE_MAIN, PROTOCOL, 0, RTN_UNICAST, 0, 0, 0, 0]);
+    let request = request.bytes(RTA_GATEWAY, &gateway.octets()).u32(RTA_OIF, device);
+    // A default route that the container has set stays.
+    ignore(Errno::EXIST, route(RTM_NEWROUTE, NLM_F_CREATE | NLM_F_EXCL, &request)).map(drop)
 }
 
 pub(crate) fn install(config: &Config, tunnel: u32, bridge: Option<u32>) -> io::Result<()> {

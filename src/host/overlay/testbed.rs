@@ -53,7 +53,9 @@ impl TestHost {
             })
         };
         let hosts = [host(1)?, host(2)?];
-        hosts[0].namespace.enter(|| hosts[1].namespace.connect("eth0", [2, 0, 0, 0, 0, 2]))?;
+        hosts[0]
+            .namespace
+            .enter(|| hosts[1].namespace.connect("eth0", "eth0", [2, 0, 0, 0, 0, 2]))?;
         for host in &hosts {
             host.namespace.enter(|| bring_up("eth0", host.address, 1500))?;
         }
@@ -93,7 +95,7 @@ impl TestHost {
         let container = Namespace::new()?;
         let name = format!("veth{number}");
         self.namespace.enter(|| {
-            container.connect(&name, [2, 0, 0, 0, 1, number])?;
+            container.connect(&name, "eth0", [2, 0, 0, 0, 1, number])?;
             links::change(&links::up(links::index(&name)?).u32(IFLA_MASTER, links::index(BRIDGE)?))
         })?;
         container.enter(|| bring_up("eth0", self.replica(number), MTU))?;

@@ -1,18 +1,23 @@
 //! The settings, topology and status of a node's data path.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 use std::{fmt, io};
 
 use boringtun::x25519;
-use ipnet::Ipv4Net;
+use ipnet::{Ipv4Net, Ipv6Net};
 use ring::rand::{SecureRandom as _, SystemRandom};
 
 /// The containers' bridge, which the engine creates.
 pub const BRIDGE: &str = "orchnet-br";
 /// The bridge through which they reach the outside.
 pub const OUTSIDE_BRIDGE: &str = "orch-outside";
+/// The one that has IPv6 too.
+pub const OUTSIDE_IPV6_BRIDGE: &str = "orch-outside6";
+/// Its unique local addresses, which each host masquerades. Engines before Docker 27 choose none.
+pub const OUTSIDE_IPV6_SUBNET: Ipv6Net =
+    Ipv6Net::new_assert(Ipv6Addr::new(0xfd6f, 0x7263, 0x6800, 0, 0, 0, 0, 0), 64);
 pub(crate) const TUNNEL: &str = "orchnet-wg";
 /// The MTU of containers, and the tunnel's largest.
 pub const MTU: u32 = 1420;

@@ -374,6 +374,7 @@ pub fn status(state: &State, now: Timestamp, id: &JobId, job: &Job) -> JobStatus
             .chain(volume_warnings)
             .chain(standby(state, id, job))
             .chain(outdated_nodes(state, job))
+            .chain(crate::network_warnings::of_replicas(state, job.spec()))
             .chain(incident::scrape_warning(state, id))
             .collect(),
         start_warnings: image::start_warnings(state, job),

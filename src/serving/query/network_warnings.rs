@@ -1,9 +1,10 @@
-//! Warnings at submission about networks that will not connect what they seem to.
+//! Warnings about networks that will not connect what they seem to.
 
 use std::collections::BTreeSet;
 
-use crate::model::cluster_network::{IPV6_ATTRIBUTE, takes_ipv6_clients};
+use crate::model::cluster_network::MemberWarning;
 use crate::model::job::{JobSpec, TaskSpec};
+use crate::model::name::JobId;
 use crate::model::workflow::StepAction;
 use crate::state::State;
 
@@ -23,28 +24,58 @@ fn tasks(spec: &JobSpec) -> impl Iterator<Item = &TaskSpec> {
 /// The warnings about a job's networks.
 pub fn warnings(state: &State, spec: &JobSpec, file: &[JobSpec]) -> Vec<String> {
     let mut found = local_networks(state, spec, file);
-    if forgoes_ipv6(spec) && state.nodes().any(|node| node.attributes.contains_key(IPV6_ATTRIBUTE))
-    {
-        found.push(format!(
-            "job {}: it gets no outgoing IPv6, so that IPv6 clients reach its published port; to \
-             have both, publish on one IPv4 address or through a proxy",
-            spec.id()
-        ));
+    found.extend(of_replicas(state, spec));
+    found
+}
+
+/// What the agents have found in the containers of a job's replicas.
+pub(crate) fn of_replicas(state: &State, spec: &JobSpec) -> Vec<String> {
+    let Some(task) = spec.cluster_task() else { return Vec::new() };
+    let id = spec.id();
+    let mut found = Vec::new();
+    for warning in MemberWarning::ALL {
+        let active = state.allocs_of(&id).filter(|alloc| alloc.is_active());
+        let affected = active.filter(|alloc| {
+            let member = state.node(&alloc.node).zip(alloc.grant.address);
+            member.is_some_and(|(node, address)| warning.applies_to(&node.spec, address))
+        });
+        let names: Vec<_> = affected
+            .take(WARNINGS_SHOWN)
+            .map(|alloc| format!("{}.{} on {}", id.name, alloc.index, alloc.node))
+            .collect();
+        if names.is_empty() {
+            continue;
+        }
+        let names = names.join(", ");
+        match warning {
+            MemberWarning::OldSearchDomain => {
+                found.extend(unconnected_member(state, spec, task).map(|other| {
+                    format!(
+                        "{names}: started by an earlier release, so in a program that reads \
+                         resolv.conf only once, the name {} can lead to another project's port; \
+                         run: orch restart {id}",
+                        other.name
+                    )
+                }));
+            }
+            MemberWarning::NoIpv6 => found.push(format!(
+                "{names}: no outgoing IPv6, although the engine has IPv6; make sure that its \
+                 ip6tables is on and that the agent sees the containers' processes, then run: \
+                 orch restart {id}"
+            )),
+        }
     }
     found
 }
 
-/// Whether it is only on cluster networks, and publishes a port to IPv6 clients.
-fn forgoes_ipv6(spec: &JobSpec) -> bool {
-    let Some(owner) = spec.cluster_task() else { return false };
-    let publishes = |task: &TaskSpec| {
-        task.ports.iter().filter(|port| !spec.is_cluster_port(port)).any(|port| {
-            !task.options.addresses.contains_key(&port.name)
-                || task.options.addresses_of(&port.name).any(takes_ipv6_clients)
-        })
-    };
-    owner.options.networks.values().all(|network| network.cluster)
-        && spec.tasks.iter().any(|task| spec.is_on_cluster_networks(task) && publishes(task))
+/// A job of the same project that is only on other cluster networks than `task`.
+fn unconnected_member<'s>(state: &'s State, spec: &JobSpec, task: &TaskSpec) -> Option<&'s JobId> {
+    let own: BTreeSet<_> = task.cluster_networks().map(|(name, _)| name).collect();
+    let is_unconnected =
+        |other: &TaskSpec| other.cluster_networks().all(|(name, _)| !own.contains(name));
+    let mut jobs = state.jobs_of(&spec.project);
+    let found = jobs.find(|(_, job)| job.spec().cluster_task().is_some_and(is_unconnected));
+    found.map(|(id, _)| id)
 }
 
 /// Names a job's networks of one node that have the name of a cluster network of its project. The
@@ -78,34 +109,4 @@ fn local_networks(state: &State, spec: &JobSpec, file: &[JobSpec]) -> Vec<String
         }
     }
     found
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::model::job::{JobKind, PortSpec, Protocol, SharedNetwork, TaskRuntime};
-
-    #[test]
-    fn only_a_port_that_ipv6_clients_reach_costs_outgoing_ipv6() {
-        for (host, address, expected) in [
-            (None, None, false),
-            (Some(80), None, true),
-            (Some(80), Some("0.0.0.0"), true),
-            (Some(80), Some("2001:db8::1"), true),
-            (Some(80), Some("192.0.2.1"), false),
-        ] {
-            let mut task = TaskSpec::new("web".parse().unwrap(), TaskRuntime::Process);
-            let network = SharedNetwork { cluster: true, ..SharedNetwork::default() };
-            task.options.networks.insert("shop".parse().unwrap(), network);
-            let name = "http".parse().unwrap();
-            let port = PortSpec { name, container: Some(80), host, protocol: Protocol::Tcp };
-            if let Some(address) = address {
-                task.options.addresses.insert(port.name.clone(), address.parse().unwrap());
-            }
-            task.ports.push(port);
-            let kind = JobKind::Service { replicas: 1 };
-            let spec = JobSpec::new("web".parse().unwrap(), kind, vec![task]);
-            assert_eq!(forgoes_ipv6(&spec), expected, "{host:?} {address:?}");
-        }
-    }
 }

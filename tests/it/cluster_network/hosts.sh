@@ -125,10 +125,11 @@ set_address() {
   at "$1" sh -ec "ip -4 address flush dev wire; ip address add $2/24 dev wire; ip route add default via $SERVER"
 }
 
-# On n1, only the kernel forwards published ports.
+# On n1, only the kernel forwards published ports. n2 has IPv6.
 start_engine() {
   local flags=()
   [ "$1" != n1 ] || flags=(--userland-proxy=false)
+  [ "$1" != n2 ] || flags=(--ipv6 --fixed-cidr-v6 fd00:d::/64 --ip6tables --experimental)
   spawn "$1" engine dockerd --data-root "$HOSTS_DIR/$1-engine" "${flags[@]}"
   engines[$1]=$!
 }

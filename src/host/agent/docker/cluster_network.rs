@@ -3,33 +3,36 @@
 
 use std::collections::BTreeSet;
 use std::io;
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 use bollard::models::{
     EndpointIpamConfig, EndpointSettings, Ipam, IpamConfig, NetworkCreateRequest,
 };
 use futures::FutureExt as _;
-use orch_overlay::{BRIDGE, ContainerProcess, MTU, OUTSIDE_BRIDGE, Overlay, node_address};
+use orch_overlay::{
+    BRIDGE, ContainerProcess, MTU, OUTSIDE_BRIDGE, OUTSIDE_IPV6_BRIDGE, OUTSIDE_IPV6_SUBNET,
+    Overlay, node_address,
+};
 use serde_json::{Value, json};
 
 use super::client::Client as Engine;
 use super::engine::{Docker, LABEL_CLUSTER, LABEL_NODE, error};
 use super::networks::{self, NetworkAttachment};
+use super::search_domain;
 use crate::agent::launch_spec::{LaunchSpec, TaskOwner};
+use crate::agent::overlay::ClusterNetwork;
 use crate::agent::runtime::{ListedTask, Runtime, RuntimeError};
-use crate::model::cluster_network::takes_ipv6_clients;
+use crate::model::cluster_network::MemberWarning;
 use crate::model::job::SharedNetwork;
 
 /// The engine's network with the cluster's range.
 pub(super) const CLUSTER: &str = "orch-cluster";
 /// Replaces the default bridge, on which all containers reach each other.
 const OUTSIDE: &str = "orch-outside";
-/// Takes its place, also as the name of its bridge, where the default bridge has IPv6. An engine
-/// can't add IPv6 to a network that is in use.
-const OUTSIDE_IPV6: &str = "orch-outside6";
-/// Unique local addresses, which each host masquerades. Engines before Docker 27 choose none.
-const OUTSIDE_IPV6_SUBNET: &str = "fd6f:7263:6800::/64";
+/// Takes its place where the default bridge has IPv6. An engine can't add IPv6 to a network that is
+/// in use.
+const OUTSIDE_IPV6: &str = OUTSIDE_IPV6_BRIDGE;
 const OPTION_IPV6_MODE: &str = "com.docker.network.bridge.gateway_mode_ipv6";
 const OPTION_BRIDGE: &str = "com.docker.network.bridge.name";
 const OPTION_MTU: &str = "com.docker.network.driver.mtu";
@@ -38,6 +41,7 @@ const OPTION_ICC: &str = "com.docker.network.bridge.enable_icc";
 /// A container's address, and the data path that routes it.
 #[derive(Debug, Clone)]
 pub(super) struct ClusterMember {
+    network: ClusterNetwork,
     overlay: Arc<Overlay>,
     address: Ipv4Addr,
 }
@@ -58,9 +62,10 @@ impl ClusterMember {
         self.call(|this| this.overlay.repair()).await
     }
 
-    /// Binds the port of a container that was started, unless it has ended already.
-    pub(super) async fn attach(&self, engine: &Engine, id: &str) -> Result<(), RuntimeError> {
-        let Some(found) = running(engine, id).await? else { return Ok(()) };
+    /// Binds the port of a container that was started, unless it has ended already. Returns
+    /// false if the next listing has to try IPv6 again, which is no reason to fail a start.
+    pub(super) async fn attach(&self, engine: &Engine, id: &str) -> Result<bool, RuntimeError> {
+        let Some(found) = running(engine, id).await? else { return Ok(true) };
         let networks = &found["NetworkSettings"]["Networks"];
         let mac = networks[CLUSTER]["MacAddress"].as_str().unwrap_or_default().to_owned();
         // Without a network of the node, the engine's DNS server has no name of use.
@@ -68,12 +73,66 @@ impl ClusterMember {
             && found["HostConfig"]["Dns"] == json!([node_address(self.overlay.block())]);
         let pid = found["State"]["Pid"].as_u64().and_then(|pid| pid.try_into().ok());
         let process = pid.map(|pid| ContainerProcess { pid, redirects_dns });
+        // Both come first, since a program goes on as soon as its names resolve.
+        search_domain::update(&self.network, self.address, &found).await;
+        let ipv6 = self.connect_ipv6(engine, &found, &mac, pid.unwrap_or_default()).await;
+        if let Err(error) = &ipv6 {
+            tracing::warn!(address = %self.address, %error, "can't ask the engine about IPv6");
+        }
         let attached =
             self.call(move |this| this.overlay.attach(this.address, &mac, process)).await;
         if attached.is_err() && running(engine, id).await?.is_none() {
-            return Ok(());
+            return Ok(true);
         }
-        attached
+        attached.map(|()| ipv6.is_ok())
+    }
+
+    /// Gives a container on the network without IPv6 what it would have on the default bridge. If
+    /// that fails, it runs with a warning. An error means that the engine did not answer.
+    async fn connect_ipv6(
+        &self,
+        engine: &Engine,
+        found: &Value,
+        mac: &str,
+        pid: u32,
+    ) -> Result<(), RuntimeError> {
+        let mut is_missing = false;
+        let sysctls = &found["HostConfig"]["Sysctls"];
+        if found["NetworkSettings"]["Networks"][OUTSIDE].is_object()
+            && sysctls["net.ipv6.conf.all.disable_ipv6"] != "1"
+            && sysctls["net.ipv6.conf.default.disable_ipv6"] != "1"
+        {
+            let default = DefaultBridge::read(engine).await?;
+            let mac = mac.to_owned();
+            let mtu = default.mtu;
+            if default.has_ipv6
+                && let Err(error) = self
+                    .call(move |this| this.overlay.connect_ipv6(this.address, &mac, pid, mtu))
+                    .await
+            {
+                tracing::warn!(address = %self.address, %error, "a member has no outgoing IPv6");
+                is_missing = true;
+            }
+        }
+        self.network.set_warning(MemberWarning::NoIpv6, self.address, is_missing);
+        Ok(())
+    }
+}
+
+/// The settings of the engine's default bridge that a new network does not inherit.
+struct DefaultBridge {
+    mtu: u32,
+    has_ipv6: bool,
+}
+
+impl DefaultBridge {
+    async fn read(engine: &Engine) -> Result<Self, RuntimeError> {
+        let found: Value = match engine.get("/networks/bridge").await {
+            Err(RuntimeError::NotFound(_)) => Value::Null,
+            found => found?,
+        };
+        let mtu = found["Options"][OPTION_MTU].as_str().and_then(|mtu| mtu.parse().ok());
+        Ok(Self { mtu: mtu.unwrap_or(1500), has_ipv6: found["EnableIPv6"] == true })
     }
 }
 
@@ -84,13 +143,6 @@ async fn running(engine: &Engine, id: &str) -> Result<Option<Value>, RuntimeErro
 }
 
 impl Docker {
-    /// Reports whether the engine has IPv6, so that the servers can warn of members without it.
-    pub(super) async fn publish_ipv6(&self) {
-        if let Ok(default) = self.engine.get::<Value>("/networks/bridge").await {
-            self.settings.network.engine_has_ipv6.send_replace(default["EnableIPv6"] == true);
-        }
-    }
-
     /// Waits for the data path, if the task has a cluster address.
     pub(super) async fn cluster_member(
         &self,
@@ -104,8 +156,9 @@ impl Docker {
                     .to_owned(),
             ));
         }
-        let overlay = self.settings.network.ready(order.key.alloc, address).await?;
-        Ok(Some(ClusterMember { overlay, address }))
+        let network = self.settings.network.clone();
+        let overlay = network.ready(order.key.alloc, address).await?;
+        Ok(Some(ClusterMember { network, overlay, address }))
     }
 
     /// After `docker restart`, a container has a new network namespace. Binds its address, and ends
@@ -129,31 +182,54 @@ impl Docker {
 
     /// Binds containers that were restarted by hand, or whose agent ended during their start.
     pub(super) async fn attach_listed(&self, tasks: &[ListedTask]) {
+        let network = &self.settings.network;
         if !self.networks.is_used() {
+            network.retain_warnings(&BTreeSet::new());
             return;
         }
-        let Ok(network) = self.engine.get::<Value>(&format!("/networks/{CLUSTER}")).await else {
+        let Ok(cluster) = self.engine.get::<Value>(&format!("/networks/{CLUSTER}")).await else {
             return;
         };
         let mut known = self.networks.attached.lock().await;
         let mut attached = BTreeSet::new();
+        let mut members = BTreeSet::new();
         for task in tasks {
-            let Some((id, address)) = endpoint(&network["Containers"][task.handle.as_str()]) else {
+            let Some((id, address)) = endpoint(&cluster["Containers"][task.handle.as_str()]) else {
                 continue;
             };
+            members.insert(address);
             if !known.contains(&id) {
-                let ready = self.settings.network.ready(task.key.alloc, address).now_or_never();
-                let Some(Ok(overlay)) = ready else { continue };
-                let member = ClusterMember { overlay, address };
-                if let Err(error) = member.attach(&self.engine, &task.handle).await {
+                let ready = network.ready(task.key.alloc, address).now_or_never();
+                let Some(Ok(overlay)) = ready else {
+                    // The first listing after an upgrade may come before the data path.
+                    if let Ok(Some(found)) = running(&self.engine, &task.handle).await {
+                        search_domain::update(network, address, &found).await;
+                    }
+                    continue;
+                };
+                let member = ClusterMember { network: network.clone(), overlay, address };
+                let done = member.attach(&self.engine, &task.handle).await;
+                if let Err(error) = &done {
                     tracing::warn!(task = %task.key, %error, "a container has no cluster network");
+                }
+                if !matches!(done, Ok(true)) {
                     continue;
                 }
             }
             attached.insert(id);
         }
         *known = attached;
+        network.retain_warnings(&members);
     }
+}
+
+/// A network of the engine, and those whose containers use its bridge too.
+pub(super) fn with_dependents(name: &str) -> Vec<String> {
+    let mut names = vec![name.to_owned()];
+    if name == OUTSIDE_IPV6 {
+        names.push(OUTSIDE.to_owned());
+    }
+    names
 }
 
 /// Why an engine's containers can't be on cluster networks.
@@ -219,27 +295,23 @@ pub(super) async fn prepare(
     Ok(joined)
 }
 
-/// Creates the network that leads outside, with the default bridge's MTU and IPv6, which a new
-/// network does not inherit. Returns its name.
+/// Creates the networks that lead outside, with the default bridge's MTU and IPv6. Returns the name
+/// of the one that the container joins.
 async fn create_outside(engine: &Engine, order: &LaunchSpec) -> Result<&'static str, RuntimeError> {
     let owner = &order.owner;
-    let default: Value = match engine.get("/networks/bridge").await {
-        Err(RuntimeError::NotFound(_)) => Value::Null,
-        found => found?,
-    };
-    let mtu = default["Options"][OPTION_MTU].as_str().unwrap_or("1500");
-    let has_ipv6 = default["EnableIPv6"] == true;
+    let default = DefaultBridge::read(engine).await?;
+    let mtu = default.mtu.to_string();
+    let mtu = mtu.as_str();
+    let takes_ipv6_clients = |address: IpAddr| address.is_unspecified() || address.is_ipv6();
     let publishes_on_ipv6 = order.opened_ports().any(|port| {
         takes_ipv6_clients(port.address_on(order.bind_address))
             || order.further_addresses(port).any(takes_ipv6_clients)
     });
-    if has_ipv6 && publishes_on_ipv6 {
-        tracing::warn!(
-            task = %order.key,
-            "a member of a cluster network gets no outgoing IPv6, since it publishes a port on IPv6"
-        );
-    } else if has_ipv6 {
+    if default.has_ipv6 {
         match create_outside_ipv6(engine, owner, mtu).await {
+            // The engine passes IPv6 clients to a program on `0.0.0.0` only if it knows no IPv6
+            // address of the container, so that one gets its address when it is attached.
+            Ok(()) if publishes_on_ipv6 => {}
             Ok(()) => return Ok(OUTSIDE_IPV6),
             Err(error @ RuntimeError::Unavailable(_)) => return Err(error),
             Err(error) => tracing::warn!("a member of a cluster network gets no IPv6: {error}"),
@@ -263,7 +335,7 @@ async fn create_outside_ipv6(
         (OPTION_IPV6_MODE, "nat"),
     ];
     let subnet =
-        IpamConfig { subnet: Some(OUTSIDE_IPV6_SUBNET.to_owned()), ..IpamConfig::default() };
+        IpamConfig { subnet: Some(OUTSIDE_IPV6_SUBNET.to_string()), ..IpamConfig::default() };
     create(engine, owner, OUTSIDE_IPV6, &options, Subnets::WithIpv6(subnet)).await?;
     let checked = tokio::task::spawn_blocking(|| orch_overlay::isolates_ipv6(OUTSIDE_IPV6)).await;
     match checked.unwrap_or_else(|panic| Err(io::Error::other(panic))) {

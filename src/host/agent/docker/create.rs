@@ -150,7 +150,7 @@ pub(super) async fn start_existing(
     }
     started.map_err(error)?;
     match member {
-        Some(member) => member.attach(engine, id).await,
+        Some(member) => member.attach(engine, id).await.map(drop),
         None => Ok(()),
     }
 }

@@ -157,7 +157,6 @@ impl Docker {
             warm,
         };
         this.publish_networks().await;
-        this.publish_ipv6().await;
         Ok((this, facts))
     }
 

@@ -31,6 +31,7 @@ mod options;
 mod owners;
 mod temporary;
 mod reuse;
+mod search_domain;
 mod subpaths;
 mod usage;
 mod volumes;

@@ -102,8 +102,8 @@ impl SharedNetworks {
         for name in own(&all(engine).await.unwrap_or_default(), owner) {
             // Ended containers are kept for their logs, and must not keep the range's route.
             let with_ended = name != cluster_network::CLUSTER || !cluster.is_released();
-            let used =
-                engine.list(with_ended, false, &[("network".to_owned(), vec![name.clone()])]).await;
+            let filter = [("network".to_owned(), cluster_network::with_dependents(&name))];
+            let used = engine.list(with_ended, false, &filter).await;
             if used.is_ok_and(|containers| containers.is_empty()) {
                 if let Err(error) = engine.remove_network(&name).await.map_err(error) {
                     tracing::debug!(name, %error, "can't remove a network without containers");

@@ -22,7 +22,7 @@ use crate::limits::TOPOLOGY_BYTES_MAX;
 use crate::model::agent::Config;
 use crate::model::cluster_network::topology::{NetworkHello, NodeTopology};
 use crate::model::cluster_network::{
-    HOST_ATTRIBUTE, IPV6_ATTRIBUTE, PROXY_ATTRIBUTE, Tunnel, VIP_ATTRIBUTE,
+    HOST_ATTRIBUTE, MemberWarning, PROXY_ATTRIBUTE, Tunnel, VIP_ATTRIBUTE,
 };
 use crate::model::node::NodeSpec;
 use crate::model::reason::legacy;
@@ -115,22 +115,33 @@ impl NetworkFollower {
             let tests = monitor::run(&self.handle, &self.spec, &self.env.clock);
             tokio::join!(self.maintain(), self.watch_routes(), self.follow(servers), tests);
         };
-        tokio::join!(self.watch_range(), take_part);
+        tokio::join!(self.watch_range(), self.publish_warnings(), take_part);
+    }
+
+    async fn publish_warnings(&self) {
+        let mut warnings = self.handle.warnings.subscribe();
+        loop {
+            let all = warnings.borrow_and_update().clone();
+            for warning in MemberWarning::ALL {
+                let members = all.iter().filter(|(kind, _)| *kind == warning);
+                let value = MemberWarning::value(members.map(|(_, member)| *member));
+                set_attribute(&self.spec, warning.attribute(), value.as_deref());
+            }
+            if warnings.changed().await.is_err() {
+                return;
+            }
+        }
     }
 
     async fn watch_range(&self) {
         let mut ranges = self.handle.range.subscribe();
         let mut engine = self.handle.engine_problem.subscribe();
-        let mut ipv6 = self.handle.engine_has_ipv6.subscribe();
         loop {
-            let has_ipv6 = *ipv6.borrow_and_update();
-            set_attribute(&self.spec, IPV6_ATTRIBUTE, has_ipv6.then_some("yes"));
             let range = *ranges.borrow_and_update();
             let collides = self.on_node(move |node| node.check_range(range)).await.is_err();
             tokio::select! {
                 _ = ranges.changed() => {}
                 _ = engine.changed() => {}
-                _ = ipv6.changed() => {}
                 () = tokio::time::sleep(COLLISION_INTERVAL), if collides => {}
             }
         }

@@ -10,8 +10,8 @@ use orch_overlay::Overlay;
 use tokio::sync::{Notify, watch};
 
 use crate::agent::runtime::RuntimeError;
-use crate::model::cluster_network::NetworkRange;
 use crate::model::cluster_network::topology::NodeTopology;
+use crate::model::cluster_network::{MemberWarning, NetworkRange};
 use crate::model::name::AllocId;
 
 /// How long a start waits for its address.
@@ -37,8 +37,8 @@ pub(crate) struct ClusterNetwork {
     pub(crate) term: watch::Sender<u64>,
     /// Why the engine's containers can't take part.
     pub(crate) engine_problem: watch::Sender<Option<&'static str>>,
-    /// Whether the engine's default bridge has IPv6.
-    pub(crate) engine_has_ipv6: watch::Sender<bool>,
+    /// The warnings about running members, with their addresses.
+    pub(crate) warnings: watch::Sender<BTreeSet<(MemberWarning, Ipv4Addr)>>,
     /// A replica needs them.
     pub(super) wanted: Arc<Notify>,
     pub(super) released: Arc<AtomicBool>,
@@ -63,6 +63,22 @@ impl ClusterNetwork {
     pub(crate) fn claim(&self, id: AllocId) -> AddressClaim {
         self.commands.send_if_modified(|all| all.insert(id));
         AddressClaim(self.commands.clone(), id)
+    }
+
+    /// Reports to the leader whether a warning applies to the member with this address.
+    pub(crate) fn set_warning(&self, warning: MemberWarning, member: Ipv4Addr, applies: bool) {
+        let entry = (warning, member);
+        self.warnings
+            .send_if_modified(|all| if applies { all.insert(entry) } else { all.remove(&entry) });
+    }
+
+    /// Removes the warnings about all but these members.
+    pub(crate) fn retain_warnings(&self, members: &BTreeSet<Ipv4Addr>) {
+        self.warnings.send_if_modified(|all| {
+            let before = all.len();
+            all.retain(|(_, member)| members.contains(member));
+            all.len() != before
+        });
     }
 
     /// Whether the leader has confirmed that the node has no block, so that no member restarts.
