@@ -180,7 +180,7 @@ def restart(unit, address, ipv6, command):
     unit.process.wait()
     assert is_refused(address, HTTP), "the store keeps no port of a running proxy"
 
-    unit.start(command, watchdog_ms=50)
+    unit.start(command, watchdog_ms=500)
     wait_for("the next process", lambda: serves(address))
     unit.process.terminate()
     assert unit.process.wait(TIMEOUT) == 0
