@@ -96,6 +96,29 @@ impl VolumeIdentity {
     }
 }
 
+/// A time at which an agent has reported that tasks had written to a copy. The agent keeps its last
+/// marks, so an older copy of its data directory lacks the newest.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CopyMark {
+    /// Nanoseconds since 1970 on the agent's clock.
+    pub at: u64,
+    /// The node still has the agent that has made it, and not one with a new data directory.
+    pub is_own: bool,
+}
+
+impl CopyMark {
+    /// How many marks an agent keeps of a copy. Internal.
+    pub const KEPT: usize = 64;
+
+    /// Whether the record with these marks, oldest first, is from before this one. A record that
+    /// begins later is a new one, or has dropped the mark of a cluster that was restored.
+    pub fn is_missing_from(self, marks: &[u64]) -> bool {
+        let begins_earlier = marks.first().is_some_and(|first| *first < self.at);
+        let is_complete = self.is_own && marks.len() < Self::KEPT;
+        !marks.contains(&self.at) && (begins_earlier || is_complete)
+    }
+}
+
 /// The copy of a volume that an allocation mounts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VolumeGrant {
@@ -108,12 +131,16 @@ pub struct VolumeGrant {
     /// The services beside which the replica has written to its former copy.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub shares_with: Vec<JobId>,
+    /// The mark that the agent must have. An assignment has the newest; the state has one only while
+    /// the copy is rolled back, so that a new mark causes no new orders.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mark: Option<CopyMark>,
 }
 
 impl VolumeGrant {
     /// The grant of a copy that may be created.
     pub fn new(id: VolumeId, number: u32, writes: bool) -> Self {
-        Self { id, number, writes, expected: None, shares_with: Vec::new() }
+        Self { id, number, writes, expected: None, shares_with: Vec::new(), mark: None }
     }
 }
 
@@ -297,6 +324,15 @@ pub fn remedies(name: &str, node: &NodeName, project: &ProjectName, is_on_node: 
     )
 }
 
+/// Why the jobs of a copy wait whose agent lacks its [`CopyMark`].
+pub fn rolled_back_text(name: &str, node: &NodeName, project: &ProjectName) -> String {
+    format!(
+        "volume {name} on {node} may lack later writes, since its agent has an older copy of its \
+         data directory; bring back the newer one, or continue with the files that are there now, \
+         which deletes nothing: orch volume reset {name} --node {node} -p {project}"
+    )
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -305,6 +341,23 @@ mod tests {
     fn each_remedy_names_the_project() {
         let text = remedies("db", &"n1".parse().unwrap(), &"shop".parse().unwrap(), true);
         assert!(text.split("; ").all(|remedy| remedy.ends_with(" -p shop")), "{text}");
+    }
+
+    #[test]
+    fn only_a_record_from_before_a_mark_lacks_it() {
+        let later = Vec::from_iter(10..10 + CopyMark::KEPT as u64);
+        for (marks, is_own, is_missing) in [
+            (&[3, 5, 7][..], true, false),
+            (&[3][..], true, true),
+            (&[3, 7][..], false, true),
+            (&[][..], true, true),
+            (&[7][..], true, true),
+            (&[][..], false, false),
+            (&[7][..], false, false),
+            (&later[..], true, false),
+        ] {
+            assert_eq!(CopyMark { at: 5, is_own }.is_missing_from(marks), is_missing, "{marks:?}");
+        }
     }
 
     #[test]

@@ -332,7 +332,7 @@ impl State {
             id: alloc.id,
             version: alloc.version,
             index: alloc.index,
-            grant: alloc.grant.clone(),
+            grant: self.marked_grant(alloc),
             is_canary: self.is_canary(alloc),
             owners,
             spec,

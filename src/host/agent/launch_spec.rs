@@ -17,7 +17,7 @@ use crate::model::marathon::{LABEL_ID, LABEL_SERVICE_PORTS, instance_id, task_id
 use crate::model::name::ProjectName;
 use crate::model::name::{AllocId, JobId, NodeName, PortName, TaskName};
 use crate::model::ownership::ClusterName;
-use crate::model::volume::{VolumeId, VolumeIdentity, VolumeUse};
+use crate::model::volume::{CopyMark, VolumeId, VolumeIdentity, VolumeUse};
 
 /// The owner of tasks: an agent only touches its own.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -148,6 +148,8 @@ pub struct LaunchSpec {
     pub purged_up_to: Option<AllocId>,
     /// The named volumes that have to exist, with their identities.
     pub expected_volumes: BTreeMap<String, VolumeIdentity>,
+    /// The marks that the agent's records of those must have.
+    pub expected_marks: BTreeMap<VolumeId, CopyMark>,
 }
 
 /// What the anonymous volumes of a task belong to.
@@ -236,8 +238,11 @@ impl LaunchSpec {
             Some((id.name, grant.expected.clone()?))
         });
         let expected_volumes = expected_volumes.collect();
+        let grants = assignment.grant.volumes.iter();
+        let marks = grants.filter_map(|grant| Some((grant.id.copy(grant.number), grant.mark?)));
         let mut order = Self {
             expected_volumes,
+            expected_marks: marks.collect(),
             key: TaskKey { alloc: assignment.id, task: task.clone() },
             owner: owner.clone(),
             generation: assignment.grant.generation,
@@ -495,6 +500,7 @@ mod tests {
             writes: true,
             expected: None,
             shares_with: Vec::new(),
+            mark: None,
         });
         let assignment = Assignment {
             id: AllocId(7),

@@ -152,7 +152,11 @@ impl AgentSession {
             volume.mounted = access.processes.iter().any(|(_, name)| *name == volume.name);
         }
         let records = DirectoryRecords::new(&access.data_dir, self.offload);
-        for volume in &volumes {
+        for volume in &mut volumes {
+            if request.mark {
+                let marked = records.mark(volume).await;
+                marked.map_err(|error| SessionFailure::failed(error.to_string()))?;
+            }
             // The next listing shows whether its disk has returned.
             if request.name.is_empty() && !volume.process && !volume.emptied_from.is_empty() {
                 spawn_probe(&access, volume.name.clone());

@@ -4,18 +4,21 @@
 //! files is not there, as when its disk is not mounted.
 
 mod history;
+mod marks;
 mod probe;
 mod records;
 mod scan;
 
-pub(crate) use self::probe::{ProbeMoment, VolumeProbe};
+pub(crate) use self::probe::{DiskLayout, ProbeMoment, VolumeProbe};
 pub(crate) use self::records::DirectoryRecords;
-pub(crate) use self::scan::{RECOVERED_FILES, directory_key, has_files, is_reachable, mounts_in};
+pub(crate) use self::scan::{
+    RECOVERED_FILES, TRANSIENT_TYPES, directory_key, has_files, is_reachable, mounts_in,
+};
 use super::launch_spec::{LaunchSpec, TaskOwner};
 use super::runtime::{Runtime, RuntimeError};
 use super::volume_staging::exchanged_volume;
 use crate::model::allocation::ReportKind;
-use crate::model::volume::{VolumeIdentity, remedies};
+use crate::model::volume::{VolumeId, VolumeIdentity, remedies, rolled_back_text};
 
 /// Checks that each volume which the cluster knows on this node is still there, and the same.
 ///
@@ -76,6 +79,13 @@ async fn check_identities(runtime: &dyn Runtime, order: &LaunchSpec) -> Result<(
                 &format!("on {} is not the one with its data", order.owner.node),
             ));
         }
+        let id = VolumeId { name: found.name, is_process: found.process };
+        if let Some(mark) = order.expected_marks.get(&id)
+            && found.marks.is_some_and(|marks| mark.is_missing_from(&marks.times))
+        {
+            let text = rolled_back_text(name, &order.owner.node, &order.job.project);
+            return Err(RuntimeError::VolumeNotReady(ReportKind::VolumeMissing, text));
+        }
     }
     // The agent does not create one that is removed after this check. Docker's engine does, which
     // `docker/volumes/expected` undoes.
@@ -96,7 +106,7 @@ pub(super) async fn record_start(
         {
             tracing::warn!(volume = volume.name, %error, "can't record the directory of a volume");
         }
-        records.record_start(&volume).await;
+        records.record_start(&volume, !mount.read_only).await;
         let probed = probe_volume(runtime, &order.owner, &volume.name, ProbeMoment::AfterStart);
         if let Err(error) = probed.await {
             tracing::warn!(volume = volume.name, %error, "can't record the contents of a volume");

@@ -124,6 +124,47 @@ fn a_process_waits_for_the_disk_to_which_its_files_were_moved() {
 }
 
 #[test]
+fn a_job_waits_on_an_older_copy_of_its_agents_data_directory() {
+    let mut cluster = quick_server();
+    cluster.agent("n1", &["--runtime", "process"]);
+    let shell = Shell::admin(&cluster);
+    let directory = cluster.member("n1").data_dir.display().to_string();
+    let has_starts = |count: u32| {
+        shell.wait(&format!("[ $(cat {directory}/volumes/data/starts | wc -l) = {count} ]"))
+    };
+    cluster.submit(
+        "job: db\nreplicas: 1\nshutdown_delay: 0s\nupdate: { min_healthy: 0s }\n\
+         command: [sh, -c, 'echo >> db/starts; exec sleep 999']\nvolumes: ['data:db']\n",
+    );
+    has_starts(1);
+    shell.run("orch stop db --wait").ok();
+    cluster.stop("n1");
+    shell.run(&format!("cp -a {directory} old")).ok();
+    cluster.start_member("n1");
+    shell.run("orch restart db --detach").ok();
+    has_starts(2);
+    shell.run("orch stop db --wait").ok();
+    // The leader lists a node once at a time, so it has recorded a mark when it asks for the next.
+    let record = format!("cat {directory}/volume-directories/process-*");
+    shell.wait(&format!("{record} | grep '\"is_written\":false'"));
+    shell.run("orch restart db --detach").ok();
+    has_starts(3);
+    shell.run("orch stop db --wait").ok();
+    shell.wait(&format!("{record} | grep '\"is_written\":false'"));
+
+    cluster.stop("n1");
+    shell.run(&format!("rm -r {directory}; mv old {directory}; orch restart db --detach")).ok();
+    cluster.start_member("n1");
+    shell.wait("orch volume status data | grep 'n1: replaced'");
+    shell.wait("orch status db | grep 'older copy of its data directory'");
+    shell.run("! orch volume save data file").ok();
+    has_starts(1);
+    shell.run("orch volume reset data").ok();
+    has_starts(2);
+    shell.run("orch stop db --purge --wait").ok();
+}
+
+#[test]
 fn a_container_waits_for_a_removed_volume_and_for_a_disk_that_its_agent_cannot_reach() {
     let name = format!("disk{}", std::process::id());
     let _volumes = Volumes(name.clone());
@@ -171,6 +212,16 @@ fn a_container_waits_for_a_removed_volume_and_for_a_disk_that_its_agent_cannot_r
     shell.run("orch restart db --detach").ok();
     shell.wait("orch status db | grep 'may not be mounted'");
     shell.run(&format!("[ ! -e {data}/starts ]")).ok();
-    let _disk = BindMount::new(&shell, "disk", &data);
+    let disk = BindMount::new(&shell, "disk", &data);
     shell.wait("[ $(wc -l < disk/starts) = 3 ]");
+    shell.run(&format!("orch stop db --wait; ! orch volume rm {name}")).ok().says(&["unmount it"]);
+    shell.run("test -s disk/starts").ok();
+
+    // The directory below the mount point has old files.
+    drop(disk);
+    shell.run(&format!("echo > {data}/starts; orch restart db --detach")).ok();
+    shell.wait(&format!("orch status db | grep 'may be outdated: orch volume reset {name}'"));
+    shell.run(&format!("[ $(wc -l < {data}/starts) = 1 ]")).ok();
+    shell.run(&format!("orch volume reset {name}")).ok();
+    shell.wait(&format!("[ $(wc -l < {data}/starts) = 2 ]"));
 }

@@ -127,7 +127,9 @@ pub(super) fn later_commands() -> Vec<Command> {
     let name = || "n1".parse().unwrap();
     let capabilities = Capabilities::of_agent();
     let backup = BackupId { project: Default::default(), name: "nightly".parse().unwrap() };
+    let mark = Some(crate::state::volumes::ListedMark::Newest(1));
     let others = vec![
+        format_4::listing("n1", 0, vec![FoundVolume { mark, ..format_4::found("data", "1") }]),
         Command::SetNodeCapabilities { node: name(), version: "0.5.0".into(), capabilities },
         ProxyChange::SetCapabilities(name(), Some(Capabilities::of_proxy())).into(),
         Command::MarkTime { confirms: Some(Timestamp(1)), started_at: None },

@@ -5,6 +5,7 @@ mod first_copies;
 mod handovers;
 mod history;
 mod lost_writes;
+mod marks;
 mod moves;
 mod writers;
 
@@ -94,6 +95,7 @@ impl Site {
             size: Some(1 << 20),
             has_driver: false,
             sent_to: self.sent.get(copy).cloned(),
+            mark: None,
         }
     }
 

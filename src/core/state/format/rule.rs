@@ -368,5 +368,7 @@ rules! {
         /// A check can have `host` and `headers`, and agents get new orders when `expose` changes the
         /// host name for checks or scrapes.
         CheckHosts,
+        /// A copy has the last mark of its agent, and is replaced while that agent lacks it.
+        CopyMarks,
     }
 }

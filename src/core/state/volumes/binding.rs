@@ -746,6 +746,8 @@ impl State {
             // started.
             let copy = copy.filter(|copy| !copy.is_disposable && copy.status != CopyStatus::New);
             grant.expected = copy.map(|copy| copy.identity.clone());
+            let rolled_back = copy.filter(|copy| copy.is_rolled_back());
+            grant.mark = rolled_back.and_then(|copy| self.expected_mark(node, copy));
         }
     }
 }

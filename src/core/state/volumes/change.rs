@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::binding::CopyCondition;
 use super::handover::HandoverTarget;
 use super::history::{CopyEnd, CopyOriginKind};
+use super::marks::ListedMark;
 use super::table::{CopyId, CopyStatus, RecordOrigin, VolumeCopy};
 use super::{CopyChoice, MoveChange};
 use crate::model::backup::CopyBackup;
@@ -67,6 +68,8 @@ pub struct FoundVolume {
     /// The target of a move whose outcome the state may lack.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sent_to: Option<HandoverTarget>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mark: Option<ListedMark>,
 }
 
 impl From<VolumeChange> for Command {
@@ -94,6 +97,9 @@ impl Change for VolumeChange {
                 Rule::CopyHandovers.format()
             }
             Self::NodesConfirmed => Rule::CopyHandovers.format(),
+            Self::Listed(listing) if listing.volumes.iter().any(|one| one.mark.is_some()) => {
+                Rule::CopyMarks.format()
+            }
             Self::Chosen(_) => Rule::ChosenCopies.format(),
             Self::Move(change) => change.rule().format(),
             Self::AnonymousRemoved { .. } => Rule::DroppedVolumes.format(),
@@ -244,7 +250,7 @@ impl ApplyContext<'_> {
             match found.remove(&(id.clone(), copy.number)) {
                 Some(listed) if listed.has_driver => self.record_driver(&id),
                 Some(listed) => {
-                    self.record_listed(&copy, listed);
+                    self.record_listed(&copy, listed, listing.agent_id);
                     self.record_handover(&copy, listed);
                 }
                 None if is_complete => self.record_absent(&id, &copy, listing.since),
@@ -308,6 +314,7 @@ impl ApplyContext<'_> {
         copy.status = CopyStatus::Present;
         copy.identity = found.identity.clone();
         copy.size = found.size;
+        copy.mark = None;
         copy.seen = self.stamp.index;
         copy
     }
@@ -322,13 +329,14 @@ impl ApplyContext<'_> {
         }
     }
 
-    fn record_listed(&mut self, id: &CopyId, listed: &FoundVolume) {
+    fn record_listed(&mut self, id: &CopyId, listed: &FoundVolume, agent_id: u64) {
         let Some(volume) = self.state.volumes.get_mut(&listed.id) else { return };
         let was_used = volume.is_assigned(id) || volume.origin == RecordOrigin::Upgrade;
         let Some(copy) = volume.copies.get_mut(id) else { return };
         let before = copy.status;
         let is_first = copy.identity.0.is_empty();
         copy.twin_removed_at = None;
+        copy.record_mark(agent_id, listed);
         if copy.is_replaced_by(&listed.identity) {
             copy.status = CopyStatus::Replaced;
         } else if before != CopyStatus::New || was_used {
@@ -428,6 +436,18 @@ impl ApplyContext<'_> {
     /// Accepts the volume that a node has in place of a copy, or else forgets the copy.
     fn reset_copy(&mut self, id: &VolumeId, copy: &CopyId) {
         let has_node = self.state.node(&copy.node).is_some();
+        if let Some(known) = self.state.volumes.copy_mut(id, copy)
+            && has_node
+            && known.status == CopyStatus::Replaced
+            && known.is_rolled_back()
+        {
+            // It is the same copy, so it keeps its identity, its history and its backups.
+            known.mark = None;
+            known.status = CopyStatus::Present;
+            self.emit_volume(id, copy, VolumeEvent::Reset);
+            self.renew_volume_grants(&copy.node);
+            return;
+        }
         let origin = self.origin_now(CopyOriginKind::Found);
         self.remember_copy(id, copy, CopyEnd::Reset);
         match self.state.volumes.copy_mut(id, copy) {

@@ -8,7 +8,7 @@
 //! among several copies with `choice`, to which `advice` leads. `dropped` records the data that a
 //! new version leaves unused, with `renames` for new jobs, and `writers` the databases in volumes.
 //! `turns` keeps their writers first. `frameworks` and `system` cover the jobs that no copy binds
-//! to a node. Start at `table`.
+//! to a node. `marks` notices a host that was rolled back. Start at `table`.
 
 mod advice;
 mod binding;
@@ -19,6 +19,7 @@ mod frameworks;
 mod handover;
 mod history;
 mod lost_writes;
+mod marks;
 mod mounts;
 mod moves;
 mod pinned;
@@ -38,6 +39,7 @@ pub(crate) use self::dropped::DroppedVolumeTable;
 pub use self::dropped::{DroppedVolume, UnusedData};
 pub use self::handover::HandoverTarget;
 pub use self::history::{CopyEnd, CopyOrigin, CopyOriginKind, FormerCopy};
+pub use self::marks::ListedMark;
 pub use self::mounts::MountStorage;
 pub use self::moves::{MoveChange, MoveStep, STABLE_MIN};
 pub use self::table::{

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::handover::CopyHandover;
 use super::history::{CopyOrigin, FormerCopy};
+use super::marks::ReportedMark;
 use super::renames::MountPurpose;
 use crate::model::backup::CopyBackup;
 use crate::model::name::{JobId, NodeName, ProjectName};
@@ -105,6 +106,8 @@ pub struct VolumeCopy {
     /// An operator has chosen or restored it since writes were last lost.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_confirmed: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) mark: Option<ReportedMark>,
 }
 
 /// What is known of a copy.
@@ -184,7 +187,7 @@ impl VolumeCopy {
     pub fn is_replaced_by(&self, found: &VolumeIdentity) -> bool {
         let is_checked = self.status != CopyStatus::New && !self.is_disposable;
         // If one that went had no identity, nothing shows that it is back.
-        (is_checked && self.identity.differs_from(found))
+        (is_checked && (self.identity.differs_from(found) || self.is_rolled_back()))
             || (self.is_gone() && self.identity.0.is_empty())
     }
 }

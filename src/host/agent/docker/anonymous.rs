@@ -158,7 +158,8 @@ impl AnonymousVolumes {
 
     /// Removes a volume, unless a container still has it.
     pub(super) async fn remove(&self, engine: &Engine, name: &str) {
-        if let Err(error) = super::volumes::check_unmounted(engine, name).await {
+        let kind = super::volumes::RemovedVolume::Internal;
+        if let Err(error) = super::volumes::check_unmounted(engine, name, kind).await {
             tracing::warn!(name, %error, "can't remove an anonymous volume yet");
             return;
         }

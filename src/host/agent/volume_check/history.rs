@@ -11,7 +11,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::probe::{ProbeMoment, VolumeProbe};
+use super::marks::MarkRecord;
+use super::probe::{DiskLayout, ProbeMoment, VolumeProbe};
 use super::scan::{DirectoryFacts, DirectoryMap, TOP, file_time};
 use crate::model::volume::VolumeIdentity;
 
@@ -57,11 +58,23 @@ pub(super) struct DirectoryVersion {
     /// What a later probe is compared with.
     #[serde(default)]
     probe: Option<VolumeProbe>,
+    /// The different layouts that probes have found, the current one last.
+    #[serde(default)]
+    layouts: Vec<DiskLayout>,
 }
 
 impl DirectoryVersion {
     fn new(label: &VolumeIdentity) -> Self {
         Self { label: label.clone(), ..Self::default() }
+    }
+
+    fn record_layout(&mut self, layout: Option<DiskLayout>) {
+        let Some(layout) = layout else { return };
+        self.layouts.retain(|known| known.keys != layout.keys);
+        self.layouts.push(layout);
+        if self.layouts.len() > FORMER_KEYS_KEPT {
+            self.layouts.remove(0);
+        }
     }
 
     fn record_use(&mut self) {
@@ -142,6 +155,8 @@ impl DirectoryVersion {
             now.has_files |= had_files;
         }
         self.directories = found;
+        // No probe follows the disks while scans do.
+        self.layouts.clear();
         // Tasks may have used the first directories before they had a record.
         if self.uses.is_empty() {
             self.record_use();
@@ -152,15 +167,17 @@ impl DirectoryVersion {
 
 /// The versions of a volume. The last one is that of the last scan.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct DirectoryHistory {
+pub(crate) struct DirectoryHistory {
     versions: Vec<DirectoryVersion>,
     /// The key of the directory that has all volumes of the runtime, and their labels.
     store: String,
+    #[serde(default)]
+    pub(super) marks: MarkRecord,
 }
 
 impl DirectoryHistory {
     pub(super) fn is_empty(&self) -> bool {
-        self.versions.is_empty()
+        self.versions.is_empty() && self.marks == MarkRecord::default()
     }
 
     /// The directories that a scan has to include.
@@ -202,8 +219,14 @@ impl DirectoryHistory {
     }
 
     /// The last probe of the directory with the data, if that is still of use.
-    pub(super) fn last_probe(&self, listed: &VolumeIdentity) -> Option<VolumeProbe> {
+    pub(crate) fn last_probe(&self, listed: &VolumeIdentity) -> Option<VolumeProbe> {
         self.versions[self.with_data(&self.label_of(listed))?].probe
+    }
+
+    /// Whether a probe has found the disks of the directory with the data.
+    pub(crate) fn has_layout(&self, listed: &VolumeIdentity) -> bool {
+        let with_data = self.with_data(&self.label_of(listed));
+        with_data.is_some_and(|index| !self.versions[index].layouts.is_empty())
     }
 
     fn label_of(&self, listed: &VolumeIdentity) -> VolumeIdentity {
@@ -216,20 +239,27 @@ impl DirectoryHistory {
         &mut self,
         listed: &VolumeIdentity,
         probe: VolumeProbe,
+        layout: Option<DiskLayout>,
         moment: ProbeMoment,
     ) {
         let label = self.label_of(listed);
         let with_data = self.with_data(&label);
         if moment == ProbeMoment::BeforeUse
             && let Some(index) = with_data
-            && let Some(last) = self.versions[index].probe
-            && probe.is_newly_empty(last)
         {
-            if self.current(&label).is_some_and(|one| one.emptied_from.is_some()) {
+            let known = &self.versions[index];
+            let is_reverted =
+                layout.as_ref().is_some_and(|now| now.is_reverted_from(&known.layouts));
+            let fuller = known.probe.filter(|last| probe.is_newly_empty(*last));
+            if (is_reverted || fuller.is_some())
+                && self.current(&label).is_some_and(|one| one.emptied_from.is_some())
+            {
                 return;
             }
-            if probe.is_unchanged_since(last) {
-                let emptied = self.versions[index].emptied(&label, DirectoryMap::new());
+            if is_reverted || fuller.is_some_and(|last| probe.is_unchanged_since(last)) {
+                let mut emptied = known.emptied(&label, DirectoryMap::new());
+                emptied.layouts.clone_from(&known.layouts);
+                emptied.record_layout(layout);
                 self.push(emptied);
                 return;
             }
@@ -241,6 +271,7 @@ impl DirectoryHistory {
         // A new container gives an empty volume the times of the directory in its image.
         let is_lasting = probe.has_files() || moment == ProbeMoment::AfterStart;
         current.probe = is_lasting.then_some(probe);
+        current.record_layout(layout);
         self.push(current);
     }
 
@@ -283,6 +314,7 @@ impl DirectoryHistory {
             current.directories.clear();
             current.uses.clear();
             current.probe = None;
+            current.layouts.clear();
         }
     }
 
@@ -382,7 +414,7 @@ mod tests {
         let mut listed = label.clone();
         let mut results = Vec::new();
         for &(moment, at, empty_since) in probes {
-            history.observe_probe(&listed, VolumeProbe { at, empty_since }, moment);
+            history.observe_probe(&listed, VolumeProbe { at, empty_since }, None, moment);
             listed = history.current(&label).unwrap().identity.clone().unwrap_or(label.clone());
             results.push(listed != label);
         }
@@ -401,6 +433,28 @@ mod tests {
         // The disk was still empty just after the first start.
         assert_eq!(replaced(&[(AfterStart, 10, Some(1)), below]), [false, true]);
         assert_eq!(replaced(&[(AfterStart, 10, Some(5)), below]), [false; 2]);
+    }
+
+    #[test]
+    fn a_probe_notices_old_files_by_the_disks_of_a_volume() {
+        let replaced = |layouts: &[(&str, usize)]| {
+            let label = VolumeIdentity::assigned("data");
+            let mut history = DirectoryHistory::default();
+            let each = layouts.iter().map(|&(words, depth)| {
+                let pairs = words.split(' ').filter_map(|word| word.split_once('='));
+                let keys = pairs.map(|(path, key)| (path.to_owned(), key.to_owned())).collect();
+                let layout = Some(DiskLayout { keys, depth });
+                let probe = VolumeProbe { at: 1, empty_since: None };
+                history.observe_probe(&label, probe, layout, ProbeMoment::BeforeUse);
+                history.current(&label).unwrap().identity.is_some()
+            });
+            each.collect::<Vec<_>>()
+        };
+        let disk = ("=disk", 5);
+        assert_eq!(replaced(&[disk, ("=old", 1), ("=old", 1), disk]), [false, true, true, false]);
+        assert_eq!(replaced(&[disk, ("=next", 5), disk]), [false, false, true]);
+        assert_eq!(replaced(&[("=top wal=disk", 1), ("=top", 1)]), [false, true]);
+        assert_eq!(replaced(&[("=old", 1), disk, ("=disk", 2)]), [false; 3]);
     }
 
     #[test]

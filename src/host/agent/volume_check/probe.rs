@@ -2,8 +2,13 @@
 //!
 //! The engine shows no inodes or mounts, but it shows times. A program that empties a directory
 //! changes its time, while the directory below a mount point has not changed since it was hidden.
+//! Only the mounts that a container sees distinguish two directories with files.
+
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+
+use super::scan::TOP;
 
 /// When a volume is probed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -36,5 +41,26 @@ impl VolumeProbe {
     /// Whether it was already empty at the time of an earlier probe.
     pub(super) fn is_unchanged_since(self, earlier: Self) -> bool {
         self.empty_since.is_some_and(|since| since < earlier.at)
+    }
+}
+
+/// The disks that a volume consists of.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct DiskLayout {
+    /// What distinguishes its own directory and each mount point in it, by their relative paths.
+    pub(crate) keys: BTreeMap<String, String>,
+    /// The number of components in the mount point of its own directory's file system, which falls
+    /// when that is not mounted.
+    pub(crate) depth: usize,
+}
+
+impl DiskLayout {
+    /// Whether it lacks a disk of the last of the `known` layouts, or is an earlier one of them.
+    pub(super) fn is_reverted_from(&self, known: &[Self]) -> bool {
+        let Some((last, earlier)) = known.split_last() else { return false };
+        let is_below = self.depth < last.depth && self.keys.get(TOP) != last.keys.get(TOP);
+        is_below
+            || last.keys.keys().any(|path| !self.keys.contains_key(path))
+            || earlier.iter().any(|one| one.keys == self.keys)
     }
 }

@@ -10,13 +10,13 @@ use std::path::{Path, PathBuf};
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::history::DirectoryHistory;
-use super::probe::{ProbeMoment, VolumeProbe};
+use super::probe::{DiskLayout, ProbeMoment, VolumeProbe};
 use super::scan::{global_key, has_entry_before, scan};
 use crate::agent::locks::{self, LockKey};
 use crate::env::Offload;
 use crate::env::disk::{replace, sync_directory};
 use crate::model::volume::{VolumeId, VolumeIdentity};
-use crate::rpc::v1::EngineVolume;
+use crate::rpc::v1::{EngineVolume, VolumeMarks};
 
 /// The records of a node.
 #[derive(Debug, Clone)]
@@ -69,6 +69,8 @@ impl DirectoryRecords {
                 && let Err(error) = this.write(&path, &history)
             {
                 tracing::warn!(%error, "can't write {}", path.display());
+                // The servers must not get a mark that the next listing lacks.
+                history.marks = before.marks;
             }
             Ok(history)
         };
@@ -121,19 +123,32 @@ impl DirectoryRecords {
             volume.emptied_from = current.emptied_from.clone().unwrap_or_default().0;
             volume.identity = current.identity.clone().unwrap_or(label).0;
         }
+        volume.marks = Some(VolumeMarks { times: history.marks.times });
         Ok(())
     }
 
-    /// The probe with which the next one of a volume with this identity is compared.
+    /// Gives a volume that is listed for the leader a new mark, if tasks have written to it.
     ///
     /// # Errors
     /// Its record can't be read.
-    pub(crate) async fn last_probe(
-        &self,
-        volume: &VolumeId,
-        listed: &VolumeIdentity,
-    ) -> io::Result<Option<VolumeProbe>> {
-        Ok(self.change(volume, |_| {}).await?.last_probe(listed))
+    pub(crate) async fn mark(&self, volume: &mut EngineVolume) -> io::Result<()> {
+        let Some(marks) = &mut volume.marks else { return Ok(()) };
+        let id = VolumeId { name: volume.name.clone(), is_process: volume.process };
+        let now = crate::clock::wall_nanos();
+        let is_mounted = volume.mounted;
+        let is_ours = volume.of_cluster;
+        let advance =
+            move |history: &mut DirectoryHistory| history.marks.advance(now, is_mounted, is_ours);
+        marks.times = self.change(&id, advance).await?.marks.times;
+        Ok(())
+    }
+
+    /// What is recorded of a volume.
+    ///
+    /// # Errors
+    /// Its record can't be read.
+    pub(crate) async fn history(&self, volume: &VolumeId) -> io::Result<DirectoryHistory> {
+        self.change(volume, |_| {}).await
     }
 
     /// Records a probe, from which the next listings have their identity.
@@ -142,14 +157,20 @@ impl DirectoryRecords {
         volume: &VolumeId,
         listed: VolumeIdentity,
         probe: VolumeProbe,
+        layout: Option<DiskLayout>,
         moment: ProbeMoment,
     ) {
-        self.update(volume, move |history| history.observe_probe(&listed, probe, moment)).await;
+        self.update(volume, move |history| history.observe_probe(&listed, probe, layout, moment))
+            .await;
     }
 
     /// Records that a task has started on a volume that was just listed.
-    pub(super) async fn record_start(&self, volume: &VolumeId) {
-        self.update(volume, DirectoryHistory::record_start).await;
+    pub(super) async fn record_start(&self, volume: &VolumeId, writes: bool) {
+        let record = move |history: &mut DirectoryHistory| {
+            history.record_start();
+            history.marks.is_written |= writes;
+        };
+        self.update(volume, record).await;
     }
 
     /// Records whether a task can write to a volume that was just listed.
@@ -252,7 +273,7 @@ mod tests {
         fill();
         assert_eq!(listed(dir, true).await.unwrap().identity, LABEL);
         let volume = VolumeId { name: "db".into(), is_process: false };
-        DirectoryRecords::new(dir, Offload::Inline).record_start(&volume).await;
+        DirectoryRecords::new(dir, Offload::Inline).record_start(&volume, true).await;
 
         fs::rename(&data, dir.join("disk")).unwrap();
         fs::rename(dir.join("old"), &data).unwrap();

@@ -16,7 +16,7 @@ pub(super) const TOP: &str = "";
 /// A tree with more entries counts as one with files.
 const ENTRIES_SEARCHED: usize = 4096;
 /// The types of file systems that programs mount for their own run.
-const TRANSIENT_TYPES: [&str; 7] =
+pub(crate) const TRANSIENT_TYPES: [&str; 7] =
     ["overlay", "fuse", "squashfs", "proc", "sysfs", "devtmpfs", "devpts"];
 const MEMORY_TYPE: &str = "tmpfs";
 /// What `fsck` has recovered does not show that a disk is the one with the data.

@@ -83,6 +83,7 @@ pub(super) const CASES: &[Case] = &[
             size: None,
             has_driver: false,
             sent_to: None,
+            mark: None,
         };
         let listing = VolumeListing {
             node: parsed("disks"),

@@ -104,6 +104,7 @@ fn listing(cluster: &StateBuilder, node: &str, count: usize) -> Command {
         size: None,
         has_driver: false,
         sent_to: None,
+        mark: None,
     };
     let listing = VolumeListing {
         node: parsed(node),

@@ -218,6 +218,7 @@ impl VolumeListings {
             volume.kept_copies().nth(1).is_some()
                 && volume.on(&node.name).any(|(_, copy)| copy.size.is_none())
         });
+        let mark = state.has(Rule::CopyMarks);
         drop(state);
         let has_containers = node.lists_volumes() && node.has_engine();
         let has_processes =
@@ -225,7 +226,7 @@ impl VolumeListings {
         let mut volumes = Vec::new();
         if has_containers || has_processes {
             let request =
-                VolumeRequest { sizes, process: !has_containers, ..VolumeRequest::default() };
+                VolumeRequest { sizes, mark, process: !has_containers, ..VolumeRequest::default() };
             volumes = list(&self.agents, &node.name, request).await?;
         }
         let state = self.state();
@@ -287,6 +288,7 @@ pub fn found_volume(volume: EngineVolume, project: ProjectName) -> FoundVolume {
         size: volume.size,
         has_driver: volume.has_driver,
         sent_to: None,
+        mark: None,
     }
 }
 
@@ -350,7 +352,10 @@ fn recorded(state: &State, node: &NodeName, volumes: Vec<EngineVolume>) -> Vec<F
         let project =
             project.or_else(|| named.get(id.name.as_str()).map(|project| (*project).clone()));
         let sent_to = unknown_move(state, &volume);
-        Some(FoundVolume { sent_to, ..found_volume(volume, project.unwrap_or_default()) })
+        let copy = CopyId { node: node.clone(), number };
+        let marks = volume.marks.as_ref();
+        let mark = marks.and_then(|marks| state.compare_marks(&id, &copy, &marks.times));
+        Some(FoundVolume { sent_to, mark, ..found_volume(volume, project.unwrap_or_default()) })
     });
     each.collect()
 }

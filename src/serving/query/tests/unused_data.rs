@@ -124,6 +124,7 @@ impl Cluster {
             size: None,
             has_driver: false,
             sent_to: None,
+            mark: None,
         };
         self.apply(VolumeChange::Restored { node: node.parse().unwrap(), volume }.into());
     }

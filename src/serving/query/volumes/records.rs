@@ -8,7 +8,7 @@ use crate::model::allocation::ReportKind;
 use crate::model::capability::Capability;
 use crate::model::job::{JobKind, JobSpec};
 use crate::model::name::JobId;
-use crate::model::volume::{VolumeId, VolumeUse, remedies};
+use crate::model::volume::{VolumeId, VolumeUse, remedies, rolled_back_text};
 use crate::model::workflow::StepAction;
 use crate::planner::scheduler::refusal_when_empty;
 use crate::state::volumes::{CopyCondition, CopyId, Volume};
@@ -112,11 +112,15 @@ fn unmounted(state: &State, id: &VolumeId, copy: &CopyId) -> Option<String> {
     }
     let name = id.copy_name(copy.number);
     let node = &copy.node;
+    let is_replaced = state.copy_status(volume, copy) == CopyCondition::Replaced;
+    if is_replaced && volume.copies.get(copy)?.is_rolled_back() {
+        return Some(rolled_back_text(&name, node, &volume.project));
+    }
     let mut text = format!(
         "the disk of volume {name} may not be mounted on {node}, or an old one is mounted over it; \
          mount or unmount that, and its jobs continue"
     );
-    if state.copy_status(volume, copy) == CopyCondition::Replaced {
+    if is_replaced {
         text += &format!(
             "; or continue with the files that are there now, which may be outdated: orch volume \
              reset {name} --node {node} -p {}",

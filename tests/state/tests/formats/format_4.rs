@@ -65,7 +65,7 @@ fn copy_on(node: &str) -> CopyId {
     CopyId { node: parsed(node), number: 0 }
 }
 
-fn found(name: &str, identity: &str) -> FoundVolume {
+pub(super) fn found(name: &str, identity: &str) -> FoundVolume {
     FoundVolume {
         id: volume(name),
         number: 0,
@@ -74,10 +74,11 @@ fn found(name: &str, identity: &str) -> FoundVolume {
         size: Some(1),
         has_driver: false,
         sent_to: None,
+        mark: None,
     }
 }
 
-fn listing(node: &str, since: u64, volumes: Vec<FoundVolume>) -> Command {
+pub(super) fn listing(node: &str, since: u64, volumes: Vec<FoundVolume>) -> Command {
     VolumeChange::Listed(VolumeListing {
         node: parsed(node),
         agent_id: Node::example(node).agent_id,

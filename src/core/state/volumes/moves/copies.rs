@@ -332,7 +332,7 @@ impl ApplyContext<'_> {
             let Some(known) = table.copy_mut(&id, &old).cloned() else { continue };
             let identity = copy.target_identity.clone();
             *table.add_copy(&id, &one.order.project, &new) =
-                VolumeCopy { identity, seen: self.stamp.index, ..known };
+                VolumeCopy { identity, seen: self.stamp.index, mark: None, ..known };
             table.get_mut(&id).into_iter().for_each(|volume| volume.reassign(&old, &new, |_| true));
             table.remove_copy(&id, &old);
         }

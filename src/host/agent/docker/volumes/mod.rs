@@ -8,6 +8,7 @@
 
 mod expected;
 mod list;
+mod mount_table;
 mod mounts;
 mod operation;
 mod pause;
@@ -18,7 +19,7 @@ mod save;
 mod store;
 
 pub(super) use self::expected::ExpectedVolumes;
-pub(super) use self::mounts::{check_own_unmounted, check_unmounted};
+pub(super) use self::mounts::{RemovedVolume, check_own_unmounted, check_unmounted};
 pub(crate) use self::operation::VolumeOperation;
 pub(crate) use self::pause::ContainerPause;
 pub(crate) use self::save::ChannelWriter;

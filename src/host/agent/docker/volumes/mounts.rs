@@ -1,21 +1,33 @@
 //! Keeps the engine from removing a volume in which a file system is mounted: it would delete the
 //! files there, and only then fail.
 
+use std::io;
 use std::path::Path;
 
 use serde_json::Value;
 
 use super::list::{has_driver, items};
-use crate::agent::docker::anonymous::is_generated;
+use super::mount_table::first_mount_in;
+use crate::agent::docker::anonymous::{LABEL_TARGET, is_generated};
 use crate::agent::docker::client::Client as Engine;
 use crate::agent::runtime::RuntimeError;
 use crate::agent::volume_check::mounts_in;
 use crate::agent::volume_store::blocking;
 
-/// An agent in a container sees none of the host's mounts, and so refuses nothing.
+/// Whose data a volume has, which decides whether it stays if its mounts can't be read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::docker) enum RemovedVolume {
+    /// A user has named it, and may have given it a disk.
+    Named,
+    /// It is anonymous, or a restore has made it. Nobody else would remove it.
+    Internal,
+}
+
+/// Also refuses a named volume whose mounts neither the agent nor a container can read.
 pub(in crate::docker) async fn check_unmounted(
     engine: &Engine,
     name: &str,
+    kind: RemovedVolume,
 ) -> Result<(), RuntimeError> {
     let volume: Value = match engine.get(&format!("/volumes/{name}")).await {
         Err(RuntimeError::NotFound(_)) => return Ok(()),
@@ -27,15 +39,38 @@ pub(in crate::docker) async fn check_unmounted(
         Some(top) if data.ends_with("_data") && !has_driver(&volume) => top.to_owned(),
         _ => return Ok(()),
     };
-    // Without root, the path can't be resolved, but the mounts can be read.
-    let mounts = blocking(move || mounts_in(&top.canonicalize().unwrap_or(top))).await?;
-    match mounts.first() {
-        Some(mount) => Err(RuntimeError::Refused(format!(
-            "can't remove or replace volume {name}: a file system is mounted at {}; unmount it first",
-            mount.point.display()
+    let path = top.clone();
+    let point = match blocking(move || own_first_mount_in(&path.canonicalize()?)).await {
+        Ok(point) => point,
+        Err(_) => match first_mount_in(engine, &top).await {
+            Ok(point) => point,
+            Err(why @ RuntimeError::Unavailable(_)) => return Err(why),
+            Err(why) if kind == RemovedVolume::Named && !is_anonymous(name, &volume) => {
+                return Err(RuntimeError::Refused(format!(
+                    "can't remove or replace volume {name}, since a file system may be mounted in \
+                     it: {why}; check the mounts on the engine's host, and try again after running \
+                     there: docker ps -aq -f volume={name} | xargs -r docker rm && docker volume \
+                     rm {name}"
+                )));
+            }
+            // Without root, the path can't be resolved, but the agent's own mounts can be read.
+            Err(_) => blocking(move || own_first_mount_in(&top)).await?,
+        },
+    };
+    match point {
+        Some(point) => Err(RuntimeError::Refused(format!(
+            "can't remove or replace volume {name}: a file system is mounted at {point}; unmount it first"
         ))),
         None => Ok(()),
     }
+}
+
+fn own_first_mount_in(path: &Path) -> io::Result<Option<String>> {
+    Ok(mounts_in(path)?.first().map(|mount| mount.point.display().to_string()))
+}
+
+fn is_anonymous(name: &str, volume: &Value) -> bool {
+    is_generated(name) || volume["Labels"][LABEL_TARGET].is_string()
 }
 
 /// Checks the volumes that the engine has made for a container, and can remove with it.
@@ -50,7 +85,8 @@ pub(in crate::docker) async fn check_own_unmounted(
         .map(str::to_owned)
         .collect();
     for name in names {
-        check_unmounted(engine, &name).await?;
+        let checked = check_unmounted(engine, &name, RemovedVolume::Internal).await;
+        checked.inspect_err(|error| tracing::warn!(%error, "an anonymous volume stays"))?;
     }
     Ok(())
 }

@@ -107,17 +107,23 @@ impl VolumeOperation {
 
     /// Refuses a volume whose removal would delete the files of another file system.
     pub(crate) async fn check_unmounted(&self) -> Result<(), RuntimeError> {
-        super::check_unmounted(self.engine(), &self.name).await
+        super::check_unmounted(self.engine(), &self.name, super::RemovedVolume::Named).await
     }
 
     /// Removes the volume, unless it is in use.
     pub(crate) async fn remove(&self) -> Result<(), RuntimeError> {
         let _lock = self.lock().await?;
-        self.remove_locked().await
+        self.check_unmounted().await?;
+        self.remove_checked().await
     }
 
+    /// Removes a volume that a restore has made, or has already checked. The caller has the lock.
     pub(super) async fn remove_locked(&self) -> Result<(), RuntimeError> {
-        self.check_unmounted().await?;
+        super::check_unmounted(self.engine(), &self.name, super::RemovedVolume::Internal).await?;
+        self.remove_checked().await
+    }
+
+    async fn remove_checked(&self) -> Result<(), RuntimeError> {
         self.remove_containers().await?;
         self.engine().call(Method::DELETE, &format!("/volumes/{}", self.name), String::new()).await
     }

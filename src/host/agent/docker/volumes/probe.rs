@@ -2,7 +2,6 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Once;
 
 use bollard::query_parameters::DownloadFromContainerOptionsBuilder;
 use futures::StreamExt as _;
@@ -10,6 +9,7 @@ use serde_json::Value;
 
 use super::VolumeOperation;
 use super::list::has_driver;
+use super::mount_table::read_layout;
 use crate::agent::docker::engine::{Docker, error};
 use crate::agent::docker::files;
 use crate::agent::docker::temporary::CleanupActions;
@@ -76,24 +76,17 @@ impl Docker {
             clock: SystemClock::shared(),
         };
         let Some(volume) = operation.inspect().await? else { return Ok(()) };
-        let path = PathBuf::from(volume["Mountpoint"].as_str().unwrap_or_default());
+        let directory = volume["Mountpoint"].as_str().unwrap_or_default().to_owned();
+        let path = PathBuf::from(&directory);
         if has_driver(&volume) || blocking(move || Ok(is_reachable(&path))).await? {
             return Ok(());
         }
-        static WARNING: Once = Once::new();
-        WARNING.call_once(|| {
-            tracing::warn!(
-                "this agent can't reach the engine's directory, so it notices neither old files \
-                 below a mount point nor disks in a volume that it removes; run it as root, and in \
-                 a container mount that directory at the same path, with rslave"
-            );
-        });
-        detached(async move { operation.record_probe(moment).await }).await
+        detached(async move { operation.record_probe(&directory, moment).await }).await
     }
 }
 
 impl VolumeOperation {
-    async fn record_probe(&self, moment: ProbeMoment) -> Result<(), RuntimeError> {
+    async fn record_probe(&self, directory: &str, moment: ProbeMoment) -> Result<(), RuntimeError> {
         let name = &self.name;
         let _lock = locks::exclusive(LockKey::Probe(name.clone())).await;
         // The engine would create a volume that was removed meanwhile.
@@ -102,13 +95,31 @@ impl VolumeOperation {
         let identity = VolumeIdentity(listed.identity);
         let id = VolumeId { name: name.clone(), is_process: false };
         let records = DirectoryRecords::new(&self.docker.settings.data_dir, Offload::Threads);
-        let last = records.last_probe(&id, &identity).await;
-        let last = last.map_err(|why| RuntimeError::Failed(why.to_string()))?;
+        let history = records.history(&id).await;
+        let history = history.map_err(|why| RuntimeError::Failed(why.to_string()))?;
+        let last = history.last_probe(&identity);
         if moment == ProbeMoment::AfterStart && last.is_some_and(VolumeProbe::has_files) {
             return Ok(());
         }
-        match self.probe().await {
-            Ok(probe) => records.record_probe(&id, identity, probe, moment).await,
+        let (probe, layout) = tokio::join!(self.probe(), read_layout(self.engine(), directory));
+        let layout = match layout {
+            Ok(layout) => Some(layout),
+            Err(why @ RuntimeError::Unavailable(_)) => return Err(why),
+            Err(why) if history.has_layout(&identity) => {
+                let text = format!(
+                    "can't read the mounts of volume {name} on {}: {why}; its disk may not be \
+                     mounted: mount it, or run the agent as root with the engine's directory",
+                    self.owner.node
+                );
+                return Err(RuntimeError::VolumeNotReady(ReportKind::VolumeMissing, text));
+            }
+            Err(why) => {
+                tracing::warn!(volume = name, error = %why, "can't read the mounts of a volume");
+                None
+            }
+        };
+        match probe {
+            Ok(probe) => records.record_probe(&id, identity, probe, layout, moment).await,
             Err(why @ RuntimeError::Unavailable(_)) => return Err(why),
             Err(why) if last.is_some() => {
                 let text = format!(

@@ -173,7 +173,7 @@ impl VolumeStore for Docker {
             let path = self.directory(Some(name)).await?.path;
             blocking(move || if path.try_exists()? { check_removable(&path) } else { Ok(()) })
                 .await?;
-            super::check_unmounted(&self.engine, name).await?;
+            super::check_unmounted(&self.engine, name, super::RemovedVolume::Named).await?;
             self.engine.call(Method::DELETE, &format!("/volumes/{name}"), String::new()).await?;
             self.anonymous.forget(name).await;
             Ok(())

@@ -17,6 +17,7 @@ fn found(node: &str) -> FoundVolume {
         size: None,
         has_driver: false,
         sent_to: None,
+        mark: None,
     }
 }
 

@@ -1,0 +1,91 @@
+//! Notices that a node has an older copy of its agent's data directory, as after a restore of the
+//! host: its record of a copy lacks the last [`CopyMark`] that it has reported.
+
+use serde::{Deserialize, Serialize};
+
+use super::change::FoundVolume;
+use super::table::{CopyId, CopyStatus, VolumeCopy};
+use crate::model::allocation::{Allocation, Grant};
+use crate::model::name::NodeName;
+use crate::model::volume::{CopyMark, VolumeId};
+use crate::state::State;
+use crate::state::format::Rule;
+
+/// The last mark that was reported of a copy.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct ReportedMark {
+    agent_id: u64,
+    at: u64,
+    /// Its node's last listing lacked it, so that the copy counts as replaced.
+    is_missing: bool,
+}
+
+/// What the marks in a listing show.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ListedMark {
+    /// They continue the recorded one, up to this.
+    Newest(u64),
+    /// They lack the recorded one.
+    RolledBack,
+}
+
+impl VolumeCopy {
+    /// Whether its node has an older state of it than it has once reported.
+    pub fn is_rolled_back(&self) -> bool {
+        self.mark.is_some_and(|mark| mark.is_missing)
+    }
+
+    pub(super) fn record_mark(&mut self, agent_id: u64, listed: &FoundVolume) {
+        let is_same = !self.identity.differs_from(&listed.identity);
+        let is_kept = self.status != CopyStatus::New && !self.is_disposable;
+        self.mark = match listed.mark {
+            _ if !is_kept => None,
+            // Another volume in its place says nothing of this one, and one reset has to accept it.
+            _ if !is_same => self.mark.map(|mark| ReportedMark { is_missing: false, ..mark }),
+            Some(ListedMark::Newest(at)) => Some(ReportedMark { agent_id, at, is_missing: false }),
+            Some(ListedMark::RolledBack) => {
+                self.mark.map(|mark| ReportedMark { is_missing: true, ..mark })
+            }
+            None => self.mark,
+        };
+    }
+}
+
+impl State {
+    /// The mark that the agent of a copy has to have.
+    pub(super) fn expected_mark(&self, node: &NodeName, copy: &VolumeCopy) -> Option<CopyMark> {
+        let mark = copy.mark?;
+        let is_own = self.node(node).is_some_and(|node| node.agent_id == mark.agent_id);
+        Some(CopyMark { at: mark.at, is_own })
+    }
+
+    /// Compares the marks that a node has listed, oldest first, with the record of the copy.
+    pub fn compare_marks(&self, id: &VolumeId, copy: &CopyId, marks: &[u64]) -> Option<ListedMark> {
+        if !self.has(Rule::CopyMarks) {
+            return None;
+        }
+        if let Some(known) = self.volumes.get(id).and_then(|volume| volume.copies.get(copy))
+            && let Some(mark) = self.expected_mark(&copy.node, known)
+            // Newer marks of a task that still runs must not end the wait.
+            && (mark.is_missing_from(marks) || (known.is_rolled_back() && !marks.contains(&mark.at)))
+        {
+            return Some(ListedMark::RolledBack);
+        }
+        marks.last().copied().map(ListedMark::Newest)
+    }
+
+    /// The grant of an allocation with the newest marks, since its tasks start before a listing.
+    pub(crate) fn marked_grant(&self, alloc: &Allocation) -> Grant {
+        let mut grant = alloc.grant.clone();
+        if !grant.volumes.is_empty() {
+            let mut volumes = grant.volumes.to_vec();
+            for one in &mut volumes {
+                let id = CopyId { node: alloc.node.clone(), number: one.number };
+                let copy = self.volumes.get(&one.id).and_then(|volume| volume.copies.get(&id));
+                one.mark = copy.and_then(|copy| self.expected_mark(&alloc.node, copy));
+            }
+            grant.volumes = volumes.into();
+        }
+        grant
+    }
+}
