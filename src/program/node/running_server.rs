@@ -364,10 +364,9 @@ impl ServerStartup<'_> {
     fn start_artifacts_and_backups(&self, routes: &mut RoutesBuilder) -> server::ArtifactStore {
         let files =
             server::ArtifactStore::start(self.vault.clone(), self.data_dir(), &self.supervisor);
-        self.supervisor.spawn(server::backups::BackupController {
-            vault: self.vault.clone(),
-            agents: self.handle.clone(),
-        });
+        let agents = self.handle.clone();
+        server::backups::BackupController { vault: self.vault.clone(), agents }
+            .start(&self.supervisor);
         self.supervisor.spawn(server::CacheLookups {
             consensus: self.consensus.clone(),
             files: files.clone(),

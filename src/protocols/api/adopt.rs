@@ -20,7 +20,8 @@ use crate::model::name::{JobId, JobName, NodeName};
 use crate::model::node::Node;
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::session_request::Kind;
-use crate::rpc::v1::{FindRequest, FoundContainer, SessionRequest};
+use crate::rpc::v1::{FindRequest, FoundContainer};
+use crate::server::{AgentCall, AgentCallError};
 use crate::state::{Adoption, Command, Reply, State};
 
 pub(crate) const ROUTES: &[Route] = &[route!(adopt_job, Write, Job, Project)];
@@ -174,22 +175,15 @@ async fn find_containers(
     context: &Context,
     node: &NodeName,
     mesos_tasks: Vec<String>,
-) -> Result<BTreeMap<String, FoundContainer>, String> {
-    let request = SessionRequest {
-        node: node.to_string(),
-        alloc: 0,
-        task: String::new(),
-        kind: Some(Kind::Find(FindRequest { mesos_tasks })),
-    };
-    let mut session =
-        context.agents.open_session(request).await.map_err(|error| error.to_string())?;
-    match session.from.recv().await.and_then(|frame| frame.frame) {
-        Some(Frame::Found(found)) => {
+) -> Result<BTreeMap<String, FoundContainer>, AgentCallError> {
+    let mut call =
+        AgentCall::on_node(context, node, Kind::Find(FindRequest { mesos_tasks })).await?;
+    match call.next_frame().await? {
+        Frame::Found(found) => {
             let by_task = found.containers.into_iter();
             Ok(by_task.map(|container| (container.mesos_task.clone(), container)).collect())
         }
-        Some(Frame::Error(error)) => Err(error.message),
-        _ => Err(format!("no response from the agent of node {node}")),
+        _ => Err(AgentCallError::NoResponse),
     }
 }
 
@@ -198,7 +192,7 @@ fn adoption(
     spec: &JobSpec,
     task: &AdoptTask,
     node: NodeName,
-    found: Option<&Result<BTreeMap<String, FoundContainer>, String>>,
+    found: Option<&Result<BTreeMap<String, FoundContainer>, AgentCallError>>,
     index: usize,
 ) -> Result<Adoption, String> {
     let [only] = spec.tasks.as_slice() else {
@@ -211,7 +205,10 @@ fn adoption(
         Some(Ok(found)) => found.get(&task.task_id).ok_or_else(|| {
             format!("no container with MESOS_TASK_ID={} runs on node {node}", task.task_id)
         })?,
-        Some(Err(why)) => return Err(why.clone()),
+        Some(Err(AgentCallError::NoResponse | AgentCallError::Disconnected { .. })) => {
+            return Err(format!("no response from the agent of node {node}"));
+        }
+        Some(Err(why)) => return Err(why.to_string()),
         None => return Err(format!("node {node} was not queried")),
     };
     let mut ports = Vec::new();
@@ -283,8 +280,9 @@ mod tests {
         assert!(unknown.unwrap_err().contains("raw"));
         let missing = adoption(&spec, &task("a.2", &[]), node(), Some(&found), 0);
         assert!(missing.unwrap_err().contains("MESOS_TASK_ID=a.2"));
-        let silent = adoption(&spec, &task("a.1", &[]), node(), Some(&Err("timed out".into())), 0);
-        assert_eq!(silent.unwrap_err(), "timed out");
+        let silent =
+            adoption(&spec, &task("a.1", &[]), node(), Some(&Err(AgentCallError::NoResponse)), 0);
+        assert_eq!(silent.unwrap_err(), "no response from the agent of node n1");
     }
 
     #[test]

@@ -166,7 +166,7 @@ pub(super) async fn exec(
         Some(Kind::CustomExec(request_of(query)))
     };
     let request = SessionRequest { node: alloc.node.to_string(), alloc: id.0, task, kind };
-    let session = context.agents.open_session(request).await?;
+    let session = crate::server::AgentCall::open(&context, request).await?;
     Ok(socket::serve(&context, upgrade, session, slot, None))
 }
 

@@ -21,8 +21,8 @@ use crate::model::time::Timestamp;
 use crate::rpc::AgentErrorCode;
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::session_request::Kind;
-use crate::rpc::v1::{FileInfo, FilesAction, FilesRequest, SessionFrame, SessionRequest, StdinEnd};
-use crate::server::SessionChannels;
+use crate::rpc::v1::{FileInfo, FilesAction, FilesRequest, SessionRequest, StdinEnd};
+use crate::server::{AgentCall, AgentInput};
 
 pub(crate) const ROUTES: &[Route] = &[
     route!(read_files, Exec, Job, Allocation).audited(),
@@ -37,7 +37,7 @@ async fn open(
     path: String,
     task: Option<&str>,
     action: FilesAction,
-) -> Result<SessionChannels, Problem> {
+) -> Result<AgentCall, Problem> {
     if path.is_empty() || path.len() > FILE_PATH_BYTES_MAX {
         return Err(Problem::bad_request(format!(
             "?path= must have 1 to {FILE_PATH_BYTES_MAX} bytes"
@@ -51,22 +51,15 @@ async fn open(
         task: task_of(&view.state, alloc, task)?,
         kind: Some(Kind::Files(FilesRequest { action: action.into(), path })),
     };
-    Ok(context.agents.open_session(request).await?)
+    Ok(AgentCall::open(context, request).await?)
 }
 
-/// The next frame from the agent.
-pub(super) async fn next(session: &mut SessionChannels) -> Result<Frame, Problem> {
-    match session.from.recv().await.and_then(|frame| frame.frame) {
-        Some(Frame::Error(error)) => Err(Problem::from_agent(error.code(), error.message)),
-        Some(frame) => Ok(frame),
-        None => Err(interrupted_problem()),
-    }
-}
-
-fn interrupted_problem() -> Problem {
+/// The problem for a frame that the request does not allow.
+pub(super) fn unexpected(expected: Option<&str>) -> Problem {
+    let suffix = expected.map(|frame| format!(" (expected {frame})")).unwrap_or_default();
     Problem::from_agent(
-        AgentErrorCode::Unreachable,
-        "the agent closed the session without giving a reason".to_owned(),
+        AgentErrorCode::Failed,
+        format!("unexpected response from the agent{suffix}"),
     )
 }
 
@@ -85,14 +78,10 @@ pub(super) async fn read_files(
     let action = if query.look { FilesAction::Look } else { FilesAction::Read };
     let slot = context.stream_slot(&caller)?;
     let mut session = open(&context, id, query.path, query.task.as_deref(), action).await?;
-    match next(&mut session).await? {
+    match session.next_frame().await? {
         Frame::File(info) => Ok(Json(status(info)).into_response()),
         Frame::Stdout(bytes) => Ok(stream(TAR, bytes, session, slot)),
-        _ => Err(Problem::from_agent(
-            AgentErrorCode::Failed,
-            "unexpected response from the agent (expected files)".into(),
-        )
-        .into()),
+        _ => Err(unexpected(Some("files")).into()),
     }
 }
 
@@ -112,12 +101,12 @@ fn status(info: FileInfo) -> FileStatus {
 pub(super) fn stream(
     kind: &'static str,
     first: Bytes,
-    session: SessionChannels,
+    session: AgentCall,
     slot: StreamSlot,
 ) -> Response {
     let rest = futures::stream::unfold(Some((session, slot)), |open| async {
         let (mut session, slot) = open?;
-        match next(&mut session).await {
+        match session.next_frame().await.map_err(Problem::from) {
             Ok(Frame::Stdout(bytes)) => Some((Ok(bytes), Some((session, slot)))),
             Ok(Frame::Exit(_)) => None,
             Ok(_) => Some((Err(std::io::Error::other("unexpected response from the agent")), None)),
@@ -155,12 +144,8 @@ pub(super) async fn write_files(
     let _slot = context.stream_slot(&caller)?;
     let task = query.task.as_deref();
     let mut session = open(&context, id, query.path, task, FilesAction::Write).await?;
-    let Frame::Opened(_) = next(&mut session).await? else {
-        return Err(Problem::from_agent(
-            AgentErrorCode::Failed,
-            "unexpected response from the agent (expected opened)".into(),
-        )
-        .into());
+    let Frame::Opened(_) = session.next_frame().await? else {
+        return Err(unexpected(Some("opened")).into());
     };
     Ok(upload(&context, session, body).await.map(|()| StatusCode::NO_CONTENT)?)
 }
@@ -168,17 +153,18 @@ pub(super) async fn write_files(
 /// Sends a body to the agent, and waits for the outcome.
 pub(super) async fn upload(
     context: &Context,
-    mut session: SessionChannels,
+    mut session: AgentCall,
     body: Body,
 ) -> Result<(), Problem> {
     let mut body = body.into_data_stream();
+    let to = session.input();
     let outcome = tokio::select! {
-        sent = send(&mut body, &session.to) => match sent {
+        sent = send(&mut body, &to) => match sent {
             // The agent's last frame is the outcome.
             Ok(()) => None,
             Err(problem) => return Err(problem),
         },
-        said = session.from.recv() => Some(said),
+        said = session.next_frame() => Some(said),
         () = context.stop.cancelled() => {
             return Err(Problem::unavailable("stopping", "this server is stopping; try another"));
         }
@@ -195,32 +181,23 @@ pub(super) async fn upload(
             }
             said
         }
-        None => session.from.recv().await,
+        None => session.next_frame().await,
     };
-    match last.and_then(|frame| frame.frame) {
-        Some(Frame::Exit(_)) => Ok(()),
-        Some(Frame::Error(error)) => Err(Problem::from_agent(error.code(), error.message)),
-        _ => Err(interrupted_problem()),
+    match last? {
+        Frame::Exit(_) => Ok(()),
+        _ => Err(unexpected(None)),
     }
 }
 
-async fn send(
-    body: &mut axum::body::BodyDataStream,
-    to: &tokio::sync::mpsc::Sender<SessionFrame>,
-) -> Result<(), Problem> {
+async fn send(body: &mut axum::body::BodyDataStream, to: &AgentInput) -> Result<(), Problem> {
     while let Some(bytes) = body.next().await {
         let mut bytes = bytes
             .map_err(|error| Problem::bad_request(format!("incomplete tar stream: {error}")))?;
         while !bytes.is_empty() {
             let piece = bytes.split_to(bytes.len().min(SESSION_CHUNK_BYTES));
-            let frame = SessionFrame { frame: Some(Frame::Stdin(piece)) };
-            if to.send(frame).await.is_err() {
-                // The agent's error follows.
-                return std::future::pending().await;
-            }
+            to.send(Frame::Stdin(piece)).await;
         }
     }
-    let end = SessionFrame { frame: Some(Frame::StdinEnd(StdinEnd {})) };
-    let _ = to.send(end).await;
+    to.send(Frame::StdinEnd(StdinEnd {})).await;
     Ok(())
 }

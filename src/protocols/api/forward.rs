@@ -12,10 +12,10 @@ use crate::http::extract::{Params, PathParam};
 use crate::http::reply::ProblemResponse;
 use crate::http::routes::{Route, route};
 use crate::model::name::{AllocId, PortName};
-use crate::rpc::AgentErrorCode;
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::session_request::Kind;
 use crate::rpc::v1::{ForwardRequest, SessionRequest};
+use crate::server::AgentCall;
 
 pub(crate) const ROUTES: &[Route] = &[route!(forward, Exec, Job, Allocation).audited()];
 
@@ -64,14 +64,9 @@ pub(super) async fn forward(
         task,
         kind: Some(Kind::Forward(ForwardRequest { port, name })),
     };
-    let mut session = context.agents.open_session(request).await?;
-    match session.from.recv().await.and_then(|frame| frame.frame) {
-        Some(Frame::Opened(_)) => Ok(socket::serve(&context, upgrade, session, slot, None)),
-        Some(Frame::Error(error)) => Err(Problem::from_agent(error.code(), error.message).into()),
-        _ => Err(Problem::from_agent(
-            AgentErrorCode::Failed,
-            "unexpected response from the agent (expected opened)".into(),
-        )
-        .into()),
+    let mut call = AgentCall::open(&context, request).await?;
+    match call.next_frame().await? {
+        Frame::Opened(_) => Ok(socket::serve(&context, upgrade, call, slot, None)),
+        _ => Err(super::files::unexpected(Some("opened")).into()),
     }
 }

@@ -99,8 +99,7 @@ impl NodeQuery {
     }
 
     async fn send(&self, context: &Context) -> Result<ImageLookup, String> {
-        let open = |request| context.agents.open_session(request);
-        look_up_image(open, &self.node, self.alloc, &self.query)
+        look_up_image(context, &self.node, self.alloc, &self.query)
             .await
             .map_err(|error| error.to_string())
     }

@@ -23,9 +23,10 @@ use crate::model::cluster_network::{
 use crate::model::name::NodeName;
 use crate::model::node::{Node, NodeState};
 use crate::rpc::AgentErrorCode;
+use crate::rpc::v1::NetworkCheckRequest;
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::session_request::Kind;
-use crate::rpc::v1::{NetworkCheckRequest, SessionRequest};
+use crate::server::AgentCall;
 use crate::server::networks::{NetworkCatalog, NetworkLayout};
 use crate::view::Page;
 use crate::view::network::{
@@ -182,14 +183,13 @@ pub(super) async fn check_paths(
     let node = context.view(query.consistency).await?.state.node(&name).cloned();
     let node = node.ok_or_else(|| Problem::not_found("node", &name))?;
     require_capability(&node, Capability::ChecksNetworks, "orch network check")?;
-    let kind = Some(Kind::NetworkCheck(NetworkCheckRequest {}));
-    let request = SessionRequest { node: name.to_string(), kind, ..SessionRequest::default() };
-    let mut session = context.agents.open_session(request).await?;
+    let kind = Kind::NetworkCheck(NetworkCheckRequest {});
+    let mut call = AgentCall::on_node(&context, &name, kind).await?;
     // The agent begins no test after the first half.
     let deadline = tokio::time::Instant::now() + Duration::from_millis(2 * NETWORK_CHECK_MS);
     let mut items = Vec::new();
     loop {
-        let frame = tokio::time::timeout_at(deadline, files::next(&mut session)).await;
+        let frame = tokio::time::timeout_at(deadline, call.next_frame()).await;
         let timed_out = |_| {
             Problem::from_agent(
                 AgentErrorCode::Unreachable,
@@ -204,11 +204,7 @@ pub(super) async fn check_paths(
             _ => None,
         };
         let Some(PathResult { to, round_trip_micros, problem }) = result else {
-            return Err(Problem::from_agent(
-                AgentErrorCode::Failed,
-                "unexpected response from the agent".to_owned(),
-            )
-            .into());
+            return Err(files::unexpected(None).into());
         };
         items.push(PathRow {
             from: name.to_string(),

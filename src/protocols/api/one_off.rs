@@ -33,7 +33,8 @@ use crate::planner::scheduler::refusal_when_empty;
 use crate::rpc;
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::session_request::Kind;
-use crate::rpc::v1::{OneOffRequest, SecretValue, SessionFrame, SessionRequest};
+use crate::rpc::v1::{OneOffRequest, SecretValue, SessionRequest};
+use crate::server::AgentCall;
 use crate::state::format::Rule;
 use crate::state::networks::{NetworkChange, NetworkEdit};
 use crate::state::volumes::VolumeWait;
@@ -109,10 +110,9 @@ pub(super) async fn exec_new(
     let command = Some(request_of(query));
     let kind = Some(Kind::OneOff(OneOffRequest { command, assignment, id: lease.0 }));
     let request = SessionRequest { node: alloc.node.to_string(), alloc: 0, task, kind };
-    let session = context.agents.open_session(request).await?;
+    let session = AgentCall::open(&context, request).await?;
     for secret in secrets {
-        // If the agent has ended the session, its error follows.
-        let _ = session.to.send(SessionFrame { frame: Some(Frame::Secret(secret)) }).await;
+        session.input().send(Frame::Secret(secret)).await;
     }
     Ok(socket::serve(&context, upgrade, session, slot, warning))
 }

@@ -10,17 +10,15 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use futures::stream::{SplitSink, SplitStream};
 use futures::{SinkExt, StreamExt};
-use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::view::allocation::{ExecControl, ExecExit, exec_channel};
 use crate::auth::session::PROTOCOL;
 use crate::control::{Context, Problem, StreamSlot};
 use crate::limits::{EXEC_MESSAGE_BYTES_MAX, SOCKET_WAITING_BYTES_MAX};
-use crate::rpc::AgentErrorCode;
 use crate::rpc::v1::session_frame::Frame;
-use crate::rpc::v1::{Resize, SessionError, SessionFrame, StdinEnd};
-use crate::server::SessionChannels;
+use crate::rpc::v1::{Resize, StdinEnd};
+use crate::server::{AgentCall, AgentInput};
 
 /// Interval of pings on an idle connection.
 const PING_INTERVAL: Duration = Duration::from_secs(15);
@@ -53,7 +51,7 @@ pub(super) fn bounded(upgrade: WebSocketUpgrade) -> WebSocketUpgrade {
 pub(super) fn serve(
     context: &Context,
     upgrade: WebSocketUpgrade,
-    session: SessionChannels,
+    session: AgentCall,
     slot: StreamSlot,
     warning: Option<String>,
 ) -> Response {
@@ -73,7 +71,7 @@ pub(super) fn serve(
 /// Relays bytes in both directions until the command ends or the client disconnects.
 async fn relay(
     socket: WebSocket,
-    session: SessionChannels,
+    session: AgentCall,
     _slot: StreamSlot,
     warning: Option<String>,
     stop: &CancellationToken,
@@ -86,10 +84,9 @@ async fn relay(
             return;
         }
     }
-    let SessionChannels { to, from } = session;
-    let mut input = std::pin::pin!(relay_input(stream, to));
+    let mut input = std::pin::pin!(relay_input(stream, session.input()));
     tokio::select! {
-        () = relay_output(sink, from, stop) => {
+        () = relay_output(sink, session, stop) => {
             // Closing a connection with unread data discards what was sent, so wait for the client
             // to close it.
             let _ = tokio::time::timeout(DRAIN_TIMEOUT, input).await;
@@ -101,18 +98,16 @@ async fn relay(
 
 async fn relay_output(
     mut sink: SplitSink<WebSocket, Message>,
-    mut from: mpsc::Receiver<SessionFrame>,
+    mut session: AgentCall,
     stop: &CancellationToken,
 ) {
     loop {
         let frame = tokio::select! {
             biased;
             () = stop.cancelled() => {
-                let message = "this server is stopping; start the session again on another one";
-                let error = SessionError::new(AgentErrorCode::Unreachable, message.to_owned());
-                Some(Frame::Error(error))
+                Err("this server is stopping; start the session again on another one".to_owned())
             }
-            frame = from.recv() => frame.and_then(|frame| frame.frame),
+            frame = session.next_frame() => frame.map_err(|error| Problem::from(error).detail),
             () = tokio::time::sleep(PING_INTERVAL) => {
                 if sink.send(Message::Ping(Bytes::new())).await.is_err() {
                     return;
@@ -121,18 +116,12 @@ async fn relay_output(
             }
         };
         let (channel, bytes, last) = match frame {
-            Some(Frame::Stdout(bytes)) => (exec_channel::STDOUT, bytes, false),
-            Some(Frame::StdoutEnd(_)) => (exec_channel::STDOUT, Bytes::new(), false),
-            Some(Frame::Stderr(bytes)) => (exec_channel::STDERR, bytes, false),
-            Some(Frame::Exit(exit)) => (exec_channel::EXIT, encode_exit(Ok(exit.code)), true),
-            Some(Frame::Error(error)) => {
-                (exec_channel::EXIT, encode_exit(Err(error.message)), true)
-            }
-            None => {
-                let error = "the agent closed the session without giving a reason".to_owned();
-                (exec_channel::EXIT, encode_exit(Err(error)), true)
-            }
-            Some(_) => continue,
+            Ok(Frame::Stdout(bytes)) => (exec_channel::STDOUT, bytes, false),
+            Ok(Frame::StdoutEnd(_)) => (exec_channel::STDOUT, Bytes::new(), false),
+            Ok(Frame::Stderr(bytes)) => (exec_channel::STDERR, bytes, false),
+            Ok(Frame::Exit(exit)) => (exec_channel::EXIT, encode_exit(Ok(exit.code)), true),
+            Ok(_) => continue,
+            Err(error) => (exec_channel::EXIT, encode_exit(Err(error)), true),
         };
         let mut message = Vec::with_capacity(bytes.len() + 1);
         message.push(channel);
@@ -158,7 +147,7 @@ fn encode_exit(outcome: Result<i32, String>) -> Bytes {
 }
 
 /// Relays the client's messages until it disconnects. After the command has ended they are ignored.
-async fn relay_input(mut stream: SplitStream<WebSocket>, to: mpsc::Sender<SessionFrame>) {
+async fn relay_input(mut stream: SplitStream<WebSocket>, to: AgentInput) {
     while let Some(Ok(message)) = stream.next().await {
         let bytes = match message {
             Message::Binary(bytes) => bytes,
@@ -167,7 +156,7 @@ async fn relay_input(mut stream: SplitStream<WebSocket>, to: mpsc::Sender<Sessio
         };
         let Some(frames) = frames(bytes) else { return };
         for frame in frames {
-            let _ = to.send(SessionFrame { frame: Some(frame) }).await;
+            to.send(frame).await;
         }
     }
 }

@@ -27,6 +27,7 @@ use crate::model::name::NodeName;
 pub use crate::model::server::Config;
 use crate::model::time::Millis;
 use crate::observe::metrics::Metrics;
+use crate::operation::OperationDriver;
 use crate::policies::scans::ImageScans;
 use crate::rpc::v1;
 use crate::rpc::v1::agents_server::AgentsServer;
@@ -140,7 +141,7 @@ pub fn start(
         let interval = config.rebalance_every;
         handle.supervisor().spawn(Rebalancer { inner, interval });
     }
-    handle.supervisor().spawn(VolumeMoves { consensus: consensus.clone(), agents: handle.clone() });
+    handle.supervisor().spawn(OperationDriver(VolumeMoves(handle.clone()), consensus.clone()));
     let agents = handle.clone();
     handle.supervisor().spawn(DrainSurveys { consensus: consensus.clone(), agents });
     handle.supervisor().spawn(VolumeListings { consensus, agents: handle.clone() });

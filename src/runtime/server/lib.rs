@@ -32,6 +32,7 @@ mod leader;
 mod measurements;
 pub mod networks;
 pub mod notifications;
+mod operation;
 mod outbox;
 mod queries;
 mod policies;
@@ -49,7 +50,7 @@ mod traces;
 mod volumes;
 
 pub use self::access::admission::AdmissionService;
-pub use self::agents::call_error::AgentCallError;
+pub use self::agents::call::{AgentCall, AgentCallError, AgentInput, SessionOpener};
 pub use self::agents::images::look_up_image;
 pub use self::agents::service::AgentService;
 pub use self::agents::sessions::{SessionChannels, SessionError};
@@ -62,6 +63,7 @@ pub use self::endpoints::service::EndpointService;
 pub use self::handle::{Config, ServerHandle, start};
 pub use self::leader::offers::OfferExchange;
 pub use self::measurements::MetricsStore;
+pub use self::operation::{OperationError, OperationSubject, RunningOperation, running_operations};
 pub use self::outbox::parse_retry_after;
 pub use self::proxy::access_log::AccessLogStreams;
 pub use self::proxy::reach::ProxyReach;
@@ -74,6 +76,5 @@ pub use self::source_remote::source_remote;
 pub use self::sources::SourceReports;
 pub use self::traces::{TraceSpan, Tracer};
 pub use self::volumes::{
-    MoveError, MoveInspection, SessionOpener, end_lost_move, found_volume, inspect_move,
-    lost_move_of, survey_node,
+    MoveInspection, end_lost_move, found_volume, inspect_move, lost_move_of, survey_node,
 };

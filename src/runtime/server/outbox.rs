@@ -96,7 +96,7 @@ pub(crate) async fn run<O: Outbox>(
 
 /// The calls that start although `limit` are in flight: those of projects that have less than a
 /// quarter of it, up to twice the limit.
-fn within_shares<'k, K: Ord, I>(
+pub(crate) fn within_shares<'k, K: Ord, I>(
     pending: impl Iterator<Item = (&'k K, I)>,
     in_flight: &BTreeSet<K>,
     limit: usize,

@@ -12,7 +12,7 @@ use crate::model::name::NodeName;
 use crate::model::node::{Node, NodeSpec};
 use crate::rpc::AgentErrorCode;
 use crate::rpc::v1::SessionRequest;
-use crate::server::{AgentUsage, ServerHandle, SessionChannels, SessionError};
+use crate::server::{AgentCallError, AgentUsage, ServerHandle, SessionChannels, SessionError};
 
 /// Reaches agents from any server.
 pub trait Agents: Send + Sync + fmt::Debug {
@@ -58,6 +58,22 @@ pub fn require_capability(node: &Node, needed: Capability, what: &str) -> Result
         return Err(Problem::from_agent(AgentErrorCode::Refused, why));
     }
     Ok(())
+}
+
+impl From<AgentCallError> for Problem {
+    fn from(error: AgentCallError) -> Self {
+        let (code, message) = match error {
+            AgentCallError::Session(error) => return error.into(),
+            AgentCallError::Reported { code, message } => (code, message),
+            AgentCallError::Malformed(_) => (AgentErrorCode::Failed, error.to_string()),
+            AgentCallError::NoResponse => (AgentErrorCode::Unreachable, error.to_string()),
+            AgentCallError::Disconnected { .. } => {
+                let why = "the agent closed the session without giving a reason";
+                (AgentErrorCode::Unreachable, why.to_owned())
+            }
+        };
+        Self::from_agent(code, message)
+    }
 }
 
 impl From<SessionError> for Problem {

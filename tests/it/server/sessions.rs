@@ -102,6 +102,31 @@ async fn a_session_ends_with_its_agent() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_session_without_frames_lasts_as_long_as_the_heartbeats_of_its_agent() {
+    let server =
+        one(Config { node_timeout: Millis(800), heartbeat: Millis(100), ..config() }).await;
+    let listing = |name: &str| v1::SessionRequest {
+        node: name.into(),
+        kind: Some(session_request::Kind::Volume(v1::VolumeRequest::default())),
+        ..Default::default()
+    };
+    let mut working = FakeAgent::attach(&server.addr, &node("n1")).await.unwrap();
+    let (mut long, there) = open(&server, &mut working, &listing("n1")).await;
+    let heartbeats = working.live();
+    // Its connection stays open, and it sends nothing.
+    let mut stuck = FakeAgent::attach(&server.addr, &node("n2")).await.unwrap();
+    let (mut silent, _there) = open(&server, &mut stuck, &listing("n2")).await;
+    let last = within(silent.from.recv()).await.unwrap();
+    let Some(Frame::Error(error)) = last.frame else { panic!("an error was expected") };
+    assert_eq!(error.code, "unreachable");
+    assert!(error.message.contains("n2: its agent has stopped responding"), "{error:?}");
+    let exit = Frame::Exit(v1::Exit { code: 0 });
+    there.send(exit.clone()).await;
+    assert_eq!(within(long.from.recv()).await, Some(frame(exit)));
+    heartbeats.abort();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn what_is_wrong_is_said() {
     let hasty = Config { session_open: Millis(3000), ..config() };
     let servers = cluster(2, hasty).await;

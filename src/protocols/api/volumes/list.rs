@@ -24,8 +24,8 @@ use crate::query::volumes::history::{HistoryReader, add_history, former_copies};
 use crate::rpc::AgentErrorCode;
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::session_request::Kind;
-use crate::rpc::v1::{EngineVolume, SessionRequest, VolumeRequest};
-use crate::server::SessionChannels;
+use crate::rpc::v1::{EngineVolume, VolumeRequest};
+use crate::server::AgentCall;
 use crate::state::State as ClusterState;
 use crate::view::volume::{ListVolumes, UnansweredNode, VolumeCopyState, VolumePage, matches_name};
 
@@ -60,7 +60,7 @@ pub(super) async fn open(
     context: &Context,
     node: &Node,
     request: VolumeRequest,
-) -> Result<(SessionChannels, Frame), Problem> {
+) -> Result<(AgentCall, Frame), Problem> {
     let name = &node.name;
     let why = match request.process {
         _ if node.state == NodeState::Lost => Some("is lost"),
@@ -74,15 +74,13 @@ pub(super) async fn open(
         return Err(Problem::conflict(format!("node {name} {why}; see: orch node status {name}")));
     }
     require_capability(node, Capability::ListsVolumes, "orch volume")?;
-    let kind = Some(Kind::Volume(request));
-    let request = SessionRequest { node: name.to_string(), kind, ..SessionRequest::default() };
-    let mut session = context.agents.open_session(request).await?;
-    let first = files::next(&mut session).await?;
-    Ok((session, first))
+    let mut call = AgentCall::on_node(context, name, Kind::Volume(request)).await?;
+    let first = call.next_frame().await?;
+    Ok((call, first))
 }
 
 pub(super) fn unexpected() -> Problem {
-    Problem::from_agent(AgentErrorCode::Failed, "unexpected response from the agent".to_owned())
+    files::unexpected(None)
 }
 
 /// The volumes of a node with this name; all if it is empty.

@@ -11,7 +11,7 @@ use crate::planner::NodeImages;
 use crate::rpc::v1::SessionRequest;
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::session_request::Kind;
-use crate::{AgentCallError, ServerHandle, SessionChannels, SessionError, rpc};
+use crate::{AgentCall, AgentCallError, ServerHandle, SessionOpener, rpc};
 
 /// An unanswered request for images is repeated after this time.
 const FETCH_INTERVAL: Duration = Duration::from_secs(10);
@@ -52,8 +52,8 @@ impl ServerHandle {
 ///
 /// # Errors
 /// The node or the registry does not answer.
-pub async fn look_up_image<F: Future<Output = Result<SessionChannels, SessionError>>>(
-    open_session: impl FnOnce(SessionRequest) -> F,
+pub async fn look_up_image(
+    agents: &dyn SessionOpener,
     node: &NodeName,
     alloc: Option<AllocId>,
     query: &ImageQuery,
@@ -65,10 +65,8 @@ pub async fn look_up_image<F: Future<Output = Result<SessionChannels, SessionErr
         task: String::new(),
         kind: Some(Kind::Image(query.into())),
     };
-    let mut session = open_session(request).await?;
-    match session.from.recv().await.and_then(|frame| frame.frame) {
-        Some(Frame::Stdout(bytes)) => Ok(rpc::unpack(&bytes)?),
-        Some(Frame::Error(error)) => Err(AgentCallError::Reported(error.message)),
+    match AgentCall::open(agents, request).await?.next_frame().await? {
+        Frame::Stdout(bytes) => Ok(rpc::unpack(&bytes)?),
         _ => Err(AgentCallError::NoResponse),
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! Start at `hub`, which owns the streams.
 
-pub(crate) mod call_error;
+pub(crate) mod call;
 pub(crate) mod dispatch;
 pub(crate) mod encoder;
 pub(crate) mod hub;

@@ -1,17 +1,18 @@
 //! Sessions with agents (logs, exec): opened by the leader, relayed by other servers. A session
-//! ends when either side disconnects.
+//! ends when either side disconnects, or when its agent has sent neither frames nor heartbeats.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{Stream, StreamExt};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::{Code, Status, Streaming};
 
 use super::hub::HubEvent;
 use super::validate;
+use crate::consensus::Consensus;
 use crate::handle::Inner;
 use crate::limits::{RPC_MESSAGE_BYTES_MAX, SERVER_SESSIONS_MAX, SESSION_QUEUE_MAX};
 use crate::model::name::{AllocId, NodeName};
@@ -34,6 +35,8 @@ const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
 const RELAY_RETRY_DELAY: Duration = Duration::from_millis(250);
 /// Time for an agent to find a new leader; above its longest delay between two attempts.
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(4);
+/// A session without frames outlasts the loss of its node by this number of node timeouts.
+const SILENT_TIMEOUTS: u32 = 3;
 
 /// An open session. Dropping `from` ends it; dropping `to` does not.
 #[derive(Debug)]
@@ -297,10 +300,19 @@ impl Inner {
     ) -> mpsc::Receiver<v1::SessionFrame> {
         let (from, queue) = mpsc::channel(SESSION_QUEUE_MAX);
         let stop = self.stop.clone();
+        let consensus = self.consensus.clone();
+        let limit = self.config.node_timeout.as_duration() * SILENT_TIMEOUTS;
         tokio::spawn(async move {
             let move_frames = async {
                 loop {
-                    let frame = match inbound.message().await {
+                    let message = tokio::select! {
+                        biased;
+                        message = inbound.message() => message,
+                        () = stays_lost(&consensus, &node, limit) => {
+                            Err(Status::unavailable("its agent has stopped responding"))
+                        }
+                    };
+                    let frame = match message {
                         Ok(Some(frame)) if validate::comes_from_agents(&frame) => frame,
                         Ok(Some(_)) => broken(&node, "unknown frame type"),
                         Ok(None) => broken(&node, "closed by the agent without giving a reason"),
@@ -324,6 +336,20 @@ impl Inner {
             drop(held);
         });
         queue
+    }
+}
+
+/// Returns when a node has not been ready for this time. Pings end a dead connection, but a stuck
+/// agent may still answer them. The state is the evidence, since a session outlives the agent stream
+/// that has opened it, as when the leader changes.
+async fn stays_lost(consensus: &Consensus, node: &NodeName, limit: Duration) {
+    let mut ready_at = Instant::now();
+    while ready_at.elapsed() < limit {
+        sleep(limit / 10).await;
+        let state = consensus.views().borrow().state.node(node).map(|known| known.state);
+        if state == Some(NodeState::Ready) {
+            ready_at = Instant::now();
+        }
     }
 }
 

@@ -6,7 +6,7 @@ use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::session_request::Kind;
 use crate::rpc::v1::{ExecRequest, SessionRequest};
 use crate::state::State;
-use crate::{AgentCallError, SessionOpener};
+use crate::{AgentCall, AgentCallError, SessionOpener};
 
 /// So that `pg_dump | gzip` fails with its first part. Debian's `sh` may lack that option.
 const STRICT_SHELL: &str = r#"
@@ -62,22 +62,20 @@ pub(super) async fn run(
     request: SessionRequest,
 ) -> Result<(), BeforeCommandError> {
     let node = request.node.clone();
-    let mut session = agents.open(request).await.map_err(AgentCallError::Session)?;
+    let mut call = AgentCall::open(agents, request).await?;
     let mut output = Vec::new();
     loop {
-        match session.from.recv().await.and_then(|frame| frame.frame) {
-            Some(Frame::Stderr(chunk)) => {
+        match call.next_frame().await? {
+            Frame::Stderr(chunk) => {
                 output.extend(chunk);
                 output.drain(..output.len().saturating_sub(OUTPUT_BYTES));
             }
-            Some(Frame::Exit(exit)) if exit.code == 0 => return Ok(()),
-            Some(Frame::Exit(exit)) => {
+            Frame::Exit(exit) if exit.code == 0 => return Ok(()),
+            Frame::Exit(exit) => {
                 let output = String::from_utf8_lossy(&output).into_owned();
                 return Err(BeforeCommandError::Exited { code: exit.code, node, output });
             }
-            Some(Frame::Error(error)) => return Err(AgentCallError::Reported(error.message).into()),
-            None => return Err(AgentCallError::Disconnected { node }.into()),
-            Some(_) => {}
+            _ => {}
         }
     }
 }

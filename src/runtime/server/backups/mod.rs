@@ -1,108 +1,87 @@
-//! The leader's work on backups: it begins runs on their schedules, and makes each `run` as a call of
-//! the outbox, so that the next leader repeats it. `repository` starts the workers.
+//! The leader's work on backups: it begins runs on their schedules, and makes each `run` as an
+//! operation, so that the next leader repeats it. `repository` starts the workers.
 
 mod before;
 mod repository;
 mod run;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
-
-use futures::future::BoxFuture;
 
 pub use self::repository::{BackupRepository, BackupRepositoryError};
-use crate::ServerHandle;
-use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope};
-use crate::model::backup::{BackupId, BackupPlan};
+use crate::consensus::controller::Supervisor;
+use crate::model::backup::BackupId;
 use crate::model::name::ProjectName;
-use crate::outbox::{self, Outbox};
+use crate::model::time::Timestamp;
+use crate::operation::{Operation, OperationAttempt, OperationDriver};
 use crate::secrets::vault::Vault;
 use crate::state::backups::BackupAction;
 use crate::state::{Command, State};
+use crate::{OperationError, ServerHandle};
 
-const SCHEDULE_INTERVAL: Duration = Duration::from_secs(1);
-
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct BackupController {
     pub vault: Vault,
     pub agents: ServerHandle,
 }
 
-impl Controller for BackupController {
-    const NAME: &'static str = "backups";
-    const SCOPE: Scope = Scope::Leader;
-
-    fn run<'a>(&'a mut self, context: &'a RunContext) -> BoxFuture<'a, ControllerResult> {
-        Box::pin(async move {
-            tokio::select! {
-                biased;
-                done = outbox::run(&*self, self.vault.consensus(), context) => done,
-                () = self.follow_schedules(context) => Ok(()),
-            }
-        })
-    }
-}
-
 impl BackupController {
+    pub fn start(self, supervisor: &Supervisor) {
+        let consensus = self.vault.consensus().clone();
+        supervisor.spawn(OperationDriver(self, consensus));
+    }
+
     fn state(&self) -> Arc<State> {
         self.vault.consensus().views().borrow().state.clone()
     }
-
-    async fn follow_schedules(&self, context: &RunContext) {
-        let consensus = self.vault.consensus();
-        let mut views = consensus.event_views();
-        while views.wait_for(|view| view.state.backup_plans().all().next().is_some()).await.is_ok()
-        {
-            let due = Vec::from_iter(self.state().backup_plans().all().filter_map(|plan| {
-                let (_, retry) = plan.next_run().filter(|(at, _)| *at <= consensus.state_time())?;
-                Some(
-                    BackupAction::Due { after: plan.runs.first().map(|run| run.id), retry }
-                        .on(&plan.id),
-                )
-            }));
-            // A snapshot with a wrong time would later be taken for the newest.
-            let is_held = consensus.clock_doubt().is_some();
-            let due = if is_held { Vec::new() } else { due };
-            for command in due {
-                if let Err(error) = consensus.propose(command.into()).await {
-                    context.failed(format!("can't begin a backup: {error}"));
-                }
-            }
-            tokio::time::sleep(SCHEDULE_INTERVAL).await;
-        }
-    }
 }
 
-impl Outbox for BackupController {
-    const CONCURRENCY: usize = crate::limits::BACKUP_RUNS_IN_FLIGHT;
-    type Key = BackupId;
-    type Input = (Arc<BackupPlan>, u64);
+impl Operation for BackupController {
+    const NAME: &'static str = "backups";
+    const TURNS: usize = crate::limits::BACKUP_RUNS_IN_FLIGHT;
+    /// A backup, and the ID of its run.
+    type Key = (BackupId, u64);
 
-    fn pending(state: &State) -> impl Iterator<Item = (&BackupId, Self::Input)> {
+    fn pending(state: &State, _: Timestamp) -> BTreeSet<Self::Key> {
         let plans = state.backup_plans().all();
-        plans.filter_map(|plan| Some((&plan.id, (plan.clone(), plan.running()?.id))))
+        plans.filter_map(|plan| plan.running().map(|run| (plan.id.clone(), run.id))).collect()
     }
 
-    fn project(id: &BackupId) -> Option<&ProjectName> {
+    fn project((id, _): &Self::Key) -> Option<&ProjectName> {
         Some(&id.project)
     }
 
-    fn subject(id: &BackupId) -> String {
-        format!("backup {id}")
+    fn fence(state: &State, (id, run): &Self::Key) -> Option<u64> {
+        state.backup_plans().get(id)?.running().map(|it| it.id).filter(|now| now == run)
     }
 
-    async fn call(&self, id: &BackupId, (plan, run): Self::Input) -> Option<Command> {
-        let mut views = self.vault.consensus().event_views();
-        let is_current = |state: &State| {
-            state.backup_plans().get(id).and_then(|it| it.running()).is_some_and(|it| it.id == run)
-        };
-        let cancelled =
-            async { while is_current(&self.state()) && views.changed().await.is_ok() {} };
-        tokio::select! {
-            report = run::run(self, &plan, run) => {
-                Some(BackupAction::Report { run, report, saved: Vec::new(), has_ended: true }.on(id))
-            }
-            () = cancelled => None,
+    async fn attempt(
+        &self,
+        key: &Self::Key,
+        attempt: &OperationAttempt,
+    ) -> Result<(), OperationError> {
+        let plan = attempt.state().backup_plans().get(&key.0).cloned();
+        let Some(plan) = plan else { return Ok(()) };
+        let run = key.1;
+        let report = run::run(self, &plan, run).await;
+        let end = BackupAction::Report { run, report, saved: Vec::new(), has_ended: true };
+        attempt.propose(end.on(&plan.id)).await
+    }
+
+    fn needs_rounds(state: &State) -> bool {
+        state.backup_plans().all().next().is_some()
+    }
+
+    fn plan(&self, state: &State, now: Timestamp, is_periodic: bool) -> Vec<Command> {
+        // A snapshot with a wrong time would later be taken for the newest.
+        let is_held = self.vault.consensus().clock_doubt().is_some();
+        if is_held || !is_periodic {
+            return Vec::new();
         }
+        Vec::from_iter(state.backup_plans().all().filter_map(|plan| {
+            let (_, retry) = plan.next_run().filter(|(at, _)| *at <= now)?;
+            let after = plan.runs.first().map(|run| run.id);
+            Some(BackupAction::Due { after, retry }.on(&plan.id))
+        }))
     }
 }

@@ -19,11 +19,11 @@ use crate::rpc::backup::{
     AgentBackupJob, BackupWorkerError, RepositoryCredentials, RepositoryLocation, VolumeStep,
     WORKER_REPLY_BYTES_MAX, WorkerJob, WorkerReply, WorkerTask, run_worker,
 };
+use crate::rpc::v1::SessionRequest;
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::session_request::Kind;
-use crate::rpc::v1::{self, SessionFrame, SessionRequest};
 use crate::secrets::vault::{Vault, VaultError};
-use crate::{AgentCallError, SessionChannels, SessionError, SessionOpener};
+use crate::{AgentCall, AgentCallError, SessionChannels, SessionError, SessionOpener};
 
 /// Time for an agent to connect to a new leader.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(60);
@@ -65,16 +65,15 @@ impl BackupRepositoryError {
         matches!(self, Self::Worker(BackupWorkerError::DamagedData(_)))
     }
 
-    fn of_agent(error: v1::SessionError) -> Self {
-        let is_damaged = match error.code() {
-            AgentErrorCode::DamagedData => true,
-            AgentErrorCode::Failed => legacy::is_damaged_data(&error.message),
-            _ => false,
-        };
-        if is_damaged {
-            Self::Worker(BackupWorkerError::DamagedData(error.message))
-        } else {
-            Self::Agent(AgentCallError::Reported(error.message))
+    fn of_agent(error: AgentCallError) -> Self {
+        match error {
+            AgentCallError::Reported { code, message }
+                if code == AgentErrorCode::DamagedData
+                    || (code == AgentErrorCode::Failed && legacy::is_damaged_data(&message)) =>
+            {
+                Self::Worker(BackupWorkerError::DamagedData(message))
+            }
+            other => Self::Agent(other),
         }
     }
 }
@@ -203,31 +202,26 @@ impl<'r> BackupRepository<'r> {
         mut input: mpsc::Receiver<Bytes>,
         output: mpsc::Sender<Bytes>,
     ) -> Result<WorkerReply, BackupRepositoryError> {
-        let kind = Some(Kind::Backup(rpc::pack(&job).map_err(AgentCallError::Malformed)?.into()));
-        let request = SessionRequest { node: node.to_string(), kind, ..SessionRequest::default() };
-        let SessionChannels { to, mut from } =
-            self.open(request).await.map_err(AgentCallError::Session)?;
+        let kind = Kind::Backup(rpc::pack(&job).map_err(AgentCallError::Malformed)?.into());
+        let mut call = AgentCall::on_node(self, node, kind).await?;
+        let to = call.input();
         let send = async {
             while let Some(chunk) = input.recv().await {
-                // If it has ended, its own frames say why.
-                let _ = to.send(SessionFrame { frame: Some(Frame::Stdin(chunk)) }).await;
+                to.send(Frame::Stdin(chunk)).await;
             }
             Err(BackupRepositoryError::Cancelled)
         };
         let receive = async {
             let mut reply = Vec::new();
             loop {
-                match from.recv().await.and_then(|frame| frame.frame) {
-                    Some(Frame::Stdout(chunk)) => drop(output.send(chunk).await),
-                    Some(Frame::Stderr(chunk)) if reply.len() < WORKER_REPLY_BYTES_MAX => {
+                match call.next_frame().await.map_err(BackupRepositoryError::of_agent)? {
+                    Frame::Stdout(chunk) => drop(output.send(chunk).await),
+                    Frame::Stderr(chunk) if reply.len() < WORKER_REPLY_BYTES_MAX => {
                         reply.extend(chunk)
                     }
-                    Some(Frame::Exit(_)) => {
+                    Frame::Exit(_) => {
                         return rpc::unpack(&reply)
                             .map_err(|error| BackupRepositoryError::Agent(error.into()));
-                    }
-                    Some(Frame::Error(error)) => {
-                        return Err(BackupRepositoryError::of_agent(error));
                     }
                     _ => {
                         let lost = AgentCallError::Disconnected { node: node.to_string() };
@@ -255,8 +249,10 @@ mod tests {
             ("failed", "repository: damaged data", false),
             ("later", "something new", false),
         ] {
-            let frame = v1::SessionError { code: code.to_owned(), message: message.to_owned() };
-            let error = BackupRepositoryError::of_agent(frame);
+            let frame =
+                rpc::v1::SessionError { code: code.to_owned(), message: message.to_owned() };
+            let error = AgentCallError::Reported { code: frame.code(), message: frame.message };
+            let error = BackupRepositoryError::of_agent(error);
             assert_eq!(error.is_damaged_data(), expected, "{code}: {message}");
             assert_eq!(error.to_string(), message);
         }

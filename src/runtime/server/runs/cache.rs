@@ -214,8 +214,7 @@ impl CacheLookups {
         query: &ImageQuery,
     ) -> Result<Option<ImageRef>, ImageResolutionError> {
         let limit = Duration::from_millis(IMAGE_QUERY_TIMEOUT_MS);
-        let open = |request| self.agents.open_session(request);
-        match timeout(limit, look_up_image(open, node, None, query)).await {
+        match timeout(limit, look_up_image(&self.agents, node, None, query)).await {
             Ok(Ok(ImageLookup::Unknown)) => Ok(None),
             Ok(Ok(ImageLookup::Local(image))) => Ok(Some(image.reference)),
             Ok(Ok(ImageLookup::Remote(reference))) => Ok(Some(reference)),

@@ -3,35 +3,32 @@
 //!
 //! Its progress goes into the log every few seconds, so that each server can show it.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use super::inspection::{
     MoveInspection, check_containers, check_writers, empty_leftovers, id_of, inspect_move,
     is_anonymous_member, volumes_on,
 };
-use super::moves::VolumeMoves;
 use super::staging::{end_staged, ending_requests, exchange_staged, staged_by};
-use super::transfer::{MoveError, TransferCounts, TransferSession, request, run_pass};
+use super::transfer::{TransferCounts, TransferSession, request, run_pass};
 use crate::limits::MOVE_STALL_MS;
 use crate::model::time::Millis;
 use crate::model::volume::VolumeIdentity;
 use crate::model::volume_move::{MoveOrder, MovePhase, MoveProgress, OutdatedTarget, VolumeMove};
+use crate::operation::OperationAttempt;
 use crate::planner::NodeImages;
 use crate::planner::volume_moves::{check_fit, check_still_free, is_caught_up};
 use crate::rpc::v1::{TransferAction, TransferRequest, VolumeHandover};
-use crate::state::State;
 use crate::state::volumes::{MoveChange, MoveStep, job_in_words};
-
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
-/// The state is read at most this often while an attempt waits.
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
+use crate::state::{Command, State};
+use crate::{OperationError, ServerHandle};
 
 struct MoveAttempt<'a> {
-    leader: &'a VolumeMoves,
+    agents: &'a ServerHandle,
+    attempt: &'a OperationAttempt,
     /// As it was prepared.
     one: VolumeMove,
     size: u64,
@@ -40,28 +37,36 @@ struct MoveAttempt<'a> {
     counts: [TransferCounts; 2],
 }
 
-fn superseded() -> MoveError {
-    MoveError::Interrupted("the move was interrupted".to_owned())
+fn current<'s>(
+    attempt: &OperationAttempt,
+    state: &'s State,
+    id: u64,
+) -> Result<&'s VolumeMove, OperationError> {
+    let one = state.volumes().get_move(id).filter(|one| one.epoch == attempt.fence());
+    one.ok_or_else(|| OperationError::Interrupted("the move was interrupted".to_owned()))
 }
 
-/// `one` gets the epoch of the attempt.
-pub(super) async fn run(leader: &VolumeMoves, one: &mut VolumeMove) -> Result<(), MoveError> {
+pub(super) async fn run(
+    agents: &ServerHandle,
+    attempt: &OperationAttempt,
+    id: u64,
+) -> Result<(), OperationError> {
+    let state = attempt.state();
+    let one = current(attempt, &state, id)?.clone();
     if one.phase != MovePhase::Copying {
-        return Err(MoveError::Interrupted("the leader has changed".to_owned()));
+        return Err(OperationError::Interrupted("the leader has changed".to_owned()));
     }
-    let state = leader.state();
-    let members = state.check_move(&one.order, Some(one.id)).map_err(MoveError::Failed)?;
+    let members = state.check_move(&one.order, Some(one.id)).map_err(OperationError::Failed)?;
     let to = one.order.to.clone();
-    let listed = volumes_on(&leader.agents, &state, &to).await?;
+    let listed = volumes_on(agents, &state, &to).await?;
     // This frees the space of earlier moves. A receiver refuses a volume for which it has failed.
-    let _ = end_staged(&leader.agents, &to, ending_requests(&state, &to, &listed)).await;
-    for empty in empty_leftovers(&leader.agents, &state, &members, &to, &listed).await? {
+    let _ = end_staged(agents, &to, ending_requests(&state, &to, &listed)).await;
+    for empty in empty_leftovers(agents, &state, &members, &to, &listed).await? {
         let identity = VolumeIdentity(empty.identity.clone());
         let discard = request(TransferAction::Discard, &id_of(&empty), &identity);
-        TransferSession::open(&leader.agents, &to, discard).await?;
+        TransferSession::open(agents, &to, discard).await?;
     }
-    let found =
-        inspect_move(&leader.agents, &state, (&one.order, &members, Some(one.id)), true).await?;
+    let found = inspect_move(agents, &state, (&one.order, &members, Some(one.id)), true).await?;
     let mut kept = state.outdated_targets(&one.order, &members);
     kept.retain(|(_, how)| *how == OutdatedTarget::Kept);
     // An outdated copy that somebody has removed can't be kept, or made again with its creation time.
@@ -74,29 +79,42 @@ pub(super) async fn run(leader: &VolumeMoves, one: &mut VolumeMove) -> Result<()
             let node = node.clone();
             let volume = volume.clone();
             let identity = copy.identity.clone();
-            leader.propose(MoveChange::Removed { node, volume, identity }).await?;
+            attempt.propose(MoveChange::Removed { node, volume, identity }.into()).await?;
         }
     }
     drop(state);
     let size = found.iter().map(|source| source.facts.bytes).fold(0, u64::saturating_add);
     let sources = found.iter().map(|found| found.source.clone()).collect();
-    leader.propose(MoveStep::Prepare(sources).of(one)).await?;
-    let prepared = leader.state().volumes().get_move(one.id).cloned();
-    *one = prepared.filter(|now| now.epoch == one.epoch + 1).ok_or_else(superseded)?;
+    attempt.raise_fence(MoveStep::Prepare(sources).of(&one).into()).await?;
+    let one = current(attempt, &attempt.state(), id)?.clone();
     let pass = one.progress.pass.into();
-    let attempt = MoveAttempt { leader, one: one.clone(), size, pass, counts: Default::default() };
+    let prepared = MoveAttempt { agents, attempt, one, size, pass, counts: Default::default() };
     tokio::select! {
         biased;
+<<<<<<< HEAD
         done = attempt.copy_and_switch(&found) => done?,
         failed = attempt.report() => return failed,
+||||||| 818a2beb
+        done = attempt.copy_and_switch() => done?,
+        failed = attempt.report() => return failed,
+=======
+        done = prepared.copy_and_switch(&found) => done?,
+        failed = prepared.report() => return failed,
+>>>>>>> h-call
     }
-    let staged = staged_by(&leader.state(), one);
-    exchange_staged(&leader.agents, one, staged).await;
+    let staged = staged_by(&attempt.state(), &prepared.one);
+    exchange_staged(agents, &prepared.one, staged).await;
     Ok(())
 }
 
 impl MoveAttempt<'_> {
-    async fn copy_and_switch(&self, found: &[MoveInspection]) -> Result<(), MoveError> {
+<<<<<<< HEAD
+    async fn copy_and_switch(&self, found: &[MoveInspection]) -> Result<(), OperationError> {
+||||||| 818a2beb
+    async fn copy_and_switch(&self, found: &[MoveInspection]) -> Result<(), OperationError> {
+=======
+    async fn copy_and_switch(&self, found: &[MoveInspection]) -> Result<(), OperationError> {
+>>>>>>> h-call
         let VolumeMove { order, members, .. } = &self.one;
         let mut fetched = Vec::new();
         self.fetch_images(&mut fetched).await?;
@@ -108,75 +126,73 @@ impl MoveAttempt<'_> {
             let began = Instant::now();
             self.run_passes(&mut sessions, false).await?;
             passes.push(Millis(began.elapsed().as_millis() as u64));
-            let has_waited =
-                self.wait_for(|state, one| state.move_stop_wait(one).is_none()).await?;
+            let has_waited = self.wait_for(|state, one| state.move_stop_wait(one).is_none()).await;
             if self.fetch_images(&mut fetched).await? || has_waited {
                 passes.clear();
             }
         }
-        check_containers(&self.leader.agents, &self.leader.state(), order, members, None).await?;
+        check_containers(self.agents, &self.attempt.state(), order, members, None).await?;
         self.require_target()?;
-        check_fit(&self.leader.state(), order, members)
-            .map_err(|error| MoveError::Failed(error.explained(&self.leader.state(), order)))?;
+        check_fit(&self.attempt.state(), order, members).map_err(|error| {
+            OperationError::Failed(error.explained(&self.attempt.state(), order))
+        })?;
         self.step(MoveStep::Stop).await?;
-        self.wait_for(|state, one| state.move_holders(one).next().is_none()).await?;
+        self.wait_for(|state, one| state.move_holders(one).next().is_none()).await;
         self.step(MoveStep::Verify).await?;
         futures::future::try_join(self.run_passes(&mut sessions, true), self.check_anonymous())
             .await?;
+<<<<<<< HEAD
         check_still_free(&self.leader.state(), order, members)
-            .map_err(|error| MoveError::Failed(error.to_string()))?;
+            .map_err(|error| OperationError::Failed(error.to_string()))?;
         // Another service may have been submitted since the inspection.
         check_writers(&self.leader.state(), order, members, found)?;
+||||||| 818a2beb
+        check_still_free(&self.leader.state(), order, members)
+            .map_err(|error| OperationError::Failed(error.to_string()))?;
+=======
+        check_still_free(&self.attempt.state(), order, members)
+            .map_err(|error| OperationError::Failed(error.to_string()))?;
+>>>>>>> h-call
+        // Another service may have been submitted since the inspection.
+        check_writers(&self.attempt.state(), order, members, found)?;
         self.step(MoveStep::Switch(self.progress())).await
     }
 
     /// A node that was lost during the move may be on probation.
-    fn require_target(&self) -> Result<(), MoveError> {
-        let state = self.leader.state();
+    fn require_target(&self) -> Result<(), OperationError> {
+        let state = self.attempt.state();
         let to = &self.one.order.to;
         match state.node(to).and_then(|node| node.probation_until) {
-            Some(_) => Err(MoveError::Interrupted(format!(
+            Some(_) => Err(OperationError::Interrupted(format!(
                 "{to} is on probation; to end that: orch node eligible {to}"
             ))),
             None => Ok(()),
         }
     }
 
-    async fn step(&self, step: MoveStep) -> Result<(), MoveError> {
-        self.leader.propose(step.of(&self.one)).await
-    }
-
-    fn current<'s>(&self, state: &'s Arc<State>) -> Result<&'s VolumeMove, MoveError> {
-        let one = state.volumes().get_move(self.one.id);
-        one.filter(|one| one.epoch == self.one.epoch).ok_or_else(superseded)
+    async fn step(&self, step: MoveStep) -> Result<(), OperationError> {
+        self.attempt.propose(step.of(&self.one).into()).await
     }
 
     /// Returns whether it had to wait.
-    async fn wait_for(&self, holds: fn(&State, &VolumeMove) -> bool) -> Result<bool, MoveError> {
-        let mut views = self.leader.consensus.views();
-        let mut has_waited = false;
-        loop {
-            let state = views.borrow_and_update().state.clone();
-            if holds(&state, self.current(&state)?) {
-                return Ok(has_waited);
-            }
-            has_waited = true;
-            sleep(POLL_INTERVAL).await;
-            views.changed().await.map_err(|_| superseded())?;
-        }
+    async fn wait_for(&self, holds: fn(&State, &VolumeMove) -> bool) -> bool {
+        let id = self.one.id;
+        self.attempt
+            .wait_for(|state| state.volumes().get_move(id).is_some_and(|one| holds(state, one)))
+            .await
     }
 
     /// Has the new node fetch the images of the services. Returns whether any were not in `done`.
-    async fn fetch_images(&self, done: &mut Vec<NodeImages>) -> Result<bool, MoveError> {
-        let state = self.leader.state();
+    async fn fetch_images(&self, done: &mut Vec<NodeImages>) -> Result<bool, OperationError> {
+        let state = self.attempt.state();
         let before = done.len();
         let MoveOrder { to, project, .. } = &self.one.order;
         for (job, ..) in Vec::from_iter(state.moved_services(&self.one.members)) {
             let version = state.job(job).map_or(0, |job| job.current().version);
             let images = NodeImages { job: job.clone(), version, node: to.clone() };
             if !done.contains(&images) {
-                self.leader.agents.fetch_images(&images).await.map_err(|why| {
-                    MoveError::Failed(format!(
+                self.agents.fetch_images(&images).await.map_err(|why| {
+                    OperationError::Failed(format!(
                         "{} can't start on {to}: {why}",
                         job_in_words(job, project)
                     ))
@@ -187,12 +203,12 @@ impl MoveAttempt<'_> {
         Ok(done.len() > before)
     }
 
-    async fn open_sessions(&self) -> Result<Vec<[TransferSession; 2]>, MoveError> {
-        let agents = &self.leader.agents;
+    async fn open_sessions(&self) -> Result<Vec<[TransferSession; 2]>, OperationError> {
+        let agents = self.agents;
         let order = &self.one.order;
-        let cluster_id = self.leader.state().cluster_id();
-        let recovery = self.leader.state().recovery_number();
-        let staged = staged_by(&self.leader.state(), &self.one);
+        let cluster_id = self.attempt.state().cluster_id();
+        let recovery = self.attempt.state().recovery_number();
+        let staged = staged_by(&self.attempt.state(), &self.one);
         let mut all = Vec::new();
         for copy in &self.one.copies {
             let handover = VolumeHandover {
@@ -224,7 +240,7 @@ impl MoveAttempt<'_> {
         &self,
         all: &mut [[TransferSession; 2]],
         is_last: bool,
-    ) -> Result<(), MoveError> {
+    ) -> Result<(), OperationError> {
         self.pass.fetch_add(1, Relaxed);
         self.counts[0].compared.store(0, Relaxed);
         for sessions in all {
@@ -235,17 +251,20 @@ impl MoveAttempt<'_> {
 
     /// A new image may have brought a further anonymous volume, and a task may have written its
     /// files only when it stopped.
-    async fn check_anonymous(&self) -> Result<(), MoveError> {
-        let state = self.leader.state();
-        let VolumeMove { order, members, stopped_at, .. } = self.current(&state)?;
-        check_containers(&self.leader.agents, &state, order, members, *stopped_at).await?;
+    async fn check_anonymous(&self) -> Result<(), OperationError> {
+        let state = self.attempt.state();
+        let VolumeMove { order, members, stopped_at, .. } =
+            current(self.attempt, &state, self.one.id)?;
+        check_containers(self.agents, &state, order, members, *stopped_at).await?;
         let from = &self.one.order.from;
-        let listed = volumes_on(&self.leader.agents, &state, from).await?;
+        let listed = volumes_on(self.agents, &state, from).await?;
         let new = listed.iter().find(|volume| {
             is_anonymous_member(&state, &self.one.members, from, volume)
                 && !self.one.reads(from, &id_of(volume))
         });
-        new.map_or(Ok(()), |new| Err(MoveError::Interrupted(format!("volume {} is new", new.name))))
+        new.map_or(Ok(()), |new| {
+            Err(OperationError::Interrupted(format!("volume {} is new", new.name)))
+        })
     }
 
     fn progress(&self) -> MoveProgress {
@@ -257,23 +276,22 @@ impl MoveAttempt<'_> {
         }
     }
 
-    /// Publishes the progress, until the attempt is superseded or its last pass stalls.
-    async fn report(&self) -> Result<(), MoveError> {
-        let mut last = (self.progress(), [0; 2]);
-        let mut since = Instant::now();
-        loop {
-            sleep(PROGRESS_INTERVAL).await;
-            let phase = self.current(&self.leader.state())?.phase;
-            let now = (self.progress(), self.counts.each_ref().map(|it| it.compared.load(Relaxed)));
-            if now != last {
-                (last, since) = (now, Instant::now());
-                self.step(MoveStep::Progress(now.0)).await?;
-            } else if phase == MovePhase::Verifying
-                && since.elapsed() > Millis(MOVE_STALL_MS).as_duration()
-            {
-                let why = format!("the last pass made no progress for {}", Millis(MOVE_STALL_MS));
-                return Err(MoveError::Interrupted(why));
+    /// Publishes the progress, until the last pass stalls.
+    async fn report(&self) -> Result<(), OperationError> {
+        let progress =
+            || (self.progress(), self.counts.each_ref().map(|it| it.compared.load(Relaxed)));
+        let record = |(now, _): (MoveProgress, [u64; 2])| {
+            Command::from(MoveStep::Progress(now).of(&self.one))
+        };
+        let on_stall = |time: Duration| {
+            let limit = Millis(MOVE_STALL_MS);
+            let phase = self.attempt.state().volumes().get_move(self.one.id).map(|one| one.phase);
+            if phase == Some(MovePhase::Verifying) && time > limit.as_duration() {
+                let why = format!("the last pass made no progress for {limit}");
+                return Err(OperationError::Interrupted(why));
             }
-        }
+            Ok(())
+        };
+        self.attempt.report(progress, record, on_stall).await
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::listings::{found_volume, list};
 use super::staging::MoveSpace;
 use super::survey::{container_volumes, list_with_contents};
-use super::transfer::{MoveError, SessionOpener, TransferSession, request};
+use super::transfer::{TransferSession, request};
 use crate::model::job::VolumeSource;
 use crate::model::name::{JobId, NodeName};
 use crate::model::time::Timestamp;
@@ -14,6 +14,7 @@ use crate::model::volume_move::{MoveMembers, MoveOrder, MoveSource};
 use crate::rpc::v1::{EngineVolume, TransferAction, TransferRequest, VolumeFacts, VolumeRequest};
 use crate::state::State;
 use crate::state::volumes::{CopyId, job_in_words};
+use crate::{OperationError, SessionOpener};
 
 /// A volume on the old node.
 #[derive(Debug)]
@@ -30,11 +31,11 @@ pub(super) fn check_writers(
     order: &MoveOrder,
     members: &MoveMembers,
     found: &[MoveInspection],
-) -> Result<(), MoveError> {
+) -> Result<(), OperationError> {
     let refusal = found.iter().find_map(|one| {
         state.rival_writer_refusal(order, members, &one.source.volume, one.may_have_database)
     });
-    refusal.map_or(Ok(()), |why| Err(MoveError::Failed(why)))
+    refusal.map_or(Ok(()), |why| Err(OperationError::Failed(why)))
 }
 
 pub(super) fn id_of(volume: &EngineVolume) -> VolumeId {
@@ -45,10 +46,12 @@ pub(super) async fn volumes_on(
     agents: &dyn SessionOpener,
     state: &State,
     node: &NodeName,
-) -> Result<Vec<EngineVolume>, MoveError> {
+) -> Result<Vec<EngineVolume>, OperationError> {
     let process = state.node(node).is_none_or(|node| !node.has_engine());
     let listed = list(agents, node, VolumeRequest { process, ..VolumeRequest::default() }).await;
-    listed.map_err(|why| MoveError::Interrupted(format!("can't list the volumes of {node}: {why}")))
+    listed.map_err(|why| {
+        OperationError::Interrupted(format!("can't list the volumes of {node}: {why}"))
+    })
 }
 
 /// Whether it is a current anonymous volume of one of the replicas.
@@ -73,7 +76,7 @@ pub(super) async fn empty_leftovers(
     members: &MoveMembers,
     node: &NodeName,
     listed: &[EngineVolume],
-) -> Result<Vec<EngineVolume>, MoveError> {
+) -> Result<Vec<EngineVolume>, OperationError> {
     let mut own = listed.to_vec();
     own.retain(|one| !one.mounted && is_anonymous_member(state, members, node, one));
     if !own.is_empty() {
@@ -93,7 +96,7 @@ pub(super) async fn check_containers(
     order: &MoveOrder,
     members: &MoveMembers,
     since: Option<Timestamp>,
-) -> Result<(), MoveError> {
+) -> Result<(), OperationError> {
     let MoveOrder { project, from, .. } = order;
     let mut allocs = state.container_volume_allocs(from, since);
     allocs.retain(|alloc| members.replicas.contains(&(alloc.job.clone(), alloc.index)));
@@ -113,7 +116,7 @@ pub(super) async fn check_containers(
             )
         });
     }
-    if refusals.is_empty() { Ok(()) } else { Err(MoveError::Failed(refusals.join("; "))) }
+    if refusals.is_empty() { Ok(()) } else { Err(OperationError::Failed(refusals.join("; "))) }
 }
 
 /// The named and anonymous volumes of a move; `own` is its ID, if it has begun. With `sizes`, it
@@ -123,7 +126,7 @@ pub async fn inspect_move(
     state: &State,
     (order, members, own): (&MoveOrder, &MoveMembers, Option<u64>),
     sizes: bool,
-) -> Result<Vec<MoveInspection>, MoveError> {
+) -> Result<Vec<MoveInspection>, OperationError> {
     let MoveOrder { from, to, .. } = order;
     let mut sources = volumes_on(agents, state, from).await?;
     sources.retain(|one| {
@@ -147,13 +150,13 @@ pub async fn inspect_move(
     let mut space = MoveSpace::default();
     for source in sources {
         let volume = id_of(&source);
-        let target = state.move_target(&volume, order, own, &[]).map_err(MoveError::Failed)?;
+        let target = state.move_target(&volume, order, own, &[]).map_err(OperationError::Failed)?;
         let in_the_way = existing.iter().find(|other| {
             (id_of(other) == target && state.volumes().inactive_copy(to, &target).is_none())
                 || is_anonymous_member(state, members, to, other)
         });
         if let Some(EngineVolume { name, .. }) = in_the_way {
-            return Err(MoveError::Failed(format!(
+            return Err(OperationError::Failed(format!(
                 "{to} has its own volume {name}, or shares the engine of {from}; choose another node, \
                  or see what it is: orch volume status {name}{}",
                 state.why_volume_moves(order, &volume)
@@ -177,17 +180,17 @@ fn check_sources(
     order: &MoveOrder,
     members: &MoveMembers,
     sources: &[EngineVolume],
-) -> Result<(), MoveError> {
+) -> Result<(), OperationError> {
     let node = &order.from;
     if order.replica.is_some() && sources.iter().all(|found| id_of(found) != order.volume) {
-        return Err(MoveError::Failed(format!(
+        return Err(OperationError::Failed(format!(
             "volume {} is no longer on {node}; see: orch volume ls",
             order.volume.name
         )));
     }
     let max = crate::limits::MOVE_VOLUMES_MAX;
     if sources.len() > max {
-        return Err(MoveError::Failed(format!(
+        return Err(OperationError::Failed(format!(
             "more than {max} volumes would have to move together, with anonymous ones"
         )));
     }
@@ -200,7 +203,7 @@ fn check_sources(
         })
     });
     lost.map_or(Ok(()), |lost| {
-        Err(MoveError::Failed(format!(
+        Err(OperationError::Failed(format!(
             "volume {0} on {node} has lost its data; see: orch volume status {0}{1}",
             lost.name,
             state.why_volume_moves(order, lost)

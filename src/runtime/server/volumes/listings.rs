@@ -10,10 +10,9 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep_until};
 
 use super::staging::{end_staged, ending_requests};
-use super::{MoveError, SessionOpener};
 use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope};
 use crate::consensus::{Consensus, ProposeError};
 use crate::env::fault;
@@ -26,11 +25,11 @@ use crate::model::validate::is_volume_name;
 use crate::model::volume::{VolumeEvent, VolumeId, VolumeIdentity};
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::session_request::Kind;
-use crate::rpc::v1::{EngineVolume, EngineVolumes, SessionRequest, VolumeRequest};
+use crate::rpc::v1::{EngineVolume, EngineVolumes, VolumeRequest};
 use crate::state::format::Rule;
 use crate::state::volumes::{CopyId, FoundVolume, HandoverTarget, VolumeChange, VolumeListing};
 use crate::state::{AllocChange, Command, Event, State};
-use crate::{AgentCallError, ServerHandle};
+use crate::{AgentCall, AgentCallError, OperationError, ServerHandle, SessionOpener};
 
 /// Time between two listings of a node with copies, and of one that misses a copy.
 const INTERVAL: Duration = Duration::from_secs(300);
@@ -51,7 +50,7 @@ enum VolumeListingError {
     #[error(transparent)]
     Propose(#[from] ProposeError),
     #[error(transparent)]
-    Staged(#[from] MoveError),
+    Staged(#[from] OperationError),
 }
 
 /// The leader's loop.
@@ -266,13 +265,9 @@ pub(super) async fn request_listing(
     node: &NodeName,
     request: VolumeRequest,
 ) -> Result<EngineVolumes, AgentCallError> {
-    let kind = Some(Kind::Volume(request));
-    let request = SessionRequest { node: node.to_string(), kind, ..SessionRequest::default() };
-    let mut session = agents.open(request).await?;
-    let first = timeout(RESPONSE_TIMEOUT, session.from.recv()).await;
-    match first.ok().flatten().and_then(|frame| frame.frame) {
-        Some(Frame::Volumes(list)) => Ok(list),
-        Some(Frame::Error(error)) => Err(AgentCallError::Reported(error.message)),
+    let mut call = AgentCall::on_node(agents, node, Kind::Volume(request)).await?;
+    match call.next_within(RESPONSE_TIMEOUT).await? {
+        Frame::Volumes(list) => Ok(list),
         _ => Err(AgentCallError::NoResponse),
     }
 }

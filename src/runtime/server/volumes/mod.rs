@@ -18,4 +18,3 @@ pub(crate) use self::moves::VolumeMoves;
 pub use self::staging::{end_lost_move, lost_move_of};
 pub(crate) use self::survey::DrainSurveys;
 pub use self::survey::survey_node;
-pub use self::transfer::{MoveError, SessionOpener};

@@ -7,13 +7,14 @@
 //! outcome stays until an operator's choice says what to keep.
 
 use super::inspection::id_of;
-use super::transfer::{MoveError, SessionOpener, TransferSession, request};
+use super::transfer::{TransferSession, request};
 use crate::model::name::NodeName;
 use crate::model::resources::ByteSize;
 use crate::model::volume::{VolumeId, VolumeIdentity};
 use crate::model::volume_move::{MoveOrder, OutdatedTarget, StagedOutcome, VolumeMove};
 use crate::rpc::v1::{EngineVolume, StagedCopy, TransferAction, TransferRequest, VolumeFacts};
 use crate::state::State;
+use crate::{OperationError, SessionOpener};
 
 /// The bytes that the volumes of a move need on its new node.
 #[derive(Default)]
@@ -31,7 +32,7 @@ impl MoveSpace {
         order: &MoveOrder,
         target: &VolumeId,
         [source, there]: [&VolumeFacts; 2],
-    ) -> Result<(), MoveError> {
+    ) -> Result<(), OperationError> {
         let growth = source.bytes.saturating_sub(there.bytes);
         let needed = if state.outdated_target(order, target) == Some(OutdatedTarget::Kept) {
             source.bytes.max(there.bytes).saturating_sub(there.staged_bytes)
@@ -46,7 +47,7 @@ impl MoveSpace {
         let MoveOrder { volume: VolumeId { name, .. }, to, .. } = order;
         let needed = ByteSize(self.needed);
         let free = ByteSize(there.free_bytes);
-        Err(MoveError::Failed(if self.in_place > there.free_bytes {
+        Err(OperationError::Failed(if self.in_place > there.free_bytes {
             format!(
                 "not enough free disk space on {to}: the copy needs {needed}, and can have {free}; \
                  free some, or choose another node"
@@ -137,7 +138,7 @@ pub async fn end_lost_move(
     node: &NodeName,
     copies: &[(&EngineVolume, StagedCopy)],
     is_exchanged: bool,
-) -> Result<(), MoveError> {
+) -> Result<(), OperationError> {
     let action = if is_exchanged { TransferAction::Exchange } else { TransferAction::Unstage };
     let mut requests = Vec::new();
     for (volume, staged) in copies {
@@ -151,7 +152,7 @@ pub(super) async fn end_staged(
     agents: &dyn SessionOpener,
     node: &NodeName,
     requests: Vec<TransferRequest>,
-) -> Result<(), MoveError> {
+) -> Result<(), OperationError> {
     let mut sessions = Vec::new();
     for request in requests {
         sessions.push(TransferSession::open(agents, node, request));

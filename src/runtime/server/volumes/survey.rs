@@ -7,8 +7,6 @@ use futures::future::{BoxFuture, join_all};
 use tokio::time::sleep;
 
 use super::listings::request_listing;
-use super::transfer::{MoveError, SessionOpener};
-use crate::ServerHandle;
 use crate::consensus::Consensus;
 use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope};
 use crate::limits::IMAGE_VOLUME_BYTES_MAX;
@@ -23,6 +21,7 @@ use crate::model::volume_survey::{SurveyedVolume, VolumeContents, VolumeLifetime
 use crate::rpc::v1::{AnonymousQuery, EngineVolumes, VolumeRequest};
 use crate::state::volumes::MoveChange;
 use crate::state::{Command, State};
+use crate::{OperationError, ServerHandle, SessionOpener};
 
 /// Time between two surveys of a node.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -107,7 +106,7 @@ pub async fn survey_node(
     state: &State,
     node: &NodeName,
     since: Option<Timestamp>,
-) -> Result<VolumeSurvey, MoveError> {
+) -> Result<VolumeSurvey, OperationError> {
     let allocs = state.container_volume_allocs(node, since);
     let listed = list_with_contents(agents, node, &allocs).await?;
     let mut volumes = replica_volumes(state, node, &listed);
@@ -133,12 +132,12 @@ pub(super) async fn list_with_contents(
     agents: &dyn SessionOpener,
     node: &NodeName,
     allocs: &[&Allocation],
-) -> Result<EngineVolumes, MoveError> {
+) -> Result<EngineVolumes, OperationError> {
     let allocations = allocs.iter().map(|alloc| alloc.id.0).collect();
     let anonymous = Some(AnonymousQuery { allocations });
     let request = VolumeRequest { anonymous, ..VolumeRequest::default() };
     request_listing(agents, node, request).await.map_err(|why| {
-        MoveError::Interrupted(format!("can't check the anonymous volumes of {node}: {why}"))
+        OperationError::Interrupted(format!("can't check the anonymous volumes of {node}: {why}"))
     })
 }
 

@@ -7,47 +7,19 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::BoxFuture;
-use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep_until};
 
 use crate::model::name::NodeName;
 use crate::model::volume::{VolumeId, VolumeIdentity};
-use crate::rpc::AgentErrorCode;
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::session_request::Kind;
-use crate::rpc::v1::{SessionFrame, SessionRequest, TransferAction, TransferRequest, VolumeFacts};
-use crate::{ServerHandle, SessionChannels, SessionError};
+use crate::rpc::v1::{TransferAction, TransferRequest, VolumeFacts};
+use crate::{AgentCall, AgentInput, OperationError, SessionOpener};
 
 /// An agent at work sends its status every second.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Unused bandwidth is saved for this time.
 const BURST: Duration = Duration::from_millis(100);
-
-/// Opens sessions with agents, for the leader or for a request.
-pub trait SessionOpener: Sync {
-    fn open(&self, request: SessionRequest)
-    -> BoxFuture<'_, Result<SessionChannels, SessionError>>;
-}
-
-impl SessionOpener for ServerHandle {
-    fn open(
-        &self,
-        request: SessionRequest,
-    ) -> BoxFuture<'_, Result<SessionChannels, SessionError>> {
-        Box::pin(self.open_session(request))
-    }
-}
-
-/// Why an attempt has ended.
-#[derive(Debug, thiserror::Error)]
-pub enum MoveError {
-    /// Another may succeed.
-    #[error("{0}")]
-    Interrupted(String),
-    #[error("{0}")]
-    Failed(String),
-}
 
 /// Bytes that one side has compared and sent.
 #[derive(Debug, Default)]
@@ -59,8 +31,7 @@ pub(super) struct TransferCounts {
 pub(super) struct TransferSession {
     /// The volume and its node, in words.
     subject: String,
-    to: mpsc::Sender<SessionFrame>,
-    from: mpsc::Receiver<SessionFrame>,
+    call: AgentCall,
 }
 
 pub(super) fn request(
@@ -83,17 +54,15 @@ impl TransferSession {
         agents: &dyn SessionOpener,
         node: &NodeName,
         request: TransferRequest,
-    ) -> Result<(Self, VolumeFacts), MoveError> {
+    ) -> Result<(Self, VolumeFacts), OperationError> {
         let subject = format!("volume {} on {node}", request.name);
         let ends_by_itself = matches!(
             request.action(),
             TransferAction::Discard | TransferAction::Exchange | TransferAction::Unstage
         );
-        let kind = Some(Kind::Transfer(request));
-        let request = SessionRequest { node: node.to_string(), kind, ..SessionRequest::default() };
-        let opened = agents.open(request).await;
-        let channels = opened.map_err(|error| MoveError::Interrupted(error.to_string()))?;
-        let mut session = Self { subject, to: channels.to, from: channels.from };
+        let opened = AgentCall::on_node(agents, node, Kind::Transfer(request)).await;
+        let call = opened.map_err(|error| OperationError::Interrupted(error.to_string()))?;
+        let mut session = Self { subject, call };
         loop {
             match session.next().await? {
                 Frame::Facts(facts) => return Ok((session, facts)),
@@ -103,26 +72,18 @@ impl TransferSession {
         }
     }
 
-    async fn next(&mut self) -> Result<Frame, MoveError> {
-        let frame = timeout(SILENCE_TIMEOUT, self.from.recv()).await.ok().flatten();
-        let about = |why: &str| format!("{}: {why}", self.subject);
-        match frame.and_then(|frame| frame.frame) {
-            None => Err(MoveError::Interrupted(about("no response from its agent"))),
-            Some(Frame::Error(error)) if error.code() == AgentErrorCode::Unreachable => {
-                Err(MoveError::Interrupted(about(&error.message)))
-            }
-            Some(Frame::Error(error)) => Err(MoveError::Failed(about(&error.message))),
-            Some(frame) => Ok(frame),
-        }
+    async fn next(&mut self) -> Result<Frame, OperationError> {
+        let frame = self.call.next_within(SILENCE_TIMEOUT).await;
+        frame.map_err(|error| OperationError::of_call(&self.subject, &error))
     }
 
     /// Forwards this side's batches, and returns its digest.
     async fn forward(
         &mut self,
-        other: &mpsc::Sender<SessionFrame>,
+        other: &AgentInput,
         bandwidth: Option<u64>,
         counts: &TransferCounts,
-    ) -> Result<Bytes, MoveError> {
+    ) -> Result<Bytes, OperationError> {
         let before = counts.compared.load(Relaxed);
         let mut due = Instant::now();
         loop {
@@ -134,8 +95,7 @@ impl TransferSession {
                         sleep_until(due).await;
                     }
                     counts.sent.fetch_add(batch.len() as u64, Relaxed);
-                    // If the other side has ended, its own frames say why.
-                    let _ = other.send(SessionFrame { frame: Some(Frame::Stdin(batch)) }).await;
+                    other.send(Frame::Stdin(batch)).await;
                 }
                 Frame::PassStatus(status) => {
                     counts.compared.store(before.saturating_add(status.compared), Relaxed);
@@ -155,11 +115,11 @@ pub(super) async fn run_pass(
     is_last: bool,
     bandwidth: Option<u64>,
     counts: &[TransferCounts; 2],
-) -> Result<(), MoveError> {
-    let to_source = source.to.clone();
-    let to_target = target.to.clone();
+) -> Result<(), OperationError> {
+    let to_source = source.call.input();
+    let to_target = target.call.input();
     for side in [&to_source, &to_target] {
-        let _ = side.send(SessionFrame { frame: Some(Frame::LastPass(is_last)) }).await;
+        side.send(Frame::LastPass(is_last)).await;
     }
     let (sent, stored) = futures::future::try_join(
         source.forward(&to_target, bandwidth, &counts[0]),
@@ -169,7 +129,7 @@ pub(super) async fn run_pass(
     if sent == stored {
         return Ok(());
     }
-    Err(MoveError::Failed(format!(
+    Err(OperationError::Failed(format!(
         "{}: checksum mismatch after the copy; check that nothing else writes there, and that its \
          file system keeps owners, extended attributes and exact times",
         target.subject
