@@ -171,6 +171,11 @@ pub enum VolumeEvent {
     MoveSettled,
     /// An operator has chosen the copy.
     Chosen,
+    /// A restore, upload, removal or recovery has begun. The next variants are its ends.
+    OperationStarted,
+    OperationDone,
+    OperationFailed,
+    OperationCancelled,
 }
 
 impl Allocation {

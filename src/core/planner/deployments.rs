@@ -243,7 +243,10 @@ fn lack_capacity(pass: &Pass<'_>, id: &JobId, job: &Job, missing: &[u32]) -> boo
         }
         Err(wait) => matches!(
             wait,
-            VolumeWait::Missing { .. } | VolumeWait::Unconfirmed | VolumeWait::Moving { .. }
+            VolumeWait::Missing { .. }
+                | VolumeWait::Unconfirmed
+                | VolumeWait::Moving { .. }
+                | VolumeWait::Operation { .. }
         ),
     };
     // Without local data, all replicas have the same choice of nodes.

@@ -111,6 +111,7 @@ impl ApplyContext<'_> {
         if another {
             self.lose_allocs(name, &Reason::NodeReset);
             self.doubt_volumes(name);
+            self.doubt_operations(name);
         } else if let Some(since) = lost_since {
             self.recover_allocs(name, since);
         }
@@ -392,6 +393,7 @@ impl ApplyContext<'_> {
         self.state.degraded.remove(name);
         self.state.projects.index_node(name, None);
         let message = self.remove_homes(name);
+        self.leave_operations(name);
         self.leave_volumes(name);
         self.emit(Event::NodeChanged {
             node: name.clone(),

@@ -78,6 +78,8 @@ pub enum Reply {
     Move { id: u64 },
     /// A backup has changed, and this run has begun.
     Backup { run: Option<u64> },
+    /// Operations on volumes have begun, in the order of the request.
+    Operations { ids: Vec<u64> },
 }
 
 /// A stored reply.

@@ -68,6 +68,7 @@ pub mod backup;
 pub mod volume;
 pub mod volume_choice;
 pub mod volume_move;
+pub mod volume_operation;
 pub mod zk;
 pub mod zk_settings;
 

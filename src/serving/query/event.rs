@@ -146,7 +146,10 @@ fn is_failure(event: &Event) -> bool {
         | Event::AlertChanged { change: AlertEvent::Firing, .. }
         | Event::PlanChanged { change: PlanEvent::Failed, .. }
         | Event::PolicyChanged { change: PolicyEvent::Refused, .. }
-        | Event::VolumeChanged { change: VolumeEvent::Missing | VolumeEvent::MoveFailed, .. }
+        | Event::VolumeChanged {
+            change: VolumeEvent::Missing | VolumeEvent::MoveFailed | VolumeEvent::OperationFailed,
+            ..
+        }
         | Event::BackupChanged { change: BackupEvent::Failed, .. }
         | Event::PoolChanged { change: PoolEvent::Failed | PoolEvent::Overdue, .. }
         | Event::SourceChanged { change: SourceEvent::Failed | SourceEvent::Unreachable, .. }

@@ -77,7 +77,8 @@ use crate::state::sources::{PreviewStep, SourceAction, SyncFence, SyncStep, Writ
 use crate::state::topics::{TopicChange, TopicOp};
 use crate::state::variables::{VariableChange, VariableEdit};
 use crate::state::volumes::{
-    CopyId, FoundVolume, MoveChange, MoveStep, VolumeChange, VolumeListing,
+    CopyId, FoundVolume, MoveChange, MoveStep, OperationChange, OperationStep, VolumeChange,
+    VolumeListing,
 };
 use crate::state::znodes::{ZkExisting, ZkImportStep};
 
@@ -160,8 +161,13 @@ pub(super) fn later_commands() -> Vec<Command> {
             .on(&backup),
         BackupAction::AcceptLoss("data".into()).on(&backup),
     ];
-    [others, super::networks::replica_changes(1, 1, 2), super::networks::command_changes(1, 1)]
-        .concat()
+    [
+        others,
+        super::volumes::operation_changes(),
+        super::networks::replica_changes(1, 1, 2),
+        super::networks::command_changes(1, 1),
+    ]
+    .concat()
 }
 
 #[test]
@@ -260,6 +266,8 @@ fn every_variant_has_a_pinned_example() {
         variants_of::<VolumeChange>(),
         variants_of::<MoveChange>(),
         variants_of::<MoveStep>(),
+        variants_of::<OperationChange>(),
+        variants_of::<OperationStep>(),
         variants_of::<BackupAction>(),
         variants_of::<ProxyChange>(),
     ];
@@ -295,6 +303,12 @@ fn variants_in(command: &Command) -> Vec<String> {
     match command {
         Command::ChangeVolumes(change) => {
             all.push(variant(&**change));
+            if let VolumeChange::Operation(change) = &**change {
+                all.push(variant(change));
+                if let OperationChange::Step { step, .. } = change {
+                    all.push(variant(step));
+                }
+            }
             if let VolumeChange::Move(change) = &**change {
                 all.push(variant(change));
                 if let MoveChange::Step { step, .. } = change {

@@ -7,10 +7,14 @@ use crate::model::allocation::{AllocStatus, Desired};
 use crate::model::job::JobSpec;
 use crate::model::node::NodeState;
 use crate::model::time::Timestamp;
+use crate::model::volume::VolumeId;
 use crate::sources::{
     ItemContent, ItemWrite, PreviewStep, SourceAction, SyncFence, SyncStep, WriteAction,
 };
-use crate::volumes::VolumeWait;
+use crate::volumes::{
+    AnonymousMount, OperationChange, OperationKind, OperationOrder, OperationPhase, OperationStep,
+    OperationVolume, VolumeWait,
+};
 use crate::{Command, Reply, State};
 
 fn with_data(keys: &str) -> std::sync::Arc<JobSpec> {
@@ -228,4 +232,79 @@ fn the_volumes_of_an_ended_preview_keep_no_node() {
     let epoch = state.sources().get(&own).unwrap().epoch;
     apply(&mut state, [step(epoch, PreviewStep::End).on(&own)]);
     assert_eq!(state.volume_on(&node), None);
+}
+
+/// The start of the removal of the volume `data` on n1.
+fn removal(anonymous: Option<AnonymousMount>) -> Command {
+    let volume = OperationVolume::new(VolumeId { name: "data".into(), is_process: false });
+    let order = OperationOrder {
+        kind: OperationKind::Removal,
+        project: Default::default(),
+        node: "n1".parse().unwrap(),
+        by: "ann".into(),
+        volumes: vec![OperationVolume { exists: true, anonymous, ..volume }],
+        allow_empty: false,
+    };
+    OperationChange::Start(vec![order]).into()
+}
+
+fn first_step(step: OperationStep) -> Command {
+    OperationChange::Step { id: 1, attempt: 0, step }.into()
+}
+
+/// An example of each command of operations.
+pub(super) fn operation_changes() -> Vec<Command> {
+    let steps = [
+        OperationStep::Attempt,
+        OperationStep::Progress(Default::default()),
+        OperationStep::Begin(0),
+        OperationStep::Unchanged(0),
+        OperationStep::Written(0, Default::default()),
+        OperationStep::Interrupt("silent".into()),
+        OperationStep::Stop("refused".into()),
+        OperationStep::End,
+    ];
+    let others = [removal(None), OperationChange::Cancel { id: 1 }.into()];
+    others.into_iter().chain(steps.map(first_step)).collect()
+}
+
+#[test]
+fn a_task_of_a_framework_waits_for_an_operation_on_its_node() {
+    let mut state = cluster();
+    apply(&mut state, [Command::RaiseFormat { format: 5 }, frameworks::subscribe(Some("f"))]);
+    apply(&mut state, [removal(None)]);
+    let epoch = state.frameworks().find("f").unwrap().epoch;
+    for (node, waits) in [("n1", true), ("n2", false)] {
+        let spec = with_data("job: my-batch");
+        let tasks = vec![TaskLaunch { id: node.into(), node: node.parse().unwrap(), spec }];
+        let launch = FrameworkChange::Launch { job: id("my-batch"), epoch, tasks };
+        let reply = format!("{:?}", apply(&mut state, [launch.into()]));
+        assert_eq!(reply.contains("waiting for the removal of volume data"), waits, "{reply}");
+    }
+}
+
+#[test]
+fn only_its_own_replica_waits_for_an_operation_on_an_anonymous_volume() {
+    let mut state = cluster();
+    let own = AnonymousMount { job: id("db"), index: 1, path: "/cache".into() };
+    apply(&mut state, [Command::RaiseFormat { format: 5 }, removal(Some(own))]);
+    let spec = read("{ job: db, replicas: 2, image: a }", Format::Yaml).unwrap().remove(0);
+    assert_eq!(state.data_node(&id("db"), &spec, 0), Ok(None));
+    assert!(matches!(state.data_node(&id("db"), &spec, 1), Err(VolumeWait::Operation { .. })));
+}
+
+#[test]
+fn an_operation_stops_if_its_node_gets_another_agent() {
+    let mut state = cluster();
+    apply(&mut state, [Command::RaiseFormat { format: 5 }, removal(None)]);
+    let mut spec = state.nodes().next().unwrap().spec.clone();
+    let lose = Command::SetNodeState {
+        node: spec.name.clone(),
+        agent_id: spec.agent_id,
+        state: NodeState::Lost,
+        reason: "silent".into(),
+    };
+    spec.agent_id += 1;
+    apply(&mut state, [first_step(OperationStep::Begin(0)), lose, Command::RegisterNode { spec }]);
+    assert_eq!(state.volumes().operation(1).unwrap().phase, OperationPhase::Stopping);
 }

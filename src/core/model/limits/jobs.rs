@@ -59,7 +59,7 @@ pub const BACKUP_ERRORS_KEPT: usize = 5;
 pub const BACKUP_RETRIES_MAX: u32 = 2;
 /// Delay before each retry of a backup.
 pub const BACKUP_RETRY_MS: u64 = 15 * 60_000;
-/// Volumes that move together.
+/// Volumes that move or are recovered together.
 pub const MOVE_VOLUMES_MAX: usize = 64;
 /// Replicas that move with them.
 pub const MOVE_REPLICAS_MAX: usize = 128;
@@ -71,6 +71,17 @@ pub const PROJECT_MOVES_MAX: usize = 16;
 pub const PROJECT_MOVES_KEPT: usize = 20;
 /// Milliseconds for which a node keeps the outdated copy of a volume that has moved.
 pub const OUTDATED_COPY_KEPT_MS: u64 = 24 * 60 * 60 * 1000;
+/// Volumes that a project restores, recovers or removes at once, that one request recovers, and
+/// whose ended operations a project keeps.
+pub const PROJECT_OPERATION_VOLUMES_MAX: usize = 1000;
+/// Milliseconds for which an ended restore, recovery or removal of volumes is kept.
+pub const OPERATION_KEPT_MS: u64 = 24 * 60 * 60 * 1000;
+/// Milliseconds after which the upload of a volume ends if its server has reported nothing.
+pub const UPLOAD_SILENCE_MS: u64 = 60_000;
+/// Paths of a volume that a restore lists if it could not read them from a damaged snapshot.
+pub const UNREAD_PATHS_KEPT: usize = 50;
+/// Bytes of each of those paths.
+pub const UNREAD_PATH_BYTES_MAX: usize = 256;
 /// Environment variables of a task, or labels.
 pub const MAP_ENTRIES_MAX: usize = 512;
 /// Bytes of the name of an environment variable or label.

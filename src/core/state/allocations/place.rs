@@ -183,6 +183,11 @@ impl ApplyContext<'_> {
         if home.is_some_and(|home| *home != row.node) {
             return None;
         }
+        if spec.kind == JobKind::System
+            && self.state.operation_wait_on(&row.job, spec, &row.node).is_some()
+        {
+            return None;
+        }
         let group = self.state.group_node(&row.job, spec);
         if home.is_none() && group.is_some_and(|node| *node != row.node) {
             return None;

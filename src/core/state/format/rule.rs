@@ -370,5 +370,8 @@ rules! {
         CheckHosts,
         /// A copy has the last mark of its agent, and is replaced while that agent lacks it.
         CopyMarks,
+        /// Restores, uploads, removals and recoveries of volumes are records, which keep everything
+        /// else off their volumes.
+        VolumeOperations,
     }
 }

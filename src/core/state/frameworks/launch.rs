@@ -74,7 +74,8 @@ impl ApplyContext<'_> {
         if let Some(block) = state.placement_block(project, state.projects.held(project), wanted) {
             return Err(Unavailable(block.to_string()));
         }
-        if let Some(wait) = state.task_volume_wait(job, &spec, node) {
+        let wait = state.operation_wait_on(job, &spec, node);
+        if let Some(wait) = wait.or_else(|| state.task_volume_wait(job, &spec, node)) {
             return Err(Unavailable(wait.to_string()));
         }
         if let Some((volume, other)) = state.volume_elsewhere(job, &spec, node) {

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
+use super::OperationKind;
 use super::advice::{UNMOUNTED_DISK, use_command};
 use super::table::{CopyId, CopyStatus, RecordOrigin, Volume, VolumeUser};
 use crate::model::allocation::Allocation;
@@ -69,6 +70,8 @@ pub enum VolumeWait {
     Moving { volume: String, to: NodeName },
     /// The copy that it would get, here in words, has returned or is outdated.
     Withheld { volume: String, copy: String, command: String },
+    /// An operation has a copy that it could get.
+    Operation { volume: String, node: NodeName, kind: OperationKind },
 }
 
 impl VolumeWait {
@@ -81,6 +84,7 @@ impl VolumeWait {
             Self::Split { .. } => "volumes_apart",
             Self::InUse { .. } | Self::WriterFirst { .. } => "volume_in_use",
             Self::Moving { .. } => "volume_moving",
+            Self::Operation { .. } => "volume_busy",
         }
     }
 }
@@ -139,6 +143,9 @@ impl fmt::Display for VolumeWait {
             ),
             Self::Moving { volume, to } => {
                 write!(f, "waiting for the move of volume {volume} to {to}")
+            }
+            Self::Operation { volume, node, kind } => {
+                write!(f, "waiting for the {kind} of volume {volume} on {node}; see: orch status")
             }
             Self::InUse { volume, job } => {
                 write!(f, "waiting for {job} to end, which still writes to volume {volume}")
@@ -274,9 +281,12 @@ impl State {
         if !spec.has_local_data() || spec.kind == JobKind::System {
             // It has no data on a node, or runs on each node with the copy that is there.
             let node = self.node_during_moves(replica, None)?;
+            let node = self.node_during_operations(replica, &[], node)?;
             return self.unconfirmed_wait(replica, &[]).map_or(Ok(node), Err);
         }
-        let copies = self.bound_copies(replica)?;
+        // An operation may be the remedy for the wait already.
+        let remedied = |wait| self.operation_wait(replica, &[], &|_| true).unwrap_or(wait);
+        let copies = self.bound_copies(replica).map_err(remedied)?;
         // Data without a record stays on the node where the replica first ran.
         let home = || {
             let node = self.job(id)?.homes.get(&index)?;
@@ -284,6 +294,7 @@ impl State {
         };
         let bound = copies.first().map(|(_, copy)| &copy.node).or_else(home);
         let node = self.node_during_moves(replica, bound)?;
+        let node = self.node_during_operations(replica, &copies, node)?;
         let wait = self.unconfirmed_wait(replica, &copies);
         wait.or_else(|| self.writer_wait(replica, &copies)).map_or(Ok(node), Err)
     }

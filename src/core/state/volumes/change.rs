@@ -9,7 +9,7 @@ use super::handover::HandoverTarget;
 use super::history::{CopyEnd, CopyOriginKind};
 use super::marks::ListedMark;
 use super::table::{CopyId, CopyStatus, RecordOrigin, VolumeCopy};
-use super::{CopyChoice, MoveChange};
+use super::{CopyChoice, MoveChange, OperationChange};
 use crate::model::backup::CopyBackup;
 use crate::model::name::{JobId, NodeName, ProjectName};
 use crate::model::node::NodeState;
@@ -39,6 +39,8 @@ pub enum VolumeChange {
     AnonymousRemoved { job: JobId, replica: u32, target: String },
     /// An operator confirms that each node which a recovery may have forgotten is connected.
     NodesConfirmed,
+    /// A restore, an upload, a removal or a recovery that is a record.
+    Operation(OperationChange),
 }
 
 /// The volumes of a node at one moment.
@@ -88,6 +90,7 @@ impl Change for VolumeChange {
             Self::Move(_) => "move_volume",
             Self::Chosen(_) => "use_volume",
             Self::NodesConfirmed => "confirm_nodes",
+            Self::Operation(_) => "volume_operation",
         }
     }
 
@@ -103,6 +106,7 @@ impl Change for VolumeChange {
             Self::Chosen(_) => Rule::ChosenCopies.format(),
             Self::Move(change) => change.rule().format(),
             Self::AnonymousRemoved { .. } => Rule::DroppedVolumes.format(),
+            Self::Operation(_) => Rule::VolumeOperations.format(),
             _ => Rule::VolumeRecords.format(),
         }
     }
@@ -122,24 +126,30 @@ impl Change for VolumeChange {
             Self::Move(_) => cost::ALLOCATION,
             Self::Chosen(choice) => choice.by_volume().keys().map(work).sum(),
             Self::AnonymousRemoved { .. } | Self::NodesConfirmed => cost::ROW,
+            Self::Operation(change) => change.work(state),
         }
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> Result<Reply, Rejected> {
         match self {
             Self::Listed(listing) => return context.record_listing(listing),
-            Self::Restored { node, volume } => context.record_restore(node, volume, None),
-            Self::RestoredFrom { node, volume, backup } => {
-                context.record_restore(node, volume, Some(backup))
+            Self::Restored { node, volume } => {
+                context.record_restore(node, volume, None, None);
+                context.renew_volume_grants(node);
             }
+            Self::RestoredFrom { node, volume, backup } => {
+                context.record_restore(node, volume, Some(backup), None);
+                context.renew_volume_grants(node);
+            }
+            Self::Operation(change) => return context.change_operation(change),
             Self::Move(change) => return context.change_move(change),
             Self::Chosen(choice) => context.choose_copies(choice)?,
             Self::AnonymousRemoved { job, replica, target } => {
                 context.record_anonymous_removal(job, *replica, target);
             }
             Self::Removed { id, copy } => {
-                context.release_copy(&copy.node, id.copy(copy.number));
-                context.record_removal(id, copy);
+                context.state.check_unfenced(&copy.node, &id.copy(copy.number))?;
+                context.remove_copy(id, copy);
             }
             Self::NodesConfirmed => context.confirm_nodes(),
             Self::Reset { id, copies } => {
@@ -175,6 +185,9 @@ impl State {
     /// Only what is known to be gone can be given up.
     fn check_reset(&self, id: &VolumeId, copies: &[CopyId]) -> Result<(), Rejected> {
         let volume = self.volumes.get(id).ok_or_else(|| Rejected::not_found("volume", &id.name))?;
+        copies
+            .iter()
+            .try_for_each(|copy| self.check_unfenced(&copy.node, &id.copy(copy.number)))?;
         let lost = self.lost_copies(id);
         let Some(copy) = copies.iter().find(|copy| !lost.contains(copy)) else { return Ok(()) };
         let name = id.copy_name(copy.number);
@@ -248,6 +261,7 @@ impl ApplyContext<'_> {
             let is_complete =
                 if id.is_process { listing.has_processes } else { listing.has_containers };
             match found.remove(&(id.clone(), copy.number)) {
+                _ if self.state.volumes.is_being_changed(node, &id.copy(copy.number)) => {}
                 Some(listed) if listed.has_driver => self.record_driver(&id),
                 Some(listed) => {
                     self.record_listed(&copy, listed, listing.agent_id);
@@ -259,7 +273,9 @@ impl ApplyContext<'_> {
             }
         }
         for listed in found.into_values().filter(|listed| !listed.has_driver) {
-            if self.is_inactive(node, listed) {
+            if self.state.volumes.is_being_changed(node, &listed.id.copy(listed.number))
+                || self.is_inactive(node, listed)
+            {
                 // With a record, a replica could get this outdated or incomplete copy.
                 continue;
             }
@@ -383,11 +399,13 @@ impl ApplyContext<'_> {
         }
     }
 
-    fn record_restore(
+    /// `instead_of` is the lost copy whose place it takes, if the caller has chosen one.
+    pub(super) fn record_restore(
         &mut self,
         node: &NodeName,
         restored: &FoundVolume,
         from: Option<&CopyBackup>,
+        instead_of: Option<&CopyId>,
     ) {
         let id = &restored.id;
         self.release_copy(node, id.copy(restored.number));
@@ -413,7 +431,11 @@ impl ApplyContext<'_> {
             (Some(one) != saved.as_ref(), !volume.is_assigned(one), one.number != copy.number)
         };
         // A restore over a copy that is lost, or that a replica has, takes the place of no other.
-        let replaced = if is_spare { lost.into_iter().min_by_key(rank) } else { None };
+        let replaced = match instead_of {
+            _ if !is_spare => None,
+            Some(lost) => Some(lost.clone()),
+            None => lost.into_iter().min_by_key(rank),
+        };
         let has_lost_writes = self.state.volumes.writes_lost_at.is_some();
         let known = self.put_found(&copy, restored);
         known.is_confirmed = has_lost_writes;
@@ -430,7 +452,6 @@ impl ApplyContext<'_> {
         if let Some(replaced) = replaced {
             self.replace_copy(id, &replaced, &copy);
         }
-        self.renew_volume_grants(node);
     }
 
     /// Accepts the volume that a node has in place of a copy, or else forgets the copy.
@@ -470,6 +491,13 @@ impl ApplyContext<'_> {
         }
         self.stop_holders(id, lost);
         self.state.volumes.remove_copy(id, lost);
+    }
+
+    /// Records that an operator has removed a copy, also an inactive one.
+    pub(super) fn remove_copy(&mut self, id: &VolumeId, copy: &CopyId) {
+        self.prune_unreported();
+        self.release_copy(&copy.node, id.copy(copy.number));
+        self.record_removal(id, copy);
     }
 
     fn record_removal(&mut self, id: &VolumeId, copy: &CopyId) {

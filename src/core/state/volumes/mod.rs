@@ -8,7 +8,8 @@
 //! among several copies with `choice`, to which `advice` leads. `dropped` records the data that a
 //! new version leaves unused, with `renames` for new jobs, and `writers` the databases in volumes.
 //! `turns` keeps their writers first. `frameworks` and `system` cover the jobs that no copy binds
-//! to a node. `marks` notices a host that was rolled back. Start at `table`.
+//! to a node. `marks` notices a host that was rolled back. `operations` has the restores, uploads,
+//! removals and recoveries. Start at `table`.
 
 mod advice;
 mod binding;
@@ -22,6 +23,7 @@ mod lost_writes;
 mod marks;
 mod mounts;
 mod moves;
+mod operations;
 mod pinned;
 mod recovery;
 mod renames;
@@ -42,6 +44,11 @@ pub use self::history::{CopyEnd, CopyOrigin, CopyOriginKind, FormerCopy};
 pub use self::marks::ListedMark;
 pub use self::mounts::MountStorage;
 pub use self::moves::{MoveChange, MoveStep, STABLE_MIN};
+pub use self::operations::{
+    AnonymousMount, OperationChange, OperationKind, OperationOrder, OperationPhase,
+    OperationProgress, OperationRecord, OperationResult, OperationSnapshot, OperationSource,
+    OperationStep, OperationVolume, OperationVolumeStatus,
+};
 pub use self::table::{
     CopyId, CopyStatus, Volume, VolumeCopy, VolumeTable, VolumeUser, VolumeWrite,
 };

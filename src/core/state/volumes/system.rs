@@ -17,6 +17,9 @@ impl State {
         spec: &JobSpec,
         node: &NodeName,
     ) -> Option<VolumeWait> {
+        if let Some(wait) = self.operation_wait_on(id, spec, node) {
+            return Some(wait);
+        }
         let replica = Replica::new(id, spec, 0);
         self.grants_on(replica, node).iter().find_map(|grant| {
             if self.returning_nodes(&grant.id).any(|other| other == node) {

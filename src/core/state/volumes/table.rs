@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::handover::CopyHandover;
 use super::history::{CopyOrigin, FormerCopy};
 use super::marks::ReportedMark;
+use super::operations::{OperationRecord, OperationTable};
 use super::renames::MountPurpose;
 use crate::model::backup::CopyBackup;
 use crate::model::name::{JobId, NodeName, ProjectName};
@@ -270,6 +271,7 @@ pub struct VolumeTable {
     pub(super) inactive: OrdMap<(NodeName, VolumeId), InactiveCopy>,
     /// It also has volumes whose last copy was given up.
     pub(super) former: OrdMap<VolumeId, Arc<Vec<FormerCopy>>>,
+    pub(super) operations: OperationTable,
 }
 
 /// A row of a snapshot.
@@ -286,6 +288,8 @@ pub(crate) enum VolumeRow {
     WritesLost(Timestamp),
     Unconfirmed,
     WithoutCopy(VolumeId, BTreeSet<JobId>),
+    Operation(Arc<OperationRecord>),
+    LastOperation(u64),
 }
 
 impl VolumeTable {
@@ -392,8 +396,11 @@ impl VolumeTable {
         self.get_mut(id)?.copies.get_mut(copy)
     }
 
-    /// Unless the copy was replaced meanwhile.
+    /// Unless the copy was replaced meanwhile, or is being.
     pub(crate) fn record_backup(&mut self, saved: &SavedCopy) {
+        if self.is_being_changed(&saved.copy.node, &saved.volume.copy(saved.copy.number)) {
+            return;
+        }
         let known = self.copy_mut(&saved.volume, &saved.copy);
         if let Some(known) = known.filter(|known| !known.identity.differs_from(&saved.identity)) {
             known.backup = Some(saved.backup.clone().into());
@@ -439,6 +446,7 @@ impl Table for VolumeTable {
 
     fn recover(&mut self, jump: CounterJump) {
         self.last_move += jump.large;
+        self.operations.recover(jump);
     }
 
     fn rows(&self) -> impl Iterator<Item = VolumeRow> {
@@ -460,6 +468,11 @@ impl Table for VolumeTable {
                     .iter()
                     .map(|(id, jobs)| VolumeRow::WithoutCopy(id.clone(), jobs.clone())),
             )
+            .chain(self.operations.all.values().cloned().map(VolumeRow::Operation))
+            .chain(
+                (self.operations.last > 0)
+                    .then_some(VolumeRow::LastOperation(self.operations.last)),
+            )
     }
 
     fn put_row(&mut self, row: VolumeRow) {
@@ -479,6 +492,8 @@ impl Table for VolumeTable {
             VolumeRow::WritesLost(at) => self.writes_lost_at = Some(at),
             VolumeRow::Unconfirmed => self.is_unconfirmed = true,
             VolumeRow::WithoutCopy(id, jobs) => drop(self.without_copy.insert(id, jobs)),
+            VolumeRow::Operation(one) => self.operations.put(one),
+            VolumeRow::LastOperation(id) => self.operations.last = id,
         }
     }
 
@@ -496,6 +511,7 @@ impl Table for VolumeTable {
             }
         }
         shift_all(&mut self.writes_lost_at, by);
+        self.operations.shift_times(by);
         change_each(&mut self.former, |all| {
             shift_all(Arc::make_mut(all).iter_mut().map(|former| &mut former.ended_at), by);
         });
@@ -507,6 +523,7 @@ impl Table for VolumeTable {
 
     /// Its volumes stay.
     fn remove_project(&mut self, project: &ProjectName) {
+        self.operations.remove_project(project);
         for one in self.moves.clone().values().filter(|one| one.order.project == *project) {
             self.discard_targets(one, &[]);
             self.moves.remove(&one.id);

@@ -1,21 +1,23 @@
-//! The cases of a move of volumes, and of their backup. Finding the members of a move reads the old
-//! node's allocations and volumes.
+//! The cases of a move of volumes, and of their backup and recovery. Finding the members of a move
+//! reads the old node's allocations and volumes.
 
 use super::cluster::{
     PROJECT, StateBuilder, joined, named, node, parsed, place, report, spec, submit,
 };
 use super::{Case, case};
 use crate::model::allocation::AllocStatus;
-use crate::model::backup::{BackupId, BackupSpec, CopyBackup};
+use crate::model::backup::{BackupId, BackupItem, BackupItemKind, BackupSpec, CopyBackup};
 use crate::model::certificate::RawBytes;
-use crate::model::limits::{MOVE_REPLICAS_MAX, MOVE_VOLUMES_MAX};
+use crate::model::limits::{MOVE_REPLICAS_MAX, MOVE_VOLUMES_MAX, PROJECT_OPERATION_VOLUMES_MAX};
 use crate::model::node::NodeSpec;
 use crate::model::volume::{VolumeId, VolumeIdentity};
 use crate::model::volume_move::{MoveOrder, MoveProgress, MoveSource};
 use crate::state::Command;
 use crate::state::backups::{BackupAction, SavedCopy};
 use crate::state::volumes::{
-    CopyId, FoundVolume, MoveChange, MoveStep, VolumeChange, VolumeListing,
+    CopyId, FoundVolume, MoveChange, MoveStep, OperationChange, OperationKind, OperationOrder,
+    OperationResult, OperationSnapshot, OperationSource, OperationStep, OperationVolume,
+    VolumeChange, VolumeListing,
 };
 use orch_rpc::limits::NODE_VOLUMES_MAX;
 
@@ -43,6 +45,43 @@ pub(super) const CASES: &[Case] = &[
         cluster.apply([listing(cluster, "n1", count)]);
         let choice = cluster.state.plan_choice(&volume(0).0, &parsed("n1"), &parsed(PROJECT));
         vec![VolumeChange::Chosen(choice.expect("n1 has all volumes")).into()]
+    }),
+    case("start the recovery of 1,000 volumes", |cluster| {
+        add_members(cluster, MOVE_VOLUMES_MAX);
+        // The numbers are beyond those of the volumes that have a copy.
+        let numbers =
+            (0..cluster.size(PROJECT_OPERATION_VOLUMES_MAX)).map(|n| n + MOVE_VOLUMES_MAX);
+        let orders = numbers.map(|number| recovery(vec![recovered(number, None)]));
+        vec![OperationChange::Start(orders.collect()).into()]
+    }),
+    case("end the recovery of 64 volumes that 128 jobs share", |cluster| {
+        add_members(cluster, MOVE_VOLUMES_MAX);
+        let since = cluster.state.stamp().index;
+        let empty = VolumeListing {
+            node: parsed("n0"),
+            agent_id: 1,
+            since,
+            has_containers: true,
+            has_processes: true,
+            volumes: Vec::new(),
+        };
+        let count = cluster.size(MOVE_VOLUMES_MAX);
+        let lost = CopyId { node: parsed("n0"), number: 0 };
+        let order = recovery((0..count).map(|n| recovered(n, Some(lost.clone()))).collect());
+        cluster.apply([
+            VolumeChange::Listed(empty).into(),
+            OperationChange::Start(vec![order]).into(),
+        ]);
+        let steps = (0..count).flat_map(|place| {
+            let result = OperationResult { found: Some(found(place)), ..Default::default() };
+            [OperationStep::Begin(place), OperationStep::Written(place, result.into())]
+        });
+        let steps =
+            steps.map(|step| Command::from(OperationChange::Step { id: 1, attempt: 0, step }));
+        let mut steps = Vec::from_iter(steps);
+        let last = steps.split_off(steps.len() - 1);
+        cluster.apply(steps);
+        last
     }),
     case("record the backup of 64 volumes that 128 jobs share", |cluster| {
         add_members(cluster, MOVE_VOLUMES_MAX);
@@ -95,8 +134,38 @@ fn add_members(cluster: &mut StateBuilder, listed: usize) {
     }
 }
 
-fn listing(cluster: &StateBuilder, node: &str, count: usize) -> Command {
-    let found = |(id, identity)| FoundVolume {
+fn recovery(volumes: Vec<OperationVolume>) -> OperationOrder {
+    OperationOrder {
+        kind: OperationKind::Recovery,
+        project: parsed(PROJECT),
+        node: parsed("n1"),
+        by: "admin".into(),
+        volumes,
+        allow_empty: false,
+    }
+}
+
+fn recovered(number: usize, replaces: Option<CopyId>) -> OperationVolume {
+    let id = volume(number).0;
+    let item = BackupItem {
+        kind: BackupItemKind::Volume,
+        project: parsed(PROJECT),
+        name: id.name.clone(),
+        series: format!("{number:016x}"),
+    };
+    let source = OperationSource::Snapshot(Box::new(OperationSnapshot {
+        backup: BackupId { project: parsed(PROJECT), name: parsed("nightly") },
+        snapshot: "0".repeat(64),
+        at: Default::default(),
+        item,
+        allow_damaged: false,
+    }));
+    OperationVolume { source: Some(source), replaces, ..OperationVolume::new(id) }
+}
+
+fn found(number: usize) -> FoundVolume {
+    let (id, identity) = volume(number);
+    FoundVolume {
         id,
         number: 0,
         project: parsed(PROJECT),
@@ -105,14 +174,17 @@ fn listing(cluster: &StateBuilder, node: &str, count: usize) -> Command {
         has_driver: false,
         sent_to: None,
         mark: None,
-    };
+    }
+}
+
+fn listing(cluster: &StateBuilder, node: &str, count: usize) -> Command {
     let listing = VolumeListing {
         node: parsed(node),
         agent_id: 1,
         since: cluster.state.stamp().index,
         has_containers: false,
         has_processes: false,
-        volumes: (0..count).map(volume).map(found).collect(),
+        volumes: (0..count).map(found).collect(),
     };
     VolumeChange::Listed(listing).into()
 }

@@ -91,16 +91,8 @@ pub(super) async fn run(
     let prepared = MoveAttempt { agents, attempt, one, size, pass, counts: Default::default() };
     tokio::select! {
         biased;
-<<<<<<< HEAD
-        done = attempt.copy_and_switch(&found) => done?,
-        failed = attempt.report() => return failed,
-||||||| 818a2beb
-        done = attempt.copy_and_switch() => done?,
-        failed = attempt.report() => return failed,
-=======
         done = prepared.copy_and_switch(&found) => done?,
         failed = prepared.report() => return failed,
->>>>>>> h-call
     }
     let staged = staged_by(&attempt.state(), &prepared.one);
     exchange_staged(agents, &prepared.one, staged).await;
@@ -108,13 +100,7 @@ pub(super) async fn run(
 }
 
 impl MoveAttempt<'_> {
-<<<<<<< HEAD
     async fn copy_and_switch(&self, found: &[MoveInspection]) -> Result<(), OperationError> {
-||||||| 818a2beb
-    async fn copy_and_switch(&self, found: &[MoveInspection]) -> Result<(), OperationError> {
-=======
-    async fn copy_and_switch(&self, found: &[MoveInspection]) -> Result<(), OperationError> {
->>>>>>> h-call
         let VolumeMove { order, members, .. } = &self.one;
         let mut fetched = Vec::new();
         self.fetch_images(&mut fetched).await?;
@@ -141,18 +127,8 @@ impl MoveAttempt<'_> {
         self.step(MoveStep::Verify).await?;
         futures::future::try_join(self.run_passes(&mut sessions, true), self.check_anonymous())
             .await?;
-<<<<<<< HEAD
-        check_still_free(&self.leader.state(), order, members)
-            .map_err(|error| OperationError::Failed(error.to_string()))?;
-        // Another service may have been submitted since the inspection.
-        check_writers(&self.leader.state(), order, members, found)?;
-||||||| 818a2beb
-        check_still_free(&self.leader.state(), order, members)
-            .map_err(|error| OperationError::Failed(error.to_string()))?;
-=======
         check_still_free(&self.attempt.state(), order, members)
             .map_err(|error| OperationError::Failed(error.to_string()))?;
->>>>>>> h-call
         // Another service may have been submitted since the inspection.
         check_writers(&self.attempt.state(), order, members, found)?;
         self.step(MoveStep::Switch(self.progress())).await

@@ -16,7 +16,7 @@ use crate::state::networks::NetworkChange;
 use crate::state::pools::PoolChange;
 use crate::state::proxies::ProxyChange;
 use crate::state::sources::{SourceAction, SourceChange};
-use crate::state::volumes::{MoveChange, VolumeChange};
+use crate::state::volumes::{MoveChange, OperationChange, VolumeChange};
 use crate::view::preview::PreviewSettings;
 
 impl AuditDetails for StepChange {
@@ -51,8 +51,16 @@ impl AuditDetails for VolumeChange {
             Self::Move(MoveChange::Drain { node, deadline }) => {
                 json!({ "node": node, "deadline": deadline.map(|it| it.to_string()), "move_volumes": true })
             }
+            Self::Operation(OperationChange::Start(orders)) => {
+                let each = orders.iter().map(|order| {
+                    let volumes = Vec::from_iter(order.volumes.iter().map(|it| &it.volume.name));
+                    json!({ "kind": order.kind.to_string(), "node": order.node, "volumes": volumes })
+                });
+                json!({ "operations": Vec::from_iter(each) })
+            }
             // Path and query say all, or no request proposes it.
             Self::Listed(_)
+            | Self::Operation(_)
             | Self::Restored { .. }
             | Self::RestoredFrom { .. }
             | Self::Removed { .. }

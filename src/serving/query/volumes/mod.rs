@@ -6,6 +6,7 @@ pub mod choice;
 mod constraints;
 pub mod history;
 pub mod moves;
+pub mod operations;
 pub mod records;
 pub mod submission;
 pub mod unused_data;

@@ -2,6 +2,7 @@
 
 mod choices;
 mod members;
+mod operations;
 mod outdated;
 mod staging;
 mod turns;

@@ -9,7 +9,7 @@ use crate::model::name::{JobId, NodeName, ProjectName};
 use crate::model::node::NodeState;
 use crate::model::volume::{VolumeId, VolumeUse};
 use crate::state::State;
-use crate::state::volumes::{CopyCondition, CopyId, job_in_words};
+use crate::state::volumes::{CopyCondition, CopyId, OperationKind, job_in_words};
 
 /// Why a copy can't be chosen. Each `job` is a name as the project of the request may see it.
 #[derive(Debug, thiserror::Error)]
@@ -20,6 +20,8 @@ pub enum CopyChoiceError {
     Unusable { name: String, node: NodeName, why: &'static str },
     #[error("volume {0} is being moved; wait, or: orch volume move {0} --cancel")]
     Moving(String),
+    #[error("volume {name} is part of {kind} {id}; wait for it or cancel it, see: orch status")]
+    Busy { name: String, kind: OperationKind, id: u64 },
     #[error(
         "{job} has a copy of volume {name} for each replica, so that none can be chosen for all; \
          to give a replica other data, stop the job, then: orch volume save {name} FILE --node \
@@ -181,6 +183,10 @@ impl State {
         if self.node(node).is_none_or(|node| node.state != NodeState::Ready) {
             return Err(CopyChoiceError::NodeDown(node.clone()));
         }
+        if let Some(one) = self.volumes.operation_against_choice(node, named) {
+            let name = named.name.clone();
+            return Err(CopyChoiceError::Busy { name, kind: one.order.kind, id: one.id });
+        }
         let (id, _) = CopyId::parse(named, node);
         // The choice cancels a move back, whose source may be lost.
         let open =
@@ -195,7 +201,11 @@ impl State {
         })
     }
 
-    fn defect_of(&self, named: &VolumeId, node: &NodeName) -> Option<&'static str> {
+    pub(in crate::volumes) fn defect_of(
+        &self,
+        named: &VolumeId,
+        node: &NodeName,
+    ) -> Option<&'static str> {
         if self.volumes.outdated_copy(node, named).is_some() {
             return None;
         }

@@ -206,7 +206,7 @@ impl State {
     }
 
     /// When an outdated copy is removed; none while the copy that replaced it is not known to be
-    /// there, and during a move back.
+    /// there, and during a move back or an operation.
     pub fn outdated_until(&self, copy: &InactiveCopy) -> Option<Timestamp> {
         let InactiveStatus::Outdated { since, node, volume: named, current, is_partial } =
             &copy.status
@@ -222,6 +222,9 @@ impl State {
         let has_current = has_current || (volume.is_none() && self.is_replica_on(copy, node));
         if !has_current {
             // The current copy is lost, so an operator may need this one.
+            return None;
+        }
+        if self.volumes.is_in_operation(copy) {
             return None;
         }
         if *is_partial {

@@ -71,6 +71,7 @@ impl State {
             return Err(format!("node {name} {why}"));
         }
         let members = self.move_members(volume, order.replica.as_ref(), from, project)?;
+        self.check_move_unfenced(order, &members).map_err(|refusal| refusal.message)?;
         // Its caller's permissions were checked for the projects that it had.
         let begun =
             if order.is_for_drain { None } else { own.and_then(|id| self.volumes.get_move(id)) };
@@ -284,7 +285,7 @@ impl State {
         self.named_mounts(spec).filter(|(own, _)| own == id).map(|(_, how)| how).collect()
     }
 
-    pub(super) fn named_mounts<'s>(
+    pub(in crate::volumes) fn named_mounts<'s>(
         &self,
         spec: &'s JobSpec,
     ) -> impl Iterator<Item = (VolumeId, Option<&'s MountOptions>)> + use<'s> {

@@ -163,7 +163,7 @@ impl ApplyContext<'_> {
     }
 
     /// Leaves the jobs of these moves on the new copies, which may differ from the old ones now.
-    pub(super) fn rule_out_undos(&mut self, which: &dyn Fn(&VolumeMove) -> bool) {
+    pub(in crate::volumes) fn rule_out_undos(&mut self, which: &dyn Fn(&VolumeMove) -> bool) {
         let open = self.state.stopping_moves().filter(|one| one.undo.is_open() && which(one));
         for one in Vec::from_iter(open.cloned()) {
             self.rule_out_undo(one);

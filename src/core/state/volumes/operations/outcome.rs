@@ -1,0 +1,151 @@
+//! What the end of an operation changes in the records of its volumes.
+
+use super::record::{
+    OperationKind, OperationOrder, OperationSource, OperationVolume, OperationVolumeStatus,
+};
+use crate::model::backup::CopyBackup;
+use crate::model::name::{AllocId, NodeName};
+use crate::model::volume::{VolumeEvent, VolumeId, VolumeIdentity};
+use crate::model::volume_move::{InactiveCopy, InactiveStatus};
+use crate::state::ApplyContext;
+use crate::state::volumes::table::RecordOrigin;
+use crate::state::volumes::{CopyId, CopyOriginKind, CopyStatus, FoundVolume};
+
+impl OperationVolume {
+    /// The backup whose series it continues; none if it was restored under another name.
+    fn backup(&self) -> Option<CopyBackup> {
+        let Some(OperationSource::Snapshot(from)) = &self.source else { return None };
+        let saved = VolumeId::of_copy(&from.item.name, self.volume.is_process).0;
+        (saved == self.id()).then(|| CopyBackup {
+            backup: from.backup.clone(),
+            series: from.item.series.clone(),
+            at: from.at,
+            is_restored: true,
+        })
+    }
+}
+
+impl ApplyContext<'_> {
+    /// Records the volumes of an operation that has written or removed all of them.
+    pub(super) fn record_results(&mut self, order: &OperationOrder) {
+        let node = &order.node;
+        for part in &order.volumes {
+            let found = part.result().and_then(|result| result.found.as_ref());
+            match (found, &part.anonymous) {
+                (None, _) => self.record_removed(node, part),
+                (Some(found), None) => self.record_written(order, part, found),
+                (Some(_), Some(own)) if order.kind == OperationKind::Recovery => {
+                    self.state.volumes.inactive.remove(&(node.clone(), part.volume.clone()));
+                    self.redirect_replicas(&own.job, node, &|index| index == own.index);
+                }
+                // An anonymous volume has no record.
+                (Some(_), Some(_)) => {}
+            }
+        }
+        self.renew_volume_grants(node);
+        self.prune_dropped_volumes();
+    }
+
+    fn record_written(
+        &mut self,
+        order: &OperationOrder,
+        part: &OperationVolume,
+        found: &FoundVolume,
+    ) {
+        let node = &order.node;
+        let (id, copy) = CopyId::parse(&part.volume, node);
+        if part.is_in_place(node) {
+            self.reactivate_copy(node, &part.volume, &order.project);
+            if let Some(lost) = &part.replaces {
+                self.replace_copy(&id, lost, &copy);
+            }
+            self.emit_volume(&id, &copy, VolumeEvent::Chosen);
+        } else {
+            self.record_restore(node, found, part.backup().as_ref(), part.replaces.as_ref());
+        }
+        if order.kind != OperationKind::Recovery {
+            return;
+        }
+        let from = part.source_copy().map(|(from, _)| from).filter(|from| *from != node);
+        let origin =
+            from.and_then(|from| self.origin_now(CopyOriginKind::Moved { from: from.clone() }));
+        let is_substitute = self.state.volumes.inactive_copy(node, &id).is_some();
+        let Some(volume) = self.state.volumes.get_mut(&id) else { return };
+        // The operator has decided, also if the record is from another cluster's snapshot.
+        volume.origin = RecordOrigin::Placement;
+        let Some(known) = volume.copies.get_mut(&copy) else { return };
+        known.settle_return();
+        known.settle_handover();
+        known.is_substitute |= is_substitute;
+        if origin.is_some() {
+            known.origin = origin;
+        }
+    }
+
+    fn record_removed(&mut self, node: &NodeName, part: &OperationVolume) {
+        let (id, copy) = CopyId::parse(&part.volume, node);
+        let is_inactive = self.state.volumes.inactive_copy(node, &part.volume).is_some();
+        if let Some(own) = &part.anonymous
+            && !is_inactive
+        {
+            // A node that the replica has left may have an older volume for the same path.
+            let home = self.state.job(&own.job).and_then(|job| job.volume_nodes.get(&own.index));
+            if home == Some(node) {
+                self.record_anonymous_removal(&own.job, own.index, &own.path);
+            }
+        } else if self.state.lost_copies(&id).contains(&copy)
+            && self.state.job_needing(node, part).is_some()
+        {
+            // That job would start without its data, which only a reset allows.
+            if let Some(known) = self.state.volumes.copy_mut(&id, &copy) {
+                known.status = CopyStatus::Missing;
+            }
+        } else {
+            self.remove_copy(&id, &copy);
+        }
+    }
+
+    /// Keeps replicas from the volumes that an operation may have changed before it failed.
+    pub(super) fn doubt_results(&mut self, order: &OperationOrder) {
+        for part in &order.volumes {
+            if part.status != OperationVolumeStatus::Waiting && !part.is_in_place(&order.node) {
+                self.doubt_result(order, part);
+            }
+        }
+    }
+
+    fn doubt_result(&mut self, order: &OperationOrder, part: &OperationVolume) {
+        let key = (order.node.clone(), part.volume.clone());
+        if let Some(old) = self.state.volumes.inactive.get_mut(&key) {
+            if let InactiveStatus::Outdated { is_partial, .. } = &mut old.status {
+                *is_partial = true;
+            }
+            return;
+        }
+        let is_recorded = self.state.recorded_copy(&order.node, &part.volume).is_some();
+        let found = part.result().and_then(|result| result.found.as_ref());
+        let identity = found.map(|found| found.identity.clone()).unwrap_or_default();
+        // The disk of a recorded copy may return, and only an identity distinguishes the two.
+        if !part.exists && (!is_recorded || identity.is_assigned()) {
+            let last = AllocId(self.state.next_alloc);
+            let replica = part.anonymous.as_ref().map(|own| ((own.job.clone(), own.index), last));
+            let copy = InactiveCopy { identity, status: InactiveStatus::Discarded, replica };
+            self.state.volumes.inactive.insert(key, copy);
+        }
+        if part.anonymous.is_some() || !(part.exists || is_recorded) {
+            return;
+        }
+        let (id, copy) = CopyId::parse(&part.volume, &order.node);
+        let known = self.state.volumes.add_copy(&id, &order.project, &copy);
+        known.size = None;
+        if part.exists {
+            // A restore keeps the identity, by which a listing would accept the copy again.
+            known.own_series = known.series().map(str::to_owned);
+            known.identity = VolumeIdentity::default();
+            known.status = CopyStatus::Replaced;
+        } else {
+            known.status = CopyStatus::Missing;
+        }
+        self.emit_volume(&id, &copy, VolumeEvent::Missing);
+    }
+}

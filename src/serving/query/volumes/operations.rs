@@ -1,0 +1,188 @@
+//! Operations on volumes as the API shows them, and all work on volumes that is in progress.
+
+use super::moves;
+use crate::model::backup::BackupPlan;
+use crate::model::node::NodeState;
+use crate::model::resources::ByteSize;
+use crate::model::volume_move::{MovePhase, VolumeMove};
+use crate::state::State;
+use crate::state::volumes::{
+    OperationKind, OperationOrder, OperationPhase, OperationProgress, OperationRecord,
+    OperationSource, OperationVolume, OperationVolumeStatus,
+};
+use crate::view::backup::BackupRunState;
+use crate::view::time::Time;
+use crate::view::volume_operation::{
+    InProgressRow, OperationRow, OperationState, OperationVolumeRow, VolumeWorkKind,
+};
+
+/// An operation.
+pub fn row(state: &State, one: &OperationRecord) -> OperationRow {
+    let OperationOrder { kind, project, node, by, volumes, .. } = &one.order;
+    OperationRow {
+        id: one.id,
+        kind: match kind {
+            OperationKind::Restore => VolumeWorkKind::Restore,
+            OperationKind::Upload => VolumeWorkKind::Upload,
+            OperationKind::Removal => VolumeWorkKind::Removal,
+            OperationKind::Recovery => VolumeWorkKind::Recovery,
+        },
+        project: project.to_string(),
+        node: node.to_string(),
+        by: by.clone(),
+        volumes: volumes.iter().map(volume_row).collect(),
+        status: match one.phase {
+            OperationPhase::Running => OperationState::Running,
+            OperationPhase::Stopping => OperationState::Stopping,
+            OperationPhase::Done => OperationState::Done,
+            OperationPhase::Failed => OperationState::Failed,
+            OperationPhase::Cancelled => OperationState::Cancelled,
+        },
+        message: message(state, one),
+        ended: !one.phase.is_open(),
+        error: one.error.clone(),
+        done_bytes: one.progress.done,
+        total_bytes: (one.progress.total > 0).then_some(one.progress.total),
+        started_at: Time(one.started_at),
+    }
+}
+
+fn volume_row(part: &OperationVolume) -> OperationVolumeRow {
+    let source = part.source.as_ref().map(|source| match source {
+        OperationSource::Snapshot(from) => {
+            format!("backup {} of {}", from.backup.name, from.at.to_rfc3339())
+        }
+        OperationSource::Copy { node, .. } => format!("the outdated copy on {node}"),
+    });
+    let result = part.result().cloned().unwrap_or_default();
+    OperationVolumeRow {
+        name: part.volume.name.clone(),
+        source,
+        unread: result.unread,
+        unread_count: result.unread_count,
+    }
+}
+
+fn names(order: &OperationOrder) -> String {
+    Vec::from_iter(order.volumes.iter().map(|part| part.volume.name.as_str())).join(", ")
+}
+
+fn message(state: &State, one: &OperationRecord) -> String {
+    let OperationOrder { kind, node, volumes, .. } = &one.order;
+    let OperationProgress { done, total } = one.progress;
+    let status = match one.phase {
+        OperationPhase::Running if total > 0 => {
+            format!("has written {} of {}", ByteSize(done), ByteSize(total))
+        }
+        OperationPhase::Running if done > 0 => format!("has written {}", ByteSize(done)),
+        OperationPhase::Running => "is running".to_owned(),
+        OperationPhase::Stopping => "is stopping".to_owned(),
+        OperationPhase::Done => "is done".to_owned(),
+        OperationPhase::Failed => "has failed".to_owned(),
+        OperationPhase::Cancelled => "was cancelled".to_owned(),
+    };
+    let mut text = format!("the {kind} of {} on {node} {status}", names(&one.order));
+    match &one.error {
+        Some(why) if one.phase == OperationPhase::Running => {
+            text += &format!("; interrupted: {why}");
+        }
+        Some(why) => text += &format!(": {why}"),
+        None => {}
+    }
+    if one.phase.is_open() && state.node(node).is_none_or(|it| it.state != NodeState::Ready) {
+        text += &format!(
+            "; waiting for node {node} to connect, or if it is gone for good: orch node remove {node}"
+        );
+    }
+    let is_in_doubt = |part: &&OperationVolume| {
+        part.exists && part.status != OperationVolumeStatus::Waiting && !part.is_in_place(node)
+    };
+    if matches!(one.phase, OperationPhase::Failed | OperationPhase::Cancelled)
+        && let Some(part) = volumes.iter().find(is_in_doubt)
+    {
+        let name = &part.volume.name;
+        text += &format!("; volume {name} may have been changed, see: orch volume status {name}");
+    }
+    text
+}
+
+/// The moves, runs of backups and operations that are in progress, oldest first.
+pub fn in_progress(state: &State) -> Vec<InProgressRow> {
+    let moves = state.volumes().moves().filter(|one| one.is_active());
+    let moves = moves.map(|one| move_progress(state, one));
+    let backups = state.backup_plans().all().filter_map(|plan| backup_progress(state, plan));
+    let operations = state.volumes().open_operations().map(|one| operation_progress(state, one));
+    let mut all = Vec::from_iter(moves.chain(backups).chain(operations));
+    all.sort_by_key(|one| one.started_at.0);
+    all
+}
+
+fn percent(done: u64, total: u64) -> Option<u8> {
+    let share = (u128::from(done.min(total)) * 100).checked_div(u128::from(total))?;
+    u8::try_from(share).ok()
+}
+
+fn move_progress(state: &State, one: &VolumeMove) -> InProgressRow {
+    let row = moves::row(state, one);
+    let is_copied = one.phase == MovePhase::Switched;
+    InProgressRow {
+        kind: VolumeWorkKind::Move,
+        id: row.id,
+        project: row.project,
+        what: row.volumes.join(", "),
+        node: Some(row.to),
+        phase: row.status.to_string(),
+        percent: if is_copied { Some(100) } else { percent(row.compared, row.size) },
+        message: row.message,
+        started_at: row.started_at,
+    }
+}
+
+fn backup_progress(state: &State, plan: &BackupPlan) -> Option<InProgressRow> {
+    let run = plan.running()?;
+    let saved = run.report.saved;
+    let total = state.backup_sources(plan).len() as u64;
+    let name = &plan.id.name;
+    let message = match total {
+        0 => format!("backup {name} is running"),
+        _ => format!("backup {name} has saved {saved} of {total} volumes"),
+    };
+    Some(InProgressRow {
+        kind: VolumeWorkKind::Backup,
+        id: run.id,
+        project: plan.id.project.to_string(),
+        what: name.to_string(),
+        node: None,
+        phase: BackupRunState::Running.to_string(),
+        percent: percent(saved, total),
+        message,
+        started_at: Time(run.started_at),
+    })
+}
+
+fn operation_progress(state: &State, one: &OperationRecord) -> InProgressRow {
+    let row = row(state, one);
+    InProgressRow {
+        kind: row.kind,
+        id: row.id,
+        project: row.project,
+        what: names(&one.order),
+        node: Some(row.node),
+        phase: row.status.to_string(),
+        percent: percent(one.progress.done, one.progress.total),
+        message: row.message,
+        started_at: row.started_at,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::percent;
+
+    #[test]
+    fn an_unknown_total_has_no_share() {
+        let shares = [(5, 0), (1, 3), (9, 3), (u64::MAX, u64::MAX)];
+        let shares = shares.map(|(done, total)| percent(done, total));
+        assert_eq!(shares, [None, Some(33), Some(100), Some(100)]);
+    }
+}
