@@ -213,7 +213,11 @@ fn replica(
             "{name} has not been placed on a node that can run it now; see: orch status {id}"
         )));
     };
-    if let Err(wait @ VolumeWait::Moving { .. }) = home(index_of(found)) {
+    let wait = match spec.kind {
+        JobKind::System => state.system_volume_wait(id, spec, &found.node),
+        _ => home(index_of(found)).err(),
+    };
+    if let Some(wait @ (VolumeWait::Moving { .. } | VolumeWait::Operation { .. })) = wait {
         return Err(Problem::conflict(format!("{id} is {wait}; try again after that")));
     }
     if state.awaits_first_start(id) {

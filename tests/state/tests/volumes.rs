@@ -11,6 +11,7 @@ use crate::model::volume::VolumeId;
 use crate::sources::{
     ItemContent, ItemWrite, PreviewStep, SourceAction, SyncFence, SyncStep, WriteAction,
 };
+use crate::state::projects::ProjectChange;
 use crate::volumes::{
     AnonymousMount, OperationChange, OperationKind, OperationOrder, OperationPhase, OperationStep,
     OperationVolume, VolumeWait,
@@ -236,10 +237,14 @@ fn the_volumes_of_an_ended_preview_keep_no_node() {
 
 /// The start of the removal of the volume `data` on n1.
 fn removal(anonymous: Option<AnonymousMount>) -> Command {
+    removal_in("default", anonymous)
+}
+
+fn removal_in(project: &str, anonymous: Option<AnonymousMount>) -> Command {
     let volume = OperationVolume::new(VolumeId { name: "data".into(), is_process: false });
     let order = OperationOrder {
         kind: OperationKind::Removal,
-        project: Default::default(),
+        project: project.parse().unwrap(),
         node: "n1".parse().unwrap(),
         by: "ann".into(),
         volumes: vec![OperationVolume { exists: true, anonymous, ..volume }],
@@ -291,6 +296,20 @@ fn only_its_own_replica_waits_for_an_operation_on_an_anonymous_volume() {
     let spec = read("{ job: db, replicas: 2, image: a }", Format::Yaml).unwrap().remove(0);
     assert_eq!(state.data_node(&id("db"), &spec, 0), Ok(None));
     assert!(matches!(state.data_node(&id("db"), &spec, 1), Err(VolumeWait::Operation { .. })));
+}
+
+#[test]
+fn the_operation_of_a_deleted_project_holds_its_volume_until_the_agent_has_stopped() {
+    let mut state = cluster();
+    let shop = |change| Command::ChangeProject { project: "shop".parse().unwrap(), change };
+    let create =
+        ProjectChange::Create { edit: Default::default(), inactive: false, by: "ann".into() };
+    apply(&mut state, [Command::RaiseFormat { format: 5 }, shop(create), removal_in("shop", None)]);
+    let delete = shop(ProjectChange::Delete { cascade: true });
+    apply(&mut state, [first_step(OperationStep::Begin(0)), delete]);
+    assert_eq!(state.volumes().operation(1).unwrap().phase, OperationPhase::Stopping);
+    assert!(run(&mut state, [removal(None)])[0].reply.is_err());
+    apply(&mut state, [first_step(OperationStep::End), removal(None)]);
 }
 
 #[test]

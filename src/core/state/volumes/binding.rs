@@ -454,6 +454,9 @@ impl State {
             copies.extend(later);
             return Ok(copies);
         }
+        if let Some(copy) = volume.unrecovered_copy() {
+            return Ok(vec![copy]);
+        }
         if !replica.needs_the_one_copy(mount) {
             // The job's replicas need not share their data, so a new one has none to lose, unless
             // it continues a replica of a former job.

@@ -148,7 +148,7 @@ impl Change for VolumeChange {
                 context.record_anonymous_removal(job, *replica, target);
             }
             Self::Removed { id, copy } => {
-                context.state.check_unfenced(&copy.node, &id.copy(copy.number))?;
+                context.state.check_removal(&copy.node, &id.copy(copy.number))?;
                 context.remove_copy(id, copy);
             }
             Self::NodesConfirmed => context.confirm_nodes(),
@@ -262,6 +262,7 @@ impl ApplyContext<'_> {
                 if id.is_process { listing.has_processes } else { listing.has_containers };
             match found.remove(&(id.clone(), copy.number)) {
                 _ if self.state.volumes.is_being_changed(node, &id.copy(copy.number)) => {}
+                Some(listed) if self.state.is_discarded(node, listed) => {}
                 Some(listed) if listed.has_driver => self.record_driver(&id),
                 Some(listed) => {
                     self.record_listed(&copy, listed, listing.agent_id);
@@ -331,6 +332,7 @@ impl ApplyContext<'_> {
         copy.identity = found.identity.clone();
         copy.size = found.size;
         copy.mark = None;
+        copy.is_unrecovered = false;
         copy.seen = self.stamp.index;
         copy
     }
@@ -495,7 +497,6 @@ impl ApplyContext<'_> {
 
     /// Records that an operator has removed a copy, also an inactive one.
     pub(super) fn remove_copy(&mut self, id: &VolumeId, copy: &CopyId) {
-        self.prune_unreported();
         self.release_copy(&copy.node, id.copy(copy.number));
         self.record_removal(id, copy);
     }

@@ -273,7 +273,7 @@ impl ApplyContext<'_> {
     pub(super) fn remember_copy(&mut self, id: &VolumeId, copy: &CopyId, end: CopyEnd) {
         let Some(volume) = self.state.volumes.get(id) else { return };
         let Some(known) = volume.copies.get(copy) else { return };
-        if !volume.is_kept(copy, known) {
+        if !volume.is_kept(copy, known) || known.is_unrecovered {
             return;
         }
         let is_unlisted =

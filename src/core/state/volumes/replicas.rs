@@ -121,6 +121,7 @@ impl ApplyContext<'_> {
             // A copy that bound nothing may have been removed meanwhile.
             if copy.is_disposable || is_disposable || (is_scattered && copy.is_gone()) {
                 copy.status = CopyStatus::New;
+                copy.is_unrecovered = false;
             }
             copy.is_disposable = is_disposable;
             copy.is_substitute |= is_substitute;

@@ -107,6 +107,9 @@ pub struct VolumeCopy {
     /// An operator has chosen or restored it since writes were last lost.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_confirmed: bool,
+    /// It stands for data that only a backup is known to have, until a recovery has written it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_unrecovered: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) mark: Option<ReportedMark>,
 }
@@ -206,6 +209,11 @@ impl Volume {
 
     pub(super) fn is_kept(&self, id: &CopyId, copy: &VolumeCopy) -> bool {
         !copy.is_disposable && (copy.status != CopyStatus::New || self.is_assigned(id))
+    }
+
+    /// A copy that a recovery has yet to write. Nothing shows which replica has had its data.
+    pub(super) fn unrecovered_copy(&self) -> Option<&CopyId> {
+        self.kept_copies().find(|(_, copy)| copy.is_unrecovered).map(|(id, _)| id)
     }
 
     /// Whether all its jobs call it disposable.

@@ -89,10 +89,19 @@ fn message(state: &State, one: &OperationRecord) -> String {
         Some(why) => text += &format!(": {why}"),
         None => {}
     }
-    if one.phase.is_open() && state.node(node).is_none_or(|it| it.state != NodeState::Ready) {
-        text += &format!(
-            "; waiting for node {node} to connect, or if it is gone for good: orch node remove {node}"
-        );
+    match state.node(node).map(|it| it.state) {
+        _ if !one.phase.is_open() => {}
+        Some(NodeState::Ready) => {}
+        Some(_) => {
+            text += &format!(
+                "; waiting for node {node} to connect, or if it is gone for good: orch node remove \
+                 {node}"
+            );
+        }
+        // A restored snapshot may lack the node, which then can't be removed.
+        None => {
+            text += &format!("; waiting for node {node} to join; if it won't, cancel the {kind}")
+        }
     }
     let is_in_doubt = |part: &&OperationVolume| {
         part.exists && part.status != OperationVolumeStatus::Waiting && !part.is_in_place(node)

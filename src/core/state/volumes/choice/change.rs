@@ -184,7 +184,10 @@ impl ApplyContext<'_> {
         let mut lost = self.state.lost_copies(id);
         let has_lost_writes = self.state.volumes.writes_lost_at.is_some();
         let Some(volume) = self.state.volumes.get_mut(id) else { return };
-        lost.retain(|copy| volume.is_assigned(copy) && !choice.spares(volume, copy));
+        lost.retain(|copy| {
+            let is_unrecovered = volume.copies.get(copy).is_some_and(|it| it.is_unrecovered);
+            is_unrecovered || (volume.is_assigned(copy) && !choice.spares(volume, copy))
+        });
         if let ChoiceScope::Replica(index) = choice.scope {
             for job in &choice.jobs {
                 volume.users.entry(job.clone()).or_default().replicas.insert(index, chosen.clone());

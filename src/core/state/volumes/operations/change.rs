@@ -1,6 +1,6 @@
 //! The commands that start operations, and take them to their end.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
@@ -138,7 +138,6 @@ impl ApplyContext<'_> {
         self.state.check_operations(orders)?;
         let projects = BTreeSet::from_iter(orders.iter().map(|order| &order.project));
         self.state.volumes.operations.evict(&Vec::from_iter(projects), self.stamp.at);
-        let mut unrecorded = BTreeMap::new();
         let mut ids = Vec::new();
         for order in orders {
             for part in &order.volumes {
@@ -152,7 +151,7 @@ impl ApplyContext<'_> {
                     && part.replaces.is_none()
                     && part.anonymous.is_none()
                 {
-                    unrecorded.entry(id).or_insert((&order.project, 0)).1 += 1;
+                    self.record_unrecovered(order, part);
                 }
             }
             self.state.volumes.operations.last += 1;
@@ -169,10 +168,6 @@ impl ApplyContext<'_> {
             };
             ids.push(one.id);
             self.announce_operation(one, VolumeEvent::OperationStarted);
-        }
-        for (id, (project, count)) in unrecorded {
-            // No lost copy would keep their jobs from starting empty after a failure.
-            self.state.volumes.expect_copies(&id, project, count);
         }
         Ok(Reply::Operations { ids })
     }
@@ -271,9 +266,7 @@ impl ApplyContext<'_> {
     }
 
     fn fail_operation(&mut self, one: OperationRecord) {
-        if self.state.node(&one.order.node).is_some() {
-            self.doubt_results(&one.order);
-        }
+        self.doubt_results(&one.order);
         if one.is_cancelled {
             self.end_operation(one, OperationPhase::Cancelled, VolumeEvent::OperationCancelled);
         } else {

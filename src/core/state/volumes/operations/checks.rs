@@ -33,6 +33,7 @@ impl OperationOrder {
                 }
                 Some(OperationSource::Copy { node, volume }) => {
                     self.kind == OperationKind::Recovery
+                        && (part.replaces.is_some() || part.anonymous.is_some())
                         && CopyId::parse(volume, node).0 == part.id()
                         && (*node != self.node || *volume == part.volume)
                 }
@@ -123,6 +124,28 @@ impl State {
         self.volumes.get(&id)?.copies.get(&copy)
     }
 
+    /// Whether the copy of this name on a node is one that a recovery has yet to write.
+    pub(super) fn is_unrecovered(&self, node: &NodeName, named: &VolumeId) -> bool {
+        self.recorded_copy(node, named).is_some_and(|known| known.is_unrecovered)
+    }
+
+    /// Refuses to remove the record of a copy that an operation has, or has failed to recover.
+    pub(in crate::volumes) fn check_removal(
+        &self,
+        node: &NodeName,
+        named: &VolumeId,
+    ) -> Result<(), Rejected> {
+        self.check_unfenced(node, named)?;
+        if self.is_unrecovered(node, named) {
+            return Err(conflict(format!(
+                "volume {0} has not been recovered; repeat: orch volume recover; or let its jobs \
+                 start without its data: orch volume reset {0} --node {node}",
+                named.name
+            )));
+        }
+        Ok(())
+    }
+
     /// Refuses a volume that another operation, a move or a job has.
     fn check_changeable(
         &self,
@@ -211,10 +234,12 @@ impl State {
         }
         let Some(volume) = self.volumes.get(&id) else { return Ok(()) };
         let Some(lost) = &part.replaces else {
-            return match self.volumes.unreported_project(&id) {
-                Some(_) => Ok(()),
-                None => Err(not_missing(name)),
-            };
+            let has_data = volume.has_driver
+                || volume
+                    .copies
+                    .values()
+                    .any(|known| !known.is_disposable && !known.is_unrecovered);
+            return if has_data { Err(not_missing(name)) } else { Ok(()) };
         };
         for (job, user) in &volume.users {
             for (index, _) in user.replicas.iter().filter(|(_, own)| *own == lost) {

@@ -8,9 +8,10 @@ use crate::model::job::{JobKind, JobSpec};
 use crate::model::name::{JobId, NodeName};
 use crate::model::node::NodeState;
 use crate::model::volume::VolumeId;
-use crate::model::volume_move::{InactiveCopy, MoveMembers, MoveOrder};
+use crate::model::volume_move::{InactiveCopy, InactiveStatus, MoveMembers, MoveOrder};
+use crate::state::format::Rule;
 use crate::state::volumes::binding::Replica;
-use crate::state::volumes::{CopyId, VolumeTable, VolumeWait};
+use crate::state::volumes::{CopyId, FoundVolume, VolumeTable, VolumeWait};
 use crate::state::{Rejected, State};
 
 /// Whether a move reads or may write a copy that an operation on `node` needs.
@@ -74,6 +75,17 @@ impl State {
         self.volumes.operation_on(node, named).map_or(Ok(()), |one| Err(busy(one, &named.name)))
     }
 
+    /// Whether a node has listed what a failed operation has written. As the copy of a record, a
+    /// reset could give it to a replica while it is being removed.
+    pub(in crate::volumes) fn is_discarded(&self, node: &NodeName, listed: &FoundVolume) -> bool {
+        let known = self.volumes.inactive_copy(node, &listed.id.copy(listed.number));
+        self.has(Rule::VolumeOperations)
+            && known.is_some_and(|known| {
+                known.status == InactiveStatus::Discarded
+                    && !known.identity.differs_from(&listed.identity)
+            })
+    }
+
     /// Refuses a move that would read or write a copy which an operation has.
     pub(in crate::volumes) fn check_move_unfenced(
         &self,
@@ -121,7 +133,33 @@ impl State {
         spec: &JobSpec,
         node: &NodeName,
     ) -> Option<VolumeWait> {
-        self.operation_wait(Replica::new(id, spec, 0), &[], &|at| at == node)
+        let wait = self.operation_wait(Replica::new(id, spec, 0), &[], &|at| at == node);
+        wait.or_else(|| self.failed_recovery_wait(id, spec, node))
+    }
+
+    /// Such a task is bound to no copy, and would begin an empty one beside one that is discarded.
+    fn failed_recovery_wait(
+        &self,
+        id: &JobId,
+        spec: &JobSpec,
+        node: &NodeName,
+    ) -> Option<VolumeWait> {
+        if !self.has(Rule::VolumeOperations) {
+            return None;
+        }
+        self.volume_uses(spec).iter().find_map(|mount| {
+            let volume = self.volumes.get(&mount.id).filter(|one| one.binds(id, spec, mount))?;
+            let (copy, _) = volume.on(node).find(|(copy, known)| {
+                let discarded = self.volumes.inactive_copy(node, &mount.id.copy(copy.number));
+                known.is_gone() && (known.is_unrecovered || discarded.is_some())
+            })?;
+            Some(VolumeWait::Missing {
+                volume: mount.id.copy_name(copy.number),
+                project: id.project.clone(),
+                node: node.clone(),
+                status: self.copy_status(volume, copy),
+            })
+        })
     }
 
     /// Passes on the node of a replica that has these copies, unless it has to wait.

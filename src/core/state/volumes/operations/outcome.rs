@@ -1,4 +1,4 @@
-//! What the end of an operation changes in the records of its volumes.
+//! What an operation changes in the records of its volumes.
 
 use super::record::{
     OperationKind, OperationOrder, OperationSource, OperationVolume, OperationVolumeStatus,
@@ -26,6 +26,16 @@ impl OperationVolume {
 }
 
 impl ApplyContext<'_> {
+    /// Records a volume that only a backup has as missing, so that its jobs also wait if its
+    /// recovery fails.
+    pub(super) fn record_unrecovered(&mut self, order: &OperationOrder, part: &OperationVolume) {
+        let (id, copy) = CopyId::parse(&part.volume, &order.node);
+        let known = self.state.volumes.add_copy(&id, &order.project, &copy);
+        known.status = CopyStatus::Missing;
+        known.is_unrecovered = true;
+        known.backup = part.backup().map(Into::into);
+    }
+
     /// Records the volumes of an operation that has written or removed all of them.
     pub(super) fn record_results(&mut self, order: &OperationOrder) {
         let node = &order.node;
@@ -70,10 +80,13 @@ impl ApplyContext<'_> {
         let origin =
             from.and_then(|from| self.origin_now(CopyOriginKind::Moved { from: from.clone() }));
         let is_substitute = self.state.volumes.inactive_copy(node, &id).is_some();
+        let has_lost_writes = self.state.volumes.writes_lost_at.is_some();
         let Some(volume) = self.state.volumes.get_mut(&id) else { return };
         // The operator has decided, also if the record is from another cluster's snapshot.
         volume.origin = RecordOrigin::Placement;
         let Some(known) = volume.copies.get_mut(&copy) else { return };
+        known.is_confirmed = has_lost_writes;
+        known.mark = None;
         known.settle_return();
         known.settle_handover();
         known.is_substitute |= is_substitute;
@@ -93,8 +106,9 @@ impl ApplyContext<'_> {
             if home == Some(node) {
                 self.record_anonymous_removal(&own.job, own.index, &own.path);
             }
-        } else if self.state.lost_copies(&id).contains(&copy)
-            && self.state.job_needing(node, part).is_some()
+        } else if self.state.is_unrecovered(node, &part.volume)
+            || (self.state.lost_copies(&id).contains(&copy)
+                && self.state.job_needing(node, part).is_some())
         {
             // That job would start without its data, which only a reset allows.
             if let Some(known) = self.state.volumes.copy_mut(&id, &copy) {
@@ -107,7 +121,9 @@ impl ApplyContext<'_> {
 
     /// Keeps replicas from the volumes that an operation may have changed before it failed.
     pub(super) fn doubt_results(&mut self, order: &OperationOrder) {
-        for part in &order.volumes {
+        // No agent removes a new volume from a removed node, but a changed one may return with it.
+        let has_node = self.state.node(&order.node).is_some();
+        for part in order.volumes.iter().filter(|part| has_node || part.exists) {
             if part.status != OperationVolumeStatus::Waiting && !part.is_in_place(&order.node) {
                 self.doubt_result(order, part);
             }
@@ -126,22 +142,25 @@ impl ApplyContext<'_> {
         let found = part.result().and_then(|result| result.found.as_ref());
         let identity = found.map(|found| found.identity.clone()).unwrap_or_default();
         // The disk of a recorded copy may return, and only an identity distinguishes the two.
-        if !part.exists && (!is_recorded || identity.is_assigned()) {
+        let may_return = is_recorded && !self.state.is_unrecovered(&order.node, &part.volume);
+        if !part.exists && (!may_return || identity.is_assigned()) {
             let last = AllocId(self.state.next_alloc);
             let replica = part.anonymous.as_ref().map(|own| ((own.job.clone(), own.index), last));
             let copy = InactiveCopy { identity, status: InactiveStatus::Discarded, replica };
             self.state.volumes.inactive.insert(key, copy);
         }
-        if part.anonymous.is_some() || !(part.exists || is_recorded) {
+        let (id, copy) = CopyId::parse(&part.volume, &order.node);
+        let has_driver = self.state.volumes.get(&id).is_some_and(|volume| volume.has_driver);
+        if part.anonymous.is_some() || has_driver || !(part.exists || is_recorded) {
             return;
         }
-        let (id, copy) = CopyId::parse(&part.volume, &order.node);
         let known = self.state.volumes.add_copy(&id, &order.project, &copy);
         known.size = None;
         if part.exists {
             // A restore keeps the identity, by which a listing would accept the copy again.
             known.own_series = known.series().map(str::to_owned);
             known.identity = VolumeIdentity::default();
+            known.mark = None;
             known.status = CopyStatus::Replaced;
         } else {
             known.status = CopyStatus::Missing;

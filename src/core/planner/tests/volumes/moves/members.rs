@@ -11,7 +11,7 @@ fn db_id() -> JobId {
     "db".parse().unwrap()
 }
 
-fn unnamed() -> VolumeId {
+pub(super) fn unnamed() -> VolumeId {
     VolumeId { name: "orch-db-0".into(), is_process: false }
 }
 
@@ -54,6 +54,16 @@ impl Site {
         let source = MoveSource { volume: unnamed(), identity, replica: Some((db_id(), 0)) };
         assert!(self.take(MoveStep::Prepare(vec![source])));
         self.finish();
+    }
+
+    /// With `db` and its anonymous volume moved from n0 to n1, and then stopped.
+    pub(super) fn with_moved_anonymous() -> Self {
+        let mut site = Self::with_anonymous(5, COMPOSE);
+        site.drain("n0");
+        site.survey(Some((of_replica(), VolumeContents::Files)));
+        site.finish_anonymous();
+        site.stop_db();
+        site
     }
 
     fn stop_db(&mut self) {

@@ -1,12 +1,14 @@
 //! Restores, uploads, removals and recoveries, with the leader's steps taken by hand.
 
+use super::members::unnamed;
 use super::*;
 use crate::model::backup::{BackupId, BackupItem, BackupItemKind};
 use crate::model::server::Server;
 use crate::state::recovery::RecoveryRequest;
 use crate::state::volumes::{
-    OperationChange, OperationKind, OperationOrder, OperationPhase, OperationRecord,
-    OperationResult, OperationSnapshot, OperationSource, OperationStep, OperationVolume,
+    AnonymousMount, OperationChange, OperationKind, OperationOrder, OperationPhase,
+    OperationRecord, OperationResult, OperationSnapshot, OperationSource, OperationStep,
+    OperationVolume,
 };
 
 fn snapshot() -> Option<OperationSource> {
@@ -223,6 +225,98 @@ fn a_failed_recovery_records_none_of_its_volumes() {
         assert_eq!(site.inactive("n1"), Some("discarded"));
         assert!(site.nodes("db").is_empty());
     }
+}
+
+#[test]
+fn a_volume_without_a_record_is_missing_until_it_is_recovered_or_reset() {
+    for is_reset in [true, false] {
+        let mut site = Site::new(5);
+        assert!(site.start_operation(recovery(None, "n1", snapshot())));
+        assert!(site.run(with_data("web", "", "replicas: 2")).is_empty());
+        site.write_volume();
+        site.cancel_operation();
+        assert!(site.advance(OperationStep::End));
+        assert_eq!(site.inactive("n1"), Some("discarded"));
+        assert!(!site.cluster.ask(VolumeChange::Removed { id: data(), copy: on("n1") }.into()));
+        site.settle();
+        site.assert_waits("web", &["volume data is missing on n1"]);
+        let each = with_data("each", "", "per: node");
+        assert!(site.cluster.state.system_volume_wait(&each.id(), &each, &on("n1").node).is_some());
+        if is_reset {
+            assert!(site.reset("n1"));
+        } else {
+            assert!(site.start_operation(recovery(Some("n1"), "n2", snapshot())));
+            site.complete_operation();
+            assert!(site.nodes("web").contains(&"n2".to_owned()));
+        }
+        assert_eq!(site.nodes("web").len(), 2);
+    }
+}
+
+#[test]
+fn a_system_job_only_waits_on_the_node_of_an_operation() {
+    let mut site = Site::for_operations();
+    site.purge("db");
+    assert!(site.start_operation(change(OperationKind::Upload, "n0")));
+    let nodes = |site: &Site| {
+        let id = "each".parse().unwrap();
+        let mut all =
+            Vec::from_iter(site.cluster.state.allocs_of(&id).map(|it| it.node.to_string()));
+        all.sort();
+        all
+    };
+    site.run(with_data("each", "", "per: node"));
+    assert_eq!(nodes(&site), ["n1", "n2"]);
+    site.complete_operation();
+    assert_eq!(nodes(&site), ["n0", "n1", "n2"]);
+}
+
+#[test]
+fn a_replica_follows_its_recovered_anonymous_volume() {
+    for node in ["n0", "n2"] {
+        let mut site = Site::with_moved_anonymous();
+        site.remove_host("n1");
+        let job: JobId = "db".parse().unwrap();
+        let part = OperationVolume {
+            exists: node == "n0",
+            source: Some(OperationSource::Copy { node: on("n0").node, volume: unnamed() }),
+            anonymous: Some(AnonymousMount { job: job.clone(), index: 0, path: "/data".into() }),
+            ..OperationVolume::new(unnamed())
+        };
+        assert!(site.start_operation(operation(OperationKind::Recovery, node, part)));
+        let spec = site.cluster.state.job(&job).unwrap().spec().clone();
+        assert!(site.cluster.state.data_node(&job, &spec, 0).is_err());
+        assert!(site.advance(OperationStep::Begin(0)));
+        let found = FoundVolume {
+            id: unnamed(),
+            number: 0,
+            project: Default::default(),
+            identity: VolumeIdentity::created(Some(1)),
+            size: None,
+            has_driver: false,
+            sent_to: None,
+            mark: None,
+        };
+        let result = OperationResult { found: Some(found), ..Default::default() };
+        assert!(site.advance(OperationStep::Written(0, result.into())));
+        let state = &site.cluster.state;
+        assert_eq!(state.volume_node(&job, &spec, 0), Some(&on(node).node));
+        let outdated = state.volumes().outdated_copy(&on("n0").node, &unnamed());
+        assert_eq!(outdated.is_some(), node == "n2");
+    }
+}
+
+#[test]
+fn a_changed_copy_is_not_used_when_its_removed_node_returns() {
+    let mut site = Site::for_operations();
+    site.stop_db_for_operation();
+    assert!(site.start_operation(change(OperationKind::Upload, "n0")));
+    site.write_volume();
+    site.lose("n0");
+    site.cluster.apply(Command::RemoveNode { node: on("n0").node });
+    site.register("n0", 1);
+    site.run(db("n0"));
+    site.assert_waits("db", &["is not the one with its data"]);
 }
 
 #[test]
