@@ -59,6 +59,8 @@ pub enum Capability {
     EnforcesWriters,
     /// The agent leaves the snapshots that the leader names when it removes expired ones.
     KeepsSnapshots,
+    /// The agent ends earlier attempts at an operation on volumes, and says what they have changed.
+    FencesVolumes,
     /// The proxy knows `buffer_requests`, `keep_header_case` and `reuse_connections`.
     ConnectionRules,
     /// The agent resolves and translates the service addresses of single replicas.
@@ -97,6 +99,7 @@ impl Capability {
             Self::StagesCopies
             | Self::EnforcesWriters
             | Self::KeepsSnapshots
+            | Self::FencesVolumes
             | Self::ConnectionRules
             | Self::ReplicaAddresses
             | Self::CommandAddresses

@@ -71,6 +71,7 @@ mod runs;
 mod store;
 mod view;
 mod volume_check;
+mod volume_fence;
 mod volume_handovers;
 mod volume_staging;
 pub mod volume_store;

@@ -21,6 +21,7 @@ use super::log_store::TaskLogStore;
 use super::outbox::Outbox;
 use super::overlay::ClusterNetwork;
 use super::store::{AgentIdentity, AgentStore};
+use super::volume_fence::VolumeFences;
 use super::{facts, sessions};
 use crate::clock::SharedClock;
 use crate::env::retry::Backoff;
@@ -190,6 +191,7 @@ pub(super) struct LeaderLink {
     /// The log store; none if task output is not stored.
     output: Option<TaskLogStore>,
     sessions: Arc<Semaphore>,
+    fences: Arc<VolumeFences>,
     /// For sessions, and for the range that the leader names.
     pub(super) network: ClusterNetwork,
     /// Cancelled at the first registration.
@@ -235,6 +237,7 @@ impl LeaderLink {
             allocs: Vec::new(),
             fetched: Vec::new(),
             sessions: Arc::new(Semaphore::new(AGENT_SESSIONS_MAX)),
+            fences: Arc::default(),
             known_servers: watch::Sender::default(),
             members: watch::Sender::default(),
         };
@@ -706,10 +709,11 @@ impl LeaderStream {
         let client = self.client.clone();
         let events = link.events.clone();
         let parts = (link.clock.clone(), link.offload, link.output.clone(), link.network.clone());
+        let fences = link.fences.clone();
         let permit = link.sessions.clone().try_acquire_owned().ok();
         tokio::spawn(async move {
             let refused = permit.is_none();
-            sessions::run(client, open, events, parts, refused).await;
+            sessions::run(client, open, events, parts, &fences, refused).await;
             drop(permit);
         });
     }

@@ -24,6 +24,7 @@ use super::sessions::{AgentSession, SessionFailure, disconnected};
 use crate::archive::volume::VolumeOrigin;
 use crate::archive::volume_directory;
 use crate::limits::{SESSION_CHUNK_BYTES, VOLUME_STALL_MS};
+use crate::model::volume::VolumeId;
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::{SessionFrame, VolumeAction, VolumeRequest};
 
@@ -81,7 +82,8 @@ impl AgentSession {
         request: VolumeRequest,
         incoming: &mut Streaming<SessionFrame>,
     ) -> Result<(), SessionFailure> {
-        let _permit = ContainerPermit::acquire(&request.project)?;
+        let _permit =
+            ContainerPermit::acquire(&request.project).map_err(|it| self.fence.busy(it))?;
         if action == VolumeAction::Save {
             return tokio::select! {
                 saved = self.save_directory(&request) => saved,
@@ -99,13 +101,20 @@ impl AgentSession {
         let verb = if file.is_some() { "restore" } else { "remove" };
         let lock = locks::exclusive(LockKey::Volume(name.clone())).await;
         self.volume_access().await?.check_unused(&name)?;
-        let work = spawn_blocking(move || {
+        let fence = self.fence.clone();
+        let change = move || {
             let _lock = lock;
-            let Some(mut file) = file else { return runtime.volumes.remove(&request.name) };
+            let begin = || fence.begin_change().map_err(io::Error::other);
+            let Some(mut file) = file else {
+                begin()?;
+                return runtime.volumes.remove(&request.name);
+            };
             file.rewind()?;
-            runtime.volumes.restore(&request.name, &request.project, file)
-        });
-        outcome(verb, &name, work).await
+            runtime.volumes.restore(&request.name, &request.project, file, begin)
+        };
+        let volume = VolumeId { name: name.clone(), is_process: true };
+        let work = async move { outcome(verb, &name, spawn_blocking(change)).await };
+        self.change_volume(action, volume, work).await
     }
 
     async fn save_directory(&self, request: &VolumeRequest) -> Result<(), SessionFailure> {

@@ -58,21 +58,36 @@ impl AgentSession {
         if action == VolumeAction::List {
             return self.list_volumes(&request).await;
         }
+        if request.process {
+            self.process_volume(action, request, incoming).await
+        } else {
+            self.container_volume(action, request, incoming).await
+        }
+    }
+
+    /// Runs a restore or a removal, and updates the agent's records of the volume. Both go on if
+    /// the session is dropped, and keep its turn until then.
+    pub(super) async fn change_volume(
+        &self,
+        action: VolumeAction,
+        volume: VolumeId,
+        work: impl Future<Output = Result<(), SessionFailure>> + Send + 'static,
+    ) -> Result<(), SessionFailure> {
         let handovers = self.handovers().await?;
         let records = self.directory_records().await?;
-        let volume = VolumeId { name: request.name.clone(), is_process: request.process };
-        if request.process {
-            self.process_volume(action, request, incoming).await?;
-        } else {
-            self.container_volume(action, request, incoming).await?;
-        }
-        match action {
-            VolumeAction::Restore => records.accept_replacement(&volume).await,
-            VolumeAction::Remove => records.remove(&volume).await,
-            VolumeAction::List | VolumeAction::Save => return Ok(()),
-        }
-        handovers.remove(&volume).await;
-        Ok(())
+        let fence = self.fence.clone();
+        let task = tokio::spawn(async move {
+            work.await?;
+            if action == VolumeAction::Remove {
+                records.remove(&volume).await;
+            } else {
+                records.accept_replacement(&volume).await;
+            }
+            handovers.remove(&volume).await;
+            fence.end_change();
+            Ok::<_, SessionFailure>(())
+        });
+        task.await.map_err(|error| SessionFailure::failed(error.to_string()))?
     }
 
     async fn container_volume(
@@ -87,7 +102,13 @@ impl AgentSession {
         let clock = self.clock.clone();
         let operation = VolumeOperation { docker, owner, name, project, tasks, output, clock };
         match action {
-            VolumeAction::Remove => Ok(detached(async move { operation.remove().await }).await?),
+            VolumeAction::Remove => {
+                let volume = VolumeId { name: operation.name.clone(), is_process: false };
+                let fence = self.fence.clone();
+                let work =
+                    async move { operation.remove(&fence).await.map_err(SessionFailure::from) };
+                self.change_volume(action, volume, work).await
+            }
             VolumeAction::Save => tokio::select! {
                 saved = self.save(operation, live) => saved,
                 _ = incoming.message() => Err(disconnected()),
@@ -137,6 +158,13 @@ impl AgentSession {
                 "the Docker engine does not answer".to_owned(),
             ));
         }
+        // A restore that an earlier agent has left may still be working, and has no turn.
+        let runtime = access.runtimes.get(if request.process { "process" } else { "docker" });
+        if self.fence.has_begun()
+            && let Some(store) = runtime.and_then(|runtime| runtime.volume_store())
+        {
+            drop(store.lock_volume(&request.name).await);
+        }
         // A save must not take an emptied volume for the data.
         if !request.process && !request.name.is_empty() {
             let probe = spawn_probe(&access, request.name.clone());
@@ -182,7 +210,8 @@ impl AgentSession {
             let containers = Vec::from_iter(containers);
             anonymous = Some(docker.anonymous_contents(&volumes, containers).await?);
         }
-        self.send(Frame::Volumes(EngineVolumes { volumes, anonymous })).await
+        let effect = self.fence.effect().into();
+        self.send(Frame::Volumes(EngineVolumes { volumes, anonymous, effect })).await
     }
 
     async fn save(&self, operation: VolumeOperation, live: bool) -> Result<(), SessionFailure> {
@@ -227,12 +256,14 @@ impl AgentSession {
         let file = self.receive_volume(directory, incoming).await?;
         let cancel = CancellationToken::new();
         let _cancel = cancel.clone().drop_guard();
-        let restoring = detached(async move {
+        let volume = VolumeId { name: operation.name.clone(), is_process: false };
+        let fence = self.fence.clone();
+        let work = async move {
             let _permit = permit;
-            operation.restore(&file, &cancel).await
-        });
+            operation.restore(&file, &cancel, &fence).await.map_err(SessionFailure::from)
+        };
         tokio::select! {
-            restored = restoring => Ok(restored?),
+            restored = self.change_volume(VolumeAction::Restore, volume, work) => restored,
             _ = incoming.message() => Err(disconnected()),
         }
     }

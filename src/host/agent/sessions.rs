@@ -22,6 +22,7 @@ use super::log_store::TaskLogStore;
 use super::overlay::ClusterNetwork;
 use super::runtime::{LogQuery, OutputLine, OutputPosition, RuntimeError};
 use super::view::TaskView;
+use super::volume_fence::{SessionFence, VolumeFences};
 use crate::clock::SharedClock;
 use crate::env::Offload;
 use crate::limits::{
@@ -103,6 +104,7 @@ pub(super) async fn run(
     open: OpenSession,
     events: mpsc::Sender<Event>,
     (clock, offload, output, network): (SharedClock, Offload, Option<TaskLogStore>, ClusterNetwork),
+    fences: &VolumeFences,
     refused: bool,
 ) {
     let (frames, outgoing) = mpsc::channel(SESSION_QUEUE_MAX);
@@ -114,12 +116,25 @@ pub(super) async fn run(
         Ok(answer) => answer.into_inner(),
         Err(error) => return tracing::debug!(%error, "the server did not accept a session"),
     };
-    let session = AgentSession { frames: frames.clone(), events, clock, offload, output, network };
+    let request = open.request.unwrap_or_default();
     let outcome = if refused {
-        Err(SessionFailure::refused("too many sessions are open on this node".to_owned()))
+        // The leader makes another attempt at an operation.
+        let is_repeated = request.fence.is_some_and(|fence| !fence.is_waiting);
+        let code = if is_repeated { AgentErrorCode::Unreachable } else { AgentErrorCode::Refused };
+        Err(SessionFailure(code, "too many sessions are open on this node".to_owned()))
     } else {
+        let serve = async {
+            let fence = fences.enter(request.fence).await?;
+            let frames = frames.clone();
+            let session = AgentSession { frames, events, clock, offload, output, network, fence };
+            tokio::select! {
+                biased;
+                failure = session.fence.superseded() => Err(failure),
+                outcome = session.serve(request, &mut incoming) => outcome,
+            }
+        };
         tokio::select! {
-            outcome = session.serve(open.request.unwrap_or_default(), &mut incoming) => outcome,
+            outcome = serve => outcome,
             // Work may wait for something else and not notice that the client is gone.
             () = frames.closed() => Err(disconnected()),
         }
@@ -130,7 +145,7 @@ pub(super) async fn run(
     };
     let _ = frames.send(SessionFrame { frame: Some(last) }).await;
     // Dropping the responses would reset the stream and lose frames in flight.
-    drop((session, frames));
+    drop(frames);
     let taken = async { while let Ok(Some(_)) = incoming.message().await {} };
     let _ = tokio::time::timeout(LAST_FRAME_TIMEOUT, taken).await;
 }
@@ -143,6 +158,7 @@ pub(super) struct AgentSession {
     pub(super) offload: Offload,
     pub(super) output: Option<TaskLogStore>,
     pub(super) network: ClusterNetwork,
+    pub(super) fence: SessionFence,
 }
 
 impl AgentSession {

@@ -165,7 +165,8 @@ pub(super) async fn exec(
         check_options(&context, &caller, &view.state, (alloc, &task), &query).await?;
         Some(Kind::CustomExec(request_of(query)))
     };
-    let request = SessionRequest { node: alloc.node.to_string(), alloc: id.0, task, kind };
+    let request =
+        SessionRequest { node: alloc.node.to_string(), alloc: id.0, task, kind, fence: None };
     let session = crate::server::AgentCall::open(&context, request).await?;
     Ok(socket::serve(&context, upgrade, session, slot, None))
 }

@@ -50,6 +50,7 @@ async fn open(
         alloc: id.0,
         task: task_of(&view.state, alloc, task)?,
         kind: Some(Kind::Files(FilesRequest { action: action.into(), path })),
+        fence: None,
     };
     Ok(AgentCall::open(context, request).await?)
 }

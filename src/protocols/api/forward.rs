@@ -63,6 +63,7 @@ pub(super) async fn forward(
         alloc: id.0,
         task,
         kind: Some(Kind::Forward(ForwardRequest { port, name })),
+        fence: None,
     };
     let mut call = AgentCall::open(&context, request).await?;
     match call.next_frame().await? {

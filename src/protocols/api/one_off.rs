@@ -109,7 +109,8 @@ pub(super) async fn exec_new(
     let assignment = rpc::pack(&assignment).map_err(|error| Problem::internal(error.0))?.into();
     let command = Some(request_of(query));
     let kind = Some(Kind::OneOff(OneOffRequest { command, assignment, id: lease.0 }));
-    let request = SessionRequest { node: alloc.node.to_string(), alloc: 0, task, kind };
+    let request =
+        SessionRequest { node: alloc.node.to_string(), alloc: 0, task, kind, fence: None };
     let session = AgentCall::open(&context, request).await?;
     for secret in secrets {
         session.input().send(Frame::Secret(secret)).await;

@@ -63,7 +63,7 @@ pub use self::endpoints::service::EndpointService;
 pub use self::handle::{Config, ServerHandle, start};
 pub use self::leader::offers::OfferExchange;
 pub use self::measurements::MetricsStore;
-pub use self::operation::{OperationError, OperationSubject, RunningOperation, running_operations};
+pub use self::operation::OperationError;
 pub use self::outbox::parse_retry_after;
 pub use self::proxy::access_log::AccessLogStreams;
 pub use self::proxy::reach::ProxyReach;
@@ -76,5 +76,6 @@ pub use self::source_remote::source_remote;
 pub use self::sources::SourceReports;
 pub use self::traces::{TraceSpan, Tracer};
 pub use self::volumes::{
-    MoveInspection, end_lost_move, found_volume, inspect_move, lost_move_of, survey_node,
+    MoveInspection, UploadError, end_lost_move, found_volume, inspect_move, lost_move_of,
+    relay_upload, survey_node,
 };

@@ -3,7 +3,6 @@
 //! record has ended. An attempt can be dropped at any point, and the next leader repeats it.
 
 mod attempt;
-mod running;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -14,7 +13,6 @@ use tokio_util::task::AbortOnDropHandle;
 
 pub(crate) use self::attempt::OperationAttempt;
 pub use self::attempt::OperationError;
-pub use self::running::{OperationSubject, RunningOperation, running_operations};
 use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope};
 use crate::consensus::{Consensus, ProposeError};
 use crate::model::name::ProjectName;

@@ -29,7 +29,7 @@ async fn a_list_asks_each_node_once_in_pages_and_names_those_without_an_answer()
         };
         while let Some(opened) = sessions.recv().await {
             let volumes = vec![volume("shop_data", true), volume("foreign", false)];
-            let frame = Some(Frame::Volumes(EngineVolumes { volumes, anonymous: None }));
+            let frame = Some(Frame::Volumes(EngineVolumes { volumes, ..EngineVolumes::default() }));
             if opened.request.node != "n100" {
                 opened.feed.send(SessionFrame { frame }).await.unwrap();
             }

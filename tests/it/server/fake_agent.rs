@@ -180,6 +180,17 @@ impl FakeAgent {
             }
         })
     }
+
+    /// Sends heartbeats until the task is aborted, and leaves the leader's messages to the caller.
+    pub fn heartbeats(&self) -> tokio::task::JoinHandle<()> {
+        let to = self.to.clone();
+        tokio::spawn(async move {
+            let message = Some(from_agent::Message::Heartbeat(v1::Heartbeat::default()));
+            while to.send(v1::FromAgent { message: message.clone() }).await.is_ok() {
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+        })
+    }
 }
 
 pub fn running(order: &Assignment) -> AllocReport {

@@ -20,6 +20,7 @@ fn exec(order: &Assignment) -> v1::SessionRequest {
         alloc: order.id.0,
         task: String::new(),
         kind: Some(session_request::Kind::Exec(exec)),
+        fence: None,
     }
 }
 
@@ -111,11 +112,23 @@ async fn a_session_without_frames_lasts_as_long_as_the_heartbeats_of_its_agent()
         ..Default::default()
     };
     let mut working = FakeAgent::attach(&server.addr, &node("n1")).await.unwrap();
+    let beats = working.heartbeats();
     let (mut long, there) = open(&server, &mut working, &listing("n1")).await;
-    let heartbeats = working.live();
-    // Its connection stays open, and it sends nothing.
+    beats.abort();
+    let addr = server.addr.clone();
+    // Like a real agent, it connects again if a busy host has made its node count as lost.
+    let heartbeats = tokio::spawn(async move {
+        let mut agent = working;
+        loop {
+            agent.live().await.unwrap();
+            agent = FakeAgent::attach(&addr, &node("n1")).await.unwrap();
+        }
+    });
     let mut stuck = FakeAgent::attach(&server.addr, &node("n2")).await.unwrap();
+    let until_stuck = stuck.heartbeats();
     let (mut silent, _there) = open(&server, &mut stuck, &listing("n2")).await;
+    // Its connection stays open, and it sends nothing.
+    until_stuck.abort();
     let last = within(silent.from.recv()).await.unwrap();
     let Some(Frame::Error(error)) = last.frame else { panic!("an error was expected") };
     assert_eq!(error.code, "unreachable");

@@ -357,6 +357,11 @@ pub fn is_damaged_data(message: &str) -> bool {
     message.starts_with(DAMAGED_DATA)
 }
 
+/// Whether an older agent, which has no fence, reports that a failed restore has changed nothing.
+pub fn is_unchanged(message: &str) -> bool {
+    message.ends_with("; nothing was changed")
+}
+
 /// The job that a server has not found, if that is its error.
 pub fn missing_job(message: &str) -> Option<JobId> {
     message.strip_prefix("there is no job ")?.parse().ok()

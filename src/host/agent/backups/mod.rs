@@ -39,6 +39,8 @@ impl PendingWorker {
     async fn run(self) -> Result<WorkerReply, SessionFailure> {
         run_worker(self.job, self.input, self.output).await.map_err(|error| match error {
             BackupWorkerError::DamagedData(why) => SessionFailure(AgentErrorCode::DamagedData, why),
+            // It may have been killed, as when its agent stops, so a restore is tried again.
+            BackupWorkerError::NoResult { .. } => SessionFailure::unreachable(error.to_string()),
             other => failed(other),
         })
     }

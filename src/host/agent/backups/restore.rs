@@ -24,7 +24,7 @@ pub(super) async fn run(
         WorkerTask::Restore { item, .. } if is_volume_name(&name) => item.clone(),
         _ => return Err(failed("invalid request for a restore")),
     };
-    let _permit = ContainerPermit::acquire(&project)?;
+    let _permit = ContainerPermit::acquire(&project).map_err(|it| session.fence.busy(it))?;
     let _lock = locks::exclusive(LockKey::Volume(name.clone())).await;
     let download = |directory: PathBuf| async {
         let restored = directory.join(&item.name);
@@ -33,7 +33,9 @@ pub(super) async fn run(
         }
         let unchanged =
             |SessionFailure(code, why)| SessionFailure(code, format!("{why}; nothing was changed"));
-        worker.run().await.map(|_| restored).map_err(unchanged)
+        worker.run().await.map_err(unchanged)?;
+        session.fence.begin_change()?;
+        Ok::<_, SessionFailure>(restored)
     };
     let created = failed(format!("volume {name} was created meanwhile; nothing was changed"));
     let handovers = session.handovers().await?;
@@ -67,5 +69,6 @@ pub(super) async fn run(
     }
     records.accept_replacement(&volume).await;
     handovers.remove(&volume).await;
+    session.fence.end_change();
     Ok(WorkerReply::default())
 }

@@ -179,11 +179,17 @@ impl ProcessVolumes {
         sync_directory(&self.0)
     }
 
-    /// Creates or replaces a volume from a verified file.
-    pub(crate) fn restore(&self, name: &str, project: &str, file: File) -> io::Result<()> {
+    /// Creates or replaces a volume from a verified file, if `begin` allows that once it is unpacked.
+    pub(crate) fn restore(
+        &self,
+        name: &str,
+        project: &str,
+        file: File,
+        begin: impl FnOnce() -> io::Result<()>,
+    ) -> io::Result<()> {
         let spare = self.begin_restore(name)?;
         let restored = volume_directory::unpack(file, &spare)
-            .and_then(|new| self.replace(name, project, &new));
+            .and_then(|new| begin().and_then(|()| self.replace(name, project, &new)));
         if let Err(error) = remove_tree(&spare) {
             tracing::warn!(%error, path = %spare.display(), "can't remove what a restore has left");
         }

@@ -221,6 +221,7 @@ impl LogOptions {
             alloc: alloc.id.0,
             task: self.task.as_ref().map(ToString::to_string).unwrap_or_default(),
             kind: Some(Kind::Logs(self.logs(after))),
+            fence: None,
         }
     }
 

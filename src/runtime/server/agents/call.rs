@@ -49,6 +49,17 @@ pub enum AgentCallError {
     Disconnected { node: String },
 }
 
+impl AgentCallError {
+    /// Whether another call may succeed. Only what the agent itself has answered is final.
+    pub(crate) fn is_passing(&self) -> bool {
+        match self {
+            Self::Reported { code, .. } => *code == AgentErrorCode::Unreachable,
+            Self::Session(_) | Self::NoResponse | Self::Disconnected { .. } => true,
+            Self::Malformed(_) => false,
+        }
+    }
+}
+
 /// An open session. Dropping it ends the agent's work.
 #[derive(Debug)]
 pub struct AgentCall {

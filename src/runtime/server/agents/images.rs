@@ -64,6 +64,7 @@ pub async fn look_up_image(
         alloc: alloc.map_or(0, |alloc| alloc.0),
         task: String::new(),
         kind: Some(Kind::Image(query.into())),
+        fence: None,
     };
     match AgentCall::open(agents, request).await?.next_frame().await? {
         Frame::Stdout(bytes) => Ok(rpc::unpack(&bytes)?),

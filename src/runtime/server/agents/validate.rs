@@ -434,6 +434,7 @@ mod tests {
             alloc: 1,
             task: String::new(),
             kind: Some(v1::session_request::Kind::Logs(logs)),
+            fence: None,
         };
         assert!(session_request(&good).is_ok());
         assert!(session_request(&v1::SessionRequest { node: "N".into(), ..good.clone() }).is_err());

@@ -49,6 +49,7 @@ pub(super) fn requests(
             alloc: alloc.id.0,
             task: task.name.to_string(),
             kind: Some(Kind::Exec(ExecRequest { command, ..ExecRequest::default() })),
+            fence: None,
         })
     }));
     if all.len() < state.job(job).map_or(1, |job| job.replicas().max(1)) as usize {

@@ -17,6 +17,7 @@ use crate::operation::{Operation, OperationAttempt, OperationDriver};
 use crate::secrets::vault::Vault;
 use crate::state::backups::BackupAction;
 use crate::state::{Command, State};
+use crate::volumes::VolumeOperations;
 use crate::{OperationError, ServerHandle};
 
 #[derive(Debug, Clone)]
@@ -26,8 +27,11 @@ pub struct BackupController {
 }
 
 impl BackupController {
+    /// Also starts the driver of restores, removals and recoveries, which needs the same keyring.
     pub fn start(self, supervisor: &Supervisor) {
         let consensus = self.vault.consensus().clone();
+        let operations = VolumeOperations::new(self.agents.clone(), self.vault.clone());
+        supervisor.spawn(OperationDriver(operations, consensus.clone()));
         supervisor.spawn(OperationDriver(self, consensus));
     }
 

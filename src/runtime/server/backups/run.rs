@@ -21,6 +21,7 @@ use crate::model::time::Timestamp;
 use crate::rpc::backup::{LossFindings, LossQuery, VolumeStep, WorkerReply, WorkerTask};
 use crate::rpc::v1::VolumeRequest;
 use crate::secrets::vault::VaultError;
+use crate::state::Rejected;
 use crate::state::backups::{BackupAction, BackupSource, SavedCopy, consistency_groups};
 use crate::state::format::Rule;
 use crate::volumes::{found_volume, list};
@@ -43,6 +44,9 @@ enum BackupRunError {
     Offload(#[from] std::io::Error),
     #[error(transparent)]
     Listing(#[from] AgentCallError),
+    /// An operation has the volume.
+    #[error(transparent)]
+    Fenced(Rejected),
     #[error("node {0} has not listed its volumes; start its agent, or remove it")]
     NotListed(NodeName),
     #[error("project {0} has no volume to save; see: orch volume ls")]
@@ -341,6 +345,9 @@ impl BackupAttempt<'_> {
             let restore = self.plan.id.command("restore");
             return Err(BackupRunError::NodeRemoved { restore, volume: name });
         }
+        state
+            .check_unfenced(&copy.node, &volume.copy(copy.number))
+            .map_err(BackupRunError::Fenced)?;
         let request = VolumeRequest {
             name: name.clone(),
             process: volume.is_process,

@@ -10,7 +10,6 @@ use super::Operation;
 use crate::AgentCallError;
 use crate::consensus::{Consensus, ProposeError};
 use crate::env::retry::Backoff;
-use crate::rpc::AgentErrorCode;
 use crate::state::{Command, State};
 
 const RETRY_DELAYS: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(30));
@@ -29,16 +28,10 @@ pub enum OperationError {
 }
 
 impl OperationError {
-    /// An error of a call about `subject`. Only what the agent itself has answered is final.
+    /// An error of a call about `subject`.
     pub(crate) fn of_call(subject: &str, error: &AgentCallError) -> Self {
         let why = format!("{subject}: {error}");
-        match error {
-            AgentCallError::Reported { code: AgentErrorCode::Unreachable, .. }
-            | AgentCallError::Session(_)
-            | AgentCallError::NoResponse
-            | AgentCallError::Disconnected { .. } => Self::Interrupted(why),
-            AgentCallError::Reported { .. } | AgentCallError::Malformed(_) => Self::Failed(why),
-        }
+        if error.is_passing() { Self::Interrupted(why) } else { Self::Failed(why) }
     }
 }
 
@@ -49,6 +42,10 @@ pub(crate) struct OperationAttempt {
 }
 
 impl OperationAttempt {
+    pub(crate) fn new(consensus: Consensus, fence: u64) -> Self {
+        Self { consensus, fence: AtomicU64::new(fence) }
+    }
+
     pub(crate) fn state(&self) -> Arc<State> {
         self.consensus.views().borrow().state.clone()
     }
@@ -62,6 +59,14 @@ impl OperationAttempt {
     pub(crate) async fn propose(&self, command: Command) -> Result<(), OperationError> {
         let proposed = propose(&self.consensus, command).await;
         proposed.map_err(|error| OperationError::Interrupted(error.to_string()))
+    }
+
+    /// Like [`Self::propose`], for a command whose refusal no other attempt would change.
+    pub(crate) async fn conclude(&self, command: Command) -> Result<(), OperationError> {
+        propose(&self.consensus, command).await.map_err(|error| match error {
+            ProposeError::Rejected(refusal) => OperationError::Failed(refusal.message),
+            other => OperationError::Interrupted(other.to_string()),
+        })
     }
 
     /// Proposes a command that raises the fence by one, and continues with that fence.
@@ -117,7 +122,7 @@ pub(super) async fn propose(consensus: &Consensus, command: Command) -> Result<(
 pub(super) async fn repeat<O: Operation>(operation: O, key: O::Key, consensus: Consensus) {
     let mut backoff = Backoff::new(RETRY_DELAYS.0, RETRY_DELAYS.1);
     let mut views = consensus.views();
-    let attempt = OperationAttempt { consensus, fence: AtomicU64::new(0) };
+    let attempt = OperationAttempt::new(consensus, 0);
     loop {
         let Some(fence) = O::fence(&attempt.state(), &key) else { return };
         attempt.fence.store(fence, SeqCst);

@@ -113,8 +113,11 @@ impl ListingSchedule {
                             | VolumeEvent::MoveFailed
                             | VolumeEvent::MoveCancelled
                             | VolumeEvent::Chosen
+                            | VolumeEvent::OperationFailed
+                            | VolumeEvent::OperationCancelled
                     ) {
-                        // The node may have staged copies, whose outcome is now known.
+                        // The node may have staged copies, whose outcome is now known, or a volume
+                        // whose listings were ignored.
                         self.add(node, BATCH_DELAY);
                     }
                     let ids = [false, true].map(|is_process| VolumeId::of_copy(name, is_process).0);

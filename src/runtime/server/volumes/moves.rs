@@ -4,7 +4,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::inspection::volumes_on;
+use super::inspection::{id_of, volumes_on};
+use super::listings::list;
 use super::transfer::{TransferSession, request};
 use crate::model::name::NodeName;
 use crate::model::node::NodeState;
@@ -13,10 +14,11 @@ use crate::model::volume::{VolumeId, VolumeIdentity};
 use crate::model::volume_move::InactiveStatus;
 use crate::operation::{Operation, OperationAttempt};
 use crate::planner::volume_moves::{copying_moves, expired_copies, plan_moves};
-use crate::rpc::v1::TransferAction;
+use crate::rpc::v1::session_request::Kind;
+use crate::rpc::v1::{TransferAction, VolumeAction, VolumeRequest};
 use crate::state::volumes::{MoveChange, MoveStep};
 use crate::state::{Command, State};
-use crate::{OperationError, ServerHandle};
+use crate::{AgentCall, AgentCallError, OperationError, ServerHandle};
 
 /// The engine may still be creating a discarded copy for the attempt that has just ended.
 const DISCARD_DELAY: Duration = Duration::from_secs(1);
@@ -72,8 +74,12 @@ impl Operation for VolumeMoves {
             MoveTask::Discard(node, volume, identity) => {
                 tokio::time::sleep(DISCARD_DELAY).await;
                 let identity = VolumeIdentity(identity);
-                let request = request(TransferAction::Discard, &volume, &identity);
-                TransferSession::open(&self.0, &node, request).await?;
+                if identity.0.is_empty() {
+                    self.discard_unknown(attempt, &node, &volume).await?;
+                } else {
+                    let request = request(TransferAction::Discard, &volume, &identity);
+                    TransferSession::open(&self.0, &node, request).await?;
+                }
                 attempt.propose(MoveChange::Removed { node, volume, identity }.into()).await
             }
         }
@@ -106,6 +112,27 @@ impl Operation for VolumeMoves {
 }
 
 impl VolumeMoves {
+    /// Removes what a failed operation has written under a name that was free. It has no known
+    /// identity, without which agents refuse to discard it.
+    async fn discard_unknown(
+        &self,
+        attempt: &OperationAttempt,
+        node: &NodeName,
+        volume: &VolumeId,
+    ) -> Result<(), OperationError> {
+        let name = volume.name.clone();
+        let named = VolumeRequest { name, process: volume.is_process, ..VolumeRequest::default() };
+        let failed = |error: AgentCallError| OperationError::of_call(&volume.name, &error);
+        let listed = list(&self.0, node, named.clone()).await.map_err(failed)?;
+        let is_discarded = attempt.state().volumes().inactive_copy(node, volume).is_some();
+        if !is_discarded || listed.iter().all(|found| id_of(found) != *volume) {
+            return Ok(());
+        }
+        let remove = Kind::Volume(VolumeRequest { action: VolumeAction::Remove.into(), ..named });
+        let mut call = AgentCall::on_node(&self.0, node, remove).await.map_err(failed)?;
+        call.next_frame().await.map(drop).map_err(failed)
+    }
+
     /// The records may be minutes old, so the node with the current copy is asked first.
     async fn expire(
         &self,

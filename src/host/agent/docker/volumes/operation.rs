@@ -16,6 +16,7 @@ use crate::agent::locks::{self, LockKey};
 use crate::agent::log_store::TaskLogStore;
 use crate::agent::runtime::{Runtime as _, RuntimeError};
 use crate::agent::view::TaskView;
+use crate::agent::volume_fence::SessionFence;
 use crate::archive::volume::DIRECTORY;
 use crate::clock::SharedClock;
 
@@ -111,20 +112,22 @@ impl VolumeOperation {
     }
 
     /// Removes the volume, unless it is in use.
-    pub(crate) async fn remove(&self) -> Result<(), RuntimeError> {
+    pub(crate) async fn remove(&self, fence: &SessionFence) -> Result<(), RuntimeError> {
         let _lock = self.lock().await?;
         self.check_unmounted().await?;
-        self.remove_checked().await
+        self.remove_containers().await?;
+        fence.begin_change()?;
+        self.delete().await
     }
 
     /// Removes a volume that a restore has made, or has already checked. The caller has the lock.
     pub(super) async fn remove_locked(&self) -> Result<(), RuntimeError> {
         super::check_unmounted(self.engine(), &self.name, super::RemovedVolume::Internal).await?;
-        self.remove_checked().await
+        self.remove_containers().await?;
+        self.delete().await
     }
 
-    async fn remove_checked(&self) -> Result<(), RuntimeError> {
-        self.remove_containers().await?;
+    async fn delete(&self) -> Result<(), RuntimeError> {
         self.engine().call(Method::DELETE, &format!("/volumes/{}", self.name), String::new()).await
     }
 

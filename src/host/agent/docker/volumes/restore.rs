@@ -19,6 +19,7 @@ use crate::agent::docker::engine::error;
 use crate::agent::docker::temporary::{CleanupActions, TemporaryContainer};
 use crate::agent::docker::{files, owners};
 use crate::agent::runtime::RuntimeError;
+use crate::agent::volume_fence::SessionFence;
 use crate::agent::volume_store::{VolumeStore as _, blocking, check_removable};
 use crate::env::disk::sync_directory;
 
@@ -34,6 +35,7 @@ impl VolumeOperation {
         &self,
         file: &File,
         cancel: &CancellationToken,
+        fence: &SessionFence,
     ) -> Result<(), RuntimeError> {
         let failed = |error: RuntimeError, outcome: &str| {
             RuntimeError::Failed(format!("can't restore volume {}: {error}; {outcome}", self.name))
@@ -48,7 +50,7 @@ impl VolumeOperation {
         if let Some(earlier) = earlier {
             labels = earlier;
         } else if let Some(existing) = existing {
-            if self.try_exchange(file, cancel).await.map_err(unchanged)? {
+            if self.try_exchange(file, cancel, fence).await.map_err(unchanged)? {
                 return Ok(());
             }
             let kept = existing["Labels"].as_object().into_iter().flatten();
@@ -57,6 +59,7 @@ impl VolumeOperation {
             self.check_unmounted().await?;
             self.remove_containers().await?;
         }
+        fence.begin_change()?;
         pending.begin(rewound(file)?, labels).await.map_err(unchanged)?;
         let Err(error) = self.refill().await else { return Ok(()) };
         if is_new && matches!(self.inspect().await, Ok(None)) && pending.end().await.is_ok() {
@@ -71,6 +74,7 @@ impl VolumeOperation {
         &self,
         file: &File,
         cancel: &CancellationToken,
+        fence: &SessionFence,
     ) -> Result<bool, RuntimeError> {
         let container = self.mount_for_restore(None).await?;
         let replace = async {
@@ -82,6 +86,8 @@ impl VolumeOperation {
                 let new = self.directory_of(&container).await?;
                 let written = new.clone();
                 blocking(move || Ok(syncfs(File::open(written)?)?)).await?;
+                self.check_unused().await?;
+                fence.begin_change()?;
                 self.exchange(new).await
             };
             let exchanged = exchange.await;

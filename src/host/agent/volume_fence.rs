@@ -1,0 +1,167 @@
+//! Keeps the attempts of an operation on volumes apart, and remembers what they have changed.
+//!
+//! An operation has one session at a time, with the work that outlives it. A later attempt ends the
+//! sessions of earlier ones. Nothing is stored, so after a restart the effect is unknown.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::sync::{OwnedMutexGuard, watch};
+use tokio::time::Instant;
+
+use super::runtime::RuntimeError;
+use super::sessions::SessionFailure;
+use crate::rpc::v1::{OperationFence, VolumeEffect};
+
+/// An operation without a session is forgotten after this time.
+const KEPT_TIME: Duration = Duration::from_secs(24 * 3600);
+const SUPERSEDED: &str = "a later attempt has begun";
+
+#[derive(Debug)]
+struct FencedOperation {
+    /// The highest attempt that a session has had.
+    attempt: watch::Sender<u64>,
+    turn: Arc<tokio::sync::Mutex<()>>,
+    /// The effect on each volume, by its place in the operation.
+    effects: Mutex<BTreeMap<u32, VolumeEffect>>,
+    used_at: Mutex<Instant>,
+}
+
+/// The operations of an agent, by the IDs of their cluster and their record.
+#[derive(Debug, Default)]
+pub(super) struct VolumeFences(Mutex<BTreeMap<(u64, u64), Arc<FencedOperation>>>);
+
+#[derive(Debug)]
+struct FenceTurn {
+    operation: Arc<FencedOperation>,
+    fence: OperationFence,
+    _guard: OwnedMutexGuard<()>,
+}
+
+/// The turn of a session, until its last clone is dropped. It is empty without an operation.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct SessionFence(Option<Arc<FenceTurn>>);
+
+impl VolumeFences {
+    fn operation(&self, fence: OperationFence) -> Arc<FencedOperation> {
+        let mut all = self.0.lock();
+        all.retain(|_, one| Arc::strong_count(one) > 1 || one.used_at.lock().elapsed() < KEPT_TIME);
+        let operation = all.entry((fence.cluster_id, fence.operation)).or_insert_with(|| {
+            Arc::new(FencedOperation {
+                attempt: watch::Sender::new(0),
+                turn: Arc::default(),
+                effects: Mutex::default(),
+                used_at: Mutex::new(Instant::now()),
+            })
+        });
+        *operation.used_at.lock() = Instant::now();
+        operation.clone()
+    }
+
+    /// Waits until no earlier session of the operation works. Refuses an earlier attempt.
+    pub(super) async fn enter(
+        &self,
+        fence: Option<OperationFence>,
+    ) -> Result<SessionFence, SessionFailure> {
+        let Some(fence) = fence else { return Ok(SessionFence::default()) };
+        let operation = self.operation(fence);
+        operation.attempt.send_modify(|attempt| *attempt = fence.attempt.max(*attempt));
+        let guard = operation.turn.clone().lock_owned().await;
+        if *operation.attempt.borrow() > fence.attempt {
+            return Err(SessionFailure::unreachable(SUPERSEDED.to_owned()));
+        }
+        if fence.is_waiting {
+            operation.effects.lock().entry(fence.place).or_insert(VolumeEffect::Unchanged);
+        }
+        Ok(SessionFence(Some(Arc::new(FenceTurn { operation, fence, _guard: guard }))))
+    }
+}
+
+impl SessionFence {
+    /// Returns when a later attempt has begun.
+    pub(super) async fn superseded(&self) -> SessionFailure {
+        let Some(turn) = &self.0 else { return std::future::pending().await };
+        let mut attempts = turn.operation.attempt.subscribe();
+        let _ = attempts.wait_for(|attempt| *attempt > turn.fence.attempt).await;
+        SessionFailure::unreachable(SUPERSEDED.to_owned())
+    }
+
+    /// Whether the leader has allowed an attempt to change the volume.
+    pub(super) fn has_begun(&self) -> bool {
+        self.0.as_ref().is_some_and(|turn| !turn.fence.is_waiting)
+    }
+
+    /// Has to precede the first change of the volume, which a superseded attempt must not make.
+    pub(crate) fn begin_change(&self) -> Result<(), RuntimeError> {
+        if let Some(turn) = &self.0
+            && *turn.operation.attempt.borrow() > turn.fence.attempt
+        {
+            return Err(RuntimeError::Unavailable(SUPERSEDED.to_owned()));
+        }
+        self.set_effect(VolumeEffect::Unknown);
+        Ok(())
+    }
+
+    /// Notes that the volume is whole, or removed.
+    pub(super) fn end_change(&self) {
+        self.set_effect(VolumeEffect::Written);
+    }
+
+    fn set_effect(&self, effect: VolumeEffect) {
+        if let Some(turn) = &self.0 {
+            turn.operation.effects.lock().insert(turn.fence.place, effect);
+        }
+    }
+
+    /// What all attempts have done to the volume.
+    pub(super) fn effect(&self) -> VolumeEffect {
+        let Some(turn) = &self.0 else { return VolumeEffect::Unknown };
+        turn.operation.effects.lock().get(&turn.fence.place).copied().unwrap_or_default()
+    }
+
+    /// Turns a lack of capacity into an error after which the leader makes another attempt.
+    pub(super) fn busy(&self, failure: SessionFailure) -> SessionFailure {
+        if self.has_begun() { SessionFailure::unreachable(failure.1) } else { failure }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt as _;
+
+    use super::*;
+
+    fn fence(attempt: u64, is_waiting: bool) -> Option<OperationFence> {
+        Some(OperationFence { cluster_id: 9, operation: 1, attempt, place: 0, is_waiting })
+    }
+
+    #[tokio::test]
+    async fn a_later_attempt_waits_for_the_work_of_an_earlier_one_which_changes_nothing() {
+        let fences = VolumeFences::default();
+        drop(fences.enter(fence(1, true)).await.unwrap());
+        let first = fences.enter(fence(1, false)).await.unwrap();
+        assert!(first.superseded().now_or_never().is_none());
+        let mut second = Box::pin(fences.enter(fence(2, false)));
+        assert!(second.as_mut().now_or_never().is_none());
+        first.superseded().await;
+        assert!(first.begin_change().is_err());
+        drop(first);
+        assert_eq!(second.await.unwrap().effect(), VolumeEffect::Unchanged);
+        assert!(fences.enter(fence(1, false)).await.is_err());
+    }
+
+    #[tokio::test]
+    async fn a_volume_is_unchanged_only_if_the_agent_has_seen_all_attempts() {
+        let restarted = VolumeFences::default();
+        assert_eq!(restarted.enter(fence(2, false)).await.unwrap().effect(), VolumeEffect::Unknown);
+        let fences = VolumeFences::default();
+        fences.enter(fence(1, true)).await.unwrap().begin_change().unwrap();
+        let second = fences.enter(fence(2, true)).await.unwrap();
+        assert_eq!(second.effect(), VolumeEffect::Unknown);
+        second.end_change();
+        drop(second);
+        assert_eq!(fences.enter(fence(3, false)).await.unwrap().effect(), VolumeEffect::Written);
+    }
+}
