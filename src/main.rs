@@ -31,10 +31,6 @@ fn main() -> ExitCode {
         let code = orch::agent::process::copy(action, Path::new(root), Path::new(path));
         return ExitCode::from(code);
     }
-    if words.len() == 2 && words[1] == orch::rpc::backup::WORKER_COMMAND {
-        orch::restic::worker();
-        return ExitCode::SUCCESS;
-    }
     if std::process::id() == 1
         && words.get(1).is_some_and(|command| command == "agent")
         && let Some(code) = orch::agent::process::init(&words)
@@ -43,6 +39,10 @@ fn main() -> ExitCode {
     }
     #[cfg(debug_assertions)]
     orch::fault::arm();
+    if words.len() == 2 && words[1] == orch::rpc::backup::WORKER_COMMAND {
+        orch::restic::worker();
+        return ExitCode::SUCCESS;
+    }
     if words.len() == 2 && words[1] == orch::network::proxy::WATCHDOG_COMMAND {
         return ExitCode::from(u8::from(orch::network::proxy::run_watchdog().is_err()));
     }

@@ -69,6 +69,8 @@ pub enum Capability {
     CommandAddresses,
     /// The agent sends `host` and `headers` of a check.
     CheckHeaders,
+    /// The agent can restore what is readable of a damaged snapshot.
+    RestoresDamaged,
 }
 
 impl Capability {
@@ -103,7 +105,8 @@ impl Capability {
             | Self::ConnectionRules
             | Self::ReplicaAddresses
             | Self::CommandAddresses
-            | Self::CheckHeaders => false,
+            | Self::CheckHeaders
+            | Self::RestoresDamaged => false,
         }
     }
 

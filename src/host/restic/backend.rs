@@ -15,7 +15,11 @@ use crate::store::SharedStore;
 
 pub(crate) static UPLOADED_BYTES: AtomicU64 = AtomicU64::new(0);
 
-pub(crate) struct StoreBackend(pub(crate) SharedStore);
+pub(crate) struct StoreBackend {
+    pub(crate) store: SharedStore,
+    /// A restore reads the index itself, since the library fails at a damaged file of it.
+    pub(crate) hides_index: bool,
+}
 
 fn path_of(kind: FileType, id: &Id) -> String {
     let name = id.to_hex();
@@ -39,7 +43,7 @@ impl StoreBackend {
         guarded(|| {
             let path = path_of(kind, id);
             let is_whole = |it: &Bytes| range.is_none_or(|(_, length)| it.len() == length as usize);
-            match self.0.read(&path, range)?.filter(is_whole) {
+            match self.store.read(&path, range)?.filter(is_whole) {
                 Some(contents) => Ok(contents),
                 // It may have expired since it was listed.
                 None if kind == FileType::Snapshot => Ok(Bytes::new()),
@@ -56,11 +60,14 @@ impl ReadBackend for StoreBackend {
 
     fn list_with_size(&self, kind: FileType) -> RusticResult<Vec<(Id, u32)>> {
         guarded(|| {
+            if kind == FileType::Index && self.hides_index {
+                return Ok(Vec::new());
+            }
             if kind == FileType::Config {
-                let config = self.0.read("config", None)?;
+                let config = self.store.read("config", None)?;
                 return Ok(Vec::from_iter(config.map(|it| (Id::default(), it.len() as u32))));
             }
-            let files = self.0.list(kind.dirname())?.into_iter();
+            let files = self.store.list(kind.dirname())?.into_iter();
             Ok(files.filter_map(|(name, size)| Some((name.parse().ok()?, size as u32))).collect())
         })
     }
@@ -93,11 +100,11 @@ impl WriteBackend for StoreBackend {
             }
             UPLOADED_BYTES.fetch_add(parts.size() as u64, Ordering::Relaxed);
             let contents = parts.into_vec().concat();
-            self.0.write(&path_of(kind, id), contents.into())
+            self.store.write(&path_of(kind, id), contents.into())
         })
     }
 
     fn remove(&self, kind: FileType, id: &Id, _: bool) -> RusticResult<()> {
-        guarded(|| lock::verify().and_then(|()| self.0.remove(&path_of(kind, id))))
+        guarded(|| lock::verify().and_then(|()| self.store.remove(&path_of(kind, id))))
     }
 }

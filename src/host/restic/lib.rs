@@ -6,21 +6,23 @@
 //! which nothing is written. Everything blocks. Start at `tasks`.
 
 mod backend;
+mod cipher;
 mod lock;
 mod losses;
 mod messages;
 mod outcome;
+mod progress;
 mod restore;
 mod save;
 mod store;
 mod tasks;
 mod trees;
 
-use std::io::{self, Write as _};
+use std::io;
 use std::sync::mpsc;
 use std::time::Duration;
 
-use orch_rpc::backup::{RepositoryLocation, WorkerJob, WorkerReply, WorkerTask};
+use orch_rpc::backup::{RepositoryLocation, WorkerJob, WorkerMessage, WorkerReply, WorkerTask};
 
 /// Time for the removal of its lock.
 const UNLOCK_TIMEOUT: Duration = Duration::from_secs(10);
@@ -30,14 +32,16 @@ pub fn worker() {
     // Its parent and the host's tasks matter more.
     let _ = std::fs::write("/proc/self/oom_score_adj", "1000");
     let _ = rustls::crypto::ring::default_provider().install_default();
+    progress::start_reports();
     let result = run().map_err(|error| outcome::worker_error(&error));
     let (unlocked, waiting) = mpsc::channel();
     std::thread::spawn(move || {
         lock::release();
         unlocked.send(())
     });
+    let _wait = progress::WaitGuard::begin();
     let _ = waiting.recv_timeout(UNLOCK_TIMEOUT);
-    let _ = io::stderr().write_all(&orch_rpc::pack(&result).unwrap_or_default());
+    progress::send(&WorkerMessage::Ended(Box::new(result)));
 }
 
 fn run() -> io::Result<WorkerReply> {
@@ -46,7 +50,7 @@ fn run() -> io::Result<WorkerReply> {
         return Ok(store::relay::serve(path));
     }
     outcome::supervise(move || {
-        let store = store::open(location, credentials.s3)?;
+        let store = store::open(location, credentials.s3, &task)?;
         tasks::run(&store, &credentials.key, task)
     })
 }

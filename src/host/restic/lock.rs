@@ -7,8 +7,6 @@
 use std::io;
 use std::time::{Duration, Instant};
 
-use aes256ctr_poly1305aes::Aes256CtrPoly1305Aes;
-use aes256ctr_poly1305aes::aead::{Aead as _, Nonce};
 use jiff::{SignedDuration, Timestamp};
 use parking_lot::Mutex;
 use rustic_core::repofile::MasterKey;
@@ -16,19 +14,17 @@ use rustix::process::{Pid, test_kill_process};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
-use crate::outcome;
+use crate::cipher::RepositoryCipher;
 use crate::store::SharedStore;
+use crate::{outcome, progress};
 
 const STALE_AFTER: SignedDuration = SignedDuration::from_mins(30);
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(300);
 /// Between the write of a lock and the second search for others.
 const SETTLE_TIME: Duration = Duration::from_millis(200);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-const NONCE_BYTES: usize = 16;
-/// The first byte of a file that is compressed.
-const COMPRESSED: u8 = 2;
 /// A decompressed lock. Internal.
-const LOCK_BYTES_MAX: usize = 64 << 10;
+const LOCK_BYTES_MAX: u64 = 64 << 10;
 
 static HELD: Mutex<Option<(RepositoryLocks, String)>> = Mutex::new(None);
 
@@ -74,33 +70,15 @@ fn pid_space() -> String {
 #[derive(Clone)]
 struct RepositoryLocks {
     store: SharedStore,
-    key: [u8; 64],
+    cipher: RepositoryCipher,
     is_exclusive: bool,
 }
 
 impl RepositoryLocks {
-    fn cipher(&self) -> Aes256CtrPoly1305Aes {
-        Aes256CtrPoly1305Aes::new(&self.key.into())
-    }
-
     fn write(&self) -> io::Result<String> {
-        let mut nonce = Nonce::<Aes256CtrPoly1305Aes>::default();
-        let random = rustls::crypto::ring::default_provider().secure_random;
-        random.fill(&mut nonce).map_err(|_| io::Error::other("no random numbers"))?;
-        let plain = serde_json::to_vec(&LockFile::own(self.is_exclusive))?;
-        let sealed = self.cipher().encrypt(&nonce, &plain[..]).map_err(io::Error::other)?;
-        let file = [&nonce[..], &sealed].concat();
+        let file = self.cipher.encrypt(&serde_json::to_vec(&LockFile::own(self.is_exclusive))?)?;
         let path = format!("locks/{}", hex::encode(Sha256::digest(&file)));
         self.store.write(&path, file.into()).map(|()| path)
-    }
-
-    fn decode(&self, file: &[u8]) -> Option<LockFile> {
-        let (nonce, sealed) = file.split_first_chunk::<NONCE_BYTES>()?;
-        let mut plain = self.cipher().decrypt(nonce.into(), sealed).ok()?;
-        if let [COMPRESSED, rest @ ..] = &plain[..] {
-            plain = zstd::bulk::decompress(rest, LOCK_BYTES_MAX).ok()?;
-        }
-        serde_json::from_slice(&plain).ok()
     }
 
     /// Removes stale locks, and describes one that is in the way.
@@ -109,7 +87,11 @@ impl RepositoryLocks {
         // restic ignores empty ones too.
         let paths = all.filter(|(_, size)| *size > 0).map(|(name, _)| format!("locks/{name}"));
         for path in paths.filter(|path| path != own) {
-            match self.store.read(&path, None)?.map(|file| self.decode(&file)) {
+            match self
+                .store
+                .read(&path, None)?
+                .map(|file| self.cipher.decode::<LockFile>(&file, LOCK_BYTES_MAX))
+            {
                 // It may have been renewed under another name.
                 None => return Ok(Some("another process".to_owned())),
                 Some(None) => return Ok(Some(format!("{path:.14}, which is damaged"))),
@@ -148,13 +130,12 @@ impl RepositoryLocks {
 /// Fails with `ResourceBusy` if others still have it after the timeout.
 pub(crate) fn acquire(
     store: &SharedStore,
-    MasterKey { mac, encrypt }: MasterKey,
+    key: MasterKey,
     is_exclusive: bool,
     timeout: Duration,
 ) -> io::Result<()> {
-    let key = [encrypt, mac.k, mac.r].concat().try_into();
-    let key = key.map_err(|_| io::Error::other("the repository's key has a wrong length"))?;
-    let locks = RepositoryLocks { store: store.clone(), key, is_exclusive };
+    let cipher = RepositoryCipher::new(key)?;
+    let locks = RepositoryLocks { store: store.clone(), cipher, is_exclusive };
     let began = Instant::now();
     while let Some(other) = locks.try_lock()? {
         release();
@@ -168,6 +149,7 @@ pub(crate) fn acquire(
         std::thread::sleep(RETRY_DELAY);
     }
     std::thread::spawn(|| {
+        progress::ignore_this_thread();
         loop {
             std::thread::sleep(RENEWAL_INTERVAL);
             // If it becomes stale and is removed, `verify` notices.

@@ -18,7 +18,7 @@ pub(crate) const CHECK: &str = "see \"A damaged repository\" in orch help schedu
 static FAILURE: OnceLock<BackupWorkerError> = OnceLock::new();
 
 /// Only the first one is reported.
-fn fail_with(error: BackupWorkerError) {
+pub(crate) fn fail_with(error: BackupWorkerError) {
     let _ = FAILURE.set(error);
 }
 

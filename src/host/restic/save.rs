@@ -6,7 +6,7 @@ use std::fs::File;
 use std::io::{self, Read, Take};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
-use std::sync::mpsc;
+use std::sync::{OnceLock, mpsc};
 
 use bytes::{Buf as _, Bytes};
 use jiff::Timestamp;
@@ -19,6 +19,8 @@ use rustix::fs::FileType;
 
 use crate::backend::UPLOADED_BYTES;
 use crate::outcome::{self, library_error};
+use crate::progress;
+use crate::restore::PATH_BYTES_MAX;
 use crate::tasks::OpenRepository;
 
 /// Precedes the backup's project and name.
@@ -34,6 +36,11 @@ pub(crate) const GO_SETUID: u32 = 1 << 23;
 pub(crate) const GO_SETGID: u32 = 1 << 22;
 const GO_CHARACTER: u32 = 1 << 21;
 const GO_STICKY: u32 = 1 << 20;
+/// What the directory of a restore may add to a path.
+const DESTINATION_BYTES: usize = 512;
+
+/// Names the first path that a restore may not be able to create.
+static LONG_PATH_WARNING: OnceLock<String> = OnceLock::new();
 
 type SourceEntry = ReadSourceEntry<Box<dyn Read + Send>>;
 
@@ -58,6 +65,7 @@ impl Read for ExactReader {
             }
             read => read,
         };
+        progress::add_done(read.as_ref().map_or(0, |length| *length as u64));
         read.inspect_err(|error| outcome::fail(format!("can't read {:?}: {error}", self.1)))
     }
 }
@@ -68,6 +76,15 @@ fn entry(
     mut meta: Metadata,
     open: Option<Box<dyn Read + Send>>,
 ) -> SourceEntry {
+    progress::step();
+    if path.as_os_str().len() + DESTINATION_BYTES > PATH_BYTES_MAX {
+        LONG_PATH_WARNING.get_or_init(|| {
+            format!(
+                "path {:.80}… may be too long for a restore; shorten it",
+                path.to_string_lossy()
+            )
+        });
+    }
     (meta.atime, meta.ctime) = (meta.mtime, meta.mtime);
     let node = Node::new_node(path.file_name().unwrap_or_default(), kind, meta);
     SourceEntry { path, node, open }
@@ -195,5 +212,6 @@ pub(crate) fn run(
     snapshot.id = file.id.to_hex().to_string();
     snapshot.bytes = file.summary.map_or(0, |summary| summary.total_bytes_processed);
     let uploaded_bytes = UPLOADED_BYTES.load(Ordering::Relaxed);
-    Ok(WorkerReply { snapshots: vec![snapshot], uploaded_bytes, ..WorkerReply::default() })
+    let warning = LONG_PATH_WARNING.get().cloned();
+    Ok(WorkerReply { snapshots: vec![snapshot], uploaded_bytes, warning, ..WorkerReply::default() })
 }

@@ -29,11 +29,13 @@ const SAVE_LOCK_TIMEOUT: Duration = Duration::from_secs(600);
 pub(crate) type OpenRepository = Repository<OpenStatus>;
 
 pub(crate) fn run(store: &SharedStore, key: &str, task: WorkerTask) -> io::Result<WorkerReply> {
+    let hides_index = matches!(task, WorkerTask::Restore { .. });
+    let backend = StoreBackend { store: store.clone(), hides_index };
     let repository = match &task {
         WorkerTask::Open { password, may_create } => {
-            open(store, &Credentials::password(password), *may_create)?
+            open(backend, &Credentials::password(password), *may_create)?
         }
-        _ => open(store, &Credentials::Masterkey(serde_json::from_str(key)?), false)?,
+        _ => open(backend, &Credentials::Masterkey(serde_json::from_str(key)?), false)?,
     };
     let key = repository.key();
     let lock = |is_exclusive, timeout| lock::acquire(store, key.clone(), is_exclusive, timeout);
@@ -59,11 +61,11 @@ pub(crate) fn run(store: &SharedStore, key: &str, task: WorkerTask) -> io::Resul
             lock(false, SAVE_LOCK_TIMEOUT)?;
             reply = save::run(repository, snapshot, SaveSource::Cluster(files))?;
         }
-        WorkerTask::Restore { snapshot, item, into } => {
+        WorkerTask::Restore { snapshot, item, into, allow_damaged } => {
             // The target may be full or read-only, or locked by a host that is lost. A restore
             // can't harm it, and fails if data is removed meanwhile.
             let _ = lock(false, LOCK_TIMEOUT);
-            restore::run(repository, &snapshot, &item, &into)?;
+            reply.unread = restore::run(store, repository, &snapshot, &item, &into, allow_damaged)?;
         }
         WorkerTask::Expire { backup, retention, current, now, kept } => {
             let expired = || {
@@ -104,11 +106,12 @@ fn of_backup(listed: WorkerReply, backup: &str) -> io::Result<Vec<BackupSnapshot
 }
 
 fn open(
-    store: &SharedStore,
+    backend: StoreBackend,
     credentials: &Credentials,
     may_create: bool,
 ) -> io::Result<OpenRepository> {
-    let backends = RepositoryBackends::new(Arc::new(StoreBackend(store.clone())), None);
+    let store = backend.store.clone();
+    let backends = RepositoryBackends::new(Arc::new(backend), None);
     let repository = Repository::new(&RepositoryOptions::default().no_cache(true), &backends);
     let repository = repository.map_err(library_error)?;
     if store.read("config", None)?.is_some() {

@@ -1,9 +1,9 @@
 //! The messages of the backup worker, and how it is run. It is a child process of a server, an agent
 //! or the command line, since its library can neither be cancelled nor survive damaged data.
 //!
-//! Its standard input begins with the job, and its standard error has the result. If the repository
-//! is a directory of another host, the rest of its input and its output are connected to a worker
-//! there. It stops when its input ends, so also when its parent is killed.
+//! Its standard input begins with the job, and its standard error has its progress and its result.
+//! If the repository is a directory of another host, the rest of its input and its output are
+//! connected to a worker there. It stops when its input ends, so also when its parent is killed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -15,7 +15,9 @@ use orch_model::time::{Millis, Timestamp};
 use orch_model::volume::VolumeIdentity;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::sync::mpsc;
+use tokio::process::ChildStderr;
+use tokio::sync::{mpsc, watch};
+use tokio::time::timeout;
 
 use crate::limits::SESSION_CHUNK_BYTES;
 use crate::{pack, unpack};
@@ -26,6 +28,8 @@ pub const WORKER_COMMAND: &str = "backup-worker";
 pub const CLUSTER_FILES: [&str; 2] = ["cluster.snap", "keyring"];
 /// A worker's result. Internal.
 pub const WORKER_REPLY_BYTES_MAX: usize = 256 << 20;
+/// A worker that neither advances nor waits for the network for this time hangs.
+pub const WORKER_SILENCE_MAX: Millis = Millis::from_secs(600);
 
 /// What the cluster keeps sealed.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -66,7 +70,14 @@ pub enum WorkerTask {
     /// Saves the [`CLUSTER_FILES`].
     SaveCluster(BackupSnapshot, [Bytes; 2]),
     /// Restores an item, under its name, into an empty directory.
-    Restore { snapshot: String, item: BackupItem, into: PathBuf },
+    Restore {
+        snapshot: String,
+        item: BackupItem,
+        into: PathBuf,
+        /// Leaves out what can't be read. An agent without `RestoresDamaged` ignores it.
+        #[serde(default)]
+        allow_damaged: bool,
+    },
     /// Removes the expired snapshots of a backup, and the data that only they have.
     Expire {
         backup: String,
@@ -117,6 +128,37 @@ pub struct WorkerReply {
     pub warning: Option<String>,
     #[serde(default)]
     pub losses: LossFindings,
+    #[serde(default)]
+    pub unread: UnreadPaths,
+}
+
+/// What a restore has left out. A directory ends in `/`, and stands for all that is in it.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct UnreadPaths {
+    /// The first ones, relative to the volume.
+    pub paths: Vec<String>,
+    /// The number of all.
+    pub count: u64,
+}
+
+/// How far a worker is with the contents of the files that it saves or restores.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WorkerProgress {
+    /// In bytes.
+    pub done: u64,
+    /// 0 if it is not known.
+    pub total: u64,
+    /// A sentence with S3's last error, while a request is being retried.
+    pub waiting: Option<String>,
+}
+
+/// What a worker writes to its standard error, each after its length.
+#[derive(Serialize, Deserialize)]
+pub enum WorkerMessage {
+    /// The worker hangs if no message follows within this time.
+    Progress { progress: WorkerProgress, next_within: Millis },
+    /// The last one.
+    Ended(Box<Result<WorkerReply, BackupWorkerError>>),
 }
 
 impl WorkerReply {
@@ -136,7 +178,7 @@ impl WorkerReply {
 /// never read by another release.
 #[derive(Debug, Clone, Serialize, Deserialize, thiserror::Error)]
 pub enum BackupWorkerError {
-    /// Data of the repository can't be decrypted. New snapshots would refer to it.
+    /// Data of the repository is missing or can't be decrypted. New snapshots would refer to it.
     #[error("{0}")]
     DamagedData(String),
     /// The task has failed with this message.
@@ -149,6 +191,8 @@ pub enum BackupWorkerError {
     NoPipes,
     #[error("the backup worker has ended without a result ({status}); check the host's memory")]
     NoResult { status: String },
+    #[error("the backup worker has hung for {0}; check the disks of the volume and of the target")]
+    Hung(Millis),
 }
 
 /// The request of a session. The agent adds the directories of volumes to the task.
@@ -156,6 +200,9 @@ pub enum BackupWorkerError {
 pub struct AgentBackupJob {
     pub job: WorkerJob,
     pub volumes: VolumeStep,
+    /// Asks for `backup_progress` frames, at which servers below format 5 may end the session.
+    #[serde(default)]
+    pub reports_progress: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -173,11 +220,21 @@ pub enum VolumeStep {
     },
 }
 
-/// Returns when the worker has exited; the end of `input` makes it do so.
+/// None at the end of the pipe, or if the worker has crashed and written something else.
+async fn next_message(stderr: &mut ChildStderr) -> Option<WorkerMessage> {
+    let length = stderr.read_u64().await.ok()?;
+    let mut bytes = Vec::new();
+    let mut message = stderr.take(length.min(WORKER_REPLY_BYTES_MAX as u64));
+    message.read_to_end(&mut bytes).await.ok()?;
+    unpack(&bytes).ok()
+}
+
+/// Returns when the worker has exited, or was killed since it hung; the end of `input` makes it exit.
 pub async fn run_worker(
     job: WorkerJob,
     mut input: mpsc::Receiver<Bytes>,
     output: mpsc::Sender<Bytes>,
+    progress: watch::Sender<WorkerProgress>,
 ) -> Result<WorkerReply, BackupWorkerError> {
     let packed = pack(&job).map_err(|error| BackupWorkerError::Failed(error.to_string()))?;
     drop(job);
@@ -187,7 +244,7 @@ pub async fn run_worker(
     let failed = |error: std::io::Error| BackupWorkerError::Process(error.to_string());
     let mut child = command.spawn().map_err(failed)?;
     let pipes = child.stdin.take().zip(child.stdout.take()).zip(child.stderr.take());
-    let ((mut stdin, mut stdout), stderr) = pipes.ok_or(BackupWorkerError::NoPipes)?;
+    let ((mut stdin, mut stdout), mut stderr) = pipes.ok_or(BackupWorkerError::NoPipes)?;
     let write = async move {
         stdin.write_u64(packed.len() as u64).await?;
         stdin.write_all(&packed).await?;
@@ -210,13 +267,29 @@ pub async fn run_worker(
         let _ = tokio::join!(write, read);
         std::future::pending().await
     };
-    let mut stderr = stderr.take(WORKER_REPLY_BYTES_MAX as u64);
-    let mut result = Vec::new();
-    tokio::select! {
-        done = stderr.read_to_end(&mut result) => drop(done.map_err(failed)?),
-        () = relay => {}
+    let follow = async move {
+        let mut limit = WORKER_SILENCE_MAX;
+        loop {
+            match timeout(limit.as_duration(), next_message(&mut stderr)).await {
+                Ok(Some(WorkerMessage::Progress { progress: now, next_within })) => {
+                    progress.send_replace(now);
+                    limit = next_within;
+                }
+                Ok(Some(WorkerMessage::Ended(result))) => return Some(*result),
+                Ok(None) => return None,
+                Err(_) => return Some(Err(BackupWorkerError::Hung(limit))),
+            }
+        }
+    };
+    let result = tokio::select! {
+        result = follow => result,
+        never = relay => never,
+    };
+    if let Some(Err(hung @ BackupWorkerError::Hung(_))) = result {
+        // A process that waits for a disk exits only when that answers.
+        child.start_kill().map_err(failed)?;
+        return Err(hung);
     }
-    drop(stderr);
     let status = child.wait().await.map_err(failed)?;
-    unpack(&result).map_err(|_| BackupWorkerError::NoResult { status: status.to_string() })?
+    result.unwrap_or_else(|| Err(BackupWorkerError::NoResult { status: status.to_string() }))
 }

@@ -1,7 +1,9 @@
 //! What must fail a backup or a restore, and leave the repository and the volume intact.
 
 use super::BackupSite;
-use crate::support::SmallDisk;
+use super::bucket::BucketFault::{HalfBody, NoAnswer, Status};
+use super::bucket::TestBucket;
+use crate::support::{SmallDisk, processes_with};
 
 #[test]
 fn nothing_that_is_incomplete_counts_as_saved_or_restored() {
@@ -82,4 +84,50 @@ fn removing_a_snapshot_frees_a_full_target() {
     site.run("echo > $V/data/new; orch backup run b").code(1).says(&["--snapshot ID"]);
     site.run(&format!("orch backup rm b -y --snapshot {}", site.snapshots()[1])).ok();
     site.run("orch backup run b; restic check --read-data").ok();
+}
+
+#[test]
+fn a_restore_outlasts_faults_of_s3_and_saves_what_damage_has_left() {
+    let mut site = BackupSite::start();
+    let bucket = TestBucket::start(site.cluster.path().join("targets"));
+    site.cluster.set_environment("n2", "ORCH_TEST_S3_SECOND_MS", Some("20"));
+    site.cluster.set_environment("n2", "ORCH_TEST_WORKER_SILENCE_MS", Some("2000"));
+    site.cluster.restart("n2");
+    let volumes = site.cluster.member("n2").data_dir.join("volumes");
+    site.prelude += &format!(
+        "W={}; export AWS_ACCESS_KEY_ID=a AWS_SECRET_ACCESS_KEY=b
+         restore() {{ orch backup restore b data --node n2 --as \"$@\"; }}\n",
+        volumes.display()
+    );
+    site.run(&format!(
+        "head -c 99K /dev/urandom > $V/data/kept
+         orch backup put b --to s3:http://{}/bucket/b --password-file pw --every 3650d
+         head -c 300K /dev/urandom > $V/data/lost; orch backup run b",
+        bucket.address
+    ))
+    .ok();
+
+    let outage = [Status(503), Status(429), NoAnswer, HalfBody];
+    bucket.fail(&outage.repeat(2));
+    site.run("restore whole; restic restore latest -t .; diff -r data $W/whole").ok();
+    bucket.fail(&[Status(403)]);
+    site.run("! restore denied --allow-damaged; [ ! -e $W/denied ]").ok().says(&["answered 403"]);
+
+    bucket.fail(&[Status(503); 999]);
+    site.run("exec > log 2>&1; restore hung &").ok();
+    site.wait("orch status | grep 'waiting for S3'");
+    let parent = format!("PPid:\t{}\n", site.cluster.process("n2").id());
+    let worker = processes_with(&["orch", "backup-worker"]).into_iter().find(|pid| {
+        std::fs::read_to_string(format!("/proc/{pid}/status")).is_ok_and(|it| it.contains(&parent))
+    });
+    site.run(&format!("kill -STOP {}", worker.unwrap())).ok();
+    site.wait("grep 'has hung' log");
+    bucket.fail(&[]);
+
+    let pack = "$(ls -S $R/data/*/* | head -1)";
+    site.run(&format!("echo damage | dd of={pack} seek=9 conv=notrunc")).ok();
+    site.run("for index in $R/index/*; do echo damage > $index; done").ok();
+    site.run("! restore rest").ok().says(&["lost can't be read", "--allow-damaged"]);
+    site.run("restore rest --allow-damaged").code(1).says(&["1 path", "lost"]);
+    site.run("rm data/lost; diff -r data $W/rest").ok();
 }

@@ -9,7 +9,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tonic::Streaming;
 
 pub(crate) use self::local_copy::remove_leftovers;
@@ -22,8 +22,8 @@ use crate::limits::{SESSION_CHUNK_BYTES, SESSION_QUEUE_MAX};
 use crate::rpc;
 use crate::rpc::AgentErrorCode;
 use crate::rpc::backup::{
-    AgentBackupJob, BackupWorkerError, RepositoryLocation, VolumeStep, WorkerJob, WorkerReply,
-    run_worker,
+    AgentBackupJob, BackupWorkerError, RepositoryLocation, VolumeStep, WorkerJob, WorkerProgress,
+    WorkerReply, run_worker,
 };
 use crate::rpc::v1::SessionFrame;
 use crate::rpc::v1::session_frame::Frame;
@@ -33,11 +33,13 @@ struct PendingWorker {
     job: WorkerJob,
     input: mpsc::Receiver<Bytes>,
     output: mpsc::Sender<Bytes>,
+    progress: watch::Sender<WorkerProgress>,
 }
 
 impl PendingWorker {
     async fn run(self) -> Result<WorkerReply, SessionFailure> {
-        run_worker(self.job, self.input, self.output).await.map_err(|error| match error {
+        let done = run_worker(self.job, self.input, self.output, self.progress).await;
+        done.map_err(|error| match error {
             BackupWorkerError::DamagedData(why) => SessionFailure(AgentErrorCode::DamagedData, why),
             // It may have been killed, as when its agent stops, so a restore is tried again.
             BackupWorkerError::NoResult { .. } => SessionFailure::unreachable(error.to_string()),
@@ -69,7 +71,8 @@ impl AgentSession {
         request: &[u8],
         incoming: &mut Streaming<SessionFrame>,
     ) -> Result<(), SessionFailure> {
-        let AgentBackupJob { job, volumes } = rpc::unpack(request).map_err(failed)?;
+        let AgentBackupJob { job, volumes, reports_progress } =
+            rpc::unpack(request).map_err(failed)?;
         if let RepositoryLocation::Directory(path) = &job.location {
             let path = path.clone();
             let roots = self.volume_access().await?.volume_roots;
@@ -78,7 +81,8 @@ impl AgentSession {
         let (to_worker, input) = mpsc::channel(SESSION_QUEUE_MAX);
         let (output, mut from_worker) = mpsc::channel(SESSION_QUEUE_MAX);
         let session = self.clone();
-        let worker = PendingWorker { job, input, output };
+        let (progress, mut changes) = watch::channel(WorkerProgress::default());
+        let worker = PendingWorker { job, input, output, progress };
         // It resumes tasks and removes its files, also if the session is dropped.
         let work = tokio::spawn(async move {
             match volumes {
@@ -92,8 +96,19 @@ impl AgentSession {
             }
         });
         let send = async {
-            while let Some(chunk) = from_worker.recv().await {
-                self.send(Frame::Stdout(chunk)).await?;
+            loop {
+                let frame = tokio::select! {
+                    biased;
+                    Ok(()) = changes.changed(), if reports_progress => {
+                        let packed = rpc::pack(&*changes.borrow()).map_err(failed)?;
+                        Frame::BackupProgress(packed.into())
+                    }
+                    chunk = from_worker.recv() => match chunk {
+                        Some(chunk) => Frame::Stdout(chunk),
+                        None => break,
+                    },
+                };
+                self.send(frame).await?;
             }
             let reply = rpc::pack(&work.await.map_err(failed)??).map_err(failed)?;
             for chunk in reply.chunks(SESSION_CHUNK_BYTES) {

@@ -26,6 +26,7 @@ pub(super) async fn run(
     };
     let _permit = ContainerPermit::acquire(&project).map_err(|it| session.fence.busy(it))?;
     let _lock = locks::exclusive(LockKey::Volume(name.clone())).await;
+    let mut reply = WorkerReply::default();
     let download = |directory: PathBuf| async {
         let restored = directory.join(&item.name);
         if let WorkerTask::Restore { into, .. } = &mut worker.job.task {
@@ -33,7 +34,7 @@ pub(super) async fn run(
         }
         let unchanged =
             |SessionFailure(code, why)| SessionFailure(code, format!("{why}; nothing was changed"));
-        worker.run().await.map_err(unchanged)?;
+        reply = worker.run().await.map_err(unchanged)?;
         session.fence.begin_change()?;
         Ok::<_, SessionFailure>(restored)
     };
@@ -70,5 +71,5 @@ pub(super) async fn run(
     records.accept_replacement(&volume).await;
     handovers.remove(&volume).await;
     session.fence.end_change();
-    Ok(WorkerReply::default())
+    Ok(reply)
 }

@@ -59,11 +59,18 @@ impl DirectoryStore {
         }
     }
 
+    fn check_present(&self, name: &str) -> io::Result<()> {
+        if name == "config" || self.0.join("config").try_exists()? {
+            return Ok(());
+        }
+        Err(io::Error::other("the repository is gone; check that its disk is mounted"))
+    }
+
     fn write(&self, name: &str, path: &Path, contents: &[u8]) -> io::Result<()> {
         if name.starts_with("keys/") {
             DIRECTORIES.iter().try_for_each(|one| create_directory(&self.0.join(one)))?;
-        } else if name != "config" && !self.0.join("config").try_exists()? {
-            return Err(io::Error::other("the repository is gone; check that its disk is mounted"));
+        } else {
+            self.check_present(name)?;
         }
         if name.starts_with("locks/") {
             self.remove_abandoned();
@@ -95,7 +102,9 @@ impl DirectoryStore {
         match request {
             StoreRequest::List(_) => list(path, &mut reply.files)?,
             StoreRequest::Read(_, range) => {
-                let Some(mut file) = unless_missing(File::open(path))? else { return Ok(reply) };
+                let Some(mut file) = unless_missing(File::open(path))? else {
+                    return self.check_present(name).map(|()| reply);
+                };
                 let (offset, length) = range.unwrap_or((0, u32::MAX));
                 let mut bytes = Vec::new();
                 file.seek(SeekFrom::Start(offset.into()))?;

@@ -8,8 +8,10 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use orch_rpc::backup::RepositoryLocation;
+use orch_rpc::backup::{RepositoryLocation, WorkerTask};
 use serde::{Deserialize, Serialize};
+
+use crate::progress;
 
 /// A file that is read or relayed at once. Internal.
 pub(crate) const FILE_BYTES_MAX: u64 = 1 << 30;
@@ -38,20 +40,24 @@ pub(crate) trait FileStore: Send + Sync {
 
     /// Leaves out what is not named by a hash, such as temporary files.
     fn list(&self, directory: &str) -> io::Result<Vec<(String, u64)>> {
+        progress::step();
         let mut files = self.call(&StoreRequest::List(directory.to_owned()))?.files;
         files.retain(|(name, _)| name.len() == 64 && name.bytes().all(|it| it.is_ascii_hexdigit()));
         Ok(files)
     }
 
     fn read(&self, path: &str, range: Option<(u32, u32)>) -> io::Result<Option<Bytes>> {
+        progress::step();
         Ok(self.call(&StoreRequest::Read(path.to_owned(), range))?.contents)
     }
 
     fn write(&self, path: &str, contents: Bytes) -> io::Result<()> {
+        progress::step();
         self.call(&StoreRequest::Write(path.to_owned(), contents)).map(drop)
     }
 
     fn remove(&self, path: &str) -> io::Result<()> {
+        progress::step();
         self.call(&StoreRequest::Remove(path.to_owned())).map(drop)
     }
 }
@@ -69,14 +75,20 @@ impl StoreRequest {
     }
 }
 
+#[cfg(test)]
+pub(crate) fn in_directory(path: &std::path::Path) -> SharedStore {
+    Arc::new(directory::DirectoryStore(path.to_owned()))
+}
+
 pub(crate) fn open(
     location: RepositoryLocation,
     s3: Option<(String, String)>,
+    task: &WorkerTask,
 ) -> io::Result<SharedStore> {
     // Also notices the end of the parent.
     let relayed = relay::RelayedStore::start();
     Ok(match location {
-        RepositoryLocation::S3(location) => Arc::new(s3::S3Store::new(location, s3)?),
+        RepositoryLocation::S3(location) => Arc::new(s3::S3Store::new(location, s3, task)?),
         RepositoryLocation::Directory(path) => Arc::new(directory::DirectoryStore(path)),
         RepositoryLocation::Relayed => Arc::new(relayed),
     })

@@ -13,6 +13,7 @@ use serde::de::DeserializeOwned;
 use super::directory::DirectoryStore;
 use super::{FILE_BYTES_MAX, FileStore, StoreReply, StoreRequest};
 use crate::outcome;
+use crate::progress::WaitGuard;
 
 pub(crate) fn receive<T: DeserializeOwned>(max: u64) -> io::Result<T> {
     let mut length = [0; 8];
@@ -45,6 +46,8 @@ impl RelayedStore {
 
 impl FileStore for RelayedStore {
     fn call(&self, request: &StoreRequest) -> io::Result<StoreReply> {
+        // The parent of the other worker notices if that hangs.
+        let _wait = WaitGuard::begin();
         let replies = self.0.lock();
         send(request)?;
         replies.recv().map_err(io::Error::other)?.map_err(io::Error::other)
@@ -55,16 +58,21 @@ impl FileStore for RelayedStore {
 pub(crate) fn serve(path: &Path) -> WorkerReply {
     let store = DirectoryStore(path.to_owned());
     let mut locks = BTreeSet::new();
+    let mut wait = WaitGuard::begin();
     while let Ok(request) = receive(FILE_BYTES_MAX) {
+        drop(wait);
         if let StoreRequest::Write(path, _) = &request
             && path.starts_with("locks/")
         {
             locks.insert(path.clone());
         }
-        if send(&store.call(&request).map_err(|error| error.to_string())).is_err() {
+        let reply = store.call(&request).map_err(|error| error.to_string());
+        wait = WaitGuard::begin();
+        if send(&reply).is_err() {
             break;
         }
     }
+    drop(wait);
     locks.iter().for_each(|path| drop(store.remove(path)));
     WorkerReply::default()
 }

@@ -364,6 +364,7 @@ pub(crate) fn comes_from_agents(frame: &v1::SessionFrame) -> bool {
                 | Frame::Volumes(_)
                 | Frame::Facts(_)
                 | Frame::PassStatus(_)
+                | Frame::BackupProgress(_)
                 | Frame::Exit(_)
                 | Frame::Error(_)
         )

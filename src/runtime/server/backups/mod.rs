@@ -8,7 +8,7 @@ mod run;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-pub use self::repository::{BackupRepository, BackupRepositoryError};
+pub use self::repository::{BackupRepository, BackupRepositoryError, SnapshotRestore};
 use crate::consensus::controller::Supervisor;
 use crate::model::backup::BackupId;
 use crate::model::name::ProjectName;

@@ -4,11 +4,11 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep};
 
 use crate::limits::SESSION_QUEUE_MAX;
-use crate::model::backup::{BackupPlan, BackupTarget};
+use crate::model::backup::{BackupItem, BackupPlan, BackupTarget};
 use crate::model::capability::Capability;
 use crate::model::name::NodeName;
 use crate::model::node::NodeState;
@@ -16,13 +16,15 @@ use crate::model::reason::legacy;
 use crate::rpc;
 use crate::rpc::AgentErrorCode;
 use crate::rpc::backup::{
-    AgentBackupJob, BackupWorkerError, RepositoryCredentials, RepositoryLocation, VolumeStep,
-    WORKER_REPLY_BYTES_MAX, WorkerJob, WorkerReply, WorkerTask, run_worker,
+    AgentBackupJob, BackupWorkerError, RepositoryCredentials, RepositoryLocation, UnreadPaths,
+    VolumeStep, WORKER_REPLY_BYTES_MAX, WorkerJob, WorkerProgress, WorkerReply, WorkerTask,
+    run_worker,
 };
 use crate::rpc::v1::SessionRequest;
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::session_request::Kind;
 use crate::secrets::vault::{Vault, VaultError};
+use crate::state::format::Rule;
 use crate::{AgentCall, AgentCallError, SessionChannels, SessionError, SessionOpener};
 
 /// Time for an agent to connect to a new leader.
@@ -57,10 +59,13 @@ pub enum BackupRepositoryError {
     /// The input of a worker on a node has ended.
     #[error("cancelled")]
     Cancelled,
+    /// The agent would ignore `allow_damaged`.
+    #[error("node {0} can't restore a damaged snapshot; upgrade its agent, or use another node")]
+    NeedsNewerAgent(NodeName),
 }
 
 impl BackupRepositoryError {
-    /// Whether the task has found data that can't be decrypted.
+    /// Whether the task has found data that is missing or can't be decrypted.
     pub fn is_damaged_data(&self) -> bool {
         matches!(self, Self::Worker(BackupWorkerError::DamagedData(_)))
     }
@@ -76,6 +81,20 @@ impl BackupRepositoryError {
             other => Self::Agent(other),
         }
     }
+}
+
+/// An item of a snapshot, and the volume that it becomes.
+pub struct SnapshotRestore {
+    /// The snapshot's full ID.
+    pub snapshot: String,
+    pub item: BackupItem,
+    pub node: NodeName,
+    /// The volume's name on the node.
+    pub name: String,
+    pub project: String,
+    pub may_replace: bool,
+    /// Whether to leave out what can't be read, instead of failing.
+    pub allow_damaged: bool,
 }
 
 pub struct BackupRepository<'r> {
@@ -142,12 +161,43 @@ impl<'r> BackupRepository<'r> {
         done.map_err(|_| BackupRepositoryError::Timeout)?
     }
 
+    /// Restores a volume, and returns what it has left out. Dropping the future ends it.
+    pub async fn restore(
+        &self,
+        restore: SnapshotRestore,
+        progress: watch::Sender<WorkerProgress>,
+    ) -> Result<UnreadPaths, BackupRepositoryError> {
+        let SnapshotRestore { snapshot, item, node, name, project, may_replace, allow_damaged } =
+            restore;
+        let state = self.vault.consensus().views().borrow().state.clone();
+        if allow_damaged && state.node(&node).is_some_and(|it| !it.can(Capability::RestoresDamaged))
+        {
+            return Err(BackupRepositoryError::NeedsNewerAgent(node));
+        }
+        drop(state);
+        let task = WorkerTask::Restore { snapshot, item, into: Default::default(), allow_damaged };
+        let step = VolumeStep::Restore { name, project, may_replace };
+        Ok(self.run_reporting(task, Some((&node, step)), progress).await?.unread)
+    }
+
     /// Runs a task on a node, or else here. Dropping the future ends it.
     pub async fn run(
         &self,
         task: WorkerTask,
         on: Option<(&NodeName, VolumeStep)>,
     ) -> Result<WorkerReply, BackupRepositoryError> {
+        self.run_reporting(task, on, watch::Sender::default()).await
+    }
+
+    /// Like `run`. A node reports no progress if its agent or any server is of an older release.
+    pub async fn run_reporting(
+        &self,
+        task: WorkerTask,
+        on: Option<(&NodeName, VolumeStep)>,
+        progress: watch::Sender<WorkerProgress>,
+    ) -> Result<WorkerReply, BackupRepositoryError> {
+        let reports_progress =
+            self.vault.consensus().views().borrow().state.has(Rule::VolumeOperations);
         let (location, remote) = match self.target {
             BackupTarget::S3(location) => (RepositoryLocation::S3(location.clone()), None),
             BackupTarget::Directory { node, path } => {
@@ -170,8 +220,9 @@ impl<'r> BackupRepository<'r> {
                 credentials: RepositoryCredentials::default(),
                 task: WorkerTask::Serve,
             };
-            let job = AgentBackupJob { job, volumes: VolumeStep::None };
-            let ended = self.on_node(node, job, requests.1, replies.0).await;
+            let job = AgentBackupJob { job, volumes: VolumeStep::None, reports_progress: false };
+            let ended =
+                self.on_node(node, job, requests.1, replies.0, watch::Sender::default()).await;
             let node = node.clone();
             match ended {
                 Ok(_) => BackupRepositoryError::TargetClosed { node },
@@ -182,9 +233,10 @@ impl<'r> BackupRepository<'r> {
         let work = async {
             match on {
                 Some((node, volumes)) => {
-                    self.on_node(node, AgentBackupJob { job, volumes }, replies.1, requests.0).await
+                    let job = AgentBackupJob { job, volumes, reports_progress };
+                    self.on_node(node, job, replies.1, requests.0, progress).await
                 }
-                None => run_worker(job, replies.1, requests.0)
+                None => run_worker(job, replies.1, requests.0, progress)
                     .await
                     .map_err(BackupRepositoryError::Worker),
             }
@@ -201,6 +253,7 @@ impl<'r> BackupRepository<'r> {
         job: AgentBackupJob,
         mut input: mpsc::Receiver<Bytes>,
         output: mpsc::Sender<Bytes>,
+        progress: watch::Sender<WorkerProgress>,
     ) -> Result<WorkerReply, BackupRepositoryError> {
         let kind = Kind::Backup(rpc::pack(&job).map_err(AgentCallError::Malformed)?.into());
         let mut call = AgentCall::on_node(self, node, kind).await?;
@@ -218,6 +271,11 @@ impl<'r> BackupRepository<'r> {
                     Frame::Stdout(chunk) => drop(output.send(chunk).await),
                     Frame::Stderr(chunk) if reply.len() < WORKER_REPLY_BYTES_MAX => {
                         reply.extend(chunk)
+                    }
+                    Frame::BackupProgress(packed) => {
+                        if let Ok(now) = rpc::unpack(&packed) {
+                            progress.send_replace(now);
+                        }
                     }
                     Frame::Exit(_) => {
                         return rpc::unpack(&reply)

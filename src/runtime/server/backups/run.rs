@@ -2,8 +2,11 @@
 //! expires after a run with an error.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
+use std::time::Duration;
 
 use futures::StreamExt as _;
+use tokio::sync::watch;
 
 use super::before::{self, BeforeCommandError};
 use super::{BackupController, BackupRepository, BackupRepositoryError};
@@ -18,7 +21,9 @@ use crate::model::capability::Capability;
 use crate::model::name::{JobId, NodeName, ProjectName};
 use crate::model::ownership::{ClusterName, NameKind};
 use crate::model::time::Timestamp;
-use crate::rpc::backup::{LossFindings, LossQuery, VolumeStep, WorkerReply, WorkerTask};
+use crate::rpc::backup::{
+    LossFindings, LossQuery, VolumeStep, WorkerProgress, WorkerReply, WorkerTask,
+};
 use crate::rpc::v1::VolumeRequest;
 use crate::secrets::vault::VaultError;
 use crate::state::Rejected;
@@ -30,6 +35,7 @@ use crate::volumes::{found_volume, list};
 const GROUPS_IN_FLIGHT: usize = 2;
 /// Losses that a run records. The snapshots of further ones stay too, and a later run records them.
 const LOSSES_RECORDED: usize = 64;
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Why a run has failed, or has not saved a group of volumes.
 #[derive(Debug, thiserror::Error)]
@@ -99,6 +105,7 @@ fn add_snapshot(report: &mut BackupReport, reply: &WorkerReply) {
     }
     report.uploaded_bytes = report.uploaded_bytes.saturating_add(reply.uploaded_bytes);
     report.longest_pause = report.longest_pause.max(reply.pause);
+    report.warning = report.warning.take().or_else(|| reply.warning.as_deref().map(one_line));
 }
 
 pub(super) async fn run(
@@ -200,7 +207,8 @@ impl BackupAttempt<'_> {
             loss.series = one_line(&loss.series);
             loss.node = one_line(&loss.node);
         }
-        report.warning = open.first().map(|loss| one_line(&loss.to_string()));
+        report.warning =
+            open.first().map(|loss| one_line(&loss.to_string())).or(report.warning.take());
         let state = self.controller.state();
         let known = state.backup_plans().get(&self.plan.id).ok_or(BackupRunError::Cancelled)?;
         let has_changed = known.losses.open != open || !repaired.is_empty();
@@ -281,11 +289,21 @@ impl BackupAttempt<'_> {
             if groups.is_empty() {
                 break;
             }
-            let each =
-                groups.into_iter().map(|group| async { (self.save_group(&group).await, group) });
-            let mut results =
-                futures::stream::iter(Vec::from_iter(each)).buffer_unordered(GROUPS_IN_FLIGHT);
-            while let Some((result, group)) = results.next().await {
+            let mut each = Vec::new();
+            let mut workers = Vec::new();
+            for group in groups {
+                let (progress, worker) = watch::channel(WorkerProgress::default());
+                workers.push(worker);
+                each.push(async move { (self.save_group(&group, progress).await, group) });
+            }
+            let mut results = futures::stream::iter(each).buffer_unordered(GROUPS_IN_FLIGHT);
+            loop {
+                let next = tokio::select! {
+                    biased;
+                    next = results.next() => next,
+                    never = self.record_progress(report, &workers) => match never {},
+                };
+                let Some((result, group)) = next else { break };
                 let node = &group[0].copy.node;
                 match result {
                     Ok(None) => {}
@@ -317,6 +335,28 @@ impl BackupAttempt<'_> {
             return Err(BackupRunError::NoVolumes(self.plan.id.project.clone()));
         }
         Ok(series)
+    }
+
+    /// Records the report with the bytes of the running workers, and with what one waits for.
+    async fn record_progress(
+        &self,
+        report: &BackupReport,
+        workers: &[watch::Receiver<WorkerProgress>],
+    ) -> Infallible {
+        let mut recorded = report.clone();
+        loop {
+            tokio::time::sleep(PROGRESS_INTERVAL).await;
+            let mut now = report.clone();
+            // The channel of a worker that has ended is closed.
+            for worker in workers.iter().filter(|it| it.has_changed().is_ok()) {
+                let progress = worker.borrow();
+                now.bytes = now.bytes.saturating_add(progress.done);
+                now.warning = progress.waiting.as_deref().map(one_line).or(now.warning);
+            }
+            if now != recorded && self.record(now.clone(), Vec::new()).await.is_ok() {
+                recorded = now;
+            }
+        }
     }
 
     async fn record(
@@ -384,6 +424,7 @@ impl BackupAttempt<'_> {
     async fn save_group(
         &self,
         group: &[BackupSource],
+        progress: watch::Sender<WorkerProgress>,
     ) -> Result<Option<(WorkerReply, Vec<SavedCopy>)>, BackupRunError> {
         let node = &group[0].copy.node;
         let mut snapshot = self.new_snapshot(node.as_str());
@@ -406,7 +447,7 @@ impl BackupAttempt<'_> {
         let identities = saved.iter().map(|one| one.identity.clone()).collect();
         let step = VolumeStep::Save { identities, max_pause: self.plan.spec.max_pause };
         let task = WorkerTask::SaveVolumes(snapshot, Vec::new());
-        let reply = self.repository.run(task, Some((node, step))).await?;
+        let reply = self.repository.run_reporting(task, Some((node, step)), progress).await?;
         Ok(Some((reply, saved)))
     }
 }

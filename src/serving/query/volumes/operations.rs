@@ -152,8 +152,12 @@ fn backup_progress(state: &State, plan: &BackupPlan) -> Option<InProgressRow> {
     let saved = run.report.saved;
     let total = state.backup_sources(plan).len() as u64;
     let name = &plan.id.name;
-    let message = match total {
-        0 => format!("backup {name} is running"),
+    // The size of the last good run is the only estimate for a volume that is being saved.
+    let last = plan.runs.iter().find(|one| one.id != run.id && one.report.errors.is_empty());
+    let by_size = last.and_then(|last| percent(run.report.bytes, last.report.bytes));
+    let message = match (total, &run.report.warning) {
+        (_, Some(warning)) => format!("backup {name} is running; {warning}"),
+        (0, None) => format!("backup {name} is running"),
         _ => format!("backup {name} has saved {saved} of {total} volumes"),
     };
     Some(InProgressRow {
@@ -163,7 +167,7 @@ fn backup_progress(state: &State, plan: &BackupPlan) -> Option<InProgressRow> {
         what: name.to_string(),
         node: None,
         phase: BackupRunState::Running.to_string(),
-        percent: percent(saved, total),
+        percent: percent(saved, total).max(by_size.map(|share| share.min(99))),
         message,
         started_at: Time(run.started_at),
     })

@@ -5,11 +5,11 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use orch_rpc::backup::{
-    CLUSTER_FILES, RepositoryCredentials, RepositoryLocation, WorkerJob, WorkerReply, WorkerTask,
-    run_worker,
+    CLUSTER_FILES, RepositoryCredentials, RepositoryLocation, WorkerJob, WorkerProgress,
+    WorkerReply, WorkerTask, run_worker,
 };
 use reqwest::Method;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 
 use super::BackupRef;
 use super::put::{read_password, s3_key};
@@ -90,7 +90,19 @@ impl DirectAccess {
         }
         // It relays nothing.
         let (output, input) = mpsc::channel(1);
-        let done = run_worker(WorkerJob { location, credentials, task }, input, output).await;
+        let (progress, mut changes) = watch::channel(WorkerProgress::default());
+        let warn_of_waits = async {
+            let mut last = None::<String>;
+            while changes.changed().await.is_ok() {
+                let waiting = changes.borrow().waiting.clone();
+                if let (None, Some(text)) = (&last, &waiting) {
+                    warn(text);
+                }
+                last = waiting;
+            }
+        };
+        let job = WorkerJob { location, credentials, task };
+        let (done, ()) = tokio::join!(run_worker(job, input, output, progress), warn_of_waits);
         done.map_err(|why| Failure::failed(format!("{from}: {why}")))
     }
 
@@ -161,6 +173,7 @@ async fn fetch_cluster(args: &RestoreBackupArgs, context: &Context) -> Result<()
         snapshot: snapshot.id.clone(),
         item: item.clone(),
         into: into.clone(),
+        allow_damaged: false,
     };
     let restored = args.direct.run(opened.key.clone(), task).await;
     restored.inspect_err(|_| drop(std::fs::remove_dir_all(into)))?;

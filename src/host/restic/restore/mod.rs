@@ -1,0 +1,88 @@
+//! Restores an item into an empty directory: `walk` lists it, and `files` writes it from verified
+//! `blobs`. The library stops at the first damage and reads ahead without bound, so it only adds
+//! special files and metadata.
+
+mod blobs;
+mod files;
+#[cfg(test)]
+mod tests;
+mod walk;
+
+use std::fs::File;
+use std::io;
+use std::path::Path;
+use std::time::Duration;
+
+use orch_model::backup::{BackupItem, BackupItemKind};
+use orch_rpc::backup::UnreadPaths;
+use rustic_core::repofile::{Node, NodeType, SnapshotFile};
+use rustic_core::{LocalDestination, RestoreOptions, RestorePlan};
+
+use self::blobs::BlobReader;
+use self::walk::ItemRestore;
+pub(crate) use self::walk::PATH_BYTES_MAX;
+use crate::cipher::RepositoryCipher;
+use crate::outcome::{self, library_error};
+use crate::progress::{self, WaitGuard};
+use crate::save::{GO_SETGID, GO_SETUID};
+use crate::store::SharedStore;
+use crate::tasks::OpenRepository;
+
+const SPACE_INTERVAL: Duration = Duration::from_millis(50);
+
+/// A process runs on the host, where these would give it the rights of others.
+fn drop_privileges(node: &mut Node) -> bool {
+    if !node.is_dir() {
+        node.meta.mode = node.meta.mode.map(|mode| mode & !(GO_SETUID | GO_SETGID));
+    }
+    let kept = ["user.", "system.posix_acl_"];
+    node.meta.extended_attributes.retain(|one| kept.iter().any(|it| one.name.starts_with(it)));
+    !matches!(node.node_type, NodeType::Dev { .. } | NodeType::Chardev { .. })
+}
+
+pub(crate) fn run(
+    store: &SharedStore,
+    repository: OpenRepository,
+    snapshot: &str,
+    item: &BackupItem,
+    into: &Path,
+    allow_damaged: bool,
+) -> io::Result<UnreadPaths> {
+    let reader = BlobReader::open(store.clone(), RepositoryCipher::new(repository.key())?)?;
+    let restore = ItemRestore::new(&reader, into, allow_damaged);
+    let path = format!("snapshots/{snapshot}");
+    let Some(file) = reader.file::<SnapshotFile>(&path)? else {
+        if store.read(&path, None)?.is_none() {
+            let why = format!("snapshot {snapshot:.8} was removed; use another --snapshot");
+            return Err(io::Error::other(why));
+        }
+        return Err(restore.damaged("the snapshot", "use another --snapshot"));
+    };
+    let mut nodes = restore.walk(file.tree, &item.name)?;
+    if item.kind != BackupItemKind::Volume {
+        nodes.retain_mut(|(_, node)| drop_privileges(node));
+    }
+    // The size of a snapshot includes holes, so it does not tell whether it fits.
+    let directory = File::open(into)?;
+    let disk = File::open(into)?;
+    std::thread::spawn(move || {
+        while orch_copier::usable_bytes(&disk).is_ok_and(|bytes| bytes > 0) {
+            std::thread::sleep(SPACE_INTERVAL);
+        }
+        outcome::fail("not enough free disk space; free some, or choose another node");
+    });
+    let nodes = restore.write(nodes)?.into_iter().inspect(|_| progress::step()).map(Ok);
+    let unread = restore.unread()?;
+    let mut options = RestoreOptions::default().numeric_id(true);
+    options.no_ownership = item.kind == BackupItemKind::Cluster;
+    let path = into.to_str().ok_or_else(|| io::Error::other(format!("{into:?} is not UTF-8")))?;
+    let destination = LocalDestination::new(path, false, false).map_err(library_error)?;
+    let repository = repository.to_indexed_ids().map_err(library_error)?;
+    repository
+        .restore(RestorePlan::default(), &options, nodes, &destination)
+        .map_err(library_error)?;
+    // This shows no progress, and lasts as long as all writers of the disk make it.
+    let _wait = WaitGuard::begin();
+    rustix::fs::syncfs(directory)?;
+    Ok(unread)
+}
