@@ -218,12 +218,45 @@ pub struct RestoreBackup {
     /// Whether to replace the contents of a volume that exists.
     #[serde(default)]
     pub replace: bool,
+    /// Whether to restore what can be read of a damaged snapshot.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub allow_damaged: bool,
+}
+
+/// Parameters for restoring a volume from a backup.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct RestoreBackupQuery {
+    /// The backup's project [default: default].
+    pub project: Option<String>,
+    /// Whether to answer with 202 as soon as the restore is recorded. Ignored below format 5;
+    /// servers up to 0.4.0 refuse it with 400.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub detach: bool,
 }
 
 /// The outcome of restoring a volume from a backup.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BackupRestored {
     /// The volume.
+    pub volume: crate::volume::VolumeRestored,
+    /// The snapshot that the volume's contents come from.
+    pub snapshot: BackupSnapshotRow,
+    /// The first of the paths that could not be read from a damaged snapshot.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unread: Vec<String>,
+    /// The number of all those paths; absent if the volume is whole.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unread_count: Option<u64>,
+}
+
+/// A restore from a backup that has begun.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct BackupRestoreStarted {
+    /// The restore's record.
+    #[serde(flatten)]
+    pub operation: crate::volume_operation::OperationRow,
+    /// The volume, as it is if the restore succeeds.
     pub volume: crate::volume::VolumeRestored,
     /// The snapshot that the volume's contents come from.
     pub snapshot: BackupSnapshotRow,

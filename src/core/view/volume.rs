@@ -318,6 +318,10 @@ pub struct RemoveVolume {
     /// node.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub process: bool,
+    /// Whether to answer with 202 as soon as the removal is recorded. Ignored below format 5, and
+    /// for a volume that is gone; servers up to 0.4.0 refuse it with 400.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub detach: bool,
 }
 
 /// Parameters for saving a volume.

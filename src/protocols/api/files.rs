@@ -172,14 +172,7 @@ pub(super) async fn upload(
     };
     let last = match outcome {
         Some(said) => {
-            // Drained, so that the client reads the response.
-            let mut left = API_BODY_DRAIN_BYTES;
-            while let Some(Ok(bytes)) = body.next().await {
-                left = left.saturating_sub(bytes.len());
-                if left == 0 {
-                    break;
-                }
-            }
+            drain(&mut body).await;
             said
         }
         None => session.next_frame().await,
@@ -187,6 +180,17 @@ pub(super) async fn upload(
     match last? {
         Frame::Exit(_) => Ok(()),
         _ => Err(unexpected(None)),
+    }
+}
+
+/// Reads the rest of a body that was refused, so that the client reads the response.
+pub(super) async fn drain(body: &mut axum::body::BodyDataStream) {
+    let mut left = API_BODY_DRAIN_BYTES;
+    while let Some(Ok(bytes)) = body.next().await {
+        left = left.saturating_sub(bytes.len());
+        if left == 0 {
+            break;
+        }
     }
 }
 

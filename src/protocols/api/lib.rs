@@ -59,6 +59,7 @@ mod networks;
 mod nodes;
 mod notifications;
 mod one_off;
+mod operations;
 mod page;
 mod openapi;
 mod plan;
@@ -109,7 +110,7 @@ const RESOURCES: &[Resources] = &[
     &[nodes::ROUTES, one_off::ROUTES, plan::ROUTES, policies::ROUTES, program::ROUTES],
     notifications::RESOURCES,
     projects::RESOURCES,
-    &[networks::ROUTES],
+    &[networks::ROUTES, operations::ROUTES],
     &[pools::ROUTES, proxies::ROUTES, rebalance::ROUTES, routes::ROUTES],
     runs::RESOURCES,
     &[

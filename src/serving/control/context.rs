@@ -1,8 +1,11 @@
 //! Context shared by all protocols: state, agents, metrics, and the limit on open streams.
 
+use std::fmt::Display;
 use std::ops::Deref;
 use std::sync::Arc;
 
+use bytes::Bytes;
+use futures::Stream;
 use http::StatusCode;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_rustls::TlsAcceptor;
@@ -32,7 +35,9 @@ use crate::observe::metrics::Metrics;
 use crate::server::issuers::Issuers;
 use crate::server::secrets::vault::Vault;
 use crate::server::topics::Broker;
-use crate::server::{ArtifactStore, MetricsStore, OfferExchange, ProxyReports, Tracer};
+use crate::server::{
+    ArtifactStore, MetricsStore, OfferExchange, ProxyReports, Tracer, UploadError, relay_upload,
+};
 use crate::state::access::AccessChange;
 use crate::state::{Command, Rejected, RejectedCode, Request};
 use crate::view::query::ConsistencyChoice;
@@ -282,6 +287,17 @@ impl Context {
     /// Proposes rows for the copy `generation` of a ZooKeeper import, from the chunk `next` on.
     pub fn zk_uploader(&self, import: &str, generation: u64, next: u64) -> ChunkUploader {
         ChunkUploader::new(self.consensus.writer().clone(), import, generation, next)
+    }
+
+    /// Sends the archive of the upload `id` to its agent, and proposes the steps of that record.
+    /// Dropping the future stops the record.
+    pub async fn relay_upload<E: Display + Send>(
+        &self,
+        id: u64,
+        total: u64,
+        archive: &mut (impl Stream<Item = Result<Bytes, E>> + Unpin + Send),
+    ) -> Result<(), UploadError> {
+        relay_upload(self, self.consensus.writer(), id, total, archive).await
     }
 
     /// Removes a server permanently.

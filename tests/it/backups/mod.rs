@@ -6,6 +6,7 @@ mod disaster;
 mod faults;
 mod lifecycle;
 mod losses;
+mod operations;
 mod rules;
 
 use serde_json::Value;

@@ -22,7 +22,7 @@ fn id_of(name: BackupName, query: &BackupProject) -> Result<BackupId, Problem> {
     Ok(BackupId { project: crate::control::project(query.project.as_deref())?, name })
 }
 
-fn may_see(caller: &Caller, plan: &BackupPlan) -> bool {
+pub(super) fn may_see(caller: &Caller, plan: &BackupPlan) -> bool {
     plan.spec.scope == BackupScope::Project
         || caller.may(Permission::new(Verb::Read, Kind::Job), None)
 }

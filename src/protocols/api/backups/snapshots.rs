@@ -2,10 +2,13 @@
 
 use axum::extract::State;
 use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
+use tokio::sync::watch;
 
 use super::{check_change, find, id_of};
 use crate::api::volumes::single::VolumeTarget;
+use crate::api::volumes::started::StartedOperation;
 use crate::control::{Caller, Context, Problem};
 use crate::http::extract::{JsonBody, NoIdempotencyKey, Params, PathParam};
 use crate::http::reply::ProblemResponse;
@@ -17,12 +20,14 @@ use crate::model::name::BackupName;
 use crate::model::project::ISOLATED_VOLUME;
 use crate::model::volume::VolumeId;
 use crate::query::backup::{RestoreChoice, choose_restore, snapshot_rows};
-use crate::rpc::backup::{LossQuery, VolumeStep, WorkerReply, WorkerTask};
-use crate::server::backups::{BackupRepository, BackupRepositoryError};
+use crate::rpc::backup::{LossQuery, UnreadPaths, WorkerReply, WorkerTask};
+use crate::server::backups::{BackupRepository, BackupRepositoryError, SnapshotRestore};
 use crate::state::State as ClusterState;
 use crate::state::backups::BackupAction;
+use crate::state::volumes::{OperationKind, OperationSnapshot, OperationSource, OperationVolume};
 use crate::view::backup::{
-    BackupProject, BackupRestored, BackupSnapshots, RemoveBackupSnapshot, RestoreBackup,
+    BackupProject, BackupRestoreStarted, BackupRestored, BackupSnapshots, RemoveBackupSnapshot,
+    RestoreBackup, RestoreBackupQuery,
 };
 use crate::view::volume::isolated_parts;
 
@@ -213,21 +218,23 @@ async fn loss_warning(
 }
 
 /// Restores a volume on any node, in place of a lost copy or under another name. It ends when the
-/// volume is complete; until then, nothing changes. Needs `exec:job` too.
+/// volume is complete; until then, nothing changes. From format 5 on, it is an operation, which
+/// continues without its client. Needs `exec:job` too.
 #[utoipa::path(
     post, path = "/v1/backups/{name}/restore", tag = "backups",
-    params(("name" = String, Path, description = "The backup's name"), BackupProject),
+    params(("name" = String, Path, description = "The backup's name"), RestoreBackupQuery),
     request_body = RestoreBackup,
-    responses((status = 200, body = BackupRestored)),
+    responses((status = 200, body = BackupRestored), (status = 202, body = BackupRestoreStarted)),
 )]
 pub(crate) async fn restore_backup(
     State(context): State<Context>,
     Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<BackupName>,
-    Params(query): Params<BackupProject>,
+    Params(RestoreBackupQuery { project, detach }): Params<RestoreBackupQuery>,
     NoIdempotencyKey: NoIdempotencyKey,
     JsonBody(request): JsonBody<RestoreBackup>,
-) -> Result<Json<BackupRestored>, ProblemResponse> {
+) -> Result<Response, ProblemResponse> {
+    let query = BackupProject { project };
     caller.audit.describe(serde_json::json!(request));
     let _slot = context.stream_slot(&caller)?;
     let plan = find(&context, &caller, &id_of(name, &query)?).await?;
@@ -262,9 +269,9 @@ pub(crate) async fn restore_backup(
     let is_process = item.kind == BackupItemKind::ProcessVolume;
     let named = (name, Some(project.clone()), node, is_process);
     let target = VolumeTarget::find(&context, &caller, named, request.name.is_some()).await?;
-    let restore = target.into_restore(&caller)?;
+    let mut restore = target.into_restore(OperationKind::Restore, &caller)?;
     let name = restore.reply.name.clone();
-    let node = &restore.node.name;
+    let node = restore.node.name.clone();
     if restore.is_process != is_process || !restore.has_record {
         let why = format!(
             "volume {name} would be of another kind on {node}; use another --node, or --as NAME"
@@ -276,27 +283,61 @@ pub(crate) async fn restore_backup(
             format!("volume {name} exists on {node}; add --replace to overwrite it, or --as NAME");
         return Err(Problem::conflict(why).into());
     }
+    let warnings = loss.into_iter().chain(restore.reply.warning.take().or(warning));
+    restore.reply.warning = warnings.reduce(|first, second| format!("{first}; {second}"));
+    let failed =
+        |why: String| Problem::conflict(format!("can't restore volume {name} on {node}: {why}"));
+    if restore.is_operation {
+        let source = OperationSnapshot {
+            backup: plan.id.clone(),
+            snapshot: snapshot.id.clone(),
+            at: snapshot.at,
+            item: item.clone(),
+            allow_damaged: request.allow_damaged,
+        };
+        let mut order = restore.order;
+        order.volumes[0].source = Some(OperationSource::Snapshot(Box::new(source)));
+        let operation = StartedOperation::start(&context, &caller, order).await?;
+        let volume = restore.reply;
+        let snapshot = snapshot.into();
+        if detach {
+            let started =
+                BackupRestoreStarted { operation: operation.row().await?, volume, snapshot };
+            return Ok((StatusCode::ACCEPTED, Json(started)).into_response());
+        }
+        let ended = operation.ended().await?;
+        if !ended.is_done() {
+            return Err(failed(ended.failure()).into());
+        }
+        let result = ended.record.order.volumes.first().and_then(OperationVolume::result);
+        let unread = result.map(|result| result.unread.clone()).unwrap_or_default();
+        let unread_count = result.map(|result| result.unread_count).filter(|count| *count > 0);
+        return Ok(Json(BackupRestored { volume, snapshot, unread, unread_count }).into_response());
+    }
     let is_same = VolumeId::of_copy(&name, false).0 == VolumeId::of_copy(&item.name, false).0;
-    let task = WorkerTask::Restore {
+    let order = SnapshotRestore {
         snapshot: snapshot.id.clone(),
         item: item.clone(),
-        into: Default::default(),
+        node: node.clone(),
+        name: name.clone(),
+        project,
+        may_replace: request.replace,
+        allow_damaged: request.allow_damaged,
     };
-    let step = VolumeStep::Restore { name: name.clone(), project, may_replace: request.replace };
-    let done = repository.run(task, Some((node, step))).await;
+    let done = repository.restore(order, watch::Sender::default()).await;
     if done.as_ref().is_err_and(BackupRepositoryError::is_damaged_data) {
         // The error of the restore matters more than that of this.
         let _ = context.propose_internal(BackupAction::Damaged.on(&plan.id)).await;
     }
-    done.map_err(|why| Problem::conflict(format!("can't restore volume {name} on {node}: {why}")))?;
+    let UnreadPaths { paths: unread, count } = done.map_err(|why| failed(why.to_string()))?;
     let from = CopyBackup {
         backup: plan.id.clone(),
         series: item.series.clone(),
         at: snapshot.at,
         is_restored: true,
     };
-    let mut volume = restore.record(&context, &caller, is_same.then_some(from)).await?;
-    let warnings = loss.into_iter().chain(volume.warning.take().or(warning));
-    volume.warning = warnings.reduce(|first, second| format!("{first}; {second}"));
-    Ok(Json(BackupRestored { volume, snapshot: snapshot.into() }))
+    let volume = restore.record(&context, &caller, is_same.then_some(from)).await?;
+    let snapshot = snapshot.into();
+    let unread_count = (count > 0).then_some(count);
+    Ok(Json(BackupRestored { volume, snapshot, unread, unread_count }).into_response())
 }

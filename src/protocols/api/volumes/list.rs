@@ -55,14 +55,10 @@ fn has_volumes(node: &Node) -> bool {
     node.has_engine() || (node.can(Capability::ChecksVolumes) && !node.is_simulated())
 }
 
-/// Opens a session, and returns it with its first frame.
-pub(super) async fn open(
-    context: &Context,
-    node: &Node,
-    request: VolumeRequest,
-) -> Result<(AgentCall, Frame), Problem> {
+/// Refuses a node whose agent can't take a request for the volume of a process, or of a container.
+pub(super) fn check_agent(node: &Node, is_process: bool) -> Result<(), Problem> {
     let name = &node.name;
-    let why = match request.process {
+    let why = match is_process {
         _ if node.state == NodeState::Lost => Some("is lost"),
         true if !node.can(Capability::ChecksVolumes) => {
             Some("needs a newer agent for the volumes of processes")
@@ -73,8 +69,17 @@ pub(super) async fn open(
     if let Some(why) = why {
         return Err(Problem::conflict(format!("node {name} {why}; see: orch node status {name}")));
     }
-    require_capability(node, Capability::ListsVolumes, "orch volume")?;
-    let mut call = AgentCall::on_node(context, name, Kind::Volume(request)).await?;
+    require_capability(node, Capability::ListsVolumes, "orch volume")
+}
+
+/// Opens a session, and returns it with its first frame.
+pub(super) async fn open(
+    context: &Context,
+    node: &Node,
+    request: VolumeRequest,
+) -> Result<(AgentCall, Frame), Problem> {
+    check_agent(node, request.process)?;
+    let mut call = AgentCall::on_node(context, &node.name, Kind::Volume(request)).await?;
     let first = call.next_frame().await?;
     Ok((call, first))
 }

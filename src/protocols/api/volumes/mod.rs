@@ -6,8 +6,17 @@ mod choice;
 pub(super) mod list;
 mod lost_move;
 pub(super) mod moves;
+mod operations;
 mod recovery;
 pub(super) mod single;
+pub(super) mod started;
+mod upload;
 
-pub(crate) const RESOURCES: crate::http::routes::Resources =
-    &[choice::ROUTES, list::ROUTES, moves::ROUTES, recovery::ROUTES, single::ROUTES];
+pub(crate) const RESOURCES: crate::http::routes::Resources = &[
+    choice::ROUTES,
+    list::ROUTES,
+    moves::ROUTES,
+    operations::ROUTES,
+    recovery::ROUTES,
+    single::ROUTES,
+];

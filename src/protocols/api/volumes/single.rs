@@ -2,12 +2,14 @@
 
 use axum::body::Body;
 use axum::extract::State;
-use axum::http::{HeaderName, HeaderValue, StatusCode};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 
 use super::catalog::{VolumeCatalog, copy_of, may_claim};
-use super::list::{known_node, node_named, on_node, open, unexpected};
+use super::list::{check_agent, known_node, node_named, on_node, open, unexpected};
+use super::started::StartedOperation;
+use super::upload;
 use crate::api::files;
 use crate::control::{Caller, Context, Problem};
 use crate::http::extract::{IdempotencyKey, Params, PathParam};
@@ -25,11 +27,15 @@ use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::{EngineVolume, VolumeAction, VolumeRequest};
 use crate::server::found_volume;
 use crate::state::format::Rule;
-use crate::state::volumes::{CopyCondition, CopyId, VolumeChange};
+use crate::state::volumes::{
+    AnonymousMount, CopyCondition, CopyId, OperationKind, OperationOrder, OperationVolume,
+    VolumeChange,
+};
 use crate::view::query::WriteHeaders;
 use crate::view::volume::{
     RemoveVolume, ResetVolume, RestoreVolume, SaveVolume, VolumeReset, VolumeRestored,
 };
+use crate::view::volume_operation::OperationRow;
 
 pub(crate) const ROUTES: &[Route] = &[
     route!(remove_volume, Write, Job, Project),
@@ -110,6 +116,29 @@ impl VolumeTarget {
             project: self.project.to_string(),
             process: self.volume.process,
             ..VolumeRequest::default()
+        }
+    }
+
+    /// The operation on this volume, without a source.
+    fn order(&self, kind: OperationKind, caller: &Caller) -> OperationOrder {
+        let volume = &self.volume;
+        let named = VolumeId { name: volume.name.clone(), is_process: volume.process };
+        let anonymous = volume.job.parse().ok().map(|job| AnonymousMount {
+            job,
+            index: volume.replica.unwrap_or_default(),
+            path: volume.target.clone(),
+        });
+        OperationOrder {
+            kind,
+            project: self.project.clone(),
+            node: self.node.name.clone(),
+            by: caller.name().to_owned(),
+            volumes: vec![OperationVolume {
+                exists: self.exists,
+                anonymous,
+                ..OperationVolume::new(named)
+            }],
+            allow_empty: false,
         }
     }
 
@@ -248,7 +277,11 @@ impl VolumeTarget {
     }
 
     /// Checks that it can be restored. The result has no copy of the state, since that can take hours.
-    pub(crate) fn into_restore(self, caller: &Caller) -> Result<VolumeRestore, Problem> {
+    pub(crate) fn into_restore(
+        self,
+        kind: OperationKind,
+        caller: &Caller,
+    ) -> Result<VolumeRestore, Problem> {
         let name = self.volume.name.clone();
         let replaced = self.exists;
         if !replaced {
@@ -277,9 +310,10 @@ impl VolumeTarget {
                 warning: self.placement_warning(),
             },
             has_record: self.catalog.state.has(Rule::VolumeRecords) && self.volume.job.is_empty(),
+            is_operation: self.catalog.state.has(Rule::VolumeOperations),
             is_process: self.volume.process,
+            order: self.order(kind, caller),
             node: self.node,
-            project: self.project,
         })
     }
 }
@@ -287,13 +321,15 @@ impl VolumeTarget {
 pub(crate) struct VolumeRestore {
     pub(crate) reply: VolumeRestored,
     pub(crate) has_record: bool,
+    /// Whether the cluster's format lets `order` enter the log before the agent is called.
+    pub(crate) is_operation: bool,
     pub(crate) is_process: bool,
+    pub(crate) order: OperationOrder,
     pub(crate) node: Node,
-    project: ProjectName,
 }
 
 impl VolumeRestore {
-    /// Records the volume that the agent has written.
+    /// Records the volume that the agent has written without an operation.
     pub(crate) async fn record(
         self,
         context: &Context,
@@ -308,7 +344,7 @@ impl VolumeRestore {
         let record = async {
             let listed = on_node(context, &self.node, name, false).await?;
             let listed = listed.into_iter().find(|one| one.process == self.is_process);
-            let volume = found_volume(listed.ok_or_else(unexpected)?, self.project);
+            let volume = found_volume(listed.ok_or_else(unexpected)?, self.order.project);
             let change = match from {
                 Some(backup) => VolumeChange::RestoredFrom { node, volume, backup },
                 None => VolumeChange::Restored { node, volume },
@@ -328,10 +364,11 @@ impl VolumeRestore {
 
 /// Removes a volume that is not in use, and the ended containers that still mount it; or the record
 /// of one that is gone. If a job would miss it in its next run, the header `Orch-Warning` says so.
+/// From format 5 on, the removal is an operation, which continues without its client.
 #[utoipa::path(
     delete, path = "/v1/volumes/{name}", tag = "volumes",
     params(("name" = String, Path, description = "The volume's name in the engine"), RemoveVolume),
-    responses((status = 204)),
+    responses((status = 204), (status = 202, body = OperationRow)),
 )]
 pub(crate) async fn remove_volume(
     State(context): State<Context>,
@@ -344,51 +381,64 @@ pub(crate) async fn remove_volume(
     let project = crate::control::project(query.project.as_deref())?;
     let recorded = own_records(&catalog, &caller, &project, &node, &name)
         .find(|one| one.process || !query.process);
-    let mut volume = recorded.clone();
-    let mut was_removed = false;
+    let mut target = None;
     if catalog.state.node(&node).is_some() {
         let named = (name.clone(), query.project, query.node, query.process);
-        let target = VolumeTarget::find(&context, &caller, named, false).await?;
-        if target.exists {
-            target.check_changeable()?;
-            let (_, Frame::Exit(_)) =
-                open(&context, &target.node, target.request(VolumeAction::Remove)).await?
-            else {
-                return Err(unexpected().into());
-            };
-            volume = Some(target.volume);
-            was_removed = true;
+        let found = VolumeTarget::find(&context, &caller, named, false).await?;
+        if found.exists {
+            found.check_changeable()?;
+            target = Some(found);
         }
     }
+    let volume = target.as_ref().map(|target| target.volume.clone()).or(recorded.clone());
     let volume = volume.ok_or_else(|| Problem::not_found("volume", format!("{name} on {node}")))?;
     let (id, copy) = copy_of(&volume, &node);
     // The jobs that wait for a lost copy would start without its data, which only a reset allows.
     let is_lost =
-        recorded.is_some() && (!was_removed || catalog.state.lost_copies(&id).contains(&copy));
+        recorded.is_some() && (target.is_none() || catalog.state.lost_copies(&id).contains(&copy));
     let waiting = catalog.users(&volume, &node).into_iter().find(|(_, needs)| *needs && is_lost);
-    if let Some((job, _)) = waiting {
-        if was_removed {
-            return Ok(StatusCode::NO_CONTENT.into_response());
+    let mut headers = HeaderMap::new();
+    match &waiting {
+        Some((job, _)) if target.is_none() => {
+            let remedies = remedies(&name, &node, &project, catalog.state.node(&node).is_some());
+            let why = format!("{job} waits for the data of volume {name}; {remedies}");
+            return Err(Problem::conflict(why).into());
         }
-        let remedies = remedies(&name, &node, &project, catalog.state.node(&node).is_some());
-        return Err(Problem::conflict(format!(
-            "{job} waits for the data of volume {name}; {remedies}"
-        ))
-        .into());
+        Some(_) => {}
+        None => {
+            let warning = catalog.removal_warning(&volume, &node, &project);
+            if let Some(warning) = warning.and_then(|text| HeaderValue::try_from(text).ok()) {
+                headers.insert(WARNING_HEADER, warning);
+            }
+        }
     }
-    let is_inactive = catalog.state.volumes().inactive_copy(&node, &id.copy(copy.number)).is_some();
-    if is_inactive || (catalog.state.has(Rule::VolumeRecords) && volume.job.is_empty()) {
-        context.propose(&caller, None, VolumeChange::Removed { id, copy }.into()).await?;
+    if let Some(target) = target {
+        if target.catalog.state.has(Rule::VolumeOperations) {
+            let order = target.order(OperationKind::Removal, &caller);
+            let operation = StartedOperation::start(&context, &caller, order).await?;
+            if query.detach {
+                let row: OperationRow = operation.row().await?;
+                return Ok((StatusCode::ACCEPTED, headers, Json(row)).into_response());
+            }
+            operation.ended().await?.outcome()?;
+            return Ok((StatusCode::NO_CONTENT, headers).into_response());
+        }
+        let request = target.request(VolumeAction::Remove);
+        let (_, Frame::Exit(_)) = open(&context, &target.node, request).await? else {
+            return Err(unexpected().into());
+        };
     }
-    if !is_inactive && let Some(change) = anonymous_removal(&catalog, &volume, &node) {
-        context.propose(&caller, None, change.into()).await?;
+    if waiting.is_none() {
+        let named = id.copy(copy.number);
+        let is_inactive = catalog.state.volumes().inactive_copy(&node, &named).is_some();
+        if is_inactive || (catalog.state.has(Rule::VolumeRecords) && volume.job.is_empty()) {
+            context.propose(&caller, None, VolumeChange::Removed { id, copy }.into()).await?;
+        }
+        if !is_inactive && let Some(change) = anonymous_removal(&catalog, &volume, &node) {
+            context.propose(&caller, None, change.into()).await?;
+        }
     }
-    let mut response = StatusCode::NO_CONTENT.into_response();
-    let warning = catalog.removal_warning(&volume, &node, &project);
-    if let Some(warning) = warning.and_then(|text| HeaderValue::try_from(text).ok()) {
-        response.headers_mut().insert(WARNING_HEADER, warning);
-    }
-    Ok(response)
+    Ok((StatusCode::NO_CONTENT, headers).into_response())
 }
 
 /// The change that ends the warning of a job which has dropped an anonymous volume.
@@ -518,7 +568,7 @@ pub(crate) async fn save_volume(
 }
 
 /// Creates a volume from a saved archive, or replaces one that is not in use. A truncated or corrupt
-/// archive changes nothing. Needs `write:job` too.
+/// archive changes nothing. From format 5 on, its jobs wait meanwhile. Needs `write:job` too.
 #[utoipa::path(
     put, path = "/v1/volumes/{name}/archive", tag = "volumes",
     params(("name" = String, Path, description = "The volume's name in the engine, or in a job's file"), RestoreVolume),
@@ -543,7 +593,16 @@ pub(crate) async fn restore_volume(
     )
     .await?;
     let request = target.request(VolumeAction::Restore);
-    let restore = target.into_restore(&caller)?;
+    let restore = target.into_restore(OperationKind::Upload, &caller)?;
+    if restore.is_operation {
+        if !query.dry_run {
+            check_agent(&restore.node, restore.is_process)?;
+            upload::run(&context, &caller, restore.order, body).await?;
+            return Ok(Json(restore.reply));
+        }
+        let orders = std::slice::from_ref(&restore.order);
+        context.newest().await?.state.check_operations(orders).map_err(Problem::from)?;
+    }
     let opened = open(&context, &restore.node, request).await?;
     let (session, Frame::Opened(_)) = opened else { return Err(unexpected().into()) };
     if query.dry_run {
