@@ -396,6 +396,26 @@ fn an_interrupted_run_leaves_the_job_going() {
 }
 
 #[test]
+fn an_interrupted_drain_names_the_commands_that_show_and_cancel_it() {
+    let cluster = Cluster::single("process");
+    cluster.run("job: only\nreplicas: 1\ncommand: sleep 1000\n");
+    let mut command = std::process::Command::new(crate::support::program());
+    command.env("ORCH_ADDR", format!("http://{}", cluster.api_address("s1")));
+    command.args(["node", "drain", "n1", "--wait"]);
+    let log = cluster.path().join("drain.log");
+    let mut drain = crate::support::Process::start("drain", &mut command, &log);
+    wait_until("its progress", LONG, || {
+        if drain.log().contains("1 left on n1") { Ok(()) } else { Err(drain.log()) }
+    });
+    drain.signal(rustix::process::Signal::INT);
+    assert_eq!(drain.wait(SHORT).code(), Some(130));
+    let hint = "try: orch node status n1; to cancel it: orch node eligible n1";
+    assert!(drain.log().contains(&format!("the drain continues\n  {hint}")), "{}", drain.log());
+    cluster.orch(&["status", "--in-progress", "-o", "json"]).ok().says(&["[]"]);
+    cluster.orch(&["volume", "operations", "7"]).code(3);
+}
+
+#[test]
 fn for_want_of_memory_a_process_is_ended_as_any_other_whatever_its_agent_is() {
     let mut cluster = Cluster::single("process");
     let agent = cluster.process("n1").id();

@@ -310,15 +310,7 @@ impl ApiClient {
 
     /// Sends a request and parses the JSON of the response.
     pub(super) async fn json<T: DeserializeOwned>(&self, call: ApiCall) -> Result<T, Failure> {
-        let response = self.send(call).await?;
-        let url = response.url().clone();
-        let bytes = response.bytes().await.map_err(|error| {
-            Failure::failed(format!("{url}: {}", root_cause(&error))).retryable()
-        })?;
-        serde_json::from_slice(&bytes).map_err(|error| {
-            Failure::failed(format!("{url}: unexpected response: {error}"))
-                .hint("an orch binary of the same version as the servers")
-        })
+        read_json(self.send(call).await?).await
     }
 
     /// Fetches all pages of a list.
@@ -537,6 +529,19 @@ impl From<Failure> for AttemptError {
     fn from(failure: Failure) -> Self {
         Self::Failed(failure)
     }
+}
+
+/// Parses the JSON of a response.
+pub(super) async fn read_json<T: DeserializeOwned>(response: Response) -> Result<T, Failure> {
+    let url = response.url().clone();
+    let bytes = response
+        .bytes()
+        .await
+        .map_err(|error| Failure::failed(format!("{url}: {}", root_cause(&error))).retryable())?;
+    serde_json::from_slice(&bytes).map_err(|error| {
+        Failure::failed(format!("{url}: unexpected response: {error}"))
+            .hint("an orch binary of the same version as the servers")
+    })
 }
 
 /// The body of a response as a stream.

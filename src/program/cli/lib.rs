@@ -29,6 +29,7 @@ mod completion;
 mod confirm;
 mod context;
 mod failure;
+mod follow;
 mod help;
 mod jobs;
 mod migration;

@@ -12,6 +12,7 @@
   import Backups from '../parts/Backups.svelte';
   import Commands from '../parts/Commands.svelte';
   import Heading from '../parts/Heading.svelte';
+  import InProgress from '../parts/InProgress.svelte';
   import Loaded from '../parts/Loaded.svelte';
   import Moves from '../parts/Moves.svelte';
   import State from '../parts/State.svelte';
@@ -97,6 +98,7 @@
 
 <div class="stack">
   <Heading title="Volumes" about="Data that stays on its node when a container is replaced." />
+  <InProgress changed={() => volumes.reload()} />
   <Moves changed={() => volumes.reload()} />
   <Loaded of={volumes}>
     {#snippet content(pages)}
@@ -220,6 +222,7 @@
     commands={{
       'List volumes': `orch volume ls${flags(scope)}`,
       'List moves': `orch volume moves${flags(scope)}`,
+      'List restores and removals': `orch volume operations${flags(scope)}`,
       'Save all': `orch volume save --all DIR${flags(scope)}`,
       'Restore one': `orch volume restore NAME FILE${flags(scope)}`,
     }}

@@ -5,8 +5,6 @@ pub(crate) mod names;
 mod settings;
 mod show;
 
-use std::time::Duration;
-
 use clap::{Args, Subcommand};
 use reqwest::Method;
 use serde_json::json;
@@ -16,6 +14,7 @@ use self::settings::SettingsFlags;
 use crate::client::ApiCall;
 use crate::context::Context;
 use crate::failure::{Exit, Failure, Outcome};
+use crate::follow::Follower;
 use crate::model::name::ProjectName;
 use crate::output::format::count;
 use crate::output::{note, warn};
@@ -27,8 +26,6 @@ use crate::view::project::{
 };
 use crate::view::query::{List, Read};
 
-/// Interval of status requests while a project is being deleted.
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const HINT: &str = "orch project ls";
 
 /// Verbs of `orch project`.
@@ -298,9 +295,9 @@ async fn delete(
     let call =
         ApiCall::new(Method::DELETE, ["projects", name.as_str()]).query(&DeleteProject { cascade });
     context.client.send(call.hint(HINT)).await?;
-    let mut said = String::new();
+    let mut follower = Follower::new("the deletion", format!("orch project status {name}"))?;
     loop {
-        let row = match status(name, context).await {
+        let row = match follower.poll(|| status(name, context)).await {
             Ok(status) if status.row.state == ProjectRowState::Deleting => status.row,
             Err(failure) if failure.exit != Exit::NOT_FOUND => return Err(failure),
             _ => {
@@ -313,10 +310,8 @@ async fn delete(
         if detach {
             return context.output.value(&json!({ "deleting": name }), || text);
         }
-        if text != said && row.quota.get("replicas").is_some_and(|all| all.reserved > 0.0) {
-            note(&text);
-            said = text;
+        if row.quota.get("replicas").is_some_and(|all| all.reserved > 0.0) {
+            follower.show(text);
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

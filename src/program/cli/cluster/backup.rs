@@ -4,8 +4,6 @@ mod put;
 mod restore;
 pub(crate) mod show;
 
-use std::time::{Duration, Instant};
-
 use clap::{Args, Subcommand};
 use reqwest::Method;
 
@@ -13,15 +11,12 @@ use crate::client::ApiCall;
 use crate::confirm::confirm;
 use crate::context::Context;
 use crate::failure::{Exit, Failure, Outcome};
+use crate::follow::{Follower, as_failed};
 use crate::model::name::BackupName;
 use crate::output::format::printable;
-use crate::output::{note, warn};
+use crate::output::warn;
 use crate::target::ProjectFlag;
 use crate::view::backup::{BackupProject, BackupRow, BackupWritten};
-
-const POLL_INTERVAL: Duration = Duration::from_millis(300);
-/// Time for which no server may answer while a run is followed.
-const OUTAGE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Verbs of `orch backup`.
 #[derive(Debug, Args)]
@@ -113,9 +108,9 @@ impl BackupRef {
         context.client.json(self.call(Method::GET, &[])).await
     }
 
-    fn status_command(&self) -> String {
+    fn command(&self, verb: &str) -> String {
         let project = self.project.project().cloned().unwrap_or_default();
-        crate::model::backup::BackupId { project, name: self.name.clone() }.command("status")
+        crate::model::backup::BackupId { project, name: self.name.clone() }.command(verb)
     }
 }
 
@@ -176,11 +171,18 @@ async fn finish(
         Some(id) if !detach => id,
         _ => return show::status(&backup.fetch(context).await?, context),
     };
-    let ended = tokio::select! {
-        row = follow(backup, id, context) => row,
-        _ = tokio::signal::ctrl_c() => Err(Failure::new(Exit::INTERRUPTED, "interrupted; the run continues")),
+    let status = backup.command("status");
+    let commands = format!("{status}; to cancel it: {} --cancel", backup.command("run"));
+    let mut follower = Follower::new("the run", commands)?;
+    let row = loop {
+        let row = follower.poll(|| backup.fetch(context)).await.map_err(as_failed)?;
+        let run = row.runs.iter().find(|run| run.id == id && run.ended_at.is_none());
+        let Some(saved) = run.map(|run| run.saved) else { break row };
+        let total = row.volumes.len() as u64;
+        if (1..total).contains(&saved) {
+            follower.show(format!("backup {} running: {saved} of {total} volumes saved", row.name));
+        }
     };
-    let row = ended.map_err(|failure| failure.hint(backup.status_command()))?;
     let run = row.runs.iter().find(|run| run.id == id);
     let run = run.ok_or_else(|| Failure::failed("the run was replaced by another"))?;
     let others = run.errors.iter().skip(1);
@@ -192,39 +194,7 @@ async fn finish(
     row.warnings.iter().chain(own).chain(others).for_each(|text| warn(&printable(text)));
     if let Some(error) = run.errors.first() {
         let why = format!("backup {} failed: {}", row.name, printable(error));
-        return Err(Failure::failed(why).hint(backup.status_command()));
+        return Err(Failure::failed(why).hint(status));
     }
     context.output.value(&row, || format!("backup {} {}", row.name, show::summary(&row, run)))
-}
-
-async fn follow(backup: &BackupRef, id: u64, context: &Context) -> Result<BackupRow, Failure> {
-    let mut shown = 0;
-    let mut answered_at = Instant::now();
-    loop {
-        match backup.fetch(context).await {
-            Ok(row) => {
-                let run = row.runs.iter().find(|run| run.id == id && run.ended_at.is_none());
-                let Some(run) = run else { return Ok(row) };
-                if run.saved != shown && run.saved < row.volumes.len() as u64 {
-                    note(&format!(
-                        "backup {} running: {} of {} volumes saved",
-                        row.name,
-                        run.saved,
-                        row.volumes.len()
-                    ));
-                }
-                (shown, answered_at) = (run.saved, Instant::now());
-            }
-            Err(failure)
-                if failure.exit == Exit::NOT_FOUND || answered_at.elapsed() > OUTAGE_TIMEOUT =>
-            {
-                return Err(Failure::failed(format!(
-                    "the outcome of the run is unknown: {}",
-                    failure.message
-                )));
-            }
-            Err(_) => {}
-        }
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
 }

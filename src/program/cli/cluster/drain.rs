@@ -1,7 +1,6 @@
 //! `orch node drain`: drains a node and shows what is left on it and why.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use reqwest::Method;
 
@@ -9,17 +8,16 @@ use super::node::{HINT, fetch};
 use crate::client::ApiCall;
 use crate::context::Context;
 use crate::failure::{Exit, Failure, Outcome};
+use crate::follow::Follower;
 use crate::model::name::NodeName;
 use crate::model::reason::legacy;
 use crate::model::time::Millis;
 use crate::observe::volume::moves::describe_plan;
 use crate::output::format::{printable, until};
-use crate::output::{Output, note, warn};
+use crate::output::{Output, warn};
 use crate::view::node::{DrainLeft, DrainRequest, DrainRow, NodeRow, NodeStatus};
 use crate::view::volume_move::{DrainVolume, PlanDrain};
 
-/// Interval of status requests.
-const POLL_INTERVAL: Duration = Duration::from_millis(300);
 /// Maximum number of replicas listed. Internal.
 const LINES_MAX: usize = 20;
 
@@ -38,12 +36,7 @@ pub(crate) async fn run(
         ApiCall::new(Method::POST, ["nodes", node.as_str(), "drain"]).json(&request)?.hint(HINT);
     let row: NodeRow = context.client.json(call).await?;
     if wait {
-        return tokio::select! {
-            outcome = wait_until_empty(node, context) => outcome,
-            _ = tokio::signal::ctrl_c() => {
-                Err(Failure::new(Exit::INTERRUPTED, "interrupted; the drain continues"))
-            }
-        };
+        return wait_until_empty(node, context).await;
     }
     let status = fetch(node, context).await?;
     status.drain_warnings.iter().for_each(|text| warn(text));
@@ -128,13 +121,14 @@ pub(crate) fn format_deadline(drain: &DrainRow, output: &Output) -> String {
 }
 
 async fn wait_until_empty(node: &NodeName, context: &Context) -> Outcome {
-    let mut said = String::new();
+    let commands = format!("orch node status {node}; to cancel it: orch node eligible {node}");
+    let mut follower = Follower::new("the drain", commands)?;
     // Replicas without a replacement at the last request, and those that the deadline stopped.
     let mut unmoved: Vec<String> = Vec::new();
     let mut stopped: Vec<String> = Vec::new();
     let mut warned = BTreeSet::new();
     loop {
-        let status = fetch(node, context).await?;
+        let status = follower.poll(|| fetch(node, context)).await?;
         let Some(drain) = &status.drain else {
             return Err(Failure::failed(format!("the drain of {node} was cancelled")));
         };
@@ -152,10 +146,7 @@ async fn wait_until_empty(node: &NodeName, context: &Context) -> Outcome {
         }
         let now = format!("{} left on {node}:\n{}", left.len(), lines(&left))
             + &volume_lines(&drain.volumes);
-        if now != said {
-            note(now.trim_end());
-            said = now;
-        }
+        follower.show(now.trim_end().to_owned());
         if drain.volumes.iter().all(|volume| volume.to.is_none()) {
             check_volumes(node, &drain.volumes)?;
         }
@@ -163,7 +154,6 @@ async fn wait_until_empty(node: &NodeName, context: &Context) -> Outcome {
             let stay = left.iter().filter(|left| !left.moves || left.alone);
             unmoved = stay.map(|left| name(left)).collect();
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 

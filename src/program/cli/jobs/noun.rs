@@ -31,7 +31,9 @@ enum JobsVerb {
 
 pub(crate) async fn run(args: JobsArgs, context: &Context) -> Outcome {
     match args.verb.unwrap_or(JobsVerb::Ls(args.project)) {
-        JobsVerb::Ls(project) => status::run(StatusArgs { job: None, project }, context).await,
+        JobsVerb::Ls(project) => {
+            status::run(StatusArgs { job: None, in_progress: false, project }, context).await
+        }
         JobsVerb::Status(args) => status::run(args, context).await,
         JobsVerb::Put(args) => run::run(*args, context).await,
         JobsVerb::Rm(mut args) => {

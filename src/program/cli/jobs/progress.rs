@@ -11,6 +11,7 @@ use crate::client::ApiCall;
 use crate::client::lines::ResponseLines;
 use crate::context::Context;
 use crate::failure::{Exit, Failure};
+use crate::follow::read_through_outage;
 use crate::model::name::JobId;
 use crate::model::time::Millis;
 use crate::observe::logs::last_lines;
@@ -131,7 +132,8 @@ pub(super) async fn wait_with_warnings(
         loop {
             for (i, (goal, verdict)) in goals.iter_mut().zip(&mut verdicts).enumerate() {
                 if !verdict.is_final() {
-                    let status = fetch(&goal.id, context).await?;
+                    let status =
+                        read_through_outage("the job", || fetch(&goal.id, context)).await?;
                     goal.pin_deployment(&status);
                     *verdict = evaluate(goal, &status, context);
                     if let JobVerdict::Failed(why) = verdict

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::time::Duration;
 
 use clap::Args;
 use reqwest::Method;
@@ -14,6 +13,7 @@ use super::source::warnings::ManualChange;
 use crate::client::ApiCall;
 use crate::context::Context;
 use crate::failure::{Exit, Failure, Outcome};
+use crate::follow::Follower;
 use crate::jobfile::compose::Application;
 use crate::model::job::JobSpec;
 use crate::model::name::{JobId, ProjectName};
@@ -57,9 +57,6 @@ pub(crate) struct StopArgs {
     #[arg(long, short)]
     wait: bool,
 }
-
-/// Interval of status requests while a job stops.
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 pub(crate) async fn run(args: StopArgs, context: &Context) -> Outcome {
     let mut changed = Vec::new();
@@ -112,12 +109,7 @@ pub(crate) async fn run(args: StopArgs, context: &Context) -> Outcome {
     if !args.wait {
         return Ok(Exit::DONE);
     }
-    tokio::select! {
-        outcome = wait_for_jobs(&ids, args.purge, &nodes, context) => outcome,
-        _ = tokio::signal::ctrl_c() => {
-            Err(Failure::new(Exit::INTERRUPTED, "interrupted; the jobs continue to stop"))
-        }
-    }
+    wait_for_jobs(&ids, args.purge, &nodes, "the jobs continue to stop", context).await
 }
 
 /// The jobs of files that are not stopped, or all to purge; of Compose files, those of all profiles.
@@ -192,13 +184,13 @@ pub(crate) async fn jobs_in(
     rows.into_iter().filter(wanted).map(id).collect()
 }
 
-/// Waits until the jobs have stopped; with `purge`, until they are gone.
-pub(crate) async fn wait_until_stopped(ids: &[JobId], purge: bool, context: &Context) -> Outcome {
+/// Waits until the jobs have stopped. Ctrl-C prints the `notice`.
+pub(crate) async fn wait_until_stopped(ids: &[JobId], notice: &str, context: &Context) -> Outcome {
     let mut nodes = Vec::new();
     for id in ids {
         nodes.push(JobNodes::read(id, context).await);
     }
-    wait_for_jobs(ids, purge, &nodes, context).await
+    wait_for_jobs(ids, false, &nodes, notice, context).await
 }
 
 /// `nodes` are those of each job.
@@ -206,13 +198,16 @@ async fn wait_for_jobs(
     ids: &[JobId],
     purge: bool,
     nodes: &[JobNodes],
+    notice: &str,
     context: &Context,
 ) -> Outcome {
+    let mut follower = Follower::new("the stop", "orch status".to_owned())?;
+    notice.clone_into(&mut follower.notice);
     for id in ids {
-        wait_for_job(id, purge, context).await?;
+        wait_for_job(id, purge, &mut follower, context).await?;
     }
     // The loss of a node may have ended any of the waits, so the nodes are read after the last one.
-    let rows = JobNodes::list(nodes, context).await;
+    let rows = follower.interruptible(JobNodes::list(nodes, context)).await?;
     for (id, nodes) in ids.iter().zip(nodes) {
         let lost = nodes.lost(rows.as_deref());
         if lost.is_empty() && context.output.is_text() {
@@ -228,10 +223,14 @@ async fn wait_for_jobs(
     Ok(Exit::DONE)
 }
 
-async fn wait_for_job(id: &JobId, purge: bool, context: &Context) -> Result<(), Failure> {
-    let mut said = None;
+async fn wait_for_job(
+    id: &JobId,
+    purge: bool,
+    follower: &mut Follower,
+    context: &Context,
+) -> Result<(), Failure> {
     loop {
-        let status = match fetch(id, context).await {
+        let status = match follower.poll(|| fetch(id, context)).await {
             // Purged.
             Err(failure) if failure.exit == Exit::NOT_FOUND => break,
             status => status?,
@@ -245,12 +244,10 @@ async fn wait_for_job(id: &JobId, purge: bool, context: &Context) -> Result<(), 
             _ => return Err(Failure::failed(format!("{id} was started again meanwhile"))),
         }
         let left = status.allocations.len();
-        if left > 0 && said != Some(left) {
+        if left > 0 {
             let replicas = count(left as u64, "replica", "replicas");
-            note(&format!("{id}: waiting for {replicas} to stop"));
-            said = Some(left);
+            follower.show(format!("{id}: waiting for {replicas} to stop"));
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
     }
     Ok(())
 }

@@ -8,6 +8,7 @@ pub(crate) mod events;
 pub(crate) mod exec;
 pub(crate) mod graph;
 pub(crate) mod history;
+mod in_progress;
 pub(crate) mod inspect;
 mod log_stream;
 pub(crate) mod log_text;

@@ -3,7 +3,7 @@
 use clap::Args;
 
 use super::inspect::limits;
-use super::{alert, notifications, ps};
+use super::{alert, in_progress, notifications, ps};
 use crate::access::project;
 use crate::client::ApiCall;
 use crate::cluster::backup;
@@ -36,11 +36,15 @@ use crate::view::volume::JobVolume;
 #[command(after_help = "Examples:
   orch status               list all jobs
   orch status web           state, deployment, replicas and failures of web, and what to do next
-  orch status web -o json   the same as JSON")]
+  orch status web -o json   the same as JSON
+  orch status --in-progress -o json   moves, backups and restores, with their share done")]
 pub(crate) struct StatusArgs {
     /// The job [default: list all jobs]
     #[arg(value_name = "JOB")]
     pub(crate) job: Option<JobRef>,
+    /// List only the moves, backups, restores and removals that are in progress
+    #[arg(long, conflicts_with = "job")]
+    pub(crate) in_progress: bool,
     #[command(flatten)]
     pub(crate) project: ProjectFlag,
 }
@@ -54,6 +58,7 @@ pub(crate) async fn run(args: StatusArgs, context: &Context) -> Outcome {
                 .await?;
             output.value(&status, || describe(&status, output))?;
         }
+        None if args.in_progress => in_progress::list(args.project.name(), context).await?,
         None => list(&args, context).await?,
     }
     crate::cluster::server::warn_of_clocks(context).await;
@@ -96,7 +101,8 @@ async fn list(args: &StatusArgs, context: &Context) -> Result<(), Failure> {
     if output.is_text() {
         // Servers of older releases don't have the route.
         let status = context.client.json(ApiCall::get(["marathon"])).await.unwrap_or_default();
-        let text = source::show::overview(args.project.name(), context).await
+        let text = in_progress::overview(args.project.name(), context).await
+            + &source::show::overview(args.project.name(), context).await
             + &backup::show::overview(args.project.name(), context).await
             + &marathon_warnings(&status, output)
             + &exceptions(args, context).await

@@ -3,20 +3,22 @@
 mod choice;
 mod lookup;
 pub(crate) mod moves;
+pub(crate) mod operations;
 mod restore;
 mod save;
 
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use reqwest::Method;
+use reqwest::{Method, StatusCode};
 
 use self::lookup::{VolumeScope, not_found};
-use crate::client::ApiCall;
+use crate::client::{ApiCall, read_json};
 use crate::cluster::backup::show::last_backup;
 use crate::confirm::{confirm, is_interactive};
 use crate::context::Context;
 use crate::failure::{Exit, Failure, Outcome};
+use crate::follow::Follower;
 use crate::model::name::NodeName;
 use crate::model::ownership::{ClusterName, NameKind};
 use crate::output::format::{bytes, or_dash, printable};
@@ -26,6 +28,7 @@ use crate::view::time::age;
 use crate::view::volume::{
     ListVolumes, RemoveVolume, ResetVolume, VolumeCopyState, VolumePage, VolumeReset, VolumeRow,
 };
+use crate::view::volume_operation::OperationRow;
 
 /// Verbs of `orch volume`.
 #[derive(Debug, Args)]
@@ -66,6 +69,8 @@ enum VolumeVerb {
         #[command(flatten)]
         project: ProjectFlag,
     },
+    /// List restores, removals and recoveries; follow or cancel one
+    Operations(operations::OperationsArgs),
     /// Choose the copy that the jobs of a volume get; the others stay
     Use(choice::UseArgs),
     /// Save a volume to a file; its tasks are paused meanwhile
@@ -134,6 +139,7 @@ pub(crate) async fn run(args: VolumeArgs, context: &Context) -> Outcome {
         VolumeVerb::Move(args) => moves::run(args, context).await?,
         VolumeVerb::Use(args) => choice::run(args, context).await?,
         VolumeVerb::Moves { project } => moves::list(project.name(), context).await?,
+        VolumeVerb::Operations(args) => return operations::run(args, context).await,
         VolumeVerb::Save { all: Some(directory), live, scope, .. } => {
             save::all(&directory, live, &scope, context).await?;
         }
@@ -291,18 +297,34 @@ async fn remove(
     if !warnings.is_empty() && is_interactive(context) {
         confirm(yes, "This removes the data for good.")?;
     }
+    let mut follower = Follower::new("the removal", "orch volume ls".to_owned())?;
+    "the removal may continue".clone_into(&mut follower.notice);
     for (done, volume) in volumes.iter().enumerate() {
-        let query = RemoveVolume {
-            project: Some(volume.project.clone()),
-            node: volume.node.clone(),
-            process: volume.process,
-        };
-        let call = ApiCall::new(Method::DELETE, ["volumes", &volume.name]).query(&query);
-        let sent = context.client.send(call.without_key().without_timeout()).await;
-        sent.map_err(|failure| failure.after(volumes[..done].iter().map(|one| one.name.clone())))?;
+        let removed = remove_one(volume, &mut follower, context).await;
+        removed
+            .map_err(|failure| failure.after(volumes[..done].iter().map(|one| one.name.clone())))?;
     }
     context.output.value(&volumes, || {
         let line = |one: &VolumeRow| format!("removed volume {} on {}", one.name, one.node);
         volumes.iter().map(line).collect::<Vec<_>>().join("\n")
     })
+}
+
+async fn remove_one(
+    volume: &VolumeRow,
+    follower: &mut Follower,
+    context: &Context,
+) -> Result<(), Failure> {
+    let project = Some(volume.project.clone());
+    let detach = follower.interruptible(operations::can_follow(project.clone(), context)).await?;
+    let query =
+        RemoveVolume { project, node: volume.node.clone(), process: volume.process, detach };
+    let call = ApiCall::new(Method::DELETE, ["volumes", &volume.name]).query(&query);
+    let sent = context.client.send(call.without_key().without_timeout());
+    let response = follower.interruptible(sent).await??;
+    if response.status() == StatusCode::ACCEPTED {
+        let started: OperationRow = read_json(response).await?;
+        operations::finish_operation(&started, context).await?;
+    }
+    Ok(())
 }

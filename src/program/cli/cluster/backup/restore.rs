@@ -8,19 +8,24 @@ use orch_rpc::backup::{
     CLUSTER_FILES, RepositoryCredentials, RepositoryLocation, WorkerJob, WorkerProgress,
     WorkerReply, WorkerTask, run_worker,
 };
-use reqwest::Method;
+use reqwest::{Method, StatusCode};
 use tokio::sync::{mpsc, watch};
 
 use super::BackupRef;
 use super::put::{read_password, s3_key};
+use crate::client::read_json;
 use crate::context::Context;
 use crate::failure::Failure;
 use crate::model::backup::{BackupItemKind, BackupSnapshot, BackupTarget, S3Location};
 use crate::model::name::{BackupName, NodeName};
+use crate::observe::volume::operations::{can_follow, check_complete, commands, finish_operation};
 use crate::output::format::age;
 use crate::output::warn;
 use crate::target::ProjectFlag;
-use crate::view::backup::{BackupRestored, BackupSnapshotRow, BackupSnapshots, RestoreBackup};
+use crate::view::backup::{
+    BackupRestoreStarted, BackupRestored, BackupSnapshotRow, BackupSnapshots, RestoreBackup,
+};
+use crate::view::volume::VolumeRestored;
 
 /// A repository that the command reads itself.
 #[derive(Debug, Args)]
@@ -42,7 +47,8 @@ pub(super) struct DirectAccess {
   orch backup restore data shop_db --as trial     as a new volume
   orch backup restore data shop_db --snapshot 4f9c01ab --replace
   orch backup restore --from s3:https://HOST/BUCKET/cluster --password-file pw --dir saved
-Nothing changes until the volume is complete. Ctrl-C cancels the restore.")]
+Nothing changes until the volume is complete. Ctrl-C stops the output; the restore continues,
+see orch volume operations. Below format 5, Ctrl-C cancels it.")]
 pub(super) struct RestoreBackupArgs {
     /// The backup
     #[arg(value_name = "NAME", required_unless_present = "from", conflicts_with = "from")]
@@ -62,6 +68,12 @@ pub(super) struct RestoreBackupArgs {
     /// Overwrite a volume that exists; its jobs must be stopped
     #[arg(long, conflicts_with = "from")]
     replace: bool,
+    /// Restore what can be read of a damaged snapshot; list the rest, and then exit with 1
+    #[arg(long, conflicts_with = "from")]
+    allow_damaged: bool,
+    /// Return once the restore has begun; below format 5, the command waits
+    #[arg(long, short, conflicts_with = "from")]
+    detach: bool,
     #[command(flatten)]
     project: ProjectFlag,
     #[command(flatten)]
@@ -130,26 +142,59 @@ pub(super) async fn run(args: RestoreBackupArgs, context: &Context) -> Result<()
     let Some((name, volume)) = args.name.clone().zip(args.volume.clone()) else {
         return fetch_cluster(&args, context).await;
     };
-    let RestoreBackupArgs { snapshot, node, new_name, replace, project, .. } = args;
-    let request =
-        RestoreBackup { volume, snapshot, node: node.map(Into::into), name: new_name, replace };
-    let call = BackupRef { name, project }.call(Method::POST, &["restore"]).json(&request)?;
-    let done: BackupRestored = context.client.json(call.without_key().without_timeout()).await?;
-    let BackupRestored { volume, snapshot } = &done;
+    let RestoreBackupArgs {
+        snapshot, node, new_name, replace, allow_damaged, detach, project, ..
+    } = args;
+    let node = node.map(Into::into);
+    let request = RestoreBackup { volume, snapshot, node, name: new_name, replace, allow_damaged };
+    let backup = BackupRef { name, project };
+    let mut call = backup.call(Method::POST, &["restore"]).json(&request)?;
+    if detach || can_follow(backup.project.name(), context).await {
+        call = call.parameter("detach", "true");
+    }
+    let response = context.client.send(call.without_key().without_timeout()).await?;
+    if response.status() != StatusCode::ACCEPTED {
+        return report(&read_json::<BackupRestored>(response).await?, context);
+    }
+    let started: BackupRestoreStarted = read_json(response).await?;
+    if detach {
+        print_warnings(&started.volume, &started.snapshot);
+        return context.output.value(&started, || {
+            let VolumeRestored { name, node, .. } = &started.volume;
+            let from = describe(&started.snapshot, context);
+            let commands = commands(&started.operation);
+            format!("restoring volume {name} on {node} from {from}\nfollow it with: {commands}")
+        });
+    }
+    let BackupRestoreStarted { operation, volume, snapshot } = started;
+    let ended = finish_operation(&operation, context).await?;
+    let total: u64 = ended.volumes.iter().map(|one| one.unread_count).sum();
+    let unread = ended.volumes.into_iter().flat_map(|one| one.unread).collect();
+    let unread_count = (total > 0).then_some(total);
+    report(&BackupRestored { volume, snapshot, unread, unread_count }, context)
+}
+
+fn print_warnings(volume: &VolumeRestored, snapshot: &BackupSnapshotRow) {
     volume.warning.iter().for_each(|text| warn(text));
     if snapshot.contents.len() > 1 {
         let all = snapshot.contents.join(", ");
         let id = &snapshot.id;
         warn(&format!("{all} were saved together; restore each with --snapshot {id}"));
     }
-    context.output.value(&done, || {
+}
+
+fn report(done: &BackupRestored, context: &Context) -> Result<(), Failure> {
+    let BackupRestored { volume, snapshot, unread, unread_count } = done;
+    print_warnings(volume, snapshot);
+    let printed = context.output.value(done, || {
         format!(
             "restored volume {} on {} from {}",
             volume.name,
             volume.node,
             describe(snapshot, context)
         )
-    })
+    });
+    check_complete(&volume.name, unread, unread_count.unwrap_or_default()).and(printed)
 }
 
 async fn fetch_cluster(args: &RestoreBackupArgs, context: &Context) -> Result<(), Failure> {

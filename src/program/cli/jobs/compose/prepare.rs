@@ -7,7 +7,7 @@ use super::networks::{self, ChangedNetwork};
 use super::{build, stop, store_secrets};
 use crate::client::ApiCall;
 use crate::context::Context;
-use crate::failure::{Exit, Failure};
+use crate::failure::Failure;
 use crate::jobfile::compose::Application;
 use crate::jobs::job_file::JobFile;
 use crate::jobs::plan;
@@ -59,19 +59,10 @@ pub(crate) async fn prepare(
     for id in &jobs {
         stop(id, context).await?;
     }
-    let unfinished = |exit, why| {
-        Failure::new(
-            exit,
-            format!("{why}; the services continue to stop; run the file again to start them"),
-        )
-    };
+    let notice = "the services continue to stop; run the file again to start them";
     let limit = submission.timeout.map_or(std::time::Duration::MAX, Millis::as_duration);
-    tokio::select! {
-        ended = tokio::time::timeout(limit, wait_until_stopped(&jobs, false, context)) => {
-            ended.map_err(|_| unfinished(Exit::FAILED, "timed out"))?.map(drop)
-        }
-        _ = tokio::signal::ctrl_c() => Err(unfinished(Exit::INTERRUPTED, "interrupted")),
-    }
+    let ended = tokio::time::timeout(limit, wait_until_stopped(&jobs, notice, context)).await;
+    ended.map_err(|_| Failure::failed(format!("timed out; {notice}")))?.map(drop)
 }
 
 /// Prints the services that [`prepare`] would stop.

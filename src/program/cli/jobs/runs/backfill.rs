@@ -1,7 +1,6 @@
 //! `orch runs start --backfill`: starts a backfill, and follows it until it ends.
 
 use std::str::FromStr;
-use std::time::Duration;
 
 use reqwest::Method;
 
@@ -9,13 +8,11 @@ use super::{NameValue, values, write};
 use crate::client::ApiCall;
 use crate::context::Context;
 use crate::failure::{Exit, Failure, Outcome};
+use crate::follow::Follower;
 use crate::model::name::JobId;
-use crate::output::note;
 use crate::view::backfill::{BackfillState, BackfillStatus, StartBackfill};
 use crate::view::query::ListRuns;
 use crate::view::run::ScheduleRow;
-
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// `DAY..DAY`, or a single day. Servers read both in the zone of the schedule.
 #[derive(Debug, Clone)]
@@ -58,13 +55,7 @@ pub(super) async fn run(
             .value(&started, || format!("{}; see: orch status {job}", started.message))?;
         return Ok(Exit::DONE);
     }
-    let status = tokio::select! {
-        ended = wait_for_end(job, started, context) => ended?,
-        _ = tokio::signal::ctrl_c() => {
-            note(&format!("the backfill continues; end it with: orch runs cancel {job}"));
-            return Ok(Exit::INTERRUPTED);
-        }
-    };
+    let status = wait_for_end(job, started, context).await?;
     context.output.value(&status, || {
         let mut text = status.message.clone();
         let repeat = |time: &String| format!("\n  try: orch runs start {job} --backfill {time}");
@@ -87,14 +78,12 @@ async fn wait_for_end(
         ..ListRuns::default()
     };
     let number = status.number;
-    let mut shown = String::new();
+    let commands = format!("orch status {job}; to cancel it: orch runs cancel {job}");
+    let mut follower = Follower::new("the backfill", commands)?;
     while status.state == BackfillState::Running {
-        if shown != status.message {
-            note(&status.message);
-            shown.clone_from(&status.message);
-        }
-        tokio::time::sleep(POLL_INTERVAL).await;
-        let rows: Vec<ScheduleRow> = client.list(ApiCall::get(["schedules"]).query(&query)).await?;
+        follower.show(status.message);
+        let read = || client.list::<ScheduleRow>(ApiCall::get(["schedules"]).query(&query));
+        let rows = follower.poll(read).await?;
         let found = rows.into_iter().find(|row| row.job == name).and_then(|row| row.backfill);
         status = found.filter(|one| one.number == number).ok_or_else(|| {
             let why = "the job was stopped, or has no schedule or a newer backfill";

@@ -1,21 +1,19 @@
 //! Follows a run until it ends: a line for each step that changes.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use super::{read, tree};
 use crate::context::Context;
 use crate::failure::{Exit, Failure, Outcome};
+use crate::follow::Follower;
 use crate::model::name::{AllocId, JobId};
 use crate::model::reason::legacy;
 use crate::observe::logs::last_lines_of;
 use crate::observe::status::output_of;
 use crate::output::format::printable;
-use crate::output::note;
+use crate::output::{self, note};
 use crate::view::run::{RunState, RunStatus, StepRowState};
 
-/// Interval of status requests: an event stream would report every cell.
-const POLL_INTERVAL: Duration = Duration::from_millis(300);
 /// Lines of output that are shown of a step that has failed.
 const LAST_LINES: u32 = 10;
 
@@ -42,21 +40,20 @@ pub(crate) async fn wait_for_end(
     let quiet = &Context { client: context.client.quietly(), ..context.clone() };
     let mut shown = BTreeMap::new();
     note(&format!("{job}.{run} has started; Ctrl-C stops following it, not the run"));
-    let ended = async {
-        loop {
-            let status = read(job, run, quiet).await?;
-            print_changes(&status, &mut shown);
-            if status.row.ended_at.is_some() {
-                return Ok::<_, Failure>(status);
+    let id = format!("{job}.{run}");
+    let commands = format!("orch runs status {id}; to cancel it: orch runs cancel {id}");
+    let mut follower = Follower::new(&id, commands)?;
+    let status = loop {
+        let status = match follower.poll(|| read(job, run, quiet)).await {
+            Err(failure) if failure.exit == Exit::INTERRUPTED => {
+                output::failure(&failure);
+                return Ok(None);
             }
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
-    };
-    let status = tokio::select! {
-        ended = ended => ended?,
-        _ = tokio::signal::ctrl_c() => {
-            note(&format!("{job}.{run} continues; to see how it does: orch runs status {job}.{run}"));
-            return Ok(None);
+            status => status?,
+        };
+        print_changes(&status, &mut shown);
+        if status.row.ended_at.is_some() {
+            break status;
         }
     };
     for step in status.tree.iter().filter(|step| step.state == StepRowState::Failed) {

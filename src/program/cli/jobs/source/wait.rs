@@ -9,8 +9,8 @@ use tokio::time::Instant;
 use super::request;
 use super::show::{commit_line, refusal, summary};
 use crate::context::Context;
-use crate::env::retry::Backoff;
-use crate::failure::{Exit, Failure};
+use crate::failure::Failure;
+use crate::follow::Follower;
 use crate::model::source::SourceId;
 use crate::model::time::Millis;
 use crate::output::format::printable;
@@ -126,13 +126,12 @@ impl SyncWait {
         until_applied: bool,
         context: &Context,
     ) -> Result<SourceStatus, Failure> {
-        let mut backoff = Backoff::new(Duration::from_millis(50), Duration::from_millis(500));
-        let mut shown = String::new();
+        let mut follower = Follower::new("the sync", id.command("status"))?;
         let mut has_named_flag = false;
         let began = Instant::now();
         loop {
-            backoff.wait().await;
-            let status: SourceStatus = context.client.json(request(Method::GET, id, None)).await?;
+            let read = || context.client.json::<SourceStatus>(request(Method::GET, id, None));
+            let status = follower.poll(read).await?;
             let is_applied = !self.is_syncing(&status.row);
             if is_applied && (until_applied || !self.has_work(&status.row)) {
                 return Ok(status);
@@ -147,10 +146,7 @@ impl SyncWait {
                 );
                 has_named_flag = true;
             }
-            if shown != status.row.message {
-                note(&summary(&status.row));
-                shown = status.row.message;
-            }
+            follower.show(summary(&status.row));
         }
     }
 }
@@ -168,16 +164,11 @@ impl SyncWaitFlags {
             return context.output.value(&row, || summary(&row));
         }
         let limit = self.timeout.map_or(Duration::MAX, |limit| limit.as_duration());
-        let status = tokio::select! {
-            status = wait.poll(id, self.until_applied, context) => status?,
-            () = tokio::time::sleep(limit) => {
-                let why = format!("timed out waiting for source {id}; the sync continues");
-                return Err(Failure::failed(why).hint(id.command("status")));
-            }
-            _ = tokio::signal::ctrl_c() => {
-                return Err(Failure::new(Exit::INTERRUPTED, "interrupted; the sync continues"));
-            }
-        };
+        let ended = tokio::time::timeout(limit, wait.poll(id, self.until_applied, context)).await;
+        let status = ended.map_err(|_| {
+            let why = format!("timed out waiting for source {id}; the sync continues");
+            Failure::failed(why).hint(id.command("status"))
+        })??;
         let sync = wait.sync(&status);
         let result = wait.result(id, &status);
         sync.iter().flat_map(|sync| &sync.warnings).for_each(|warning| warn(warning));
@@ -203,6 +194,7 @@ fn changes(sync: &SyncRow) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::failure::Exit;
     use crate::view::source::SourceProblem;
 
     fn result(wait: SyncWait, status: &SourceStatus) -> Result<(), Failure> {

@@ -1,7 +1,5 @@
 //! `orch volume move` and `orch volume moves`.
 
-use std::time::Duration;
-
 use clap::Args;
 use reqwest::Method;
 
@@ -10,6 +8,7 @@ use super::volume_name;
 use crate::client::ApiCall;
 use crate::context::Context;
 use crate::failure::{Exit, Failure};
+use crate::follow::{Follower, as_failed};
 use crate::model::name::NodeName;
 use crate::model::resources::ByteSize;
 use crate::model::time::Millis;
@@ -20,10 +19,6 @@ use crate::view::volume::matches_name;
 use crate::view::volume_move::{
     MovePlan, MoveProject, MoveRequest, VolumeMoveRow, VolumeMoveState,
 };
-
-const POLL_INTERVAL: Duration = Duration::from_millis(300);
-/// Time for which no server may answer while a move is followed.
-const OUTAGE_TIMEOUT: Duration = Duration::from_secs(120);
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
@@ -91,7 +86,7 @@ pub(super) async fn run(args: MoveArgs, context: &Context) -> Result<(), Failure
         overwrite: args.overwrite,
         dry_run: args.dry_run,
     };
-    let query = MoveProject { project: Some(volume.project) };
+    let query = MoveProject { project: Some(volume.project.clone()) };
     let call = ApiCall::new(Method::POST, ["volumes", &volume.name, "move"]).query(&query);
     let plan: MovePlan = context.client.json(call.json(&request)?.without_timeout()).await?;
     plan.warnings.iter().for_each(|text| warn(text));
@@ -100,12 +95,18 @@ pub(super) async fn run(args: MoveArgs, context: &Context) -> Result<(), Failure
         _ => return context.output.value(&plan, || describe_plan(&plan)),
     };
     note(&describe_plan(&plan));
-    let row = tokio::select! {
-        row = follow(id, query.project, context) => row?,
-        _ = tokio::signal::ctrl_c() => {
-            let failure = Failure::new(Exit::INTERRUPTED, "interrupted; the move continues");
-            return Err(failure.hint("orch volume moves"));
+    let flag = format!("-p {}", volume.project);
+    let cancel = format!("orch volume move {} --node {} {flag} --cancel", volume.name, plan.from);
+    let commands = format!("orch volume moves {flag}; to cancel it: {cancel}");
+    let mut follower = Follower::new("the move", commands)?;
+    let row = loop {
+        let rows = follower.poll(|| fetch(query.project.clone(), context)).await;
+        let row = rows.map_err(as_failed)?.into_iter().find(|row| row.id == id);
+        let row = row.ok_or_else(|| Failure::failed("the move is no longer known"))?;
+        if row.ended {
+            break row;
         }
+        follower.show(printable(&row.message));
     };
     if row.status != VolumeMoveState::Done || row.error.is_some() {
         return Err(Failure::failed(row.message).hint("orch status"));
@@ -132,37 +133,6 @@ pub(crate) fn describe_plan(plan: &MovePlan) -> String {
         text += &format!("\n  pause: about {}", Millis(pause));
     }
     text
-}
-
-/// Shows the progress of a move until its end, also across a change of the leader.
-async fn follow(
-    id: u64,
-    project: Option<String>,
-    context: &Context,
-) -> Result<VolumeMoveRow, Failure> {
-    let mut shown = String::new();
-    let mut answered_at = std::time::Instant::now();
-    loop {
-        match fetch(project.clone(), context).await {
-            Ok(rows) => {
-                let row = rows.into_iter().find(|row| row.id == id);
-                let row = row.ok_or_else(|| Failure::failed("the move is no longer known"))?;
-                if row.ended {
-                    return Ok(row);
-                }
-                if row.message != shown {
-                    note(&printable(&row.message));
-                }
-                (shown, answered_at) = (row.message, std::time::Instant::now());
-            }
-            Err(failure) if answered_at.elapsed() > OUTAGE_TIMEOUT => {
-                let why = format!("the outcome of the move is unknown: {}", failure.message);
-                return Err(Failure::failed(why).hint("orch volume moves"));
-            }
-            Err(_) => {}
-        }
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
 }
 
 /// Needs no answer of an agent, since one of them may be the reason.

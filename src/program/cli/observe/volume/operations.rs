@@ -1,0 +1,248 @@
+//! `orch volume operations`: lists, follows and cancels restores, uploads, removals and recoveries.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use reqwest::Method;
+
+use crate::client::ApiCall;
+use crate::context::Context;
+use crate::failure::{Exit, Failure, Outcome};
+use crate::follow::{Follower, as_failed};
+use crate::output::format::{age, count, printable};
+use crate::output::{Cell, note};
+use crate::target::ProjectFlag;
+use crate::view::Page;
+use crate::view::volume_move::MoveProject;
+use crate::view::volume_operation::{OperationRow, OperationState};
+
+/// An operation that ends within this time shows no progress.
+const SILENT_WAIT: Duration = Duration::from_secs(1);
+const LIST_COMMAND: &str = "orch volume operations";
+
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  orch volume operations               those in progress, and those of the last day
+  orch volume operations 7             follow one to its end
+  orch volume operations 7 --cancel
+With an ID, the exit code is 0 if the operation is done and has left out nothing.")]
+pub(super) struct OperationsArgs {
+    /// Follow this operation to its end
+    #[arg(value_name = "ID")]
+    id: Option<u64>,
+    /// Cancel it
+    #[arg(long, requires = "id")]
+    cancel: bool,
+    #[command(flatten)]
+    project: ProjectFlag,
+}
+
+async fn fetch(project: Option<String>, context: &Context) -> Result<Vec<OperationRow>, Failure> {
+    let call = ApiCall::get(["volume-operations"]).query(&MoveProject { project });
+    let call = call.hint("orch server ls; operations need servers later than 0.4.0");
+    Ok(context.client.json::<Page<_>>(call).await?.items)
+}
+
+/// Whether a request may ask for `detach`. Servers up to 0.4.0 refuse that parameter, and a token
+/// may be allowed to change volumes, and not to read their operations.
+pub(crate) async fn can_follow(project: Option<String>, context: &Context) -> bool {
+    fetch(project, context).await.is_ok()
+}
+
+pub(super) async fn run(args: OperationsArgs, context: &Context) -> Outcome {
+    let rows = fetch(args.project.name(), context).await?;
+    let Some(id) = args.id else {
+        let headers = ["ID", "KIND", "PROJECT", "NODE", "STATUS", "AGE", "MESSAGE"];
+        context.output.rows(&rows, &headers, "no operations on volumes", |row| {
+            vec![
+                Cell::number(row.id),
+                row.kind.as_str().into(),
+                row.project.clone().into(),
+                row.node.clone().into(),
+                Cell::state(row.status.as_str()),
+                age(context.output.now, row.started_at).into(),
+                row.message.clone().into(),
+            ]
+        })?;
+        return Ok(Exit::DONE);
+    };
+    let row = rows.iter().find(|row| row.id == id).ok_or_else(|| {
+        Failure::new(Exit::NOT_FOUND, format!("operation {id} not found")).hint(LIST_COMMAND)
+    })?;
+    if args.cancel {
+        let call = ApiCall::new(Method::POST, ["volume-operations", &id.to_string(), "cancel"]);
+        let query = MoveProject { project: Some(row.project.clone()) };
+        let row: OperationRow = context.client.json(call.query(&query)).await?;
+        context.output.value(&row, || printable(&row.message))?;
+        return Ok(Exit::DONE);
+    }
+    let row = wait_for_operation(row, context).await?;
+    let printed = context.output.value(&row, || printable(&row.message));
+    check_done(&row).and(printed).map(|()| Exit::DONE)
+}
+
+/// The commands that show and cancel an operation.
+pub(crate) fn commands(row: &OperationRow) -> String {
+    let show = format!("{LIST_COMMAND} {} -p {}", row.id, row.project);
+    format!("{show}; to cancel it: {show} --cancel")
+}
+
+/// Follows operations to their end, and prints them. The exit code is 0 only if all are done.
+pub(crate) async fn follow_operations(ids: &[u64], context: &Context) -> Outcome {
+    let hint = format!("{LIST_COMMAND}; to cancel one: {LIST_COMMAND} ID --cancel");
+    let rows = wait(ids, None, Follower::new("the work", hint)?, context).await?;
+    let lines = || Vec::from_iter(rows.iter().map(|row| printable(&row.message))).join("\n");
+    let printed = context.output.value(&rows, lines);
+    let mut failures = Vec::from_iter(rows.iter().filter_map(|row| check_done(row).err()));
+    let last = failures.pop();
+    for failure in &failures {
+        crate::output::failure(failure);
+    }
+    last.map_or(printed, Err).map(|()| Exit::DONE)
+}
+
+/// Follows an operation, and returns it as it has ended, well or not.
+async fn wait_for_operation(
+    started: &OperationRow,
+    context: &Context,
+) -> Result<OperationRow, Failure> {
+    let follower = Follower::new(&format!("the {}", started.kind), commands(started))?;
+    let mut rows = wait(&[started.id], Some(started.project.clone()), follower, context).await?;
+    rows.pop().ok_or_else(|| forgotten(started.id))
+}
+
+/// Follows the operation that a request has begun. One that is not done is a refusal, as it is for
+/// a request that waits.
+pub(crate) async fn finish_operation(
+    started: &OperationRow,
+    context: &Context,
+) -> Result<OperationRow, Failure> {
+    let row = wait_for_operation(started, context).await?;
+    if row.status != OperationState::Done {
+        return Err(Failure::new(Exit::REFUSED, printable(&row.message)));
+    }
+    Ok(row)
+}
+
+async fn wait(
+    ids: &[u64],
+    project: Option<String>,
+    mut follower: Follower,
+    context: &Context,
+) -> Result<Vec<OperationRow>, Failure> {
+    let began = Instant::now();
+    let mut shown = BTreeMap::new();
+    loop {
+        let all = follower.poll(|| fetch(project.clone(), context)).await.map_err(as_failed)?;
+        let mut rows = Vec::new();
+        for &id in ids {
+            let row = all.iter().find(|row| row.id == id).ok_or_else(|| forgotten(id))?;
+            if !row.ended && began.elapsed() > SILENT_WAIT && shown.get(&id) != Some(&row.message) {
+                note(&printable(&row.message));
+                shown.insert(id, row.message.clone());
+            }
+            rows.push(row.clone());
+        }
+        if rows.iter().all(|row| row.ended) {
+            return Ok(rows);
+        }
+    }
+}
+
+fn forgotten(id: u64) -> Failure {
+    let why = format!("the outcome of operation {id} is unknown: the cluster has no record of it");
+    Failure::failed(why).hint("orch volume ls")
+}
+
+fn check_done(row: &OperationRow) -> Result<(), Failure> {
+    if row.status != OperationState::Done {
+        return Err(
+            Failure::failed(format!("operation {} is not done", row.id)).hint("orch volume ls")
+        );
+    }
+    row.volumes.iter().try_for_each(|one| check_complete(&one.name, &one.unread, one.unread_count))
+}
+
+/// Fails for a volume that lacks `total` paths of its snapshot, and lists the known ones.
+pub(crate) fn check_complete(volume: &str, unread: &[String], total: u64) -> Result<(), Failure> {
+    if total == 0 && unread.is_empty() {
+        return Ok(());
+    }
+    let mut lines = Vec::from_iter(unread.iter().map(|path| format!("  {}", printable(path))));
+    let more = total.saturating_sub(unread.len() as u64);
+    lines.extend((more > 0).then(|| format!("  and {more} more")));
+    let paths = count(unread.len() as u64 + more, "path", "paths");
+    let why = format!("volume {volume} is incomplete: {paths} of its snapshot could not be read");
+    Err(Failure::failed(why).details(lines.join("\n")))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use axum::http::StatusCode;
+    use axum::{Json, Router};
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn page(status: &str, unread: &[&str]) -> (StatusCode, Value) {
+        let row = json!({
+            "id": 7, "kind": "restore", "project": "shop", "node": "n1", "by": "ann",
+            "volumes": [{"name": "data", "unread": unread, "unread_count": unread.len() * 3}],
+            "status": status, "message": status, "ended": status != "running", "done_bytes": 0,
+            "started_at": "2026-11-20T08:00:00Z"
+        });
+        (StatusCode::OK, json!({ "items": [row] }))
+    }
+
+    fn problem(status: StatusCode) -> (StatusCode, Value) {
+        let code = status.as_u16();
+        (status, json!({"type": "x", "title": "x", "status": code, "detail": "no", "code": "x"}))
+    }
+
+    /// A server that gives these answers in turn.
+    async fn server(answers: Vec<(StatusCode, Value)>) -> Context {
+        let next = Arc::new(AtomicUsize::new(0));
+        let router = Router::new().fallback(move || {
+            let (status, body) = answers[next.fetch_add(1, Ordering::Relaxed)].clone();
+            std::future::ready((status, Json(body)))
+        });
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = format!("http://{}", listener.local_addr().unwrap());
+        tokio::spawn(async move { axum::serve(listener, router).await });
+        Context::for_server(&address)
+    }
+
+    #[tokio::test]
+    async fn an_operation_is_followed_through_an_outage() {
+        let outage = problem(StatusCode::INTERNAL_SERVER_ERROR);
+        let context = server(vec![page("running", &[]), outage, page("done", &[])]).await;
+        assert_eq!(follow_operations(&[7], &context).await.unwrap(), Exit::DONE);
+    }
+
+    #[tokio::test]
+    async fn only_a_known_and_complete_result_is_a_success() {
+        for (answer, text) in [
+            (page("cancelled", &[]), "is not done"),
+            (page("of_a_later_release", &[]), "is not done"),
+            (page("done", &["a/b"]), "3 paths"),
+            ((StatusCode::OK, json!({"items": []})), "is unknown"),
+            (problem(StatusCode::NOT_FOUND), "is unknown"),
+            (problem(StatusCode::FORBIDDEN), "is unknown"),
+        ] {
+            let failure = follow_operations(&[7], &server(vec![answer]).await).await.unwrap_err();
+            assert_eq!(failure.exit, Exit::FAILED, "{failure}");
+            assert!(failure.message.contains(text), "{failure}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_server_without_operations_is_not_asked_to_detach() {
+        let context = server(vec![problem(StatusCode::NOT_FOUND), page("done", &[])]).await;
+        assert!(!can_follow(None, &context).await);
+        assert!(can_follow(None, &context).await);
+    }
+}
