@@ -316,7 +316,7 @@ impl Fleet {
         done.map(|(number, _)| number).collect()
     }
 
-    /// Checks that no replica runs twice, and that no good copy of a volume is gone.
+    /// Checks that no replica runs twice or stays paused, and that no good copy of a volume is gone.
     pub fn check_machines(&mut self, cluster: &Cluster) {
         if cluster.kernel.now < self.next_check {
             return;
@@ -325,6 +325,9 @@ impl Fleet {
         let mut running = Vec::new();
         for node in &self.nodes {
             let name = cluster.kernel.name(node.host);
+            if cluster.kernel.is_up(node.host) {
+                node.machine.check_pauses(name);
+            }
             for (key, task) in node.machine.running() {
                 running.push((name.to_owned(), key.alloc, task));
             }

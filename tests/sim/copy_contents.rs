@@ -26,6 +26,11 @@ impl CopyContents {
         Self { data: Some(DataVersion { origin, writes: 0 }), is_partial: false }
     }
 
+    /// Those of a volume that is restored.
+    pub fn restored(data: DataVersion) -> Self {
+        Self { data: Some(data), is_partial: false }
+    }
+
     /// The data, if a task could start on it.
     pub fn whole(&self) -> Option<&DataVersion> {
         if self.is_partial { None } else { self.data.as_ref() }

@@ -17,6 +17,7 @@ use tokio::task::LocalSet;
 use super::disk::Disk;
 use super::network::SimNetwork;
 use super::outside::Outside;
+use super::repository::SimWorkers;
 use super::{process, watchdog};
 
 /// A runtime with paused time.
@@ -180,6 +181,7 @@ impl Kernel {
             egress: self.outside.clone(),
             file_systems: Disk::default().file_systems(),
             offload: Offload::Inline,
+            workers: Arc::new(SimWorkers),
         }
     }
 

@@ -1,6 +1,8 @@
 //! A simulated machine with a container engine: tasks outlive the agent, start after a delay,
 //! become healthy, stop on request, and sometimes fail.
 
+mod backups;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -11,6 +13,7 @@ use orch::agent::runtime::{
     ExecInput, ExecOutput, ExecSpec, ListedTask, LogQuery, OutputLine, Runtime, RuntimeError,
     RuntimeFuture, RuntimeNotice, TaskCondition, TaskExit,
 };
+use orch::agent::simulated_volumes::SimulatedVolumes;
 use orch::agent::volume_store::{VolumeDirectory, VolumeLock, VolumePass, VolumeStore};
 use orch::agent::{LaunchSpec, TaskKey, TaskOwner, UsageSample};
 use orch::clock::{self, SharedClock};
@@ -25,6 +28,7 @@ use orch::rpc::v1::{
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 
+pub use self::backups::MAX_PAUSE;
 use super::autoscale::cores_of;
 use super::kernel::with_context;
 use super::pipeline::{ARTIFACT, Pipeline, artifact_of};
@@ -68,6 +72,10 @@ struct MachineState {
     is_calm: bool,
     /// Every pass of a move fails.
     is_disk_full: bool,
+    /// Every copy for a backup takes longer than its pause may.
+    is_disk_slow: bool,
+    /// The volumes whose tasks a backup has paused, and since when.
+    paused: BTreeMap<String, Duration>,
     /// Every start of a task with a volume fails.
     lacks_program: bool,
     failed: u64,
@@ -132,8 +140,10 @@ impl SimMachine {
         self.0.lock().unwrap()
     }
 
-    /// The runtimes for an agent on it.
+    /// The runtimes for an agent on it. Like the real ones, they resume what its predecessor has
+    /// paused.
     pub fn runtimes(&self, clock: &SharedClock) -> Vec<Arc<dyn Runtime>> {
+        self.lock().paused.clear();
         let engine = |word| {
             Arc::new(SimEngine { name: word, machine: self.clone(), clock: clock.clone() }) as _
         };
@@ -353,12 +363,16 @@ impl VolumeStore for SimEngine {
         Box::pin(async { Ok(()) })
     }
 
+    fn simulated(&self) -> Option<Arc<dyn SimulatedVolumes>> {
+        Some(Arc::new(self.machine.clone()))
+    }
+
     fn lock_volume(&self, _: &str) -> BoxFuture<'static, VolumeLock> {
         Box::pin(async { Arc::new(()) as _ })
     }
 
     fn facts<'a>(&'a self, _: Option<&'a str>, _: bool) -> RuntimeFuture<'a, VolumeFacts> {
-        Box::pin(async { Ok(VolumeFacts::default()) })
+        Box::pin(async { Ok(VolumeFacts { free_bytes: 100 << 30, ..VolumeFacts::default() }) })
     }
 
     fn run_pass<'a>(&'a self, name: &'a str, mut pass: VolumePass) -> RuntimeFuture<'a, u128> {
@@ -512,6 +526,9 @@ impl Runtime for SimEngine {
     ) -> RuntimeFuture<'a, String> {
         Box::pin(async move {
             sleep(Duration::from_millis(20) + up_to(1500)).await;
+            while volume_of(order).is_some() && self.machine.has_paused_tasks() {
+                sleep(POLL_INTERVAL).await;
+            }
             if let Some(port) = self.machine.lock().held(order) {
                 return Err(RuntimeError::PortInUse(port));
             }

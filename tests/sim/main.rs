@@ -39,6 +39,7 @@ mod probes;
 mod process;
 mod registers;
 mod releases;
+mod repository;
 mod restores;
 mod convergence;
 mod run;

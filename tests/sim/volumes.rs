@@ -13,7 +13,7 @@ use orch::model::volume::{VolumeId, VolumeIdentity};
 use orch::rpc::v1::StagedCopy;
 use orch::state::State;
 use orch::state::format::Rule;
-use orch::state::volumes::CopyStatus;
+use orch::state::volumes::{CopyStatus, OperationRecord, OperationVolumeStatus};
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
@@ -60,6 +60,8 @@ struct KnownData {
     /// The name, node and identity of the recorded copy.
     current: Option<(String, String, VolumeIdentity)>,
     last_move: u64,
+    /// The open operation that may have begun to write the volume.
+    restore: Option<OperationRecord>,
     /// The identity under which the data of each moved copy began.
     origins: BTreeMap<String, String>,
     received_batches: u64,
@@ -81,6 +83,7 @@ thread_local! {
 /// Forgets the database of an earlier cluster.
 pub fn reset() {
     KNOWN.take();
+    super::repository::reset();
 }
 
 /// Notes the copies and the allocations that the database has.
@@ -101,6 +104,11 @@ pub fn observe(state: &State) {
             (id.copy_name(at.number), at.node.to_string(), copy.identity.clone())
         });
         known.last_move = state.volumes().moves().next_back().map_or(0, |one| one.id);
+        let restore = state.volumes().open_operations().find(|one| {
+            let mut parts = one.order.volumes.iter();
+            parts.any(|it| it.source.is_some() && it.status != OperationVolumeStatus::Waiting)
+        });
+        known.restore = restore.cloned();
         let written = copies()
             .filter(|copy| copy.status == CopyStatus::Present && copy.identity.is_assigned());
         if let Some(copy) = written.max_by_key(|copy| copy.last_write.as_ref().map(|last| last.at))
@@ -154,6 +162,7 @@ impl SimVolume {
     pub fn check_start(&mut self) {
         let found = self.contents.write();
         KNOWN.with_borrow_mut(|known| {
+            assert_eq!(known.restore, None, "a task starts on a volume that is being restored");
             if let Some(own) = &known.identity
                 && !known.is_given_up
             {
@@ -229,6 +238,24 @@ impl SimVolume {
             assert_ne!(current, Some(&self.identity), "the current copy is removed");
             known.count(DISCARDS);
         });
+    }
+
+    /// It gets the data of a snapshot, and so its operator gives up the later writes.
+    pub fn restore(&mut self, data: DataVersion) {
+        KNOWN.with_borrow_mut(|known| {
+            assert!(
+                known.restore.is_some(),
+                "{data:?} replaces {self:?}, but no open operation has begun to restore it"
+            );
+            known.origins.insert(self.identity.0.clone(), data.origin.clone());
+            known.copies.go_back(&data);
+        });
+        self.contents = CopyContents::restored(data);
+    }
+
+    /// An operator removes it.
+    pub fn give_up(&self) {
+        KNOWN.with_borrow_mut(|known| known.copies.give_up(&self.identity));
     }
 
     /// Its disk is lost.

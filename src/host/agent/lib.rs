@@ -66,6 +66,7 @@ mod session_transfer;
 mod session_volume;
 mod sessions;
 pub mod simulate;
+pub mod simulated_volumes;
 mod start;
 mod runs;
 mod store;

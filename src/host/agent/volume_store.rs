@@ -19,6 +19,7 @@ use super::database_files;
 use super::launch_spec::TaskOwner;
 use super::locks::{self, LockKey};
 use super::runtime::{RuntimeError, RuntimeFuture};
+use super::simulated_volumes::SimulatedVolumes;
 use super::volume_check::{ProbeMoment, mounts_in};
 use super::volume_staging::{StagingDirectory, staged_bytes};
 use super::writer_probe::CopyContents;
@@ -89,6 +90,11 @@ pub trait VolumeStore: Send + Sync {
         _: ProbeMoment,
     ) -> RuntimeFuture<'a, ()> {
         Box::pin(async { Ok(()) })
+    }
+
+    /// What takes the place of the engine and of directories in backups, restores and removals.
+    fn simulated(&self) -> Option<Arc<dyn SimulatedVolumes>> {
+        None
     }
 
     fn lock_volume(&self, name: &str) -> BoxFuture<'static, VolumeLock> {

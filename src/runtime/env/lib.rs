@@ -20,6 +20,7 @@ pub mod staged_binaries;
 pub mod remedy;
 pub mod retry;
 pub mod work;
+pub mod workers;
 
 use orch_model as model;
 
@@ -31,6 +32,7 @@ use crate::disk::{OsFileSystems, SharedFileSystems};
 use crate::egress::{OsEgress, SharedEgress};
 use crate::net::{OsNet, SharedNet};
 pub use crate::offload::Offload;
+use crate::workers::{OsWorkers, SharedWorkers};
 
 /// Clock, network and threads, which simulations replace. Clones share them.
 #[derive(Debug, Clone)]
@@ -47,6 +49,8 @@ pub struct Env {
     pub file_systems: SharedFileSystems,
     /// Runs long computations and work on files.
     pub offload: Offload,
+    /// Starts the backup worker.
+    pub workers: SharedWorkers,
 }
 
 impl Env {
@@ -61,6 +65,7 @@ impl Env {
             egress: Arc::new(OsEgress),
             file_systems: Arc::new(OsFileSystems),
             offload: Offload::Threads,
+            workers: Arc::new(OsWorkers),
         }
     }
 }

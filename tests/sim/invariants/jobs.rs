@@ -67,6 +67,7 @@ impl JobHistory {
         budgets::check(index, now);
         crate::autoscale::observe(now);
         crate::volumes::observe(now);
+        crate::repository::observe(now);
         crate::framework::observe(index, now);
         self.last = Some((index, now.clone()));
     }

@@ -2,6 +2,7 @@
 
 mod agreement;
 mod autoscale;
+pub mod backups;
 mod batches;
 mod budgets;
 mod capacity;

@@ -2,7 +2,8 @@
 //!
 //! Some machine always has a whole copy of the last data. An outdated copy stays whole until it
 //! expires or is the current one again, also if a move back is cancelled, fails or is interrupted.
-//! Only the loss of a disk excuses either.
+//! Only the loss of a disk excuses either. An operator may also remove an outdated copy, and a restore
+//! makes its data the last.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,7 +27,7 @@ pub struct CopyHistory {
     /// The origins of which a copy was lost with its disk since their last write. The cluster learns
     /// that too late to spare another.
     damaged: BTreeSet<String>,
-    /// The identities of the copies that were lost with their disks.
+    /// The identities of the copies that were lost with their disks, or removed by an operator.
     lost: BTreeSet<String>,
     /// The copies in the volume's record, as of the previous entry.
     recorded: BTreeSet<CopyId>,
@@ -91,6 +92,11 @@ impl CopyHistory {
     pub fn lose(&mut self, identity: &VolumeIdentity, origin: &str) {
         self.lost.insert(identity.0.clone());
         self.damaged.insert(origin.to_owned());
+    }
+
+    /// An operator removes a copy, which then is no fallback.
+    pub fn give_up(&mut self, identity: &VolumeIdentity) {
+        self.lost.insert(identity.0.clone());
     }
 
     /// Checks the volumes of all machines.

@@ -25,14 +25,19 @@ pub enum ShortScenario {
     Rollback,
     Recovery,
     Volumes,
+    Backups,
 }
 
 impl ShortScenario {
-    /// Those that follow the storm of a seed. That of volumes is the longest, and so follows only
-    /// one seed in eight.
+    /// Those that follow the storm of a seed. Those of volumes and backups are the longest, and so
+    /// follow only one seed in eight and in sixteen.
     pub fn after_storm(seed: u64) -> impl Iterator<Item = Self> {
         let volumes = (seed % 8 == 4).then_some(Self::Volumes);
-        [Self::LastingFault, Self::Rollback, Self::Recovery].into_iter().chain(volumes)
+        let backups = (seed % 16 == 2).then_some(Self::Backups);
+        [Self::LastingFault, Self::Rollback, Self::Recovery]
+            .into_iter()
+            .chain(volumes)
+            .chain(backups)
     }
 
     /// Runs it; returns the kinds of events that have happened. The seed's remainder chooses the
@@ -43,6 +48,7 @@ impl ShortScenario {
             Self::Rollback => rollback::run(seed, trace),
             Self::Recovery => recovery::run(seed, trace),
             Self::Volumes => volumes::run(seed, trace),
+            Self::Backups => volumes::backups::run(trace),
         };
         happened.into_iter().map(|what| (what.to_owned(), 1))
     }
@@ -55,6 +61,7 @@ pub fn expected() -> impl Iterator<Item = &'static str> {
         .chain(rollback::EXPECTED)
         .chain(recovery::EXPECTED)
         .chain(volumes::EXPECTED)
+        .chain(volumes::backups::EXPECTED)
 }
 
 /// Starts the servers, and waits until all of them vote.

@@ -7,6 +7,8 @@
 //! `invariants::writers` and `invariants::whole_copies` say what must hold meanwhile. After each
 //! step, the database has to run again, on all its data or on the chosen copy.
 
+pub mod backups;
+
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -115,6 +117,8 @@ struct VolumeScenario {
     /// The name that the database has now.
     job: &'static str,
     happened: Vec<&'static str>,
+    /// The last request that may be refused, with its response, for the message of a failure.
+    last_response: String,
 }
 
 fn node_name(node: usize) -> NodeName {
@@ -133,22 +137,8 @@ fn other_node(pair: NodePair) -> usize {
 
 pub fn run(seed: u64, trace: &Trace) -> Vec<&'static str> {
     trace.log("-- a cluster for a volume");
-    volumes::reset();
-    let mut random = FaultRandom::new("volumes");
-    let with_restart = VolumeStep::WITH_PARTITION[random.below(3) as usize];
-    let mut cluster = Cluster::new(SERVERS, Setup::Insecure, trace.clone());
-    // Older formats promise less, and the storm has them.
-    cluster.release(FORMAT);
-    found(&mut cluster);
-    let fleet = Fleet::start_agents(&mut cluster);
-    fleet.stop_task_faults();
-    let client = cluster.kernel.host("dba", [10, 0, 31, 1]);
-    cluster.kernel.start(client, async {});
-    let mut this =
-        VolumeScenario { cluster, fleet, client, random, job: JOBS[0], happened: Vec::new() };
-    (0..HOSTS as usize).for_each(|node| this.wait_for_node(node, NodeState::Ready));
-    this.submit(volumes::job(this.job));
-    this.wait_for_database();
+    let mut this = VolumeScenario::start(trace);
+    let with_restart = VolumeStep::WITH_PARTITION[this.random.below(3) as usize];
 
     let mut steps = Vec::from(VolumeStep::WITH_PARTITION);
     steps.extend([VolumeStep::Moves, VolumeStep::Exclusive]);
@@ -177,6 +167,32 @@ pub fn run(seed: u64, trace: &Trace) -> Vec<&'static str> {
 }
 
 impl VolumeScenario {
+    /// Starts a cluster, and waits until the database runs.
+    fn start(trace: &Trace) -> Self {
+        volumes::reset();
+        let mut cluster = Cluster::new(SERVERS, Setup::Insecure, trace.clone());
+        // Older formats promise less, and the storm has them.
+        cluster.release(FORMAT);
+        found(&mut cluster);
+        let fleet = Fleet::start_agents(&mut cluster);
+        fleet.stop_task_faults();
+        let client = cluster.kernel.host("dba", [10, 0, 31, 1]);
+        cluster.kernel.start(client, async {});
+        let mut this = Self {
+            cluster,
+            fleet,
+            client,
+            random: FaultRandom::new("volumes"),
+            job: JOBS[0],
+            happened: Vec::new(),
+            last_response: String::new(),
+        };
+        (0..HOSTS as usize).for_each(|node| this.wait_for_node(node, NodeState::Ready));
+        this.submit(volumes::job(this.job));
+        this.wait_for_database();
+        this
+    }
+
     fn replace_in_partition(&mut self, step: VolumeStep, restarts_agent: bool) {
         let node = data_node();
         self.fleet.cut(&self.cluster, node, true);

@@ -2,6 +2,7 @@
 //! copy, and never for longer than the leader says.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use orch_copier::LocalCopy;
 use tokio::sync::{mpsc, oneshot};
@@ -13,6 +14,7 @@ use crate::agent::docker::ContainerPause;
 use crate::agent::locks::{self, LockKey};
 use crate::agent::probe::Suspension;
 use crate::agent::sessions::{AgentSession, SessionFailure};
+use crate::agent::simulated_volumes::SimulatedVolumes;
 use crate::agent::volume_staging::exchanged_volume;
 use crate::agent::volume_store::blocking;
 use crate::model::backup::BackupItemKind;
@@ -30,6 +32,7 @@ struct VolumeGroup<'g> {
     identities: Vec<VolumeIdentity>,
     is_process: bool,
     cancel: CancellationToken,
+    simulated: Option<Arc<dyn SimulatedVolumes>>,
 }
 
 pub(super) async fn run(
@@ -39,6 +42,7 @@ pub(super) async fn run(
     max_pause: Option<Millis>,
 ) -> Result<WorkerReply, SessionFailure> {
     let top = local_copy::new_path(&session.volume_access().await?.data_dir);
+    let simulated = session.simulated_volumes().await?;
     let save = async {
         let WorkerTask::SaveVolumes(snapshot, directories) = &mut worker.job.task else {
             return Err(failed("invalid request for a backup"));
@@ -51,6 +55,7 @@ pub(super) async fn run(
             identities,
             is_process,
             cancel: CancellationToken::new(),
+            simulated: simulated.clone(),
         };
         *directories = group.directories().await?;
         let Some(max_pause) = max_pause else {
@@ -73,7 +78,9 @@ pub(super) async fn run(
         Ok(WorkerReply { pause, ..worker.run().await? })
     };
     let saved = save.await;
-    local_copy::remove(top).await;
+    if simulated.is_none() {
+        local_copy::remove(top).await;
+    }
     saved
 }
 
@@ -93,9 +100,28 @@ impl VolumeGroup<'_> {
             }) {
                 return Err(failed(format!("missing or replaced; see: orch volume status {name}")));
             }
-            directories.push(store.directory(Some(name)).await?.path);
+            if self.simulated.is_none() {
+                directories.push(store.directory(Some(name)).await?.path);
+            }
         }
         Ok(directories)
+    }
+
+    /// Replaces the directories with their copies, which lack the last pass.
+    async fn early_passes(
+        &self,
+        top: &Path,
+        directories: &mut Vec<PathBuf>,
+    ) -> Result<Vec<LocalCopy>, SessionFailure> {
+        let path = top.to_owned();
+        let sources = directories.clone();
+        let targets = blocking(move || local_copy::prepare(&path, &sources)).await?;
+        let pairs = std::mem::replace(directories, targets.clone()).into_iter().zip(targets);
+        let mut copies = pairs.map(|(from, to)| LocalCopy::new(from, to)).collect();
+        for _ in 0..EARLY_PASSES {
+            copies = local_copy::pass(top, copies, None, &self.cancel).await?;
+        }
+        Ok(copies)
     }
 
     /// Replaces the directories with their copies, and returns the pause.
@@ -105,17 +131,20 @@ impl VolumeGroup<'_> {
         directories: &mut Vec<PathBuf>,
         max: Millis,
     ) -> Result<Millis, SessionFailure> {
-        let path = top.to_owned();
-        let sources = directories.clone();
-        let targets = blocking(move || local_copy::prepare(&path, &sources)).await?;
-        let pairs = std::mem::replace(directories, targets.clone()).into_iter().zip(targets);
-        let mut copies = pairs.map(|(from, to)| LocalCopy::new(from, to)).collect();
-        for _ in 0..EARLY_PASSES {
-            copies = local_copy::pass(top, copies, None, &self.cancel).await?;
-        }
-        let (begin, begun) = oneshot::channel();
+        let copies = match self.simulated {
+            Some(_) => Vec::new(),
+            None => self.early_passes(top, directories).await?,
+        };
+        let (begin, begun) = oneshot::channel::<mpsc::Sender<()>>();
         let last_pass = async {
             let last = begun.await.map_err(failed)?;
+            if let Some(simulated) = &self.simulated {
+                for name in &self.names {
+                    directories.push(simulated.copy(name).await?);
+                }
+                drop(last);
+                return Ok(copies);
+            }
             Ok::<_, SessionFailure>(local_copy::pass(top, copies, Some(last), &self.cancel).await?)
         };
         let until_read = async |since: Instant| {
@@ -145,6 +174,13 @@ impl VolumeGroup<'_> {
         }
         self.directories().await?;
         let elapsed = |since: Instant| Millis(since.elapsed().as_millis() as u64);
+        if let Some(simulated) = &self.simulated {
+            self.names.iter().for_each(|name| simulated.pause(name));
+            let since = Instant::now();
+            let done = work(since).await;
+            self.names.iter().for_each(|name| simulated.resume(name));
+            return done.map(|()| elapsed(since));
+        }
         if !self.is_process {
             let mut operations = Vec::new();
             for name in &self.names {
