@@ -25,6 +25,7 @@ use super::volume_fence::VolumeFences;
 use super::{facts, sessions};
 use crate::clock::SharedClock;
 use crate::env::retry::Backoff;
+use crate::env::workers::SharedWorkers;
 use crate::env::{Env, Offload};
 use crate::limits::{
     AGENT_QUEUE_MAX, AGENT_SERVERS_MAX, AGENT_SESSIONS_MAX, RPC_MESSAGE_BYTES_MAX,
@@ -164,6 +165,7 @@ pub(super) struct LeaderLink {
     name: NodeName,
     clock: SharedClock,
     offload: Offload,
+    workers: SharedWorkers,
     net: SharedNet,
     store: Arc<AgentStore>,
     identity: AgentIdentity,
@@ -215,6 +217,7 @@ impl LeaderLink {
             name: config.name.clone(),
             clock: env.clock,
             offload: env.offload,
+            workers: env.workers,
             net: env.members,
             usage,
             output,
@@ -709,11 +712,12 @@ impl LeaderStream {
         let client = self.client.clone();
         let events = link.events.clone();
         let parts = (link.clock.clone(), link.offload, link.output.clone(), link.network.clone());
+        let workers = link.workers.clone();
         let fences = link.fences.clone();
         let permit = link.sessions.clone().try_acquire_owned().ok();
         tokio::spawn(async move {
             let refused = permit.is_none();
-            sessions::run(client, open, events, parts, &fences, refused).await;
+            sessions::run(client, open, events, parts, workers, &fences, refused).await;
             drop(permit);
         });
     }

@@ -96,6 +96,17 @@ impl AgentSession {
         request: VolumeRequest,
         incoming: &mut Streaming<SessionFrame>,
     ) -> Result<(), SessionFailure> {
+        if action == VolumeAction::Remove
+            && let Some(simulated) = self.simulated_volumes().await?
+        {
+            let volume = VolumeId { name: request.name.clone(), is_process: false };
+            let fence = self.fence.clone();
+            let work = async move {
+                fence.begin_change()?;
+                simulated.remove(&request.name).map_err(SessionFailure::from)
+            };
+            return self.change_volume(action, volume, work).await;
+        }
         let EngineAccess { docker, owner, config, tasks, .. } = self.engine().await?;
         let VolumeRequest { name, project, live, .. } = request;
         let output = self.output.clone();

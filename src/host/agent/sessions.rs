@@ -25,6 +25,7 @@ use super::view::TaskView;
 use super::volume_fence::{SessionFence, VolumeFences};
 use crate::clock::SharedClock;
 use crate::env::Offload;
+use crate::env::workers::SharedWorkers;
 use crate::limits::{
     ADOPT_TASKS_MAX, LOG_CONDITIONS_MAX, LOG_CONTEXT_LINES_MAX, LOG_SEARCH_TIMEOUT_MS,
     LOG_TAIL_LINES_MAX, SESSION_FRAME_BYTES, SESSION_QUEUE_MAX,
@@ -104,6 +105,7 @@ pub(super) async fn run(
     open: OpenSession,
     events: mpsc::Sender<Event>,
     (clock, offload, output, network): (SharedClock, Offload, Option<TaskLogStore>, ClusterNetwork),
+    workers: SharedWorkers,
     fences: &VolumeFences,
     refused: bool,
 ) {
@@ -126,7 +128,8 @@ pub(super) async fn run(
         let serve = async {
             let fence = fences.enter(request.fence).await?;
             let frames = frames.clone();
-            let session = AgentSession { frames, events, clock, offload, output, network, fence };
+            let session =
+                AgentSession { frames, events, clock, offload, output, network, workers, fence };
             tokio::select! {
                 biased;
                 failure = session.fence.superseded() => Err(failure),
@@ -158,6 +161,7 @@ pub(super) struct AgentSession {
     pub(super) offload: Offload,
     pub(super) output: Option<TaskLogStore>,
     pub(super) network: ClusterNetwork,
+    pub(super) workers: SharedWorkers,
     pub(super) fence: SessionFence,
 }
 

@@ -7,15 +7,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::process::Stdio;
 
 use bytes::{Bytes, BytesMut};
+use orch_env::workers::{WorkerProcess, Workers};
 use orch_model::backup::{BackupItem, BackupRetention, BackupSnapshot, S3Location, VolumeLoss};
 use orch_model::time::{Millis, Timestamp};
 use orch_model::volume::VolumeIdentity;
 use serde::{Deserialize, Serialize};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::process::ChildStderr;
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
 
@@ -187,8 +186,6 @@ pub enum BackupWorkerError {
     /// With the error of the operating system.
     #[error("can't run the backup worker: {0}")]
     Process(String),
-    #[error("the backup worker has no pipes")]
-    NoPipes,
     #[error("the backup worker has ended without a result ({status}); check the host's memory")]
     NoResult { status: String },
     #[error("the backup worker has hung for {0}; check the disks of the volume and of the target")]
@@ -221,7 +218,7 @@ pub enum VolumeStep {
 }
 
 /// None at the end of the pipe, or if the worker has crashed and written something else.
-async fn next_message(stderr: &mut ChildStderr) -> Option<WorkerMessage> {
+async fn next_message(stderr: &mut (impl AsyncRead + Unpin)) -> Option<WorkerMessage> {
     let length = stderr.read_u64().await.ok()?;
     let mut bytes = Vec::new();
     let mut message = stderr.take(length.min(WORKER_REPLY_BYTES_MAX as u64));
@@ -231,6 +228,7 @@ async fn next_message(stderr: &mut ChildStderr) -> Option<WorkerMessage> {
 
 /// Returns when the worker has exited, or was killed since it hung; the end of `input` makes it exit.
 pub async fn run_worker(
+    workers: &dyn Workers,
     job: WorkerJob,
     mut input: mpsc::Receiver<Bytes>,
     output: mpsc::Sender<Bytes>,
@@ -238,13 +236,9 @@ pub async fn run_worker(
 ) -> Result<WorkerReply, BackupWorkerError> {
     let packed = pack(&job).map_err(|error| BackupWorkerError::Failed(error.to_string()))?;
     drop(job);
-    let mut command = tokio::process::Command::new("/proc/self/exe");
-    command.arg0("orch").arg(WORKER_COMMAND).process_group(0);
-    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let failed = |error: std::io::Error| BackupWorkerError::Process(error.to_string());
-    let mut child = command.spawn().map_err(failed)?;
-    let pipes = child.stdin.take().zip(child.stdout.take()).zip(child.stderr.take());
-    let ((mut stdin, mut stdout), mut stderr) = pipes.ok_or(BackupWorkerError::NoPipes)?;
+    let WorkerProcess { mut stdin, mut stdout, mut stderr, mut child } =
+        workers.start(WORKER_COMMAND).map_err(failed)?;
     let write = async move {
         stdin.write_u64(packed.len() as u64).await?;
         stdin.write_all(&packed).await?;
@@ -287,9 +281,9 @@ pub async fn run_worker(
     };
     if let Some(Err(hung @ BackupWorkerError::Hung(_))) = result {
         // A process that waits for a disk exits only when that answers.
-        child.start_kill().map_err(failed)?;
+        child.abort().map_err(failed)?;
         return Err(hung);
     }
-    let status = child.wait().await.map_err(failed)?;
+    let status = child.exit().await.map_err(failed)?;
     result.unwrap_or_else(|| Err(BackupWorkerError::NoResult { status: status.to_string() }))
 }

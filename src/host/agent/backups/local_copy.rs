@@ -53,7 +53,7 @@ fn explained(top: &Path, error: io::Error) -> io::Error {
 }
 
 /// Creates an empty directory for each source, if they all fit. Blocks.
-#[expect(clippy::disallowed_methods, reason = "the simulation makes no backup")]
+#[expect(clippy::disallowed_methods, reason = "the simulation makes no local copy")]
 pub(super) fn prepare(top: &Path, sources: &[PathBuf]) -> io::Result<Vec<PathBuf>> {
     let create = || {
         top.parent().into_iter().chain([top]).try_for_each(|path| create_dir(path, 0o700))?;

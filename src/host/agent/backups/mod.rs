@@ -18,6 +18,7 @@ use super::engine_access::EngineAccess;
 use super::sessions::{AgentSession, SessionFailure, disconnected};
 use super::volume_store::blocking;
 use super::volumes::checked_path;
+use crate::env::workers::SharedWorkers;
 use crate::limits::{SESSION_CHUNK_BYTES, SESSION_QUEUE_MAX};
 use crate::rpc;
 use crate::rpc::AgentErrorCode;
@@ -30,6 +31,7 @@ use crate::rpc::v1::session_frame::Frame;
 
 /// A worker that has not begun. Both channels are closed when its session ends.
 struct PendingWorker {
+    workers: SharedWorkers,
     job: WorkerJob,
     input: mpsc::Receiver<Bytes>,
     output: mpsc::Sender<Bytes>,
@@ -38,7 +40,8 @@ struct PendingWorker {
 
 impl PendingWorker {
     async fn run(self) -> Result<WorkerReply, SessionFailure> {
-        let done = run_worker(self.job, self.input, self.output, self.progress).await;
+        let done =
+            run_worker(&*self.workers, self.job, self.input, self.output, self.progress).await;
         done.map_err(|error| match error {
             BackupWorkerError::DamagedData(why) => SessionFailure(AgentErrorCode::DamagedData, why),
             // It may have been killed, as when its agent stops, so a restore is tried again.
@@ -53,7 +56,7 @@ fn failed(why: impl ToString) -> SessionFailure {
 }
 
 /// A repository is a host path like that of a job. It may not exist yet. Blocks.
-#[expect(clippy::disallowed_methods, reason = "the simulation makes no backup")]
+#[expect(clippy::disallowed_methods, reason = "the simulation's repository is not a directory")]
 fn check_directory(path: &Path, roots: &[PathBuf]) -> io::Result<()> {
     let existing = path.ancestors().find(|above| above.symlink_metadata().is_ok());
     let checked = checked_path(&existing.unwrap_or(path).to_string_lossy(), roots, None);
@@ -82,7 +85,7 @@ impl AgentSession {
         let (output, mut from_worker) = mpsc::channel(SESSION_QUEUE_MAX);
         let session = self.clone();
         let (progress, mut changes) = watch::channel(WorkerProgress::default());
-        let worker = PendingWorker { job, input, output, progress };
+        let worker = PendingWorker { workers: self.workers.clone(), job, input, output, progress };
         // It resumes tasks and removes its files, also if the session is dropped.
         let work = tokio::spawn(async move {
             match volumes {

@@ -13,7 +13,7 @@ use crate::model::validate::is_volume_name;
 use crate::model::volume::VolumeId;
 use crate::rpc::backup::{WorkerReply, WorkerTask};
 
-#[expect(clippy::disallowed_methods, reason = "the simulation makes no backup")]
+#[expect(clippy::disallowed_methods, reason = "the simulation restores no volume of a process")]
 pub(super) async fn run(
     session: &AgentSession,
     mut worker: PendingWorker,
@@ -42,7 +42,13 @@ pub(super) async fn run(
     let handovers = session.handovers().await?;
     let records = session.directory_records().await?;
     let volume = VolumeId { name: name.clone(), is_process: item.kind != BackupItemKind::Volume };
-    if item.kind == BackupItemKind::Volume {
+    if let Some(simulated) = session.simulated_volumes().await? {
+        if !may_replace && simulated.exists(&name) {
+            return Err(created);
+        }
+        let new = download(simulated.new_directory()).await?;
+        simulated.replace(&name, &new)?;
+    } else if item.kind == BackupItemKind::Volume {
         let operation = session.volume_operation(name, project).await?;
         if !may_replace && operation.inspect().await?.is_some() {
             return Err(created);

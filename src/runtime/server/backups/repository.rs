@@ -230,13 +230,14 @@ impl<'r> BackupRepository<'r> {
             }
         };
         let job = WorkerJob { location, credentials: self.credentials.clone(), task };
+        let workers = self.vault.consensus().env().workers.clone();
         let work = async {
             match on {
                 Some((node, volumes)) => {
                     let job = AgentBackupJob { job, volumes, reports_progress };
                     self.on_node(node, job, replies.1, requests.0, progress).await
                 }
-                None => run_worker(job, replies.1, requests.0, progress)
+                None => run_worker(&*workers, job, replies.1, requests.0, progress)
                     .await
                     .map_err(BackupRepositoryError::Worker),
             }

@@ -4,6 +4,7 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use orch_env::workers::OsWorkers;
 use orch_rpc::backup::{
     CLUSTER_FILES, RepositoryCredentials, RepositoryLocation, WorkerJob, WorkerProgress,
     WorkerReply, WorkerTask, run_worker,
@@ -114,7 +115,8 @@ impl DirectAccess {
             }
         };
         let job = WorkerJob { location, credentials, task };
-        let (done, ()) = tokio::join!(run_worker(job, input, output, progress), warn_of_waits);
+        let (done, ()) =
+            tokio::join!(run_worker(&OsWorkers, job, input, output, progress), warn_of_waits);
         done.map_err(|why| Failure::failed(format!("{from}: {why}")))
     }
 
