@@ -37,6 +37,7 @@ mod replacements;
 mod system;
 mod runs;
 pub mod volume_moves;
+pub mod volume_recovery;
 
 use std::collections::{BTreeMap, BTreeSet};
 

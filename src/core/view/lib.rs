@@ -69,6 +69,7 @@ pub mod volume;
 pub mod volume_choice;
 pub mod volume_move;
 pub mod volume_operation;
+pub mod volume_recovery;
 pub mod zk;
 pub mod zk_settings;
 

@@ -1,5 +1,7 @@
 //! What a user can do about a job: commands, each with what it does.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -7,7 +9,7 @@ use super::allocation::AllocationRow;
 use super::deployment::{DeploymentRow, DeploymentState};
 use super::job::{JobState, JobStatus};
 use crate::model::reason::legacy;
-use crate::volume::VolumeCopyState;
+use crate::volume::{JobVolume, VolumeCopyState};
 
 /// A suggested command.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -135,6 +137,20 @@ pub fn next_steps(status: &JobStatus, name: &str) -> Vec<NextStep> {
     {
         add(format!("orch inspect {name}"), "print the job file");
         add("orch run FILE".to_owned(), "submit the corrected job file");
+    }
+    let lost = status.volumes.iter().filter(|one| one.status == VolumeCopyState::Unreachable);
+    let lost = Vec::from_iter(BTreeSet::from_iter(lost.map(|one| one.node.as_str())));
+    if !lost.is_empty() {
+        add(format!("orch node remove {}", lost.join(" ")), "only if the host is gone for good");
+    }
+    let is_gone = |one: &JobVolume| {
+        matches!(
+            one.status,
+            VolumeCopyState::Missing | VolumeCopyState::Replaced | VolumeCopyState::NodeRemoved
+        )
+    };
+    if !lost.is_empty() || status.volumes.iter().any(is_gone) {
+        add(format!("orch volume recover {name}"), "bring back its volumes from their backups");
     }
     steps
 }

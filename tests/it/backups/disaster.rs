@@ -1,9 +1,11 @@
 //! PostgreSQL under load is saved to SeaweedFS. Then every data directory is deleted, and the
 //! commands of `backup.md` bring it back.
 
+use crate::engine::Engine;
 use crate::support::Cluster;
+use crate::support::docker::{IMAGE, make_image};
 use crate::support::shell::Shell;
-use crate::volumes::postgres;
+use crate::volumes::{postgres, system_mounts};
 
 const SERVER: &str = "
 [ -e $SHARED/made ] || $BIN/initdb -N -U db --wal-segsize 1 db/pg
@@ -11,17 +13,22 @@ touch $SHARED/made
 exec $BIN/postgres -D db/pg -k $SHARED -h ''
 ";
 
+const BACKUP_PAGE: &str = include_str!("../../../src/manual/backup.md");
+const KEY: &str = "export AWS_ACCESS_KEY_ID=orch AWS_SECRET_ACCESS_KEY=orch-test; echo sesame > pw";
+
+/// The first block of a page that has `part`, for the suite's S3 and without a terminal.
+fn commands(page: &str, part: &str) -> String {
+    let found = page.split("```").skip(1).step_by(2).find(|block| block.contains(part));
+    let lines = found.unwrap().replacen("sh", KEY, 1);
+    let lines = lines.replace("https://s3.example.com", &std::env::var("S3_ENDPOINT").unwrap());
+    lines.replace("orch volume recover", "orch volume recover --yes")
+}
+
 #[test]
 #[ignore = "scripts/test --slow backups"]
 fn all_hosts_are_lost_and_every_saved_row_returns() {
     let endpoint = std::env::var("S3_ENDPOINT").unwrap();
-    let page = include_str!("../../../src/manual/backup.md");
-    let page = page.replace("https://s3.example.com", &endpoint);
-    let key = "export AWS_ACCESS_KEY_ID=orch AWS_SECRET_ACCESS_KEY=orch-test; echo sesame > pw";
-    let block = |part: &str| {
-        let found = page.split("```").skip(1).step_by(2).find(|block| block.contains(part));
-        found.unwrap().replacen("sh", key, 1)
-    };
+    let block = |part: &str| commands(BACKUP_PAGE, part);
     let directory = tempfile::tempdir().unwrap();
     let shared = directory.path().display().to_string();
     let bin = postgres();
@@ -60,7 +67,7 @@ fn all_hosts_are_lost_and_every_saved_row_returns() {
     old.start_member(&leader);
     shell.run(&format!("rm {shared}/hold")).ok();
     shell.wait("orch backup status data | grep -c 'ago succeeded' | grep -x 2");
-    let restic = format!("{key}; restic --no-cache -p pw -r s3:{endpoint}/orch/data");
+    let restic = format!("{KEY}; restic --no-cache -p pw -r s3:{endpoint}/orch/data");
     let agent = old.member("n1").data_dir.display().to_string();
     let hole = format!("{agent}/volumes/db-data/zeros");
     shell.run(&format!("truncate -s 1T {hole}; orch backup run data -d")).ok();
@@ -81,14 +88,96 @@ fn all_hosts_are_lost_and_every_saved_row_returns() {
     let (mut new, shell) = install();
     shell.run(&block("--from")).ok();
     new.wait_for_node("n1", "lost");
-    shell.run(&block("orch node remove n1")).ok();
+    shell.run(&block("orch node remove n1").replace(" n2", "")).ok();
     new.agent("n2", &["--runtime", "process"]);
     shell.run("orch backup status data").says(&["paused", "volume db-data"]);
-    shell.run(&block("--node n2")).ok();
+    shell.run(&block("orch volume recover")).ok();
     shell.wait(&format!("{} > rows", sql("select i from t")));
     let lost =
         shell.run(&format!("grep -qx 999 {shared}/before; ! grep -vxFf rows {shared}/before"));
     lost.ok();
     shell.run(&block("orch backup run cluster")).ok();
     shell.run("orch secret get token").ok().says(&["hunter2"]);
+}
+
+/// A node with an engine of its own, which ends with the result.
+fn add_host(cluster: &mut Cluster, node: &str) -> Engine {
+    let engine = Engine::start();
+    make_image(Some(&engine.socket())).unwrap();
+    let socket = engine.socket().display().to_string();
+    cluster.agent(node, &["--runtime", "docker", "--docker-socket", &socket, "--volume-root", "/"]);
+    engine
+}
+
+fn single_server() -> Cluster {
+    let mut cluster = Cluster::empty();
+    cluster.set_secure(true);
+    cluster.server("s1", &["--node-timeout", "10s"]);
+    cluster
+}
+
+#[test]
+#[ignore = "scripts/test --slow backups"]
+fn a_compose_application_is_recovered_after_the_loss_of_its_host_and_of_all_hosts() {
+    let block = |part: &str| commands(BACKUP_PAGE, part).replace("/orch/", "/orch/compose-");
+    let bin = postgres();
+    let system = system_mounts();
+    // The image's /www and /tmp are writable for all, and so are new volumes there.
+    let serve = format!(
+        "[ -e /www/pg ] || {bin}/initdb -N -U db -X /tmp/wal /www/pg; \
+         exec {bin}/postgres -D /www/pg -k /dev/shm -h ''"
+    );
+    let compose = format!(
+        "name: shop\nvolumes: {{ data: , wal: , uploads: }}\nservices:\n  \
+         db: {{ image: '{IMAGE}', user: '65534', stop_signal: SIGINT, \
+         command: [/bin/sh, -c, \"{serve}\"], volumes: [{system}'data:/www', 'wal:/tmp'] }}\n  \
+         app: {{ image: '{IMAGE}', stop_signal: SIGKILL, command: [sleep, '9999'], \
+         volumes: ['uploads:/www'] }}\n"
+    );
+    let sql = |text: &str| {
+        format!("orch exec shop/db -- {bin}/psql -h /dev/shm -U db -Atqc '{text}' postgres")
+    };
+    let write = |shell: &Shell, number: u32| {
+        shell.wait(&sql(&format!("create table t{number} as select {number} as i")));
+        shell.wait(&format!("orch exec shop/app -- sh -c 'echo {number} > /www/upload'"));
+    };
+    let check = |shell: &Shell, number: u32| {
+        shell.wait(&format!("{} | grep -x {number}", sql(&format!("select i from t{number}"))));
+        shell.wait(&format!("orch exec shop/app -- cat /www/upload | grep -x {number}"));
+    };
+
+    let mut old = single_server();
+    let shell = Shell::admin(&old);
+    let first = add_host(&mut old, "n1");
+    shell.write("compose.yaml", &compose);
+    shell.run("orch run --detach compose.yaml").ok();
+    write(&shell, 1);
+    shell.wait("orch volume ls -p shop | grep -c present | grep -x 3");
+    shell.run(&block("orch backup put data")).ok();
+
+    let second = add_host(&mut old, "n2");
+    old.wipe("n1");
+    drop(first);
+    old.wait_for_node("n1", "lost");
+    shell.run("orch status shop/db").says(&["orch node remove n1", "orch volume recover shop/db"]);
+    shell.run("orch volume recover --yes").code(4).says(&["orch node remove n1"]);
+    let page = include_str!("../../../src/manual/databases.md");
+    let recovered = shell.run(&commands(page, "orch volume recover"));
+    recovered.ok().says(&["shop_data", "shop_wal", "shop_uploads"]);
+    check(&shell, 1);
+
+    write(&shell, 2);
+    shell.run("orch backup run data; orch backup run cluster").ok();
+    ["n2", "s1"].into_iter().for_each(|name| old.wipe(name));
+    drop((second, old, shell));
+
+    let mut new = single_server();
+    let shell = Shell::admin(&new);
+    shell.run(&block("--from")).ok();
+    new.wait_for_node("n2", "lost");
+    shell.run(&block("orch node remove n1").replace(" n1", "")).ok();
+    let _third = add_host(&mut new, "n3");
+    shell.run(&block("orch volume recover")).ok();
+    check(&shell, 2);
+    shell.run(&block("orch backup run cluster")).ok();
 }

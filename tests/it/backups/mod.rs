@@ -7,6 +7,7 @@ mod faults;
 mod lifecycle;
 mod losses;
 mod operations;
+mod recovery;
 mod rules;
 
 use serde_json::Value;

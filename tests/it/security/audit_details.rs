@@ -39,6 +39,7 @@ const WITHOUT: &[&str] = &[
     "POST /v1/jobs/{name}/adopt",
     "POST /v1/login/device/finish",
     "POST /v1/login/finish",
+    "POST /v1/volume-recoveries",
     "POST /v1/volumes/{name}/move",
     "POST /v1/volumes/{name}/use",
     "POST /v1/backups/{name}/restore",

@@ -201,6 +201,7 @@ const EXPECTED: &[(&str, &[&str])] = &[
             "DELETE /v1/volumes/{name}",
             "POST /v1/volume-moves/{id}/cancel",
             "POST /v1/volume-operations/{id}/cancel",
+            "POST /v1/volume-recoveries",
             "POST /v1/volumes/{name}/move",
             "POST /v1/volumes/{name}/reset",
             "POST /v1/volumes/{name}/use",

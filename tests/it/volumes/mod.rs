@@ -13,4 +13,4 @@ mod procedures;
 mod records;
 mod writers;
 
-pub(crate) use self::records::postgres;
+pub(crate) use self::records::{postgres, system_mounts};

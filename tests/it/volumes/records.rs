@@ -23,7 +23,7 @@ pub(crate) fn postgres() -> String {
 }
 
 /// The mounts with which a container can run those programs, each followed by a comma.
-pub(super) fn system_mounts() -> String {
+pub(crate) fn system_mounts() -> String {
     let system = ["/usr", "/lib", "/lib64", "/etc/passwd"]
         .into_iter()
         .filter(|path| std::fs::exists(path).unwrap());

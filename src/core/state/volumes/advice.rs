@@ -13,6 +13,11 @@ use crate::state::format::Rule;
 pub(super) const UNMOUNTED_DISK: &str =
     "its disk may not be mounted, or an old one is mounted over it: mount or unmount that, or ";
 
+/// The remedy for all missing volumes of a project. Those for one volume follow it.
+pub(super) fn recover_advice(project: &ProjectName) -> String {
+    format!("run: orch volume recover -p {project}; or ")
+}
+
 /// The command always names the project, since the shell may have another as its default.
 pub(super) fn use_command(name: &str, node: &str, project: &ProjectName) -> String {
     format!("orch volume use {name} --node {node} -p {project}")
@@ -25,7 +30,10 @@ impl VolumeWait {
             Self::Choice { volume, command: None, .. } => {
                 format!("{self}, or remove the others: orch volume rm {volume} --node NODE")
             }
-            Self::Missing { .. } => self.to_string().replacen(UNMOUNTED_DISK, "", 1),
+            Self::Missing { project, .. } => {
+                let text = self.to_string().replacen(UNMOUNTED_DISK, "", 1);
+                text.replacen(&recover_advice(project), "", 1)
+            }
             _ => self.to_string(),
         }
     }

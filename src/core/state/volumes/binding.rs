@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use super::OperationKind;
-use super::advice::{UNMOUNTED_DISK, use_command};
+use super::advice::{UNMOUNTED_DISK, recover_advice, use_command};
 use super::table::{CopyId, CopyStatus, RecordOrigin, Volume, VolumeUser};
 use crate::model::allocation::Allocation;
 use crate::model::job::{JobKind, JobSpec, VolumeSource};
@@ -115,7 +115,7 @@ impl fmt::Display for VolumeWait {
                     _ => write!(f, "volume {volume} is missing on {node}"),
                 }?;
                 let hint = if *status == CopyCondition::NodeRemoved { "" } else { UNMOUNTED_DISK };
-                write!(f, "; {hint}{remedies}")
+                write!(f, "; {hint}{}{remedies}", recover_advice(project))
             }
             Self::Choice { volume, copies, more, command } => {
                 write!(f, "volume {volume} has several copies: {}", copies.join("; "))?;

@@ -80,11 +80,11 @@ should move can't.")]
         #[arg(long, conflicts_with = "wait")]
         dry_run: bool,
     },
-    /// Remove a node that will not come back
+    /// Remove nodes that will not come back
     Remove {
-        /// The node
-        #[arg(value_name = "NODE")]
-        node: NodeName,
+        /// The nodes
+        #[arg(value_name = "NODE", required = true)]
+        nodes: Vec<NodeName>,
     },
     /// Refuse a node's certificate at once: its replicas count as lost and are replaced
     #[command(after_help = "Examples:
@@ -133,22 +133,7 @@ pub(crate) async fn run(args: NodeArgs, context: &Context) -> Outcome {
         NodeVerb::Drain { node, deadline, wait, move_volumes, .. } => {
             return drain::run(&node, deadline, move_volumes, wait, context).await;
         }
-        NodeVerb::Remove { node } => {
-            let call = ApiCall::new(Method::DELETE, ["nodes", node.as_str()]).hint(HINT);
-            context.client.send(call).await?;
-            let volumes = crate::observe::volume::left_on(&node, context).await;
-            for volume in &volumes {
-                let Some(record) = &volume.record else { continue };
-                let which = if record.only_copy { "the only" } else { "a" };
-                crate::output::warn(&format!(
-                    "{node} had {which} copy of volume {}, and jobs that need it wait; {}",
-                    volume.name,
-                    record.warning.as_deref().unwrap_or_default()
-                ));
-            }
-            let removed = json!({ "removed": node });
-            context.output.value(&removed, || format!("{node} removed"))?;
-        }
+        NodeVerb::Remove { nodes } => remove(nodes, context).await?,
         NodeVerb::Revoke { node } => {
             let call = ApiCall::new(Method::POST, ["nodes", node.as_str(), "revoke"])
                 .json(&json!({}))?
@@ -161,6 +146,38 @@ pub(crate) async fn run(args: NodeArgs, context: &Context) -> Outcome {
         }
     }
     Ok(Exit::DONE)
+}
+
+async fn remove(mut nodes: Vec<NodeName>, context: &Context) -> Result<(), Failure> {
+    nodes.sort();
+    nodes.dedup();
+    if nodes.len() > 1 {
+        // A mistyped name changes nothing.
+        for node in &nodes {
+            context.client.send(ApiCall::get(["nodes", node.as_str()]).hint(HINT)).await?;
+        }
+    }
+    for (done, node) in nodes.iter().enumerate() {
+        let call = ApiCall::new(Method::DELETE, ["nodes", node.as_str()]).hint(HINT);
+        let sent = context.client.send(call).await;
+        sent.map_err(|failure| failure.after(nodes[..done].iter().map(ToString::to_string)))?;
+        for volume in crate::observe::volume::left_on(node, context).await {
+            let Some(record) = &volume.record else { continue };
+            let which = if record.only_copy { "the only" } else { "a" };
+            crate::output::warn(&format!(
+                "{node} had {which} copy of volume {}, and jobs that need it wait; {}",
+                volume.name,
+                record.warning.as_deref().unwrap_or_default()
+            ));
+        }
+    }
+    let removed = match &nodes[..] {
+        [only] => json!({ "removed": only }),
+        several => several.iter().map(|node| json!({ "removed": node })).collect(),
+    };
+    context.output.value(&removed, || {
+        Vec::from_iter(nodes.iter().map(|node| format!("{node} removed"))).join("\n")
+    })
 }
 
 async fn list(context: &Context) -> Result<(), Failure> {

@@ -4,6 +4,7 @@ mod choice;
 mod lookup;
 pub(crate) mod moves;
 pub(crate) mod operations;
+mod recover;
 mod restore;
 mod save;
 
@@ -39,6 +40,7 @@ use crate::view::volume_operation::OperationRow;
   orch volume save data data.tar.gz -p shop    shop_data, by its name in the Compose file
   orch volume save --all /srv/backup -p shop
   orch volume restore shop_data data.tar.gz --node n2
+  orch volume recover -p shop                  bring back its missing volumes
   orch volume reset shop_data                  after its disk was lost: start empty
   orch volume rm shop_data --node n1
 More: orch help volumes")]
@@ -101,6 +103,8 @@ enum VolumeVerb {
         #[command(flatten)]
         scope: VolumeScope,
     },
+    /// Bring back the missing volumes of a job, a project or the cluster
+    Recover(recover::RecoverVolumesArgs),
     /// Give up the data of a volume that is gone, so that its jobs start without it
     Reset {
         /// The volume
@@ -152,6 +156,7 @@ pub(crate) async fn run(args: VolumeArgs, context: &Context) -> Outcome {
         }
         VolumeVerb::Status { name, scope } => status(&name, &scope, context).await?,
         VolumeVerb::Reset { name, scope } => reset(&name, &scope, context).await?,
+        VolumeVerb::Recover(args) => recover::run(args, context).await?,
         VolumeVerb::Confirm => confirm_nodes(context).await?,
         VolumeVerb::Rm { names, yes, scope } => remove(&names, yes, &scope, context).await?,
     }

@@ -37,7 +37,11 @@ async fn find(
 }
 
 /// What a change needs beside the `write:job` of its route.
-fn check_change(caller: &Caller, id: &BackupId, scope: BackupScope) -> Result<(), Problem> {
+pub(crate) fn check_change(
+    caller: &Caller,
+    id: &BackupId,
+    scope: BackupScope,
+) -> Result<(), Problem> {
     match scope {
         BackupScope::Project => {
             caller.needs(Permission::new(Verb::Exec, Kind::Job), Some(&id.project))

@@ -7,16 +7,18 @@ pub(super) mod list;
 mod lost_move;
 pub(super) mod moves;
 mod operations;
-mod recovery;
+mod recover;
+mod confirm;
 pub(super) mod single;
 pub(super) mod started;
 mod upload;
 
 pub(crate) const RESOURCES: crate::http::routes::Resources = &[
     choice::ROUTES,
+    confirm::ROUTES,
     list::ROUTES,
     moves::ROUTES,
     operations::ROUTES,
-    recovery::ROUTES,
+    recover::ROUTES,
     single::ROUTES,
 ];

@@ -8,6 +8,7 @@ pub mod history;
 pub mod moves;
 pub mod operations;
 pub mod records;
+pub mod recovery;
 pub mod submission;
 pub mod unused_data;
 pub(crate) mod writers;

@@ -11,6 +11,7 @@ use crate::model::name::JobId;
 use crate::model::volume::{VolumeId, VolumeUse, remedies, rolled_back_text};
 use crate::model::workflow::StepAction;
 use crate::planner::scheduler::refusal_when_empty;
+use crate::state::format::Rule;
 use crate::state::volumes::{CopyCondition, CopyId, Volume};
 use crate::state::{Job, State};
 use crate::view::time::Time;
@@ -101,7 +102,11 @@ fn from_backup(state: &State, id: &VolumeId, copy: &CopyId) -> Option<String> {
     let at = last.at.to_rfc3339();
     let command = last.backup.command("restore");
     let node = if has_node { "" } else { " --node NODE" };
-    Some(format!("volume {name} has a backup of {at}: {command} {name}{node}"))
+    let mut text = format!("volume {name} has a backup of {at}: ");
+    if state.has(Rule::VolumeOperations) {
+        text += &format!("orch volume recover -p {}; or alone: ", state.volume_project(id));
+    }
+    Some(format!("{text}{command} {name}{node}"))
 }
 
 /// The first thing to check if a node no longer has a copy.

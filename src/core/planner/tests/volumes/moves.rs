@@ -4,6 +4,7 @@ mod choices;
 mod members;
 mod operations;
 mod outdated;
+mod recovery;
 mod staging;
 mod turns;
 mod undo;

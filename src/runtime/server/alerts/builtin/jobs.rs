@@ -425,8 +425,8 @@ pub(super) fn missing_volumes(input: &RuleInput) -> Vec<Condition> {
         let remedy = if matches!(wait, VolumeWait::Unconfirmed) {
             "Start the agents that the cluster has forgotten, then run orch volume confirm"
         } else {
-            "Mount the disk of the volume if it is not mounted, restore the volume from a backup, \
-             or reset it to start without its data"
+            "Mount the disk of the volume if it is not mounted, bring it back with orch volume \
+             recover, or reset it to start without its data"
         };
         Some(Condition::of_job(id).describe(
             &format!("{id}: {wait}"),

@@ -1,0 +1,208 @@
+//! The plan of a recovery: sources, nodes, and what it leaves out.
+
+use super::*;
+use crate::model::backup::{BackupId, BackupItem, BackupItemKind, BackupSnapshot, BackupSpec};
+use crate::model::certificate::RawBytes;
+use crate::state::backups::BackupAction;
+use crate::state::volumes::{OperationChange, OperationSource};
+use crate::volume_recovery::{
+    NodeInventory, NodeInventoryVolume, RecoveryObstacle, RecoveryOutcome, RepositoryContents,
+    VolumeRecoveryInputs, VolumeRecoveryScope, plan_recovery,
+};
+
+fn nightly() -> BackupId {
+    BackupId { project: Default::default(), name: "nightly".parse().unwrap() }
+}
+
+/// A snapshot of 100 bytes with the given names and series.
+fn saved(id: &str, at: Timestamp, volumes: &[(&str, &str)]) -> BackupSnapshot {
+    let items = volumes.iter().map(|(name, series)| BackupItem {
+        kind: BackupItemKind::Volume,
+        project: Default::default(),
+        name: (*name).to_owned(),
+        series: (*series).to_owned(),
+    });
+    let items = items.collect();
+    BackupSnapshot {
+        id: id.into(),
+        backup: String::new(),
+        at,
+        host: "n0".into(),
+        bytes: 100,
+        items,
+    }
+}
+
+/// A service on n0, whose volumes each have their name as series.
+fn owner(name: &str, volumes: &str, more: &str) -> JobSpec {
+    let near = "placement: { prefer: [{ 'node.name == n0': 100 }] }";
+    plain(name, &format!("volumes: [{volumes}], {near}, {more}"))
+}
+
+impl Site {
+    fn with_backup() -> Self {
+        let mut site = Self::new(5);
+        site.cluster.apply(Command::FoundCluster { cluster_id: 1 });
+        let spec = BackupSpec::example().into();
+        let put = BackupAction::Put { spec, sealed: RawBytes(Vec::new()), start: true };
+        site.cluster.apply(put.on(&nightly()));
+        site
+    }
+
+    /// Runs jobs on n0, which lists their volumes and is then removed.
+    fn after_host_loss(jobs: Vec<JobSpec>, volumes: &[&str]) -> Self {
+        let mut site = Self::with_backup();
+        for job in jobs {
+            site.cluster.submit(job);
+        }
+        site.work();
+        site.make(&on("n0"));
+        let found = volumes.iter().map(|name| FoundVolume {
+            id: VolumeId { name: (*name).to_owned(), is_process: false },
+            identity: VolumeIdentity::assigned(name),
+            ..site.found(&on("n0"))
+        });
+        let node = on("n0").node;
+        let listing = VolumeListing {
+            agent_id: site.cluster.state.node(&node).unwrap().agent_id,
+            node,
+            since: site.cluster.state.stamp().index,
+            has_containers: true,
+            has_processes: true,
+            volumes: found.collect(),
+        };
+        site.cluster.apply(VolumeChange::Listed(listing).into());
+        site.disks.clear();
+        site.discard_host("n0");
+        site
+    }
+
+    fn discard_host(&mut self, node: &str) {
+        self.lose(node);
+        self.cluster.apply(Command::RemoveNode { node: on(node).node });
+        self.settle();
+    }
+
+    fn recovery_inputs(&self, snapshots: Vec<BackupSnapshot>) -> VolumeRecoveryInputs {
+        let mut inputs = VolumeRecoveryInputs::default();
+        let contents = RepositoryContents::Listed { snapshots, losses: Vec::new() };
+        inputs.repositories.insert(nightly(), contents);
+        for node in self.cluster.state.nodes().filter(|node| node.state == NodeState::Ready) {
+            let mut inventory = NodeInventory::default();
+            for (copy, identity) in self.disks.iter().filter(|(copy, _)| copy.node == node.name) {
+                let one = NodeInventoryVolume { identity: identity.clone(), ..Default::default() };
+                inventory.volumes.insert(data().copy(copy.number), one);
+            }
+            inputs.nodes.insert(node.name.clone(), inventory);
+        }
+        inputs
+    }
+
+    fn outcomes(&self, inputs: &VolumeRecoveryInputs) -> Vec<RecoveryOutcome> {
+        let plan = plan_recovery(&self.cluster.state, &VolumeRecoveryScope::default(), inputs);
+        plan.unwrap().volumes.into_iter().map(|entry| entry.outcome).collect()
+    }
+
+    /// For each volume, its source and node, or why it is left out.
+    fn recovery_lines(&self, inputs: &VolumeRecoveryInputs) -> Vec<String> {
+        let line = |outcome: RecoveryOutcome| match outcome {
+            RecoveryOutcome::Planned { source: OperationSource::Snapshot(from), node, .. } => {
+                format!("{} to {node}", from.snapshot)
+            }
+            RecoveryOutcome::Planned { node, .. } => format!("copy to {node}"),
+            RecoveryOutcome::Running { operation, .. } => format!("in {operation}"),
+            RecoveryOutcome::Left(why) => why.to_string(),
+        };
+        self.outcomes(inputs).into_iter().map(line).collect()
+    }
+}
+
+#[test]
+fn a_node_that_is_only_lost_is_named() {
+    let mut site = Site::with_backup();
+    site.run(db("n0"));
+    assert!(site.outcomes(&site.recovery_inputs(Vec::new())).is_empty());
+    site.lose("n0");
+    let inputs = site.recovery_inputs(Vec::new());
+    let plan = plan_recovery(&site.cluster.state, &VolumeRecoveryScope::default(), &inputs);
+    assert!(plan.unwrap_err().to_string().ends_with("orch node remove n0"));
+}
+
+#[test]
+fn volumes_of_one_replica_come_from_one_snapshot_to_one_node() {
+    let job = owner("db", "'rows:/r', 'wal:/w'", "");
+    let mut site = Site::after_host_loss(vec![job], &["rows", "wal"]);
+    let both = [("rows", "rows"), ("wal", "wal")];
+    let mut inputs = site.recovery_inputs(vec![
+        saved("alone", Timestamp(3), &both[1..]),
+        saved("new", Timestamp(2), &both),
+        saved("old", Timestamp(1), &both),
+    ]);
+    inputs.nodes.get_mut(&on("n1").node).unwrap().free_bytes.insert(false, 99);
+    assert_eq!(site.recovery_lines(&inputs), ["new to n2"; 2]);
+
+    let plan =
+        plan_recovery(&site.cluster.state, &VolumeRecoveryScope::default(), &inputs).unwrap();
+    assert!(plan.warnings.iter().any(|text| text.contains("is newer")), "{plan:?}");
+    assert!(site.cluster.ask(OperationChange::Start(plan.orders).into()));
+    assert_eq!(site.recovery_lines(&inputs), ["in 1"; 2]);
+}
+
+#[test]
+fn a_plan_counts_what_it_has_put_on_a_node() {
+    let jobs = ["a", "b", "c"].map(|name| owner(name, &format!("'v{name}:/d'"), ""));
+    let names = ["va", "vb", "vc"];
+    let mut site = Site::after_host_loss(jobs.into(), &names);
+    let snapshots = names.map(|name| saved(name, Timestamp(1), &[(name, name)]));
+    let mut inputs = site.recovery_inputs(snapshots.to_vec());
+    for node in inputs.nodes.values_mut() {
+        node.free_bytes.insert(false, 150);
+    }
+    let lines = site.recovery_lines(&inputs);
+    assert!(lines[2].contains("free some space"), "{lines:?}");
+
+    for name in ["a", "b", "c"] {
+        let port = "ports: { db: '5432:5432' }";
+        site.cluster.submit(owner(name, &format!("'v{name}:/d'"), port));
+    }
+    let lines = site.recovery_lines(&site.recovery_inputs(snapshots.to_vec()));
+    let nodes = [0, 1].map(|place| lines[place].split_once(" to ").unwrap().1);
+    assert!(nodes[0] != nodes[1] && lines[2].contains("5432"), "{lines:?}");
+}
+
+#[test]
+fn only_what_was_read_counts_as_no_source() {
+    let site = Site::after_host_loss(vec![owner("db", "'rows:/r'", "")], &["rows"]);
+    let obstacle = |inputs: &VolumeRecoveryInputs| match site.outcomes(inputs).remove(0) {
+        RecoveryOutcome::Left(why) => why,
+        other => panic!("{other:?}"),
+    };
+    let mut inputs = site.recovery_inputs(Vec::new());
+    assert!(matches!(obstacle(&inputs), RecoveryObstacle::NoSource { .. }));
+    inputs.repositories.insert(nightly(), RepositoryContents::Unreadable("503".into()));
+    assert!(matches!(obstacle(&inputs), RecoveryObstacle::UnreadRepository { .. }));
+    inputs.repositories.clear();
+    assert_eq!(obstacle(&inputs), RecoveryObstacle::WithheldRepository);
+    let inputs = site.recovery_inputs(vec![saved("s", Timestamp(1), &[("rows", "another")])]);
+    assert!(matches!(obstacle(&inputs), RecoveryObstacle::OtherSeries { .. }));
+}
+
+#[test]
+fn the_newer_of_a_snapshot_and_an_outdated_copy_is_used() {
+    let mut site = Site::with_backup();
+    site.run(db("n0"));
+    site.begin("n0", "n1");
+    site.finish();
+    site.discard_host("n1");
+    let known = &site.cluster.state.volumes().get(&data()).unwrap().copies[&on("n1")];
+    let items = [("data", known.series().unwrap())];
+    let mut inputs = site.recovery_inputs(vec![saved("old", Timestamp(1), &items)]);
+    assert_eq!(site.recovery_lines(&inputs), ["copy to n0"]);
+    inputs.nodes.remove(&on("n0").node);
+    assert!(site.recovery_lines(&inputs)[0].contains("n0 may have its data"));
+
+    let inputs = site.recovery_inputs(vec![saved("new", site.cluster.now, &items)]);
+    let scope = VolumeRecoveryScope { node: Some(on("n0").node), ..Default::default() };
+    let plan = plan_recovery(&site.cluster.state, &scope, &inputs).unwrap();
+    assert_eq!(plan.orders[0].volumes[0].volume, data().copy(1), "the outdated copy stays");
+}

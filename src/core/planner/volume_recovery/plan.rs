@@ -1,0 +1,201 @@
+//! The plan of a recovery: what becomes of each missing volume, and the orders that do it.
+
+use std::collections::BTreeSet;
+
+use super::missing::{MissingVolume, Replicas, missing_sets};
+use super::nodes::NodeChoice;
+use super::sources::{RecoverySource, SourceSearch};
+use super::{
+    RecoveryObstacle, RepositoryContents, UnremovedNodes, VolumeRecoveryInputs, VolumeRecoveryScope,
+};
+use crate::model::name::{NodeName, ProjectName};
+use crate::model::time::Timestamp;
+use crate::state::State;
+use crate::state::volumes::{
+    CopyId, OperationKind, OperationOrder, OperationPhase, OperationRecord, OperationSource,
+    OperationVolume,
+};
+
+/// What a recovery does.
+#[derive(Debug, Clone, Default)]
+pub struct VolumeRecoveryPlan {
+    pub volumes: Vec<RecoveryEntry>,
+    pub orders: Vec<OperationOrder>,
+    pub warnings: Vec<String>,
+    /// Whether a repository can't be read that may have volumes which the cluster does not know.
+    pub may_lack_volumes: bool,
+}
+
+/// A missing volume in a plan.
+#[derive(Debug, Clone)]
+pub struct RecoveryEntry {
+    /// The name that its jobs have for it.
+    pub name: String,
+    pub project: ProjectName,
+    /// The node that had it.
+    pub from: NodeName,
+    pub outcome: RecoveryOutcome,
+}
+
+/// What becomes of a missing volume.
+#[derive(Debug, Clone)]
+pub enum RecoveryOutcome {
+    /// It gets the data that its source had at that time.
+    Planned {
+        source: OperationSource,
+        at: Timestamp,
+        node: NodeName,
+    },
+    /// An earlier recovery is bringing it back.
+    Running {
+        operation: u64,
+        node: NodeName,
+    },
+    Left(RecoveryObstacle),
+}
+
+/// Plans the recovery of the missing volumes in a scope, and of those that are tied to them.
+///
+/// # Errors
+/// Some of them are on nodes that are only lost.
+pub fn plan_recovery(
+    state: &State,
+    scope: &VolumeRecoveryScope,
+    inputs: &VolumeRecoveryInputs,
+) -> Result<VolumeRecoveryPlan, UnremovedNodes> {
+    let sets = missing_sets(state, scope, inputs);
+    let unreachable = sets.iter().flatten().filter(|one| one.is_unreachable);
+    let unremoved = BTreeSet::from_iter(unreachable.map(|one| one.copy.node.clone()));
+    if !unremoved.is_empty() {
+        return Err(UnremovedNodes { nodes: unremoved });
+    }
+    let mut plan = VolumeRecoveryPlan::default();
+    let mut nodes = NodeChoice::new(state, scope, inputs);
+    for set in &sets {
+        let mut search = SourceSearch { state, inputs, warnings: Vec::new() };
+        let sources = search.choose(set);
+        let mut outcomes = Vec::from_iter(
+            set.iter().zip(&sources).map(|(one, source)| outcome_without_node(state, one, source)),
+        );
+        let ready = set.iter().zip(&sources).zip(&outcomes).filter(|(_, known)| known.is_none());
+        let ready = ready.filter_map(|((one, source), _)| Some((one, source.as_ref().ok()?)));
+        let ready = Vec::from_iter(ready);
+        // A volume without any source decides nothing, whereas the others may yet bind their jobs.
+        let undecided = set.iter().zip(&outcomes).find(|(_, known)| {
+            !matches!(known, None | Some(RecoveryOutcome::Left(RecoveryObstacle::NoSource { .. })))
+        });
+        let members = Replicas::from_iter(set.iter().flat_map(|one| one.members.clone()));
+        let placed = match undecided {
+            Some((other, _)) => Err(RecoveryObstacle::Companion(other.name())),
+            None if ready.is_empty() => Ok(Vec::new()),
+            None => nodes.place(&ready, &members),
+        };
+        for ((one, source), known) in set.iter().zip(&sources).zip(&mut outcomes) {
+            let planned = || match (source, &placed) {
+                (Err(why), _) | (_, Err(why)) => Some(RecoveryOutcome::Left(why.clone())),
+                (Ok(source), Ok(orders)) => Some(RecoveryOutcome::Planned {
+                    source: source.to_operation(scope.allow_damaged),
+                    at: source.at(),
+                    node: orders.first()?.node.clone(),
+                }),
+            };
+            plan.volumes.extend(known.take().or_else(planned).map(|outcome| RecoveryEntry {
+                name: one.id.name.clone(),
+                project: one.project.clone(),
+                from: one.copy.node.clone(),
+                outcome,
+            }));
+        }
+        if let (Ok(orders), Some(first)) = (placed, set.first()) {
+            plan.volumes.extend(anonymous_entries(state, &first.copy.node, &orders));
+            plan.orders.extend(orders);
+            plan.warnings.extend(search.warnings);
+        }
+    }
+    plan.warn_of_unknown_data(state, scope, inputs);
+    Ok(plan)
+}
+
+/// The open operation that has a volume.
+fn operation_of<'s>(state: &'s State, one: &MissingVolume) -> Option<&'s OperationRecord> {
+    let table = state.volumes();
+    if let Some(lost) = one.lost() {
+        return table.operation_on(&lost.node, &one.id.copy(lost.number));
+    }
+    table.open_operations().find(|open| {
+        let mut parts = open.order.volumes.iter();
+        parts.any(|part| CopyId::parse(&part.volume, &open.order.node).0 == one.id)
+    })
+}
+
+/// What is decided before a node is looked for; none if the volume only needs that.
+fn outcome_without_node(
+    state: &State,
+    one: &MissingVolume,
+    source: &Result<RecoverySource<'_>, RecoveryObstacle>,
+) -> Option<RecoveryOutcome> {
+    let Some(open) = operation_of(state, one) else {
+        return one.obstacle.as_ref().or(source.as_ref().err()).cloned().map(RecoveryOutcome::Left);
+    };
+    if open.order.kind == OperationKind::Recovery && open.phase == OperationPhase::Running {
+        return Some(RecoveryOutcome::Running {
+            operation: open.id,
+            node: open.order.node.clone(),
+        });
+    }
+    Some(RecoveryOutcome::Left(RecoveryObstacle::Busy(open.id)))
+}
+
+fn anonymous_entries(
+    state: &State,
+    from: &NodeName,
+    orders: &[OperationOrder],
+) -> Vec<RecoveryEntry> {
+    let entry = |order: &OperationOrder, part: &OperationVolume| {
+        let (node, named) = part.anonymous.as_ref().and(part.source_copy())?;
+        let (_, at) = state.volumes().outdated_copy(node, named)?;
+        let source = part.source.clone()?;
+        Some(RecoveryEntry {
+            name: named.name.clone(),
+            project: order.project.clone(),
+            from: from.clone(),
+            outcome: RecoveryOutcome::Planned { source, at, node: order.node.clone() },
+        })
+    };
+    let mut all = Vec::new();
+    for order in orders {
+        all.extend(order.volumes.iter().filter_map(|part| entry(order, part)));
+    }
+    all
+}
+
+impl VolumeRecoveryPlan {
+    /// Names the data that may be lost without being a missing volume.
+    fn warn_of_unknown_data(
+        &mut self,
+        state: &State,
+        scope: &VolumeRecoveryScope,
+        inputs: &VolumeRecoveryInputs,
+    ) {
+        for plan in state.backup_plans().all().filter(|plan| plan.is_paused) {
+            if let Some(RepositoryContents::Unreadable(why)) = inputs.repositories.get(&plan.id) {
+                self.may_lack_volumes = true;
+                self.warnings.push(format!(
+                    "backup {} may have further volumes, and can't be read: {why}",
+                    plan.id
+                ));
+            }
+        }
+        for (id, job) in state.jobs().filter(|(_, job)| !job.purged) {
+            let is_in_scope = scope.job.as_ref().is_none_or(|own| own == id)
+                && scope.project.as_ref().is_none_or(|own| *own == id.project);
+            let mut nodes = job.volume_nodes.values().chain(&job.volumes_left_on);
+            if is_in_scope && let Some(node) = nodes.find(|node| state.node(node).is_none()) {
+                self.warnings.push(format!(
+                    "{id} had anonymous volumes on {node}, which no backup saves; it runs without \
+                     those that this plan does not list"
+                ));
+            }
+        }
+    }
+}

@@ -1,0 +1,358 @@
+//! Chooses the data of missing volumes: the newest, but one moment for those that were saved
+//! together.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::missing::{MissingVolume, connected, replicas_of, volume_of};
+use super::{RecoveryObstacle, RepositoryContents, VolumeRecoveryInputs};
+use crate::model::backup::{BackupId, BackupItem, BackupScope, BackupSnapshot};
+use crate::model::name::NodeName;
+use crate::model::time::Timestamp;
+use crate::model::volume::VolumeId;
+use crate::model::volume_move::InactiveStatus;
+use crate::state::State;
+use crate::state::volumes::{CopyId, OperationSnapshot, OperationSource, VolumeCopy};
+
+/// Data that a missing volume can get.
+#[derive(Debug, Clone)]
+pub(super) enum RecoverySource<'i> {
+    Snapshot { backup: &'i BackupId, snapshot: &'i BackupSnapshot, item: &'i BackupItem },
+    Copy { node: NodeName, volume: VolumeId, at: Timestamp },
+}
+
+impl RecoverySource<'_> {
+    pub(super) fn at(&self) -> Timestamp {
+        match self {
+            Self::Snapshot { snapshot, .. } => snapshot.at,
+            Self::Copy { at, .. } => *at,
+        }
+    }
+
+    /// The node of a copy.
+    pub(super) fn node(&self) -> Option<&NodeName> {
+        match self {
+            Self::Snapshot { .. } => None,
+            Self::Copy { node, .. } => Some(node),
+        }
+    }
+
+    /// What the sources of one snapshot, or of one move, have in common.
+    fn moment(&self) -> (Timestamp, &str) {
+        match self {
+            Self::Snapshot { snapshot, .. } => (snapshot.at, snapshot.id.as_str()),
+            Self::Copy { node, at, .. } => (*at, node.as_str()),
+        }
+    }
+
+    pub(super) fn to_operation(&self, allow_damaged: bool) -> OperationSource {
+        match self {
+            Self::Snapshot { backup, snapshot, item } => {
+                OperationSource::Snapshot(Box::new(OperationSnapshot {
+                    backup: (*backup).clone(),
+                    snapshot: snapshot.id.clone(),
+                    at: snapshot.at,
+                    item: (*item).clone(),
+                    allow_damaged,
+                }))
+            }
+            Self::Copy { node, volume, .. } => {
+                OperationSource::Copy { node: node.clone(), volume: volume.clone() }
+            }
+        }
+    }
+}
+
+/// The search for sources, and the warnings about those that it has chosen.
+pub(super) struct SourceSearch<'i> {
+    pub(super) state: &'i State,
+    pub(super) inputs: &'i VolumeRecoveryInputs,
+    pub(super) warnings: Vec<String>,
+}
+
+impl<'i> SourceSearch<'i> {
+    /// The source of each volume of a set, in its order.
+    pub(super) fn choose(
+        &mut self,
+        set: &[MissingVolume],
+    ) -> Vec<Result<RecoverySource<'i>, RecoveryObstacle>> {
+        let offers = Vec::from_iter(set.iter().map(|one| self.offers(one)));
+        let mut chosen = BTreeMap::new();
+        for places in connected(0..set.len(), |a, b| set[*a].is_saved_with(&set[*b])) {
+            let own = choose_together(&places, &offers);
+            if BTreeSet::from_iter(own.values().map(RecoverySource::moment)).len() > 1 {
+                let names = Vec::from_iter(own.keys().map(|place| set[*place].name())).join(", ");
+                self.warnings.push(format!(
+                    "volumes {names} come from different times, since no source has them all"
+                ));
+            }
+            chosen.extend(own);
+        }
+        let mut all = Vec::new();
+        for (place, one) in set.iter().enumerate() {
+            let source = self.check(one, chosen.remove(&place));
+            if let Ok(source) = &source {
+                self.warn(one, source, &offers[place]);
+            }
+            all.push(source);
+        }
+        all
+    }
+
+    fn record(&self, one: &MissingVolume) -> Option<&'i VolumeCopy> {
+        self.state.volumes().get(&one.id)?.copies.get(one.lost()?)
+    }
+
+    /// The snapshots of the volume's name with the given series, or with one that no copy has.
+    fn snapshots(&self, one: &MissingVolume, series: Option<&str>) -> Vec<RecoverySource<'i>> {
+        let volume = self.state.volumes().get(&one.id);
+        let copies = volume.into_iter().flat_map(|volume| volume.copies.values());
+        let known = BTreeSet::from_iter(copies.filter_map(VolumeCopy::series));
+        let is_wanted = |item: &BackupItem| {
+            // While names have no owners, each project that mounts a volume may save it.
+            let is_shared = !self.state.ownership().is_active()
+                && volume.is_some_and(|it| it.users.keys().any(|job| job.project == item.project));
+            volume_of(item) == one.id
+                && (item.project == one.project || is_shared)
+                && series.map_or(!known.contains(item.series.as_str()), |own| own == item.series)
+        };
+        let mut all = Vec::new();
+        for (backup, contents) in &self.inputs.repositories {
+            let RepositoryContents::Listed { snapshots, .. } = contents else { continue };
+            for snapshot in snapshots {
+                let items = snapshot.items.iter().filter(|item| is_wanted(item));
+                all.extend(items.map(|item| RecoverySource::Snapshot { backup, snapshot, item }));
+            }
+        }
+        all
+    }
+
+    fn offers(&self, one: &MissingVolume) -> Vec<RecoverySource<'i>> {
+        let mut all = self.snapshots(one, self.record(one).and_then(VolumeCopy::series));
+        let table = self.state.volumes();
+        let Some(volume) = table.get(&one.id) else { return all };
+        // With the copies of several replicas, only a move shows which one an old copy belongs to.
+        let is_only = volume.kept_copies().filter(|(copy, _)| volume.is_assigned(copy)).count() < 2;
+        let mut copies = Vec::new();
+        for (node, named, old) in table.inactive_copies() {
+            if let InactiveStatus::Outdated { since, node: to, volume: moved, is_partial, .. } =
+                &old.status
+                && !*is_partial
+                && old.replica.is_none()
+                && CopyId::parse(named, node).0 == one.id
+                && (is_only || CopyId::parse(moved, to).1 == one.copy)
+            {
+                copies.push((node.clone(), named.clone(), *since, &old.identity));
+            }
+        }
+        for (copy, known) in volume.kept_copies() {
+            if let Some(since) = volume.outdated_since(copy)
+                && is_only
+                && !self.state.copy_status(volume, copy).is_gone()
+            {
+                copies.push((copy.node.clone(), one.id.copy(copy.number), since, &known.identity));
+            }
+        }
+        for (node, volume, at, identity) in copies {
+            let listed = self.inputs.listed(&node, &volume);
+            let is_there = listed.is_some_and(|it| !identity.differs_from(&it.identity));
+            let is_silent =
+                self.state.node(&node).is_some() && !self.inputs.nodes.contains_key(&node);
+            if is_there || is_silent {
+                all.push(RecoverySource::Copy { node, volume, at });
+            }
+        }
+        all
+    }
+
+    /// A copy that no replica has, and whose age is not known.
+    fn spare_copy(&self, one: &MissingVolume) -> Option<RecoveryObstacle> {
+        let volume = self.state.volumes().get(&one.id)?;
+        let (copy, _) = volume.kept_copies().find(|(copy, _)| {
+            **copy != one.copy
+                && !volume.is_assigned(copy)
+                && volume.outdated_since(copy).is_none()
+                && !self.state.copy_status(volume, copy).is_gone()
+        })?;
+        let command = self.state.use_command(&one.id.copy(copy.number), copy.node.as_str())?;
+        Some(RecoveryObstacle::SpareCopy { node: copy.node.clone(), command })
+    }
+
+    /// Refuses a choice that something unread or ambiguous puts in doubt.
+    fn check(
+        &self,
+        one: &MissingVolume,
+        chosen: Option<RecoverySource<'i>>,
+    ) -> Result<RecoverySource<'i>, RecoveryObstacle> {
+        let mut is_withheld = false;
+        for plan in self.state.backup_plans().all() {
+            let named = &plan.spec.volumes;
+            let is_in_scope = match plan.spec.scope {
+                BackupScope::Project => plan.id.project == one.project,
+                BackupScope::AllProjects => true,
+                BackupScope::Cluster => false,
+            };
+            let last = self.record(one).and_then(|known| known.backup.as_ref());
+            let may_have = (is_in_scope && (named.is_empty() || named.contains(&one.id.name)))
+                || last.is_some_and(|last| last.backup == plan.id);
+            match self.inputs.repositories.get(&plan.id) {
+                Some(RepositoryContents::Unreadable(why)) if may_have => {
+                    let backup = Box::new(plan.id.clone());
+                    return Err(RecoveryObstacle::UnreadRepository { backup, why: why.clone() });
+                }
+                Some(_) => {}
+                None => is_withheld |= may_have,
+            }
+        }
+        let has_series = self.record(one).and_then(VolumeCopy::series).is_some();
+        for other in self.snapshots(one, None) {
+            let RecoverySource::Snapshot { backup, item, .. } = &other else { continue };
+            let is_in_doubt = match &chosen {
+                None => true,
+                // Without a record of the series, the newest one may be that of an empty copy.
+                Some(RecoverySource::Snapshot { item: own, .. }) if !has_series => {
+                    own.series != item.series
+                }
+                Some(own) => own.at() < other.at(),
+            };
+            if is_in_doubt {
+                let restore = format!("{} {} --snapshot ID", backup.command("restore"), item.name);
+                return Err(RecoveryObstacle::OtherSeries { restore });
+            }
+        }
+        let Some(chosen) = chosen else {
+            if is_withheld {
+                return Err(RecoveryObstacle::WithheldRepository);
+            }
+            let name = one.name();
+            let reset =
+                format!("orch volume reset {name} --node {} -p {}", one.copy.node, one.project);
+            return Err(self.spare_copy(one).unwrap_or(RecoveryObstacle::NoSource { reset }));
+        };
+        let last = self.record(one).and_then(|known| known.backup.as_ref());
+        if is_withheld
+            && last.is_some_and(|last| {
+                last.at > chosen.at() && !self.inputs.repositories.contains_key(&last.backup)
+            })
+        {
+            return Err(RecoveryObstacle::WithheldRepository);
+        }
+        if let Some(node) = chosen.node().filter(|node| !self.inputs.nodes.contains_key(*node)) {
+            return Err(RecoveryObstacle::SilentNode(node.clone()));
+        }
+        if let RecoverySource::Snapshot { backup, snapshot, .. } = &chosen {
+            let is_in_snapshot = |known: &VolumeCopy| {
+                snapshot.items.iter().any(|item| known.series() == Some(item.series.as_str()))
+            };
+            let mut newer = self.newer_companions(one, snapshot.at).into_iter();
+            if let Some((other, _)) = newer.find(|(_, known)| is_in_snapshot(known)) {
+                let id = snapshot.short_id();
+                let restore =
+                    format!("{} NAME --snapshot {id} --replace", backup.command("restore"));
+                return Err(RecoveryObstacle::NewerCompanion { other, restore });
+            }
+        }
+        Ok(chosen)
+    }
+
+    /// The other volumes of its writers that are still there, unless they were restored to `at`.
+    fn newer_companions(
+        &self,
+        one: &MissingVolume,
+        at: Timestamp,
+    ) -> Vec<(String, &'i VolumeCopy)> {
+        let state = self.state;
+        let mut all = Vec::new();
+        for (id, volume) in state.volumes().all() {
+            for (copy, known) in volume.kept_copies() {
+                if !state.copy_status(volume, copy).is_gone()
+                    && !known.backup.as_ref().is_some_and(|it| it.is_restored && it.at == at)
+                    && !replicas_of(volume, copy, true).is_disjoint(&one.writers)
+                {
+                    all.push((id.copy_name(copy.number), known));
+                }
+            }
+        }
+        all
+    }
+
+    fn warn(
+        &mut self,
+        one: &MissingVolume,
+        chosen: &RecoverySource<'_>,
+        all: &[RecoverySource<'_>],
+    ) {
+        let mut texts = Vec::new();
+        if let Some(newest) =
+            all.iter().map(RecoverySource::at).max().filter(|at| *at > chosen.at())
+        {
+            let at = newest.to_rfc3339();
+            texts.push(format!("a source of {at} is newer, but lacks other volumes of its jobs"));
+        }
+        if let Some((other, _)) = self.newer_companions(one, chosen.at()).first() {
+            texts.push(format!("its jobs also have volume {other}, which is of another time"));
+        }
+        texts.extend(self.spare_copy(one).map(|spare| spare.to_string()));
+        if one.is_recorded && one.saved_at.is_none() && self.state.node(&one.copy.node).is_some() {
+            let node = &one.copy.node;
+            texts.push(format!("if its disk is only not mounted on {node}, mount that instead"));
+        }
+        if let RecoverySource::Snapshot { backup, item, .. } = chosen
+            && let Some(RepositoryContents::Listed { losses, .. }) =
+                self.inputs.repositories.get(*backup)
+            && let Some(loss) = losses.iter().find(|loss| loss.series == item.series)
+        {
+            let restore = backup.command("restore");
+            texts.push(format!(
+                "{loss}; for that: {restore} {} --snapshot {}",
+                item.name, loss.snapshot
+            ));
+        }
+        let name = one.name();
+        self.warnings.extend(texts.into_iter().map(|text| format!("volume {name}: {text}")));
+    }
+}
+
+/// The sources of volumes that are saved together, by their places among the `offers`.
+fn choose_together<'i>(
+    places: &[usize],
+    offers: &[Vec<RecoverySource<'i>>],
+) -> BTreeMap<usize, RecoverySource<'i>> {
+    let mut by_moment = BTreeMap::<_, BTreeMap<usize, &RecoverySource<'i>>>::new();
+    for place in places {
+        for source in &offers[*place] {
+            by_moment.entry(source.moment()).or_default().insert(*place, source);
+        }
+    }
+    // Oldest first.
+    let moments = Vec::from_iter(by_moment.into_values());
+    let mut chosen = BTreeMap::<usize, &RecoverySource<'i>>::new();
+    let is_move = |moment: &&BTreeMap<usize, &RecoverySource<'i>>| {
+        moment.values().all(|it| it.node().is_some())
+    };
+    // Each round takes the newest of the snapshots that have the most of the remaining volumes.
+    for _ in places {
+        let snapshots = moments.iter().filter(|moment| !is_move(moment));
+        let best = snapshots.max_by_key(|moment| {
+            moment.keys().filter(|place| !chosen.contains_key(*place)).count()
+        });
+        for (place, source) in best.into_iter().flatten() {
+            chosen.entry(*place).or_insert(*source);
+        }
+    }
+    // The copies of a move replace what is older, unless that would divide a snapshot.
+    for moment in moments.iter().filter(is_move) {
+        let is_better = moment.iter().all(|(place, copy)| {
+            chosen.get(place).is_none_or(|old| {
+                let mut same = chosen.iter().filter(|(_, other)| other.moment() == old.moment());
+                old.at() < copy.at() && same.all(|(other, _)| moment.contains_key(other))
+            })
+        });
+        if is_better {
+            chosen.extend(moment.clone());
+        }
+    }
+    for (place, source) in moments.iter().rev().flatten() {
+        chosen.entry(*place).or_insert(*source);
+    }
+    chosen.into_iter().map(|(place, source)| (place, source.clone())).collect()
+}

@@ -1,0 +1,166 @@
+//! `orch volume recover`.
+
+use clap::Args;
+use reqwest::Method;
+
+use super::operations::{check_complete, commands, finish_operation, follow_operations};
+use crate::client::ApiCall;
+use crate::confirm::confirm;
+use crate::context::Context;
+use crate::failure::{Exit, Failure};
+use crate::model::name::NodeName;
+use crate::output::format::{age_or_dash, count, or_dash, printable};
+use crate::output::{Cell, note, warn};
+use crate::target::{JobRef, ProjectFlag};
+use crate::view::volume_move::MoveProject;
+use crate::view::volume_recovery::{
+    RecoverVolumes, RecoveredVolume, RecoveredVolumeState, VolumeRecovery,
+};
+
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  orch node remove n1                       first, if the host is gone for good
+  orch volume recover --dry-run             show the plan for the whole cluster
+  orch volume recover -p shop
+  orch volume recover shop/db --node n2 --yes
+Each volume gets its newest backup or outdated copy, and no copy is deleted. The exit code is 1 if a
+volume stays missing, and 4 while its node is only lost.")]
+pub(super) struct RecoverVolumesArgs {
+    /// Only the volumes of this job, and those that have to be on one node with them
+    #[arg(value_name = "JOB")]
+    job: Option<JobRef>,
+    /// The node for all volumes [default: for each, one that fits its jobs]
+    #[arg(long, value_name = "NODE")]
+    node: Option<NodeName>,
+    /// Start jobs even without their anonymous volumes, which no backup saves
+    #[arg(long)]
+    allow_empty: bool,
+    /// Restore what can be read of damaged snapshots, and list the rest
+    #[arg(long)]
+    allow_damaged: bool,
+    /// Only show the plan
+    #[arg(long)]
+    dry_run: bool,
+    /// Don't ask for confirmation
+    #[arg(long, short)]
+    yes: bool,
+    /// Don't wait for the volumes
+    #[arg(long, short, conflicts_with = "dry_run")]
+    detach: bool,
+    #[command(flatten)]
+    project: ProjectFlag,
+}
+
+pub(super) async fn run(args: RecoverVolumesArgs, context: &Context) -> Result<(), Failure> {
+    let job = args.job.as_ref().map(|job| job.id(&args.project)).transpose()?;
+    let project = job.as_ref().map(|job| job.project.to_string()).or_else(|| args.project.name());
+    let mut request = RecoverVolumes {
+        job: job.map(|job| job.name.to_string()),
+        all_projects: project.is_none(),
+        node: args.node.as_ref().map(ToString::to_string),
+        allow_empty: args.allow_empty,
+        allow_damaged: args.allow_damaged,
+        dry_run: true,
+        shown: None,
+    };
+    let query = MoveProject { project };
+    let mut recovery = send(&query, &request, context).await?;
+    let planned = recovery.volumes.iter().filter(|it| it.status == RecoveredVolumeState::Planned);
+    let planned = planned.count() as u64;
+    let table = describe(&recovery, context);
+    if context.output.is_text() {
+        context.output.value(&recovery, || table)?;
+    } else if planned > 0 && !args.yes && !args.dry_run {
+        note(&table);
+    }
+    recovery.warnings.iter().for_each(|text| warn(&printable(text)));
+    if planned > 0 && !args.dry_run {
+        let volumes = count(planned, "volume", "volumes");
+        confirm(
+            args.yes,
+            &format!("This recovers {volumes}; jobs continue without later writes."),
+        )?;
+        request.dry_run = false;
+        request.shown = Some(recovery.volumes.clone());
+        recovery = send(&query, &request, context).await?;
+    }
+    let ids = Vec::from_iter(recovery.operations.iter().map(|one| one.id));
+    let waits = !args.dry_run && !args.detach && !ids.is_empty();
+    if !context.output.is_text() {
+        print_data(&mut recovery, waits, context).await?;
+    } else if waits {
+        follow_operations(&ids, context).await?;
+    } else if args.detach {
+        recovery.operations.iter().for_each(|one| note(&format!("follow it: {}", commands(one))));
+    }
+    check_plan(&recovery)
+}
+
+/// Prints one document, which has the ends of the operations if it `waits`.
+async fn print_data(
+    recovery: &mut VolumeRecovery,
+    waits: bool,
+    context: &Context,
+) -> Result<(), Failure> {
+    if waits {
+        for one in &mut recovery.operations {
+            // Unlike a refusal, it may have changed something.
+            *one = finish_operation(one, context).await.map_err(|failure| match failure.exit {
+                Exit::REFUSED => Failure { exit: Exit::FAILED, ..failure },
+                _ => failure,
+            })?;
+        }
+    }
+    context.output.value(&*recovery, String::new)?;
+    let mut volumes = recovery.operations.iter().flat_map(|one| &one.volumes);
+    volumes.try_for_each(|one| check_complete(&one.name, &one.unread, one.unread_count))
+}
+
+async fn send(
+    query: &MoveProject,
+    request: &RecoverVolumes,
+    context: &Context,
+) -> Result<VolumeRecovery, Failure> {
+    let call = ApiCall::new(Method::POST, ["volume-recoveries"]).query(query).json(request)?;
+    context.client.json(call.without_key().without_timeout()).await
+}
+
+fn is_left(volume: &RecoveredVolume) -> bool {
+    volume.node.is_none()
+}
+
+fn describe(recovery: &VolumeRecovery, context: &Context) -> String {
+    if recovery.volumes.is_empty() {
+        return "no missing volumes found".to_owned();
+    }
+    let rows = recovery.volumes.iter().map(|one| {
+        let source =
+            if is_left(one) { one.status.as_str().replace('_', " ") } else { one.message.clone() };
+        let cells = [
+            one.name.clone(),
+            one.project.clone(),
+            one.from.clone(),
+            source,
+            age_or_dash(context.output.now, one.saved_at),
+            or_dash(one.node.clone().unwrap_or_default()),
+        ];
+        Vec::from(cells.map(Cell::from))
+    });
+    let headers = ["VOLUME", "PROJECT", "WAS ON", "SOURCE", "AGE", "NODE"];
+    let mut lines = vec![context.output.table(&headers, rows)];
+    let left = recovery.volumes.iter().filter(|one| is_left(one));
+    lines.extend(left.map(|one| printable(&format!("volume {}: {}", one.name, one.message))));
+    lines.join("\n")
+}
+
+fn check_plan(recovery: &VolumeRecovery) -> Result<(), Failure> {
+    if recovery.complete {
+        return Ok(());
+    }
+    let left = recovery.volumes.iter().filter(|one| is_left(one));
+    let names = Vec::from_iter(left.map(|one| one.name.as_str())).join(", ");
+    if names.is_empty() {
+        return Err(Failure::failed("further volumes may be missing").hint("orch backup ls"));
+    }
+    Err(Failure::failed(format!("the plan leaves out these volumes: {}", printable(&names))))
+}
