@@ -31,6 +31,9 @@ pub struct OperationRow {
     /// The reason why the operation has failed, or was last interrupted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
+    /// The code of that error, if the agent has answered a removal or an upload with it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error_code: Option<OperationErrorCode>,
     /// Bytes that it has written.
     pub done_bytes: u64,
     /// Bytes that it has to write; absent if that is not known.
@@ -90,6 +93,15 @@ open_enum! {
         Upload = "upload",
         Removal = "removal",
         Recovery = "recovery",
+    }
+}
+
+open_enum! {
+    /// An agent's error, by the `code` of the problem that a waiting request gets for it.
+    OperationErrorCode {
+        NotFound = "not_found",
+        AgentRefused = "agent_refused",
+        AgentFailed = "agent_failed",
     }
 }
 

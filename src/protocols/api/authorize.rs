@@ -220,7 +220,7 @@ async fn name(
         Some(job(context, request, of).await?.name.to_string())
     } else if route.starts_with("/v1/runs/{id}") {
         segment(request).await?.rsplit_once('.').map(|(job, _)| job.to_owned())
-    } else if route.starts_with("/v1/volume") || route.starts_with("/v1/sources") {
+    } else if ["/v1/volume", "/v1/backups", "/v1/sources"].iter().any(|it| route.starts_with(*it)) {
         // All jobs of a project share its volumes and the work on them, and a source can own any.
         None
     } else if route.contains('{') {

@@ -40,6 +40,7 @@ fn an_operation_is_a_record_that_keeps_jobs_off_its_volume() {
     a_job_waits_for_an_upload_that_ends_with_its_client(&site);
     site.run("orch stop db --wait").ok();
     a_cancelled_restore_leaves_the_old_data(&mut site);
+    a_failure_has_the_code_of_the_agent(&site);
 
     let http = site.cluster.http("s1");
     let removal = http.send("DELETE", "/v1/volumes/data?node=n1", &[], Vec::new()).unwrap();
@@ -47,6 +48,23 @@ fn an_operation_is_a_record_that_keeps_jobs_off_its_volume() {
     site.run("[ ! -e $V/data ]").ok();
     site.wait_for_operation("removal", "done");
     assert_eq!(http.get("/v1/operations").ok().value()["items"], json!([]));
+}
+
+fn a_failure_has_the_code_of_the_agent(site: &BackupSite) {
+    let http = site.cluster.http("s1");
+    // The agent does not remove a volume that is a link.
+    site.run("mv $V/data $V/../linked; ln -s ../linked $V/data").ok();
+    site.run("orch volume rm data").code(1).says(&["is a link"]);
+    for (method, path, kind, status, code) in [
+        ("PUT", "/v1/volumes/data/archive?node=n1", "upload", 409, "agent_refused"),
+        ("DELETE", "/v1/volumes/data?node=n1", "removal", 502, "agent_failed"),
+    ] {
+        let reply = http.send(method, path, &[], Vec::new()).unwrap();
+        assert_eq!(reply.status, status, "{}", reply.text());
+        assert_eq!(reply.value()["code"], code);
+        assert_eq!(site.wait_for_operation(kind, "failed")["error_code"], code);
+    }
+    site.run("rm $V/data; mv $V/../linked $V/data").ok();
 }
 
 fn a_restore_outlives_its_client_and_its_leader(site: &mut BackupSite) {

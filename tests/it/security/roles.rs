@@ -16,7 +16,8 @@ fn submit(http: &Http, text: &str) -> String {
 fn a_rule_with_a_pattern_allows_those_names_and_no_others() {
     let cluster = Cluster::secure(1);
     let rules = ["read:job:web-*", "write:job:web-*", "use:secret:web-*", "write:variable:web/*"];
-    cluster.orch(&[&["role", "put", "web"][..], &rules].concat()).ok();
+    let digits = ["read:job:7*", "write:job:7*"];
+    cluster.orch(&[&["role", "put", "web"][..], &rules, &digits].concat()).ok();
     cluster.orch(&["role", "bind", "web", "token:ci", "-p", "shop"]).ok();
     let ci = with_token(&cluster, "s1", &json!({ "name": "ci" }));
     for name in ["web-pw", "db-pw"] {
@@ -44,6 +45,12 @@ fn a_rule_with_a_pattern_allows_those_names_and_no_others() {
         ("GET", "/v1/allocations?project=shop&job=web-1&job=db", 403),
         ("GET", "/v1/events?project=shop&follow=false&job=web-1/db", 403),
         ("GET", "/v1/events?follow=false&job=shop/web-1", 200),
+        // Neither an ID nor the name of a backup is the name of a job.
+        ("GET", "/v1/jobs/7?project=shop", 404),
+        ("POST", "/v1/volume-moves/7/cancel?project=shop", 403),
+        ("GET", "/v1/volume-operations/7?project=shop", 403),
+        ("POST", "/v1/volume-operations/7/cancel?project=shop", 403),
+        ("GET", "/v1/backups/web-1?project=shop", 403),
         ("GET", "/v1/secrets/web-pw?project=shop", 403),
         ("PUT", "/v1/variables/web/a?project=shop", 200),
         ("PUT", "/v1/variables/db/a?project=shop", 403),

@@ -13,8 +13,8 @@ use crate::sources::{
 };
 use crate::state::projects::ProjectChange;
 use crate::volumes::{
-    AnonymousMount, OperationChange, OperationKind, OperationOrder, OperationPhase, OperationStep,
-    OperationVolume, VolumeWait,
+    AnonymousMount, OperationChange, OperationFault, OperationKind, OperationOrder, OperationPhase,
+    OperationStep, OperationVolume, VolumeWait,
 };
 use crate::{Command, Reply, State};
 
@@ -267,6 +267,7 @@ pub(super) fn operation_changes() -> Vec<Command> {
         OperationStep::Written(0, Default::default()),
         OperationStep::Interrupt("silent".into()),
         OperationStep::Stop("refused".into()),
+        OperationStep::Fail(OperationFault::Failed, "busy".into()),
         OperationStep::End,
     ];
     let others = [removal(None), OperationChange::Cancel { id: 1 }.into()];
@@ -310,6 +311,24 @@ fn the_operation_of_a_deleted_project_holds_its_volume_until_the_agent_has_stopp
     assert_eq!(state.volumes().operation(1).unwrap().phase, OperationPhase::Stopping);
     assert!(run(&mut state, [removal(None)])[0].reply.is_err());
     apply(&mut state, [first_step(OperationStep::End), removal(None)]);
+}
+
+#[test]
+fn a_removal_that_its_agent_has_failed_to_finish_is_no_success() {
+    for (fault, phase) in [
+        (OperationFault::Failed, OperationPhase::Failed),
+        (OperationFault::NotFound, OperationPhase::Done),
+    ] {
+        let mut state = cluster();
+        apply(&mut state, [Command::RaiseFormat { format: 5 }, removal(None)]);
+        let steps = [
+            OperationStep::Begin(0),
+            OperationStep::Fail(fault, "busy".into()),
+            OperationStep::Written(0, Default::default()),
+        ];
+        apply(&mut state, steps.map(first_step));
+        assert_eq!(state.volumes().operation(1).unwrap().phase, phase);
+    }
 }
 
 #[test]

@@ -45,7 +45,7 @@ pub use self::marks::ListedMark;
 pub use self::mounts::MountStorage;
 pub use self::moves::{MoveChange, MoveStep, STABLE_MIN};
 pub use self::operations::{
-    AnonymousMount, OperationChange, OperationKind, OperationOrder, OperationPhase,
+    AnonymousMount, OperationChange, OperationFault, OperationKind, OperationOrder, OperationPhase,
     OperationProgress, OperationRecord, OperationResult, OperationSnapshot, OperationSource,
     OperationStep, OperationVolume, OperationVolumeStatus,
 };

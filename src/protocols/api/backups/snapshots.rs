@@ -285,8 +285,6 @@ pub(crate) async fn restore_backup(
     }
     let warnings = loss.into_iter().chain(restore.reply.warning.take().or(warning));
     restore.reply.warning = warnings.reduce(|first, second| format!("{first}; {second}"));
-    let failed =
-        |why: String| Problem::conflict(format!("can't restore volume {name} on {node}: {why}"));
     if restore.is_operation {
         let source = OperationSnapshot {
             backup: plan.id.clone(),
@@ -306,9 +304,7 @@ pub(crate) async fn restore_backup(
             return Ok((StatusCode::ACCEPTED, Json(started)).into_response());
         }
         let ended = operation.ended().await?;
-        if !ended.is_done() {
-            return Err(failed(ended.failure()).into());
-        }
+        ended.outcome()?;
         let result = ended.record.order.volumes.first().and_then(OperationVolume::result);
         let unread = result.map(|result| result.unread.clone()).unwrap_or_default();
         let unread_count = result.map(|result| result.unread_count).filter(|count| *count > 0);
@@ -329,7 +325,9 @@ pub(crate) async fn restore_backup(
         // The error of the restore matters more than that of this.
         let _ = context.propose_internal(BackupAction::Damaged.on(&plan.id)).await;
     }
-    let UnreadPaths { paths: unread, count } = done.map_err(|why| failed(why.to_string()))?;
+    let UnreadPaths { paths: unread, count } = done.map_err(|why| {
+        Problem::conflict(format!("can't restore volume {name} on {node}: {why}"))
+    })?;
     let from = CopyBackup {
         backup: plan.id.clone(),
         series: item.series.clone(),

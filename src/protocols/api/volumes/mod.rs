@@ -3,12 +3,12 @@
 
 pub(super) mod catalog;
 mod choice;
+mod confirm;
 pub(super) mod list;
 mod lost_move;
 pub(super) mod moves;
 mod operations;
 mod recover;
-mod confirm;
 pub(super) mod single;
 pub(super) mod started;
 mod upload;

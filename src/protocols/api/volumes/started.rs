@@ -9,7 +9,8 @@ use crate::model::node::NodeState;
 use crate::query::volumes::operations::row;
 use crate::rpc::AgentErrorCode;
 use crate::state::volumes::{
-    OperationChange, OperationOrder, OperationPhase, OperationRecord, OperationVolumeStatus,
+    OperationChange, OperationFault, OperationKind, OperationOrder, OperationPhase,
+    OperationRecord, OperationVolumeStatus,
 };
 use crate::state::{Reply, State};
 use crate::view::volume_operation::OperationRow;
@@ -28,7 +29,7 @@ pub(crate) struct StartedOperation<'c> {
 /// The record of an operation at one moment.
 pub(crate) struct ObservedOperation {
     pub(crate) record: OperationRecord,
-    pub(crate) row: OperationRow,
+    row: OperationRow,
 }
 
 impl<'c> StartedOperation<'c> {
@@ -95,7 +96,7 @@ impl<'c> StartedOperation<'c> {
             return Ok(Some(ObservedOperation { record: one.clone(), row: row(state, one) }));
         }
         if state.node(&one.order.node).is_some_and(|node| node.state == NodeState::Lost) {
-            return Err(Problem::from_agent(AgentErrorCode::Unreachable, row(state, one).message));
+            return Err(problem_of(one, row(state, one).message));
         }
         Ok(None)
     }
@@ -110,8 +111,23 @@ impl<'c> StartedOperation<'c> {
     }
 }
 
+/// The response for an operation that is not done. Each failure of a restore is a conflict. A removal
+/// or an upload has the code of its agent's answer, or else has not reached the agent.
+fn problem_of(one: &OperationRecord, detail: String) -> Problem {
+    if one.is_cancelled || one.order.kind == OperationKind::Restore {
+        return Problem::conflict(detail);
+    }
+    let code = match one.fault {
+        Some(OperationFault::NotFound) => AgentErrorCode::NotFound,
+        Some(OperationFault::Refused) => AgentErrorCode::Refused,
+        Some(OperationFault::Failed) => AgentErrorCode::Failed,
+        None => AgentErrorCode::Unreachable,
+    };
+    Problem::from_agent(code, detail)
+}
+
 impl ObservedOperation {
-    pub(crate) fn is_done(&self) -> bool {
+    pub(super) fn is_done(&self) -> bool {
         self.record.phase == OperationPhase::Done
     }
 
@@ -120,23 +136,15 @@ impl ObservedOperation {
     }
 
     /// Why it has not succeeded, and whether it may have changed its volume.
-    pub(crate) fn failure(&self) -> String {
+    pub(super) fn failure(&self) -> String {
         match &self.record.error {
             Some(why) if self.is_unchanged() => why.clone(),
             _ => self.row.message.clone(),
         }
     }
 
-    /// The response to a removal or an upload that has ended.
-    pub(super) fn outcome(&self) -> Result<(), Problem> {
-        if self.is_done() {
-            Ok(())
-        } else if self.record.is_cancelled {
-            Err(Problem::conflict(self.failure()))
-        } else if self.is_unchanged() {
-            Err(Problem::from_agent(AgentErrorCode::Refused, self.failure()))
-        } else {
-            Err(Problem::from_agent(AgentErrorCode::Failed, self.failure()))
-        }
+    /// The response to an operation that has ended.
+    pub(crate) fn outcome(&self) -> Result<(), Problem> {
+        if self.is_done() { Ok(()) } else { Err(problem_of(&self.record, self.failure())) }
     }
 }

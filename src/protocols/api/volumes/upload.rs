@@ -31,7 +31,10 @@ pub(super) async fn run(
             return Err(Problem::unavailable("stopping", "this server is stopping; try another"));
         }
         relayed = context.relay_upload(operation.id, total, &mut archive) => relayed,
-        ended = operation.ended() => return ended?.outcome(),
+        ended = operation.ended() => {
+            let _ = timeout(STOP_TIMEOUT, files::drain(&mut archive)).await;
+            return ended?.outcome();
+        }
     };
     let Err(error) = relayed else { return operation.ended().await?.outcome() };
     let problem = problem_of(error);

@@ -7,13 +7,14 @@ use crate::model::resources::ByteSize;
 use crate::model::volume_move::{MovePhase, VolumeMove};
 use crate::state::State;
 use crate::state::volumes::{
-    OperationKind, OperationOrder, OperationPhase, OperationProgress, OperationRecord,
-    OperationSource, OperationVolume, OperationVolumeStatus,
+    OperationFault, OperationKind, OperationOrder, OperationPhase, OperationProgress,
+    OperationRecord, OperationSource, OperationVolume, OperationVolumeStatus,
 };
 use crate::view::backup::BackupRunState;
 use crate::view::time::Time;
 use crate::view::volume_operation::{
-    InProgressRow, OperationRow, OperationState, OperationVolumeRow, VolumeWorkKind,
+    InProgressRow, OperationErrorCode, OperationRow, OperationState, OperationVolumeRow,
+    VolumeWorkKind,
 };
 
 /// An operation.
@@ -41,6 +42,11 @@ pub fn row(state: &State, one: &OperationRecord) -> OperationRow {
         message: message(state, one),
         ended: !one.phase.is_open(),
         error: one.error.clone(),
+        error_code: one.fault.map(|fault| match fault {
+            OperationFault::NotFound => OperationErrorCode::NotFound,
+            OperationFault::Refused => OperationErrorCode::AgentRefused,
+            OperationFault::Failed => OperationErrorCode::AgentFailed,
+        }),
         done_bytes: one.progress.done,
         total_bytes: (one.progress.total > 0).then_some(one.progress.total),
         started_at: Time(one.started_at),

@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 use super::checks::conflict;
 use super::fence::is_in_move;
 use super::record::{
-    OperationKind, OperationOrder, OperationPhase, OperationProgress, OperationRecord,
-    OperationResult, OperationVolume, OperationVolumeStatus,
+    OperationFault, OperationKind, OperationOrder, OperationPhase, OperationProgress,
+    OperationRecord, OperationResult, OperationVolume, OperationVolumeStatus,
 };
 use crate::limits::{MESSAGE_BYTES_MAX, UNREAD_PATH_BYTES_MAX, UNREAD_PATHS_KEPT};
 use crate::model::name::NodeName;
@@ -49,6 +49,8 @@ pub enum OperationStep {
     Interrupt(String),
     /// The operation has failed.
     Stop(String),
+    /// Like `Stop`, for an error that the agent has answered.
+    Fail(OperationFault, String),
     /// The agent is known to have stopped.
     End,
 }
@@ -162,6 +164,7 @@ impl ApplyContext<'_> {
                 attempt: u64::from(order.kind == OperationKind::Upload),
                 progress: OperationProgress::default(),
                 error: None,
+                fault: None,
                 is_cancelled: false,
                 started_at: self.stamp.at,
                 changed_at: self.stamp.at,
@@ -187,7 +190,10 @@ impl ApplyContext<'_> {
             OperationStep::Written(place, _) => has_begun(place),
             OperationStep::Progress(_) => is_running,
             OperationStep::End => !is_running,
-            OperationStep::Attempt | OperationStep::Interrupt(_) | OperationStep::Stop(_) => true,
+            OperationStep::Attempt
+            | OperationStep::Interrupt(_)
+            | OperationStep::Stop(_)
+            | OperationStep::Fail(..) => true,
         };
         if !is_in_turn {
             let kind = one.order.kind;
@@ -220,9 +226,13 @@ impl ApplyContext<'_> {
                 }
             }
             // The reason for the stop matters more than what delays it.
-            OperationStep::Interrupt(_) | OperationStep::Stop(_) if !is_running => {}
+            OperationStep::Interrupt(_) | OperationStep::Stop(_) | OperationStep::Fail(..)
+                if !is_running => {}
             OperationStep::Interrupt(why) => one.error = Some(truncate(why, MESSAGE_BYTES_MAX)),
-            OperationStep::Stop(why) => {
+            OperationStep::Stop(why) | OperationStep::Fail(_, why) => {
+                if let OperationStep::Fail(fault, _) = step {
+                    one.fault = Some(*fault);
+                }
                 one.error = Some(truncate(why, MESSAGE_BYTES_MAX));
                 self.stop_operation(one);
                 return Ok(());
@@ -253,9 +263,18 @@ impl ApplyContext<'_> {
         let order = &one.order;
         // A lost copy may have returned, with newer data.
         match order.volumes.iter().try_for_each(|part| self.state.check_recoverable(part)) {
+            // The volume is gone, but its node may still have some of its files.
+            Ok(())
+                if order.kind == OperationKind::Removal
+                    && one.fault == Some(OperationFault::Failed) =>
+            {
+                self.record_results(order);
+                self.end_operation(one, OperationPhase::Failed, VolumeEvent::OperationFailed);
+            }
             Ok(()) => {
                 self.record_results(order);
                 one.error = None;
+                one.fault = None;
                 self.end_operation(one, OperationPhase::Done, VolumeEvent::OperationDone);
             }
             Err(refusal) => {

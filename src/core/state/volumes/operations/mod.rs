@@ -17,8 +17,8 @@ mod table;
 
 pub use self::change::{OperationChange, OperationStep};
 pub use self::record::{
-    AnonymousMount, OperationKind, OperationOrder, OperationPhase, OperationProgress,
-    OperationRecord, OperationResult, OperationSnapshot, OperationSource, OperationVolume,
-    OperationVolumeStatus,
+    AnonymousMount, OperationFault, OperationKind, OperationOrder, OperationPhase,
+    OperationProgress, OperationRecord, OperationResult, OperationSnapshot, OperationSource,
+    OperationVolume, OperationVolumeStatus,
 };
 pub(super) use self::table::OperationTable;

@@ -135,6 +135,14 @@ impl OperationPhase {
     }
 }
 
+/// The kind of error with which an agent has answered a removal or an upload.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum OperationFault {
+    NotFound,
+    Refused,
+    Failed,
+}
+
 /// The progress of an operation in bytes, over all its volumes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OperationProgress {
@@ -154,6 +162,8 @@ pub struct OperationRecord {
     pub progress: OperationProgress,
     /// Why it has failed, or was last interrupted.
     pub error: Option<String>,
+    /// The kind of `error`, if its agent's answer has stopped it.
+    pub fault: Option<OperationFault>,
     pub is_cancelled: bool,
     pub started_at: Timestamp,
     /// The time of its last step.

@@ -15,7 +15,9 @@ use crate::output::{Cell, note};
 use crate::target::ProjectFlag;
 use crate::view::Page;
 use crate::view::volume_move::MoveProject;
-use crate::view::volume_operation::{OperationRow, OperationState};
+use crate::view::volume_operation::{
+    OperationErrorCode, OperationRow, OperationState, VolumeWorkKind,
+};
 
 /// An operation that ends within this time shows no progress.
 const SILENT_WAIT: Duration = Duration::from_secs(1);
@@ -112,17 +114,25 @@ async fn wait_for_operation(
     rows.pop().ok_or_else(|| forgotten(started.id))
 }
 
-/// Follows the operation that a request has begun. One that is not done is a refusal, as it is for
-/// a request that waits.
+/// Follows the operation that a request has begun. One that is not done has the exit code that a
+/// request would get if it waited.
 pub(crate) async fn finish_operation(
     started: &OperationRow,
     context: &Context,
 ) -> Result<OperationRow, Failure> {
     let row = wait_for_operation(started, context).await?;
-    if row.status != OperationState::Done {
-        return Err(Failure::new(Exit::REFUSED, printable(&row.message)));
+    if row.status == OperationState::Done {
+        return Ok(row);
     }
-    Ok(row)
+    let is_conflict =
+        row.kind == VolumeWorkKind::Restore || row.status == OperationState::Cancelled;
+    let exit = match row.error_code {
+        _ if is_conflict => Exit::REFUSED,
+        Some(OperationErrorCode::NotFound) => Exit::NOT_FOUND,
+        Some(OperationErrorCode::AgentRefused) => Exit::REFUSED,
+        _ => Exit::FAILED,
+    };
+    Err(Failure::new(exit, printable(&row.message)))
 }
 
 async fn wait(

@@ -16,8 +16,8 @@ use crate::rpc::v1::{
     VolumeRequest,
 };
 use crate::state::volumes::{
-    OperationKind, OperationPhase, OperationRecord, OperationResult, OperationSource,
-    OperationStep, OperationVolume, OperationVolumeStatus,
+    OperationFault, OperationKind, OperationPhase, OperationRecord, OperationResult,
+    OperationSource, OperationStep, OperationVolume, OperationVolumeStatus,
 };
 use crate::volumes::inspection::id_of;
 use crate::volumes::listings::{found_volume, request_listing};
@@ -38,6 +38,17 @@ pub(super) struct VolumeSteps<'a> {
 pub(super) struct VolumeFinding {
     pub(super) listed: Option<EngineVolume>,
     pub(super) effect: VolumeEffect,
+}
+
+/// The step that stops a record after a call, and keeps the kind of the agent's answer.
+pub(super) fn stop_step(error: &AgentCallError) -> OperationStep {
+    let fault = match error {
+        AgentCallError::Reported { code: AgentErrorCode::NotFound, .. } => OperationFault::NotFound,
+        AgentCallError::Reported { code: AgentErrorCode::Refused, .. } => OperationFault::Refused,
+        _ if error.is_passing() => return OperationStep::Stop(error.to_string()),
+        _ => OperationFault::Failed,
+    };
+    OperationStep::Fail(fault, error.to_string())
 }
 
 impl SessionOpener for VolumeSteps<'_> {

@@ -9,7 +9,7 @@ use futures::{Stream, StreamExt as _};
 use tokio::runtime::Handle;
 use tokio::time::sleep;
 
-use super::steps::VolumeSteps;
+use super::steps::{VolumeSteps, stop_step};
 use crate::consensus::Consensus;
 use crate::limits::SESSION_CHUNK_BYTES;
 use crate::operation::OperationAttempt;
@@ -38,18 +38,17 @@ pub enum UploadError {
     Operation(#[from] OperationError),
 }
 
-/// Stops the record with its reason, if it has one when it is dropped.
+/// Stops the record with its step, if it has one when it is dropped.
 struct UploadGuard {
     consensus: Consensus,
     id: u64,
-    why: Option<String>,
+    stop: Option<OperationStep>,
 }
 
 impl Drop for UploadGuard {
     fn drop(&mut self) {
-        let Some(why) = self.why.take() else { return };
+        let Some(step) = self.stop.take() else { return };
         let Ok(runtime) = Handle::try_current() else { return };
-        let step = OperationStep::Stop(why);
         let stop = Command::from(OperationChange::Step { id: self.id, attempt: ATTEMPT, step });
         let consensus = self.consensus.clone();
         runtime.spawn(async move {
@@ -71,8 +70,8 @@ pub async fn relay_upload<E: Display>(
     total: u64,
     archive: &mut (impl Stream<Item = Result<Bytes, E>> + Unpin + Send),
 ) -> Result<(), UploadError> {
-    let why = Some("its client has disconnected".to_owned());
-    let mut guard = UploadGuard { consensus: consensus.clone(), id, why };
+    let stop = Some(OperationStep::Stop("its client has disconnected".to_owned()));
+    let mut guard = UploadGuard { consensus: consensus.clone(), id, stop };
     let attempt = OperationAttempt::new(consensus.clone(), ATTEMPT);
     attempt.wait_for(|state| state.volumes().operation(id).is_some()).await;
     let one = attempt.state().volumes().operation(id).cloned();
@@ -85,7 +84,10 @@ pub async fn relay_upload<E: Display>(
         ended = relay(&steps, archive, &sent) => ended,
         ended = report(&steps, &sent, total) => ended.map_err(UploadError::from),
     };
-    guard.why = ended.as_ref().err().map(ToString::to_string);
+    guard.stop = ended.as_ref().err().map(|error| match error {
+        UploadError::Agent(error) => stop_step(error),
+        other => OperationStep::Stop(other.to_string()),
+    });
     drop(guard);
     ended
 }

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use tokio::sync::watch;
 
-use super::steps::VolumeSteps;
+use super::steps::{VolumeSteps, stop_step};
 use crate::backups::{BackupRepository, BackupRepositoryError, SnapshotRestore};
 use crate::model::capability::Capability;
 use crate::model::name::NodeName;
@@ -213,6 +213,9 @@ impl<'a> VolumeWriter<'a> {
 async fn remove(steps: &VolumeSteps<'_>) -> Result<(), OperationError> {
     let Err(error) = steps.remove().await else { return Ok(()) };
     steps.record_refusal(&error).await;
+    if !error.is_passing() {
+        steps.step(stop_step(&error)).await?;
+    }
     Err(error_of(&error, error.to_string()))
 }
 
