@@ -18,6 +18,9 @@ pub struct OperationRow {
     pub project: String,
     /// The node whose volumes it changes.
     pub node: String,
+    /// Whether the operation waits for that node, which is lost.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub node_lost: bool,
     /// The caller that has requested it.
     pub by: String,
     /// The operation's volumes. Jobs get all of them or none.

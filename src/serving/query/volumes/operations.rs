@@ -30,6 +30,8 @@ pub fn row(state: &State, one: &OperationRecord) -> OperationRow {
         },
         project: project.to_string(),
         node: node.to_string(),
+        node_lost: one.phase.is_open()
+            && state.node(node).is_some_and(|it| it.state == NodeState::Lost),
         by: by.clone(),
         volumes: volumes.iter().map(volume_row).collect(),
         status: match one.phase {

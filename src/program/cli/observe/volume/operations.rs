@@ -79,9 +79,11 @@ pub(super) async fn run(args: OperationsArgs, context: &Context) -> Outcome {
         context.output.value(&row, || printable(&row.message))?;
         return Ok(Exit::DONE);
     }
-    let row = wait_for_operation(row, context).await?;
-    let printed = context.output.value(&row, || printable(&row.message));
-    check_done(&row).and(printed).map(|()| Exit::DONE)
+    let mut rows = [row.clone()];
+    follow_operations(&mut rows, |row| row.ended, context).await?;
+    let [row] = &rows;
+    let printed = context.output.value(row, || printable(&row.message));
+    check_done(&rows).and(printed).map(|()| Exit::DONE)
 }
 
 /// The commands that show and cancel an operation.
@@ -90,28 +92,46 @@ pub(crate) fn commands(row: &OperationRow) -> String {
     format!("{show}; to cancel it: {show} --cancel")
 }
 
-/// Follows operations to their end, and prints them. The exit code is 0 only if all are done.
-pub(crate) async fn follow_operations(ids: &[u64], context: &Context) -> Outcome {
-    let hint = format!("{LIST_COMMAND}; to cancel one: {LIST_COMMAND} ID --cancel");
-    let rows = wait(ids, None, Follower::new("the work", hint)?, context).await?;
-    let lines = || Vec::from_iter(rows.iter().map(|row| printable(&row.message))).join("\n");
-    let printed = context.output.value(&rows, lines);
-    let mut failures = Vec::from_iter(rows.iter().filter_map(|row| check_done(row).err()));
-    let last = failures.pop();
-    for failure in &failures {
-        crate::output::failure(failure);
+/// Follows each operation until its state `is_final`. After an error, `rows` has the last known ones.
+pub(super) async fn follow_operations(
+    rows: &mut [OperationRow],
+    is_final: fn(&OperationRow) -> bool,
+    context: &Context,
+) -> Result<(), Failure> {
+    let mut project = None;
+    let mut follower = if let [only] = &*rows {
+        project = Some(only.project.clone());
+        Follower::new(&format!("the {}", only.kind), commands(only))?
+    } else {
+        let hint = format!("{LIST_COMMAND}; to cancel one: {LIST_COMMAND} ID --cancel");
+        Follower::new("the recovery", hint)?
+    };
+    let began = Instant::now();
+    let mut shown = BTreeMap::<u64, String>::new();
+    while rows.iter().any(|row| !is_final(row)) {
+        let all = follower.poll(|| fetch(project.clone(), context)).await.map_err(as_failed)?;
+        for row in rows.iter_mut().filter(|row| !is_final(row)) {
+            let id = row.id;
+            row.clone_from(all.iter().find(|one| one.id == id).ok_or_else(|| forgotten(id))?);
+            let is_new = shown.get(&id) != Some(&row.message);
+            if is_new && !is_final(row) && began.elapsed() > SILENT_WAIT {
+                note(&printable(&row.message));
+                shown.insert(id, row.message.clone());
+            }
+        }
     }
-    last.map_or(printed, Err).map(|()| Exit::DONE)
+    Ok(())
 }
 
-/// Follows an operation, and returns it as it has ended, well or not.
+/// Like a request that waits, it also returns if the node is lost, which may be for good.
 async fn wait_for_operation(
     started: &OperationRow,
     context: &Context,
 ) -> Result<OperationRow, Failure> {
-    let follower = Follower::new(&format!("the {}", started.kind), commands(started))?;
-    let mut rows = wait(&[started.id], Some(started.project.clone()), follower, context).await?;
-    rows.pop().ok_or_else(|| forgotten(started.id))
+    let mut rows = [started.clone()];
+    follow_operations(&mut rows, |row| row.ended || row.node_lost, context).await?;
+    let [last] = rows;
+    Ok(last)
 }
 
 /// Follows the operation that a request has begun. One that is not done has the exit code that a
@@ -135,43 +155,29 @@ pub(crate) async fn finish_operation(
     Err(Failure::new(exit, printable(&row.message)))
 }
 
-async fn wait(
-    ids: &[u64],
-    project: Option<String>,
-    mut follower: Follower,
-    context: &Context,
-) -> Result<Vec<OperationRow>, Failure> {
-    let began = Instant::now();
-    let mut shown = BTreeMap::new();
-    loop {
-        let all = follower.poll(|| fetch(project.clone(), context)).await.map_err(as_failed)?;
-        let mut rows = Vec::new();
-        for &id in ids {
-            let row = all.iter().find(|row| row.id == id).ok_or_else(|| forgotten(id))?;
-            if !row.ended && began.elapsed() > SILENT_WAIT && shown.get(&id) != Some(&row.message) {
-                note(&printable(&row.message));
-                shown.insert(id, row.message.clone());
-            }
-            rows.push(row.clone());
-        }
-        if rows.iter().all(|row| row.ended) {
-            return Ok(rows);
-        }
-    }
-}
-
 fn forgotten(id: u64) -> Failure {
     let why = format!("the outcome of operation {id} is unknown: the cluster has no record of it");
     Failure::failed(why).hint("orch volume ls")
 }
 
-fn check_done(row: &OperationRow) -> Result<(), Failure> {
-    if row.status != OperationState::Done {
-        return Err(
-            Failure::failed(format!("operation {} is not done", row.id)).hint("orch volume ls")
-        );
+/// Succeeds only if all operations are done and have left out nothing.
+pub(super) fn check_done(rows: &[OperationRow]) -> Result<(), Failure> {
+    let mut failures = Vec::new();
+    for row in rows {
+        if row.status == OperationState::Done {
+            for one in &row.volumes {
+                failures.extend(check_complete(&one.name, &one.unread, one.unread_count).err());
+            }
+        } else {
+            let why = format!("operation {} is not done", row.id);
+            failures.push(Failure::failed(why).hint("orch volume ls"));
+        }
     }
-    row.volumes.iter().try_for_each(|one| check_complete(&one.name, &one.unread, one.unread_count))
+    let last = failures.pop();
+    for failure in &failures {
+        crate::output::failure(failure);
+    }
+    last.map_or(Ok(()), Err)
 }
 
 /// Fails for a volume that lacks `total` paths of its snapshot, and lists the known ones.
@@ -226,11 +232,17 @@ mod tests {
         Context::for_server(&address)
     }
 
+    async fn follow(answers: Vec<(StatusCode, Value)>) -> Result<(), Failure> {
+        let running = page("running", &[]).1["items"].clone();
+        let mut rows: Vec<OperationRow> = serde_json::from_value(running).unwrap();
+        follow_operations(&mut rows, |row| row.ended, &server(answers).await).await?;
+        check_done(&rows)
+    }
+
     #[tokio::test]
     async fn an_operation_is_followed_through_an_outage() {
         let outage = problem(StatusCode::INTERNAL_SERVER_ERROR);
-        let context = server(vec![page("running", &[]), outage, page("done", &[])]).await;
-        assert_eq!(follow_operations(&[7], &context).await.unwrap(), Exit::DONE);
+        follow(vec![page("running", &[]), outage, page("done", &[])]).await.unwrap();
     }
 
     #[tokio::test]
@@ -243,10 +255,19 @@ mod tests {
             (problem(StatusCode::NOT_FOUND), "is unknown"),
             (problem(StatusCode::FORBIDDEN), "is unknown"),
         ] {
-            let failure = follow_operations(&[7], &server(vec![answer]).await).await.unwrap_err();
+            let failure = follow(vec![answer]).await.unwrap_err();
             assert_eq!(failure.exit, Exit::FAILED, "{failure}");
             assert!(failure.message.contains(text), "{failure}");
         }
+    }
+
+    #[tokio::test]
+    async fn a_request_does_not_wait_for_a_lost_node() {
+        let mut answer = page("running", &[]);
+        let started: OperationRow = serde_json::from_value(answer.1["items"][0].clone()).unwrap();
+        answer.1["items"][0]["node_lost"] = json!(true);
+        let failure = finish_operation(&started, &server(vec![answer]).await).await.unwrap_err();
+        assert_eq!(failure.exit, Exit::REFUSED);
     }
 
     #[tokio::test]

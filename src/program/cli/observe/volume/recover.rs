@@ -3,11 +3,11 @@
 use clap::Args;
 use reqwest::Method;
 
-use super::operations::{check_complete, commands, finish_operation, follow_operations};
+use super::operations::{check_done, commands, follow_operations};
 use crate::client::ApiCall;
 use crate::confirm::confirm;
 use crate::context::Context;
-use crate::failure::{Exit, Failure};
+use crate::failure::Failure;
 use crate::model::name::NodeName;
 use crate::output::format::{age_or_dash, count, or_dash, printable};
 use crate::output::{Cell, note, warn};
@@ -68,8 +68,10 @@ pub(super) async fn run(args: RecoverVolumesArgs, context: &Context) -> Result<(
     let planned = recovery.volumes.iter().filter(|it| it.status == RecoveredVolumeState::Planned);
     let planned = planned.count() as u64;
     let table = describe(&recovery, context);
+    // A closed pipe counts as a success, so it must not end the command before its outcome.
+    let mut printed = Ok(());
     if context.output.is_text() {
-        context.output.value(&recovery, || table)?;
+        printed = context.output.text(&table);
     } else if planned > 0 && !args.yes && !args.dry_run {
         note(&table);
     }
@@ -84,36 +86,26 @@ pub(super) async fn run(args: RecoverVolumesArgs, context: &Context) -> Result<(
         request.shown = Some(recovery.volumes.clone());
         recovery = send(&query, &request, context).await?;
     }
-    let ids = Vec::from_iter(recovery.operations.iter().map(|one| one.id));
-    let waits = !args.dry_run && !args.detach && !ids.is_empty();
+    let waits = !args.dry_run && !args.detach && !recovery.operations.is_empty();
+    let followed = if waits {
+        follow_operations(&mut recovery.operations, |one| one.ended, context).await
+    } else {
+        Ok(())
+    };
     if !context.output.is_text() {
-        print_data(&mut recovery, waits, context).await?;
-    } else if waits {
-        follow_operations(&ids, context).await?;
+        printed = context.output.value(&recovery, String::new);
     } else if args.detach {
         recovery.operations.iter().for_each(|one| note(&format!("follow it: {}", commands(one))));
-    }
-    check_plan(&recovery)
-}
-
-/// Prints one document, which has the ends of the operations if it `waits`.
-async fn print_data(
-    recovery: &mut VolumeRecovery,
-    waits: bool,
-    context: &Context,
-) -> Result<(), Failure> {
-    if waits {
-        for one in &mut recovery.operations {
-            // Unlike a refusal, it may have changed something.
-            *one = finish_operation(one, context).await.map_err(|failure| match failure.exit {
-                Exit::REFUSED => Failure { exit: Exit::FAILED, ..failure },
-                _ => failure,
-            })?;
+    } else if waits {
+        for one in recovery.operations.iter().filter(|one| one.ended) {
+            printed = printed.and(context.output.text(&printable(&one.message)));
         }
     }
-    context.output.value(&*recovery, String::new)?;
-    let mut volumes = recovery.operations.iter().flat_map(|one| &one.volumes);
-    volumes.try_for_each(|one| check_complete(&one.name, &one.unread, one.unread_count))
+    followed?;
+    if waits {
+        check_done(&recovery.operations)?;
+    }
+    check_plan(&recovery).and(printed)
 }
 
 async fn send(
