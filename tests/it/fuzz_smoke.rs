@@ -228,6 +228,15 @@ fn targets_and_tags_of_backups() {
 }
 
 #[test]
+fn headers_of_packs() {
+    let id = [7_u8; 32];
+    let header = [&[0_u8, 40, 0, 0, 0][..], &id[..], &[3, 50, 0, 0, 0, 99, 0, 0, 0][..], &id[..]];
+    let header = header.concat();
+    assert_eq!(orch::restic::pack_header_ranges(&header), Some(vec![(0, 40), (40, 50)]));
+    feed(&[header], readers::pack_header::feed);
+}
+
+#[test]
 fn saved_volumes() {
     use orch::archive::volume::{VolumeOrigin, write};
     let directory = tempfile::tempdir().unwrap();

@@ -83,7 +83,7 @@ impl AgentSession {
         incoming: &mut Streaming<SessionFrame>,
     ) -> Result<(), SessionFailure> {
         let _permit =
-            ContainerPermit::acquire(&request.project).map_err(|it| self.fence.busy(it))?;
+            ContainerPermit::acquire(&request.project).map_err(|it| self.fence.retried(it))?;
         if action == VolumeAction::Save {
             return tokio::select! {
                 saved = self.save_directory(&request) => saved,

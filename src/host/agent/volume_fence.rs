@@ -121,8 +121,8 @@ impl SessionFence {
         turn.operation.effects.lock().get(&turn.fence.place).copied().unwrap_or_default()
     }
 
-    /// Turns a lack of capacity into an error after which the leader makes another attempt.
-    pub(super) fn busy(&self, failure: SessionFailure) -> SessionFailure {
+    /// Turns a passing failure into one after which the leader makes another attempt.
+    pub(super) fn retried(&self, failure: SessionFailure) -> SessionFailure {
         if self.has_begun() { SessionFailure::unreachable(failure.1) } else { failure }
     }
 }

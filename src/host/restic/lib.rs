@@ -24,6 +24,8 @@ use std::time::Duration;
 
 use orch_rpc::backup::{RepositoryLocation, WorkerJob, WorkerMessage, WorkerReply, WorkerTask};
 
+pub use crate::restore::pack_header_ranges;
+
 /// Time for the removal of its lock.
 const UNLOCK_TIMEOUT: Duration = Duration::from_secs(10);
 

@@ -11,11 +11,6 @@ pub(crate) fn is_decryption_panic(panic: &str) -> bool {
     panic.contains("Cryptography")
 }
 
-/// Whether a panic says that a disk is full.
-pub(crate) fn is_full_disk_panic(panic: &str) -> bool {
-    panic.contains("StorageFull")
-}
-
 /// Whether a warning says that a label of the host, such as SELinux', stays on a restored file.
 pub(crate) fn is_kept_label_warning(warning: &str) -> bool {
     warning.starts_with("error removing xattr security.")

@@ -70,7 +70,6 @@ pub(crate) fn supervise<T: Send + 'static>(
     log::set_logger(&WarningLogger).map_err(|error| io::Error::other(error.to_string()))?;
     log::set_max_level(log::LevelFilter::Warn);
     std::panic::set_hook(Box::new(|panic| match panic.payload_as_str().unwrap_or_default() {
-        text if messages::is_full_disk_panic(text) => fail("not enough free disk space; free some"),
         text if messages::is_decryption_panic(text) => {
             fail_with(BackupWorkerError::DamagedData(format!("{DAMAGED_DATA}; {CHECK}")));
         }

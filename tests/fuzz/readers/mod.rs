@@ -21,6 +21,7 @@ pub mod mesos;
 pub mod message;
 pub mod nats;
 pub mod netlink;
+pub mod pack_header;
 pub mod policy;
 pub mod promql;
 pub mod proxy;
@@ -59,6 +60,7 @@ pub const ALL: &[(&str, Reader)] = &[
     ("message", message::feed),
     ("nats", nats::feed),
     ("netlink", netlink::feed),
+    ("pack_header", pack_header::feed),
     ("policy", policy::feed),
     ("promql", promql::feed),
     ("proxy", proxy::feed),

@@ -16,6 +16,7 @@ pub(crate) use self::local_copy::remove_leftovers;
 use super::docker::VolumeOperation;
 use super::engine_access::EngineAccess;
 use super::sessions::{AgentSession, SessionFailure, disconnected};
+use super::volume_fence::SessionFence;
 use super::volume_store::blocking;
 use super::volumes::checked_path;
 use crate::env::workers::SharedWorkers;
@@ -36,16 +37,16 @@ struct PendingWorker {
     input: mpsc::Receiver<Bytes>,
     output: mpsc::Sender<Bytes>,
     progress: watch::Sender<WorkerProgress>,
+    fence: SessionFence,
 }
 
 impl PendingWorker {
     async fn run(self) -> Result<WorkerReply, SessionFailure> {
-        let done =
-            run_worker(&*self.workers, self.job, self.input, self.output, self.progress).await;
-        done.map_err(|error| match error {
+        let Self { workers, job, input, output, progress, fence } = self;
+        run_worker(&*workers, job, input, output, progress).await.map_err(|error| match error {
             BackupWorkerError::DamagedData(why) => SessionFailure(AgentErrorCode::DamagedData, why),
-            // It may have been killed, as when its agent stops, so a restore is tried again.
-            BackupWorkerError::NoResult { .. } => SessionFailure::unreachable(error.to_string()),
+            // It may have been killed, as when its agent stops.
+            BackupWorkerError::NoResult { .. } => fence.retried(failed(error)),
             other => failed(other),
         })
     }
@@ -85,7 +86,8 @@ impl AgentSession {
         let (output, mut from_worker) = mpsc::channel(SESSION_QUEUE_MAX);
         let session = self.clone();
         let (progress, mut changes) = watch::channel(WorkerProgress::default());
-        let worker = PendingWorker { workers: self.workers.clone(), job, input, output, progress };
+        let Self { workers, fence, .. } = self.clone();
+        let worker = PendingWorker { workers, job, input, output, progress, fence };
         // It resumes tasks and removes its files, also if the session is dropped.
         let work = tokio::spawn(async move {
             match volumes {

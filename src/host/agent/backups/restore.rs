@@ -24,7 +24,7 @@ pub(super) async fn run(
         WorkerTask::Restore { item, .. } if is_volume_name(&name) => item.clone(),
         _ => return Err(failed("invalid request for a restore")),
     };
-    let _permit = ContainerPermit::acquire(&project).map_err(|it| session.fence.busy(it))?;
+    let _permit = ContainerPermit::acquire(&project).map_err(|it| session.fence.retried(it))?;
     let _lock = locks::exclusive(LockKey::Volume(name.clone())).await;
     let mut reply = WorkerReply::default();
     let download = |directory: PathBuf| async {

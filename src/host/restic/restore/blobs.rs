@@ -17,7 +17,8 @@ use crate::cipher::RepositoryCipher;
 use crate::outcome;
 use crate::store::{FILE_BYTES_MAX, SharedStore};
 
-const READER_THREADS: usize = 8;
+/// The blobs of a late snapshot are scattered, so the latency of requests sets the speed.
+const READER_THREADS: usize = 20;
 /// What encryption adds to a blob.
 const OVERHEAD_BYTES: u32 = 32;
 /// A pack ends with its header, and then the length of that.
@@ -89,6 +90,12 @@ fn parse_header(pack: Id, mut header: &[u8]) -> Option<Vec<PackedBlob>> {
         offset = offset.checked_add(length)?;
     }
     Some(blobs)
+}
+
+/// The offset and length of each blob in a pack's decrypted header, if that is valid. For the fuzzer.
+pub fn pack_header_ranges(header: &[u8]) -> Option<Vec<(u32, u32)>> {
+    let blobs = parse_header(Id::default(), header)?;
+    Some(blobs.iter().map(|blob| (blob.offset, blob.length)).collect())
 }
 
 impl BlobReader {

@@ -19,6 +19,7 @@ use rustic_core::repofile::{Node, NodeType, SnapshotFile};
 use rustic_core::{LocalDestination, RestoreOptions, RestorePlan};
 
 use self::blobs::BlobReader;
+pub use self::blobs::pack_header_ranges;
 use self::walk::ItemRestore;
 pub(crate) use self::walk::PATH_BYTES_MAX;
 use crate::cipher::RepositoryCipher;

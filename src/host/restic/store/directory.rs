@@ -9,6 +9,7 @@ use std::time::Duration;
 use orch_env::disk::sync_directory;
 
 use super::{FILE_BYTES_MAX, FileStore, StoreReply, StoreRequest};
+use crate::progress;
 
 const DIRECTORIES: [&str; 5] = ["data", "index", "keys", "locks", "snapshots"];
 const TEMPORARY: &str = ".orch-upload-";
@@ -26,6 +27,8 @@ fn unless_missing<T>(result: io::Result<T>) -> io::Result<Option<T>> {
 fn list(directory: &Path, files: &mut Vec<(String, u64)>) -> io::Result<()> {
     for entry in unless_missing(fs::read_dir(directory))?.into_iter().flatten() {
         let entry = entry?;
+        // A large repository on a network disk takes long to list.
+        progress::step();
         match unless_missing(entry.metadata())? {
             Some(found) if found.is_dir() => list(&entry.path(), files)?,
             Some(found) => files.push((entry.file_name().to_string_lossy().into(), found.len())),
