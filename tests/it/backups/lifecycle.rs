@@ -127,9 +127,10 @@ fn replicas_of_an_isolated_project_get_their_own_data_of_one_moment() {
     site.run(&format!("{second} --as trial; ls $V/orch-isolated-shop.trial/1")).ok();
     site.run(&format!("rm -r $V/orch-copy-1.*rows; {second}")).code(4).says(&["different times"]);
 
-    site.cluster.wipe("n1");
-    site.cluster.wait_for_node("n1", "lost");
-    site.run("orch node remove n1").ok();
+    site.cluster.agent("n3", &["--runtime", "process"]);
+    ["n1", "n3"].into_iter().for_each(|node| site.cluster.wipe(node));
+    ["n1", "n3"].into_iter().for_each(|node| site.cluster.wait_for_node(node, "lost"));
+    site.run("orch node remove n1 n3").ok().says(&["n1 removed", "n3 removed"]);
     for id in site.snapshots() {
         let restore = format!("orch backup restore b $v --node n2 --snapshot {id}");
         site.run(&format!("for v in rows wal; do {restore}; done")).ok();

@@ -1,5 +1,7 @@
 //! `orch volume recover`, for a volume that its node has lost.
 
+use serde_json::json;
+
 use super::BackupSite;
 
 #[test]
@@ -19,6 +21,14 @@ fn a_recovery_shows_its_plan_and_starts_the_job_with_its_data() {
         site.run("rm -rf $R; mv $R.away $R; orch volume recover --dry-run -o json").ok().json();
     assert_eq!(plan["volumes"][0]["backup"], "default/b", "{plan}");
     assert_eq!(plan["volumes"][0]["node"], "n1", "{plan}");
+    let changed =
+        site.cluster.http("s1").json("POST", "/v1/volume-recoveries", &json!({ "shown": [] }));
+    assert_eq!(changed.status, 409, "{}", changed.text());
+    assert!(changed.text().contains("the plan has changed"), "{}", changed.text());
+    let token = site.shell.token("ann --role viewer --project default");
+    site.run("orch role put writer read:job write:job; orch role bind writer token:ann -p default")
+        .ok();
+    site.run(&format!("export {token}; ! orch volume recover db --yes")).ok().says(&["exec:job"]);
     site.run("orch volume recover db < /dev/null").code(2).says(&["--yes"]);
     site.run("test ! -e $V/data; orch volume recover db --yes").ok().says(&["is done"]);
     site.wait("orch exec db -- cat d/table | grep -x row");

@@ -136,6 +136,13 @@ impl<'s> NodeChoice<'s> {
         })
     }
 
+    /// The node that had the anonymous volumes of a replica, if they are known to be gone.
+    pub(super) fn lost_anonymous(&self, job: &JobId, index: u32) -> Option<&'s NodeName> {
+        let home = self.state.job(job)?.volume_nodes.get(&index)?;
+        let is_known = self.state.node(home).is_none() || self.inputs.nodes.contains_key(home);
+        (is_known && !self.has_anonymous(home, job, index)).then_some(home)
+    }
+
     /// The nodes to which the members are bound by what they still have.
     fn bound_nodes(&self, members: &Replicas) -> BTreeSet<NodeName> {
         let state = self.state;
@@ -344,7 +351,11 @@ impl<'s> NodeChoice<'s> {
     ) -> Result<Vec<OperationOrder>, RecoveryObstacle> {
         let mut parts = BTreeMap::<&ProjectName, Vec<OperationVolume>>::new();
         let mut taken = Vec::new();
+        let mut users = Replicas::new();
         for (one, source) in set {
+            if let Some((volume, lost)) = self.state.volumes().get(&one.id).zip(one.lost()) {
+                users.extend(replicas_of(volume, lost, false));
+            }
             let volume = match source {
                 RecoverySource::Copy { node: from, volume, .. } if from == node => volume.clone(),
                 _ => self.free_name(node, one, &taken),
@@ -365,7 +376,10 @@ impl<'s> NodeChoice<'s> {
                 continue;
             }
             let own = self.anonymous_parts(node, set, id, *index);
-            if own.is_empty() && !self.scope.allow_empty {
+            // A replica without a named volume never waits for anonymous ones that are gone.
+            let waits =
+                users.contains(&(id.clone(), *index)) || self.lost_anonymous(id, *index).is_none();
+            if own.is_empty() && waits && !self.scope.allow_empty {
                 let reader = self.scope.project.as_ref().unwrap_or(&id.project);
                 return Err(RecoveryObstacle::AnonymousLost(job_in_words(id, reader)));
             }

@@ -112,7 +112,8 @@ pub fn plan_recovery(
             plan.warnings.extend(search.warnings);
         }
     }
-    plan.warn_of_unknown_data(state, scope, inputs);
+    let members = Replicas::from_iter(sets.iter().flatten().flat_map(|one| one.members.clone()));
+    plan.warn_of_unknown_data(state, scope, inputs, &nodes, &members);
     Ok(plan)
 }
 
@@ -176,6 +177,8 @@ impl VolumeRecoveryPlan {
         state: &State,
         scope: &VolumeRecoveryScope,
         inputs: &VolumeRecoveryInputs,
+        choice: &NodeChoice<'_>,
+        members: &Replicas,
     ) {
         for plan in state.backup_plans().all().filter(|plan| plan.is_paused) {
             if let Some(RepositoryContents::Unreadable(why)) = inputs.repositories.get(&plan.id) {
@@ -187,10 +190,14 @@ impl VolumeRecoveryPlan {
             }
         }
         for (id, job) in state.jobs().filter(|(_, job)| !job.purged) {
-            let is_in_scope = scope.job.as_ref().is_none_or(|own| own == id)
+            let mut replicas = members.range((id.clone(), 0)..=(id.clone(), u32::MAX)).peekable();
+            let is_member = replicas.peek().is_some();
+            let lost = replicas.find_map(|(_, index)| choice.lost_anonymous(id, *index));
+            let is_in_scope = (is_member || scope.job.as_ref().is_none_or(|own| own == id))
                 && scope.project.as_ref().is_none_or(|own| *own == id.project);
             let mut nodes = job.volume_nodes.values().chain(&job.volumes_left_on);
-            if is_in_scope && let Some(node) = nodes.find(|node| state.node(node).is_none()) {
+            let removed = nodes.find(|node| state.node(node).is_none());
+            if is_in_scope && let Some(node) = lost.or(removed) {
                 self.warnings.push(format!(
                     "{id} had anonymous volumes on {node}, which no backup saves; it runs without \
                      those that this plan does not list"

@@ -79,7 +79,7 @@ impl<'i> SourceSearch<'i> {
         let mut chosen = BTreeMap::new();
         for places in connected(0..set.len(), |a, b| set[*a].is_saved_with(&set[*b])) {
             let own = choose_together(&places, &offers);
-            if BTreeSet::from_iter(own.values().map(RecoverySource::moment)).len() > 1 {
+            if BTreeSet::from_iter(own.values().map(RecoverySource::at)).len() > 1 {
                 let names = Vec::from_iter(own.keys().map(|place| set[*place].name())).join(", ");
                 self.warnings.push(format!(
                     "volumes {names} come from different times, since no source has them all"
@@ -183,6 +183,11 @@ impl<'i> SourceSearch<'i> {
         one: &MissingVolume,
         chosen: Option<RecoverySource<'i>>,
     ) -> Result<RecoverySource<'i>, RecoveryObstacle> {
+        let last = self.record(one).and_then(|known| known.backup.as_ref());
+        // The last snapshot that any backup has made of a copy is in its record.
+        let is_newest = last
+            .zip(chosen.as_ref())
+            .is_some_and(|(last, chosen)| !last.is_restored && last.at <= chosen.at());
         let mut is_withheld = false;
         for plan in self.state.backup_plans().all() {
             let named = &plan.spec.volumes;
@@ -191,11 +196,12 @@ impl<'i> SourceSearch<'i> {
                 BackupScope::AllProjects => true,
                 BackupScope::Cluster => false,
             };
-            let last = self.record(one).and_then(|known| known.backup.as_ref());
             let may_have = (is_in_scope && (named.is_empty() || named.contains(&one.id.name)))
                 || last.is_some_and(|last| last.backup == plan.id);
             match self.inputs.repositories.get(&plan.id) {
-                Some(RepositoryContents::Unreadable(why)) if may_have => {
+                Some(RepositoryContents::Unreadable(why))
+                    if may_have && (plan.is_paused || !is_newest) =>
+                {
                     let backup = Box::new(plan.id.clone());
                     return Err(RecoveryObstacle::UnreadRepository { backup, why: why.clone() });
                 }
@@ -228,7 +234,6 @@ impl<'i> SourceSearch<'i> {
                 format!("orch volume reset {name} --node {} -p {}", one.copy.node, one.project);
             return Err(self.spare_copy(one).unwrap_or(RecoveryObstacle::NoSource { reset }));
         };
-        let last = self.record(one).and_then(|known| known.backup.as_ref());
         if is_withheld
             && last.is_some_and(|last| {
                 last.at > chosen.at() && !self.inputs.repositories.contains_key(&last.backup)

@@ -79,11 +79,13 @@ impl ApplyContext<'_> {
         let from = part.source_copy().map(|(from, _)| from).filter(|from| *from != node);
         let origin =
             from.and_then(|from| self.origin_now(CopyOriginKind::Moved { from: from.clone() }));
-        let is_substitute = self.state.volumes.inactive_copy(node, &id).is_some();
         let has_lost_writes = self.state.volumes.writes_lost_at.is_some();
         let Some(volume) = self.state.volumes.get_mut(&id) else { return };
         // The operator has decided, also if the record is from another cluster's snapshot.
         volume.origin = RecordOrigin::Placement;
+        // What had the first name at the start may have been removed since.
+        let is_substitute =
+            copy.number > 0 && volume.on(node).next().is_some_and(|(first, _)| *first == copy);
         let Some(known) = volume.copies.get_mut(&copy) else { return };
         known.is_confirmed = has_lost_writes;
         known.mark = None;

@@ -5,7 +5,7 @@ use crate::model::image::{ImageConfig, ImageRef};
 use crate::model::volume_survey::{SurveyedVolume, VolumeContents, VolumeLifetime, VolumeSurvey};
 
 const NEAR: &str = "placement: { prefer: [{ 'node.name == n0': 100 }] }";
-const COMPOSE: &str = "legacy_environment: compose, update: { order: stop-first }";
+pub(super) const COMPOSE: &str = "legacy_environment: compose, update: { order: stop-first }";
 
 fn db_id() -> JobId {
     "db".parse().unwrap()
@@ -20,15 +20,20 @@ fn of_replica() -> VolumeLifetime {
 }
 
 impl Site {
-    /// With `db` running on n0, from an image that declares a volume.
-    fn with_anonymous(format: u32, more: &str) -> Self {
-        let mut site = Self::new(format);
+    /// Makes the image of all jobs declare a volume.
+    pub(super) fn declare_volume(&mut self) {
         for node in ["n0", "n1", "n2"] {
             let hash = format!("sha256:{}", "1".repeat(64));
             let reference = ImageRef { id: hash.clone(), digest: Some(hash) };
             let config = ImageConfig { volumes: vec!["/data".into()], has_check: false };
-            site.cluster.images.insert(on(node).node, Image { reference, config });
+            self.cluster.images.insert(on(node).node, Image { reference, config });
         }
+    }
+
+    /// With `db` running on n0, from an image that declares a volume.
+    fn with_anonymous(format: u32, more: &str) -> Self {
+        let mut site = Self::new(format);
+        site.declare_volume();
         assert_eq!(site.run(plain("db", &format!("{NEAR}, {more}"))), ["n0"]);
         site
     }

@@ -1,7 +1,10 @@
 //! The plan of a recovery: sources, nodes, and what it leaves out.
 
+use super::members::COMPOSE;
 use super::*;
-use crate::model::backup::{BackupId, BackupItem, BackupItemKind, BackupSnapshot, BackupSpec};
+use crate::model::backup::{
+    BackupId, BackupItem, BackupItemKind, BackupSnapshot, BackupSpec, CopyBackup,
+};
 use crate::model::certificate::RawBytes;
 use crate::state::backups::BackupAction;
 use crate::state::volumes::{OperationChange, OperationSource};
@@ -41,10 +44,14 @@ fn owner(name: &str, volumes: &str, more: &str) -> JobSpec {
 
 impl Site {
     fn with_backup() -> Self {
+        Self::with_backup_that_starts(true)
+    }
+
+    fn with_backup_that_starts(start: bool) -> Self {
         let mut site = Self::new(5);
         site.cluster.apply(Command::FoundCluster { cluster_id: 1 });
         let spec = BackupSpec::example().into();
-        let put = BackupAction::Put { spec, sealed: RawBytes(Vec::new()), start: true };
+        let put = BackupAction::Put { spec, sealed: RawBytes(Vec::new()), start };
         site.cluster.apply(put.on(&nightly()));
         site
     }
@@ -52,6 +59,7 @@ impl Site {
     /// Runs jobs on n0, which lists their volumes and is then removed.
     fn after_host_loss(jobs: Vec<JobSpec>, volumes: &[&str]) -> Self {
         let mut site = Self::with_backup();
+        site.declare_volume();
         for job in jobs {
             site.cluster.submit(job);
         }
@@ -205,4 +213,59 @@ fn the_newer_of_a_snapshot_and_an_outdated_copy_is_used() {
     let scope = VolumeRecoveryScope { node: Some(on("n0").node), ..Default::default() };
     let plan = plan_recovery(&site.cluster.state, &scope, &inputs).unwrap();
     assert_eq!(plan.orders[0].volumes[0].volume, data().copy(1), "the outdated copy stays");
+}
+
+#[test]
+fn an_unread_backup_is_skipped_if_another_has_the_last_snapshot() {
+    let mut site = Site::with_backup();
+    let other = BackupId { name: "other".parse().unwrap(), ..nightly() };
+    let spec = BackupSpec { target: "n0:/srv/other".parse().unwrap(), ..BackupSpec::example() };
+    let put = BackupAction::Put { spec: spec.into(), sealed: RawBytes(Vec::new()), start: true };
+    site.cluster.apply(put.on(&other));
+    site.run(db("n0"));
+    let backup =
+        CopyBackup { backup: nightly(), series: "1".into(), at: Timestamp(2), is_restored: false };
+    let volume = site.found(&on("n0"));
+    site.cluster.apply(VolumeChange::RestoredFrom { node: on("n0").node, volume, backup }.into());
+    site.discard_host("n0");
+    for (at, words) in [(2, "s to n"), (1, "can't be read")] {
+        let mut inputs = site.recovery_inputs(vec![saved("s", Timestamp(at), &[("data", "1")])]);
+        inputs.repositories.insert(other.clone(), RepositoryContents::Unreadable("lost".into()));
+        let lines = site.recovery_lines(&inputs);
+        assert!(lines[0].contains(words), "{lines:?}");
+    }
+}
+
+#[test]
+fn only_a_replica_with_a_named_volume_needs_consent_to_lose_anonymous_ones() {
+    let group = "placement: { together: shop, prefer: [{ 'node.name == n0': 100 }] }";
+    for (more, needs_consent) in [("update: { order: stop-first }", false), (COMPOSE, true)] {
+        let db = plain("db", &format!("volumes: ['rows:/r'], {group}, {more}"));
+        let cache = plain("cache", &format!("{group}, {COMPOSE}"));
+        let site = Site::after_host_loss(vec![db, cache], &["rows"]);
+        let inputs = site.recovery_inputs(vec![saved("s", Timestamp(1), &[("rows", "rows")])]);
+        let lines = site.recovery_lines(&inputs);
+        assert_eq!(lines[0].contains("--allow-empty"), needs_consent, "{lines:?}");
+        let job = Some("db".parse().unwrap());
+        let scope = VolumeRecoveryScope { job, allow_empty: needs_consent, ..Default::default() };
+        let plan = plan_recovery(&site.cluster.state, &scope, &inputs).unwrap();
+        let warns = plan.warnings.iter().any(|text| text.contains("cache had anonymous volumes"));
+        assert!(warns && plan.orders.len() == 1, "{plan:?}");
+    }
+}
+
+#[test]
+fn volumes_without_a_record_come_from_a_paused_backup_to_one_node() {
+    let snapshots = ["a", "b"].map(|name| saved(name, Timestamp(1), &[(name, name)]));
+    let site = Site::with_backup();
+    assert!(site.outcomes(&site.recovery_inputs(snapshots.to_vec())).is_empty());
+
+    let mut site = Site::with_backup_that_starts(false);
+    let inputs = site.recovery_inputs(snapshots.to_vec());
+    assert_eq!(site.recovery_lines(&inputs), ["a to n0", "b to n0"]);
+    let plan =
+        plan_recovery(&site.cluster.state, &VolumeRecoveryScope::default(), &inputs).unwrap();
+    assert!(plan.warnings.is_empty(), "{plan:?}");
+    assert!(site.cluster.ask(OperationChange::Start(plan.orders).into()));
+    assert_eq!(site.recovery_lines(&inputs), ["in 1"; 2]);
 }
