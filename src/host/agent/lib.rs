@@ -76,6 +76,7 @@ mod volume_fence;
 mod volume_handovers;
 mod volume_staging;
 pub mod volume_store;
+mod volume_unchanged;
 mod volumes;
 pub mod writer_probe;
 mod runtime_monitor;

@@ -240,7 +240,7 @@ impl LeaderLink {
             allocs: Vec::new(),
             fetched: Vec::new(),
             sessions: Arc::new(Semaphore::new(AGENT_SESSIONS_MAX)),
-            fences: Arc::default(),
+            fences: Arc::new(VolumeFences::new(&config.data_dir)),
             known_servers: watch::Sender::default(),
             members: watch::Sender::default(),
         };

@@ -1,9 +1,10 @@
 //! Keeps the attempts of an operation on volumes apart, and remembers what they have changed.
 //!
 //! An operation has one session at a time, with the work that outlives it. A later attempt ends the
-//! sessions of earlier ones. Nothing is stored, so after a restart the effect is unknown.
+//! sessions of earlier ones. Only that a volume is unchanged outlasts a restart of the agent.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,6 +14,7 @@ use tokio::time::Instant;
 
 use super::runtime::RuntimeError;
 use super::sessions::SessionFailure;
+use super::volume_unchanged::UnchangedVolumes;
 use crate::rpc::v1::{OperationFence, VolumeEffect};
 
 /// An operation without a session is forgotten after this time.
@@ -29,14 +31,19 @@ struct FencedOperation {
     used_at: Mutex<Instant>,
 }
 
-/// The operations of an agent, by the IDs of their cluster and their record.
-#[derive(Debug, Default)]
-pub(super) struct VolumeFences(Mutex<BTreeMap<(u64, u64), Arc<FencedOperation>>>);
+/// The operations of an agent.
+#[derive(Debug)]
+pub(super) struct VolumeFences {
+    /// By the IDs of their cluster and their record.
+    operations: Mutex<BTreeMap<(u64, u64), Arc<FencedOperation>>>,
+    unchanged: UnchangedVolumes,
+}
 
 #[derive(Debug)]
 struct FenceTurn {
     operation: Arc<FencedOperation>,
     fence: OperationFence,
+    unchanged: UnchangedVolumes,
     _guard: OwnedMutexGuard<()>,
 }
 
@@ -45,8 +52,12 @@ struct FenceTurn {
 pub(crate) struct SessionFence(Option<Arc<FenceTurn>>);
 
 impl VolumeFences {
+    pub(super) fn new(data_dir: &Path) -> Self {
+        Self { operations: Mutex::default(), unchanged: UnchangedVolumes::new(data_dir) }
+    }
+
     fn operation(&self, fence: OperationFence) -> Arc<FencedOperation> {
-        let mut all = self.0.lock();
+        let mut all = self.operations.lock();
         all.retain(|_, one| Arc::strong_count(one) > 1 || one.used_at.lock().elapsed() < KEPT_TIME);
         let operation = all.entry((fence.cluster_id, fence.operation)).or_insert_with(|| {
             Arc::new(FencedOperation {
@@ -72,10 +83,18 @@ impl VolumeFences {
         if *operation.attempt.borrow() > fence.attempt {
             return Err(SessionFailure::unreachable(SUPERSEDED.to_owned()));
         }
-        if fence.is_waiting {
-            operation.effects.lock().entry(fence.place).or_insert(VolumeEffect::Unchanged);
-        }
-        Ok(SessionFence(Some(Arc::new(FenceTurn { operation, fence, _guard: guard }))))
+        let unchanged = self.unchanged.clone();
+        operation.effects.lock().entry(fence.place).or_insert_with(|| {
+            if fence.is_waiting {
+                unchanged.add(fence);
+            }
+            if fence.is_waiting || unchanged.contains(fence) {
+                VolumeEffect::Unchanged
+            } else {
+                VolumeEffect::Unknown
+            }
+        });
+        Ok(SessionFence(Some(Arc::new(FenceTurn { operation, fence, unchanged, _guard: guard }))))
     }
 }
 
@@ -95,11 +114,13 @@ impl SessionFence {
 
     /// Has to precede the first change of the volume, which a superseded attempt must not make.
     pub(crate) fn begin_change(&self) -> Result<(), RuntimeError> {
-        if let Some(turn) = &self.0
-            && *turn.operation.attempt.borrow() > turn.fence.attempt
-        {
+        let Some(turn) = &self.0 else { return Ok(()) };
+        if *turn.operation.attempt.borrow() > turn.fence.attempt {
             return Err(RuntimeError::Unavailable(SUPERSEDED.to_owned()));
         }
+        turn.unchanged.remove(turn.fence).map_err(|error| {
+            RuntimeError::Failed(format!("can't write to the agent's data directory: {error}"))
+        })?;
         self.set_effect(VolumeEffect::Unknown);
         Ok(())
     }
@@ -139,7 +160,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_later_attempt_waits_for_the_work_of_an_earlier_one_which_changes_nothing() {
-        let fences = VolumeFences::default();
+        let dir = tempfile::tempdir().unwrap();
+        let fences = VolumeFences::new(dir.path());
         drop(fences.enter(fence(1, true)).await.unwrap());
         let first = fences.enter(fence(1, false)).await.unwrap();
         assert!(first.superseded().now_or_never().is_none());
@@ -154,14 +176,26 @@ mod tests {
 
     #[tokio::test]
     async fn a_volume_is_unchanged_only_if_the_agent_has_seen_all_attempts() {
-        let restarted = VolumeFences::default();
+        let dir = tempfile::tempdir().unwrap();
+        let restarted = VolumeFences::new(dir.path());
         assert_eq!(restarted.enter(fence(2, false)).await.unwrap().effect(), VolumeEffect::Unknown);
-        let fences = VolumeFences::default();
+        let fences = VolumeFences::new(dir.path());
         fences.enter(fence(1, true)).await.unwrap().begin_change().unwrap();
         let second = fences.enter(fence(2, true)).await.unwrap();
         assert_eq!(second.effect(), VolumeEffect::Unknown);
         second.end_change();
         drop(second);
         assert_eq!(fences.enter(fence(3, false)).await.unwrap().effect(), VolumeEffect::Written);
+    }
+
+    #[tokio::test]
+    async fn a_restarted_agent_knows_that_a_volume_is_unchanged_until_a_change_begins() {
+        let dir = tempfile::tempdir().unwrap();
+        drop(VolumeFences::new(dir.path()).enter(fence(1, true)).await.unwrap());
+        let second = VolumeFences::new(dir.path()).enter(fence(2, false)).await.unwrap();
+        assert_eq!(second.effect(), VolumeEffect::Unchanged);
+        second.begin_change().unwrap();
+        let third = VolumeFences::new(dir.path()).enter(fence(3, false)).await.unwrap();
+        assert_eq!(third.effect(), VolumeEffect::Unknown);
     }
 }

@@ -43,5 +43,7 @@ fn the_last_full_snapshot_stays_until_the_loss_is_accepted_or_repaired() {
     // The volume's disk is not mounted, so an empty directory is in its place.
     let volume = site.cluster.member("n1").data_dir.join("volumes/data");
     let _empty = SmallDisk::mount(&volume, "1m");
-    site.run("orch backup run b").code(1).says(&["volume data on n1: missing or replaced"]);
+    site.run("orch backup run b")
+        .code(1)
+        .says(&["volume data on n1: missing or replaced", "orch volume recover -p default"]);
 }

@@ -57,14 +57,14 @@ enum BackupRunError {
     NotListed(NodeName),
     #[error("project {0} has no volume to save; see: orch volume ls")]
     NoVolumes(ProjectName),
-    /// `restore` is the command that restores from this backup.
-    #[error(
-        "its node was removed; restore it: {restore} {volume} --node NODE; or give it up: \
-         orch volume rm {volume}"
-    )]
+    /// `restore` is the command that brings the volume back.
+    #[error("its node was removed; restore it: {restore}; or give it up: orch volume rm {volume}")]
     NodeRemoved { restore: String, volume: String },
-    #[error("missing or replaced; see: orch volume status {volume}")]
-    CopyLost { volume: String },
+    #[error(
+        "missing or replaced; see: orch volume status {volume}; if its data is gone, restore it: \
+         {restore}"
+    )]
+    CopyLost { restore: String, volume: String },
     #[error("it was not made for project {0}; see: orch project claim --help")]
     OtherOwner(ProjectName),
     #[error("can't record its progress: {0}")]
@@ -381,8 +381,12 @@ impl BackupAttempt<'_> {
         let state = self.controller.state();
         let record = state.volumes().get(volume).and_then(|one| one.copies.get(copy));
         let Some(record) = record else { return Ok(None) };
+        let restore = if state.has(Rule::VolumeOperations) {
+            format!("orch volume recover -p {project}")
+        } else {
+            format!("{} {name} --node NODE", self.plan.id.command("restore"))
+        };
         if state.node(&copy.node).is_none() {
-            let restore = self.plan.id.command("restore");
             return Err(BackupRunError::NodeRemoved { restore, volume: name });
         }
         state
@@ -394,7 +398,8 @@ impl BackupAttempt<'_> {
             ..VolumeRequest::default()
         };
         let listed = list(&self.repository, &copy.node, request).await?;
-        let missing = || BackupRunError::CopyLost { volume: name.clone() };
+        let missing =
+            || BackupRunError::CopyLost { restore: restore.clone(), volume: name.clone() };
         let found =
             listed.into_iter().find(|one| one.process == volume.is_process).ok_or_else(missing)?;
         // As for tasks, owning a name gives no access to a volume that was made for others.
