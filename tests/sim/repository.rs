@@ -230,6 +230,7 @@ async fn work(mut input: DuplexStream, mut result: DuplexStream) -> io::Result<(
         write_message(&mut result, message).await?;
     }
     let outcome = tokio::select! {
+        biased;
         () = sleep(time) => REPOSITORY.with_borrow_mut(|repository| repository.finish(task)),
         _ = input.read_u8() => Err(BackupWorkerError::Failed("cancelled".to_owned())),
     };

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use orch::model::backup::BackupRun;
 use orch::model::node::NodeState;
-use orch::state::volumes::{OperationKind, OperationPhase, OperationRecord};
+use orch::state::volumes::{OperationPhase, OperationRecord, OperationSource};
 use serde_json::{Value, json};
 
 use super::{ATTEMPTS_MAX, NodePair, RETRY_DELAY, SERVERS, VolumeScenario, data_node, node_name};
@@ -40,10 +40,13 @@ enum WorkFault {
     Outage,
     AgentKilled,
     LeaderKilled,
+    /// The node is cut off until it is lost, while its agent goes on working.
+    Partition,
 }
 
 impl WorkFault {
-    const ALL: [Self; 4] = [Self::Cancel, Self::Outage, Self::AgentKilled, Self::LeaderKilled];
+    const ALL: [Self; 5] =
+        [Self::Cancel, Self::Outage, Self::AgentKilled, Self::LeaderKilled, Self::Partition];
 }
 
 /// The node after one, in a ring.
@@ -151,6 +154,7 @@ impl VolumeScenario {
         }
         self.inject(fault, node, format!("{BACKUP}/cancel?project={PROJECT}"));
         self.end_run();
+        self.wait_for_database();
     }
 
     fn save_during_move(&mut self, pair: NodePair) {
@@ -265,7 +269,8 @@ impl VolumeScenario {
         let has_ended = |this: &Self| !this.operation(id).phase.is_open();
         if let Some(fault) = fault {
             let order = self.operation(id).order;
-            if order.kind != OperationKind::Removal {
+            // Other operations are so short that the fault has to come at once.
+            if matches!(order.volumes[0].source, Some(OperationSource::Snapshot(_))) {
                 let transfers = repository::transfers();
                 let deadline = self.cluster.kernel.now + RETRY_DELAY;
                 self.until("a restore to begin", |this| {
@@ -308,6 +313,12 @@ impl VolumeScenario {
                     self.cluster.crash(leader, false);
                     self.cluster.start(leader);
                 }
+            }
+            WorkFault::Partition => {
+                self.fleet.cut(&self.cluster, node, true);
+                self.wait_for_node(node, NodeState::Lost);
+                self.fleet.cut(&self.cluster, node, false);
+                self.wait_for_return(node);
             }
         }
     }
