@@ -19,7 +19,7 @@ use crate::model::cluster_network::{AddressBlock, MemberWarning};
 use crate::model::name::JobId;
 use crate::network::dns::SHORT_LABEL;
 
-/// The container can write to the file too.
+/// The container can write to the file too. Internal.
 const FILE_BYTES_MAX: u64 = 64 << 10;
 
 /// Corrects the file of an inspected member. The warning stays as long as the container, since some

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bollard::models::{ContainerCreateBody, HostConfig, HostConfigLogConfig, Mount, MountType};
@@ -14,6 +14,7 @@ use futures::StreamExt as _;
 use http::Method;
 
 use crate::agent::docker::client::Client as Engine;
+use crate::agent::docker::create::start_existing;
 use crate::agent::docker::engine::error;
 use crate::agent::runtime::RuntimeError;
 use crate::agent::volume_check::{DiskLayout, TRANSIENT_TYPES};
@@ -57,7 +58,8 @@ fn rows(output: &str) -> impl Iterator<Item = MountRow<'_>> {
     })
 }
 
-fn parse_layout(output: &str) -> DiskLayout {
+fn parse_layout(output: &str, path: &str) -> DiskLayout {
+    let path = PathBuf::from(format!("{HOST}{path}"));
     let mut keys = BTreeMap::new();
     let mut depth = 0;
     for row in rows(output) {
@@ -68,7 +70,11 @@ fn parse_layout(output: &str) -> DiskLayout {
                     && other.device == row.device
                     && Path::new(row.root).starts_with(other.root)
             });
-            depth = above.map(|other| other.point.components().count()).max().unwrap_or(0);
+            // Containers mount the same file system elsewhere. Only a link leads away from the path.
+            let points = Vec::from_iter(above.map(|other| other.point));
+            let count = |point: &&Path| point.components().count();
+            let on_path = points.iter().filter(|point| path.starts_with(point)).map(count).max();
+            depth = on_path.or(points.iter().map(count).min()).unwrap_or(0);
         } else if TRANSIENT_TYPES.contains(&row.kind) {
             continue;
         }
@@ -83,7 +89,7 @@ fn parse_layout(output: &str) -> DiskLayout {
 
 /// The disks that a directory of the engine's host consists of.
 pub(super) async fn read_layout(engine: &Engine, path: &str) -> Result<DiskLayout, RuntimeError> {
-    Ok(parse_layout(&read(engine, path, PRINT_KEYS).await?))
+    Ok(parse_layout(&read(engine, path, PRINT_KEYS).await?, path))
 }
 
 /// A mount point at or below a directory of the engine's host.
@@ -165,7 +171,7 @@ async fn run(
     engine.call(Method::POST, &format!("/images/create?fromSrc=-&repo={name}"), image).await?;
     let options = CreateContainerOptionsBuilder::new().name(name).build();
     engine.create_container(Some(options), body).await.map_err(error)?;
-    engine.start_container(name, None).await.map_err(error)?;
+    start_existing(engine, name, None).await?;
     engine.call(Method::POST, &format!("/containers/{name}/wait"), String::new()).await?;
     let options = LogsOptionsBuilder::new().stdout(true).build();
     let mut stream = std::pin::pin!(engine.logs(name, Some(options)));
@@ -203,16 +209,24 @@ mod tests {
     #[test]
     fn a_layout_has_the_disks_at_and_in_a_volume() {
         let host = "1 0 8:1 / /host ro - ext4 /dev/sda1 rw\n";
-        let bare = parse_layout(&format!(
-            "{host}2 0 8:1 /docker/db/_data /volume ro - ext4 /dev/sda1 rw\n/volume 77-5\n"
-        ));
-        let mounted = parse_layout(&format!(
-            "{host}2 1 8:16 / /host/docker/db/_data ro master:3 - xfs /dev/sdb rw\n\
+        let path = "/docker/db/_data";
+        let bare = parse_layout(
+            &format!(
+                "{host}2 0 8:1 /docker/db/_data /volume ro - ext4 /dev/sda1 rw\n\
+             3 1 8:1 / /host/docker/rootfs/1/host ro - ext4 /dev/sda1 rw\n/volume 77-5\n"
+            ),
+            path,
+        );
+        let mounted = parse_layout(
+            &format!(
+                "{host}2 1 8:16 / /host/docker/db/_data ro master:3 - xfs /dev/sdb rw\n\
              3 0 8:16 / /volume ro master:3 - xfs /dev/sdb rw\n\
              4 3 8:32 / /volume/wal ro - xfs /dev/sdc rw\n\
              5 3 0:44 / /volume/remote ro - fuse.sshfs host: rw\n\
              /volume/wal 128-7\n/volume 128-6\n"
-        ));
+            ),
+            path,
+        );
         assert_eq!(Vec::from_iter(mounted.keys.values()), ["/ 128-6", "/ 128-7"]);
         assert_eq!([bare.depth, mounted.depth], [2, 5]);
         image().unwrap();
