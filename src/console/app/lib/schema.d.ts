@@ -696,10 +696,24 @@ export interface components {
             /** @description The volume's name in the engine. */
             volume: string;
         };
+        /** @description A restore from a backup that has begun. */
+        BackupRestoreStarted: components["schemas"]["OperationRow"] & {
+            /** @description The snapshot that the volume's contents come from. */
+            snapshot: components["schemas"]["BackupSnapshotRow"];
+            /** @description The volume, as it is if the restore succeeds. */
+            volume: components["schemas"]["VolumeRestored"];
+        };
         /** @description The outcome of restoring a volume from a backup. */
         BackupRestored: {
             /** @description The snapshot that the volume's contents come from. */
             snapshot: components["schemas"]["BackupSnapshotRow"];
+            /** @description The first of the paths that could not be read from a damaged snapshot. */
+            unread?: string[];
+            /**
+             * Format: int64
+             * @description The number of all those paths; absent if the volume is whole.
+             */
+            unread_count?: number | null;
             /** @description The volume. */
             volume: components["schemas"]["VolumeRestored"];
         };
@@ -1923,6 +1937,33 @@ export interface components {
                 [key: string]: components["schemas"]["ImportLine"];
             };
         };
+        /** @description A move, a run of a backup or an operation that is in progress. */
+        InProgressRow: {
+            /**
+             * Format: int64
+             * @description The ID of the move, the run or the operation.
+             */
+            id: number;
+            /** @description The kind of the work. */
+            kind: components["schemas"]["VolumeWorkKind"];
+            /** @description Its progress, or what it waits for, in words. */
+            message: string;
+            /** @description The node that it writes to; absent for a backup. */
+            node?: string | null;
+            /**
+             * Format: int32
+             * @description The share that is done, from 0 to 100; absent if it is not known.
+             */
+            percent?: number | null;
+            /** @description The `status` of the move, the run or the operation. */
+            phase: string;
+            /** @description The project of the work. */
+            project: string;
+            /** @description The time when it began. */
+            started_at: components["schemas"]["Time"];
+            /** @description The names of its volumes, or that of the backup. */
+            what: string;
+        };
         /** @description Failures of a job's tasks without a quiet time between them. */
         IncidentRow: {
             /** @description The allocation of the last failure. */
@@ -3041,6 +3082,71 @@ export interface components {
             /** @description The text of the entry: what happened. */
             text: string;
         };
+        /**
+         * @description An agent's error, by the `code` of the problem that a waiting request gets for it.
+         * @enum {string}
+         */
+        OperationErrorCode: "not_found" | "agent_refused" | "agent_failed";
+        /** @description A restore, upload, removal or recovery that is in progress, or has ended lately. */
+        OperationRow: {
+            /** @description The caller that has requested it. */
+            by: string;
+            /**
+             * Format: int64
+             * @description Bytes that it has written.
+             */
+            done_bytes: number;
+            /** @description Whether the operation has ended. */
+            ended: boolean;
+            /** @description The reason why the operation has failed, or was last interrupted. */
+            error?: string | null;
+            error_code?: components["schemas"]["OperationErrorCode"] | null;
+            /**
+             * Format: int64
+             * @description The operation's ID.
+             */
+            id: number;
+            /** @description What the operation does. */
+            kind: components["schemas"]["VolumeWorkKind"];
+            /** @description The operation's progress, or what it waits for, in words. */
+            message: string;
+            /** @description The node whose volumes it changes. */
+            node: string;
+            /** @description Whether the operation waits for that node, which is lost. */
+            node_lost?: boolean;
+            /** @description The operation's project. */
+            project: string;
+            /** @description The time when the operation began. */
+            started_at: components["schemas"]["Time"];
+            /** @description The operation's state. Only `done` is a success. */
+            status: components["schemas"]["OperationState"];
+            /**
+             * Format: int64
+             * @description Bytes that it has to write; absent if that is not known.
+             */
+            total_bytes?: number | null;
+            /** @description The operation's volumes. Jobs get all of them or none. */
+            volumes: components["schemas"]["OperationVolumeRow"][];
+        };
+        /**
+         * @description The state of an operation on volumes.
+         * @enum {string}
+         */
+        OperationState: "running" | "stopping" | "done" | "failed" | "cancelled";
+        /** @description A volume of an operation. */
+        OperationVolumeRow: {
+            /** @description The volume's name in the engine. */
+            name: string;
+            /** @description Where its data comes from, in words; absent in an upload or a removal. */
+            source?: string | null;
+            /** @description The first of the paths that could not be read from a damaged snapshot. */
+            unread?: string[];
+            /**
+             * Format: int64
+             * @description The number of all those paths.
+             */
+            unread_count?: number;
+        };
         /** @description The cluster at a glance. */
         Overview: {
             /** @description Firing alerts, the most urgent first by key, at most 50. Empty without the permission read:alert. */
@@ -3430,6 +3536,38 @@ export interface components {
             next_cursor?: string | null;
         };
         /** @description One page of a list. */
+        Page_InProgressRow: {
+            /** @description The rows, in the list's order. */
+            items: {
+                /**
+                 * Format: int64
+                 * @description The ID of the move, the run or the operation.
+                 */
+                id: number;
+                /** @description The kind of the work. */
+                kind: components["schemas"]["VolumeWorkKind"];
+                /** @description Its progress, or what it waits for, in words. */
+                message: string;
+                /** @description The node that it writes to; absent for a backup. */
+                node?: string | null;
+                /**
+                 * Format: int32
+                 * @description The share that is done, from 0 to 100; absent if it is not known.
+                 */
+                percent?: number | null;
+                /** @description The `status` of the move, the run or the operation. */
+                phase: string;
+                /** @description The project of the work. */
+                project: string;
+                /** @description The time when it began. */
+                started_at: components["schemas"]["Time"];
+                /** @description The names of its volumes, or that of the backup. */
+                what: string;
+            }[];
+            /** @description The `?cursor=` of the next page; absent on the last page. */
+            next_cursor?: string | null;
+        };
+        /** @description One page of a list. */
         Page_IssuerRow: {
             /** @description The rows, in the list's order. */
             items: {
@@ -3668,6 +3806,52 @@ export interface components {
                 state_since: components["schemas"]["Time"];
                 /** @description The version of the node's agent. */
                 version: string;
+            }[];
+            /** @description The `?cursor=` of the next page; absent on the last page. */
+            next_cursor?: string | null;
+        };
+        /** @description One page of a list. */
+        Page_OperationRow: {
+            /** @description The rows, in the list's order. */
+            items: {
+                /** @description The caller that has requested it. */
+                by: string;
+                /**
+                 * Format: int64
+                 * @description Bytes that it has written.
+                 */
+                done_bytes: number;
+                /** @description Whether the operation has ended. */
+                ended: boolean;
+                /** @description The reason why the operation has failed, or was last interrupted. */
+                error?: string | null;
+                error_code?: components["schemas"]["OperationErrorCode"] | null;
+                /**
+                 * Format: int64
+                 * @description The operation's ID.
+                 */
+                id: number;
+                /** @description What the operation does. */
+                kind: components["schemas"]["VolumeWorkKind"];
+                /** @description The operation's progress, or what it waits for, in words. */
+                message: string;
+                /** @description The node whose volumes it changes. */
+                node: string;
+                /** @description Whether the operation waits for that node, which is lost. */
+                node_lost?: boolean;
+                /** @description The operation's project. */
+                project: string;
+                /** @description The time when the operation began. */
+                started_at: components["schemas"]["Time"];
+                /** @description The operation's state. Only `done` is a success. */
+                status: components["schemas"]["OperationState"];
+                /**
+                 * Format: int64
+                 * @description Bytes that it has to write; absent if that is not known.
+                 */
+                total_bytes?: number | null;
+                /** @description The operation's volumes. Jobs get all of them or none. */
+                volumes: components["schemas"]["OperationVolumeRow"][];
             }[];
             /** @description The `?cursor=` of the next page; absent on the last page. */
             next_cursor?: string | null;
@@ -5540,6 +5724,71 @@ export interface components {
          * @enum {string}
          */
         ReceiverType: "webhook" | "pagerduty" | "slack" | "email" | "alertmanager" | "heartbeat";
+        /** @description A request to bring back missing volumes. */
+        RecoverVolumes: {
+            /**
+             * @description Whether all projects are meant. Needs the permissions in the whole cluster.
+             * @default false
+             */
+            all_projects: boolean;
+            /**
+             * @description Whether what can be read of damaged snapshots is enough.
+             * @default false
+             */
+            allow_damaged: boolean;
+            /**
+             * @description Whether jobs may start without anonymous volumes that can't be recovered.
+             * @default false
+             */
+            allow_empty: boolean;
+            /**
+             * @description Whether to only return the plan.
+             * @default false
+             */
+            dry_run: boolean;
+            /**
+             * @description Only the volumes of this job of the project, and those that have to be with them.
+             * @default null
+             */
+            job: string | null;
+            /**
+             * @description The node for all volumes [default: for each, one that fits its jobs].
+             * @default null
+             */
+            node: string | null;
+            /**
+             * @description The `volumes` of a dry run. With them, the request is refused if it would start anything else.
+             * @default null
+             */
+            shown: components["schemas"]["RecoveredVolume"][] | null;
+        };
+        /** @description A missing volume in the plan of a recovery. */
+        RecoveredVolume: {
+            /** @description The backup that it comes from, with its project. */
+            backup?: string | null;
+            /** @description The node of the outdated copy that it comes from. */
+            copy_on?: string | null;
+            /** @description The node that had it. */
+            from: string;
+            /** @description Its source in words, or why it is left out, with the remedy. */
+            message: string;
+            /** @description The volume's name. */
+            name: string;
+            /** @description The node that gets it. */
+            node?: string | null;
+            /** @description The volume's project. */
+            project: string;
+            saved_at?: components["schemas"]["Time"] | null;
+            /** @description The ID of the snapshot in that backup. */
+            snapshot?: string | null;
+            /** @description What the plan does with it. */
+            status: components["schemas"]["RecoveredVolumeState"];
+        };
+        /**
+         * @description What the plan of a recovery does with a volume.
+         * @enum {string}
+         */
+        RecoveredVolumeState: "planned" | "running" | "no_source" | "blocked";
         /** @description The dead letters to deliver again. */
         RedriveRequest: {
             /**
@@ -5623,6 +5872,8 @@ export interface components {
         };
         /** @description A request to restore a volume from a backup. */
         RestoreBackup: {
+            /** @description Whether to restore what can be read of a damaged snapshot. */
+            allow_damaged?: boolean;
             /** @description Another name for the restored volume. */
             name?: string | null;
             /** @description The node [default: the one that has or had the volume]. */
@@ -7173,6 +7424,17 @@ export interface components {
             /** @description A warning for each volume whose data a job would no longer get. */
             warnings: string[];
         };
+        /** @description The plan of a recovery, and the operations that carry it out. */
+        VolumeRecovery: {
+            /** @description Whether the plan is known to bring back all of them. */
+            complete: boolean;
+            /** @description The operations that it has started, and earlier ones that have volumes of the plan. */
+            operations: components["schemas"]["OperationRow"][];
+            /** @description The missing volumes. */
+            volumes: components["schemas"]["RecoveredVolume"][];
+            /** @description What to know before it starts. */
+            warnings: string[];
+        };
         /** @description The outcome of a reset. */
         VolumeReset: {
             /** @description The volume's name in the engine. */
@@ -7227,6 +7489,11 @@ export interface components {
             /** @description Whether a scheduled job or workflow that is not stopped mounts the volume in its runs. */
             used_by_runs?: boolean;
         };
+        /**
+         * @description A kind of work on volumes. All but `move` and `backup` are operations.
+         * @enum {string}
+         */
+        VolumeWorkKind: "move" | "backup" | "restore" | "upload" | "removal" | "recovery";
         /** @description A job with replicas that are not placed. */
         WaitingJob: {
             /** @description The job's name in the project. */
