@@ -27,7 +27,7 @@ pub const WORKER_COMMAND: &str = "backup-worker";
 pub const CLUSTER_FILES: [&str; 2] = ["cluster.snap", "keyring"];
 /// A worker's result. Internal.
 pub const WORKER_REPLY_BYTES_MAX: usize = 256 << 20;
-/// A worker that neither advances nor waits for the network for this time hangs.
+/// A worker that neither advances nor waits for the network for this time hangs. Internal.
 pub const WORKER_SILENCE_MAX: Millis = Millis::from_secs(600);
 
 /// What the cluster keeps sealed.

@@ -16,7 +16,7 @@ use crate::progress;
 
 /// A request reads the blobs that begin in one such part of a pack.
 const BATCH_BYTES: u32 = 8 << 20;
-/// A further request is cheaper than reading more unused bytes than this.
+/// A further request is cheaper than reading more unused bytes than this. Internal.
 const GAP_BYTES_MAX: u32 = 256 << 10;
 
 /// A blob at a position of a file.

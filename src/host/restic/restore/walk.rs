@@ -15,7 +15,7 @@ use rustic_core::repofile::{Node, Tree};
 use super::blobs::BlobReader;
 use crate::outcome::CHECK;
 
-/// Linux takes no longer path.
+/// Linux takes no longer path. Internal.
 pub(crate) const PATH_BYTES_MAX: usize = 4095;
 const ALLOW: &str = "to restore the rest, add --allow-damaged";
 
