@@ -28,6 +28,8 @@ pub struct RecoverVolumes {
     /// The `volumes` of a dry run. With them, the request is refused if it would start anything else.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub shown: Option<Vec<RecoveredVolume>>,
+    /// Whether to plan only the volumes of `shown`, such as one of the dry run's `batches`.
+    pub only_shown: bool,
 }
 
 /// The plan of a recovery, and the operations that carry it out.
@@ -35,6 +37,9 @@ pub struct RecoverVolumes {
 pub struct VolumeRecovery {
     /// The missing volumes.
     pub volumes: Vec<RecoveredVolume>,
+    /// How many of the `planned` volumes, in their order, each request can start. With several,
+    /// send each as `shown`, with `only_shown`, once the operations of the one before have ended.
+    pub batches: Vec<usize>,
     /// Whether the plan is known to bring back all of them.
     pub complete: bool,
     /// What to know before it starts.
@@ -52,6 +57,8 @@ pub struct RecoveredVolume {
     pub project: String,
     /// The node that had it.
     pub from: String,
+    /// Which of the copies on that node it was, from 0.
+    pub number: u32,
     /// What the plan does with it.
     pub status: RecoveredVolumeState,
     /// The node that gets it.

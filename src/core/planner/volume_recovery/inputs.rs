@@ -15,9 +15,11 @@ pub struct VolumeRecoveryScope {
     pub job: Option<JobId>,
     /// The only node that may get volumes.
     pub node: Option<NodeName>,
-    /// The nodes of the plan that was shown, by the name and old node of each volume. They are
-    /// tried first, so that other work in the cluster does not change a plan that still fits.
-    pub shown: BTreeMap<(String, String), NodeName>,
+    /// The nodes of the plan that was shown, by the name, old node and number of each copy. They
+    /// are tried first, so that other work in the cluster does not change a plan that still fits.
+    pub shown: BTreeMap<(String, String, u32), NodeName>,
+    /// Whether to leave out the sets that have no volume of `shown`.
+    pub only_shown: bool,
     pub allow_empty: bool,
     pub allow_damaged: bool,
     /// The caller.

@@ -57,6 +57,11 @@ impl MissingVolume {
                 || !self.members.is_disjoint(&other.members))
     }
 
+    /// The node that it had in the plan that was shown.
+    pub(super) fn shown_node<'s>(&self, scope: &'s VolumeRecoveryScope) -> Option<&'s NodeName> {
+        scope.shown.get(&(self.id.name.clone(), self.copy.node.to_string(), self.copy.number))
+    }
+
     fn is_in(&self, scope: &VolumeRecoveryScope) -> bool {
         match &scope.job {
             Some(job) => self.members.iter().any(|(member, _)| member == job),
@@ -97,6 +102,9 @@ pub(super) fn missing_sets(
     }
     let mut sets = connected(all, MissingVolume::is_tied_to);
     sets.retain(|set| set.iter().any(|one| one.is_in(scope)));
+    if scope.only_shown {
+        sets.retain(|set| set.iter().any(|one| one.shown_node(scope).is_some()));
+    }
     sets.iter_mut().for_each(|set| set.sort_by_key(MissingVolume::name));
     sets
 }

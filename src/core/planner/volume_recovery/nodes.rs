@@ -191,9 +191,7 @@ impl<'s> NodeChoice<'s> {
             [_] => return Ok(bound),
             [one, other, ..] => return Err(RecoveryObstacle::Apart(one.clone(), other.clone())),
         }
-        let shown = set.iter().filter_map(|(one, _)| {
-            self.scope.shown.get(&(one.id.name.clone(), one.copy.node.to_string()))
-        });
+        let shown = set.iter().filter_map(|(one, _)| one.shown_node(self.scope));
         let copies = set.iter().filter_map(|(_, source)| source.node());
         let old = set.iter().map(|(one, _)| &one.copy.node);
         let mut wishes = Vec::from_iter(shown.chain(copies).chain(old).cloned());

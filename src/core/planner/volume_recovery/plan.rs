@@ -8,6 +8,7 @@ use super::sources::{RecoverySource, SourceSearch};
 use super::{
     RecoveryObstacle, RepositoryContents, UnremovedNodes, VolumeRecoveryInputs, VolumeRecoveryScope,
 };
+use crate::limits::PROJECT_OPERATION_VOLUMES_MAX;
 use crate::model::name::{NodeName, ProjectName};
 use crate::model::time::Timestamp;
 use crate::state::State;
@@ -21,6 +22,8 @@ use crate::state::volumes::{
 pub struct VolumeRecoveryPlan {
     pub volumes: Vec<RecoveryEntry>,
     pub orders: Vec<OperationOrder>,
+    /// How many of the planned volumes, in their order, can start together. No set is divided.
+    pub batches: Vec<usize>,
     pub warnings: Vec<String>,
     /// Whether a repository can't be read that may have volumes which the cluster does not know.
     pub may_lack_volumes: bool,
@@ -34,6 +37,8 @@ pub struct RecoveryEntry {
     pub project: ProjectName,
     /// The node that had it.
     pub from: NodeName,
+    /// Which of the copies on that node it was.
+    pub number: u32,
     pub outcome: RecoveryOutcome,
 }
 
@@ -103,12 +108,13 @@ pub fn plan_recovery(
                 name: one.id.name.clone(),
                 project: one.project.clone(),
                 from: one.copy.node.clone(),
+                number: one.copy.number,
                 outcome,
             }));
         }
         if let (Ok(orders), Some(first)) = (placed, set.first()) {
             plan.volumes.extend(anonymous_entries(state, &first.copy.node, &orders));
-            plan.orders.extend(orders);
+            plan.add_set(orders);
             plan.warnings.extend(search.warnings);
         }
     }
@@ -160,6 +166,7 @@ fn anonymous_entries(
             name: named.name.clone(),
             project: order.project.clone(),
             from: from.clone(),
+            number: 0,
             outcome: RecoveryOutcome::Planned { source, at, node: order.node.clone() },
         })
     };
@@ -171,6 +178,16 @@ fn anonymous_entries(
 }
 
 impl VolumeRecoveryPlan {
+    fn add_set(&mut self, orders: Vec<OperationOrder>) {
+        let count: usize = orders.iter().map(|order| order.volumes.len()).sum();
+        match self.batches.last_mut() {
+            Some(last) if *last + count <= PROJECT_OPERATION_VOLUMES_MAX => *last += count,
+            _ if count > 0 => self.batches.push(count),
+            _ => {}
+        }
+        self.orders.extend(orders);
+    }
+
     /// Names the data that may be lost without being a missing volume.
     fn warn_of_unknown_data(
         &mut self,

@@ -40,6 +40,8 @@ pub(crate) const ROUTES: &[Route] = &[route!(recover_volumes, Write, Job, Projec
 
 /// Nodes that one request queries at a time.
 const NODES_IN_FLIGHT: usize = 32;
+/// Repositories that one request reads at a time, each with a worker of its own.
+const REPOSITORIES_IN_FLIGHT: usize = 4;
 
 /// What a restore needs in a project, or in all.
 fn check_restore(caller: &Caller, project: Option<&ProjectName>) -> Result<(), Problem> {
@@ -57,6 +59,9 @@ fn scope_of(
         return Err(Problem::invalid(
             "all_projects: conflicts with a project or a job; remove one",
         ));
+    }
+    if request.only_shown && request.shown.as_ref().is_none_or(Vec::is_empty) {
+        return Err(Problem::invalid("only_shown: needs shown; add the volumes of a dry run"));
     }
     let project = crate::control::project(query.project.as_deref())?;
     let only = if request.all_projects { None } else { Some(&project) };
@@ -85,13 +90,14 @@ fn scope_of(
     let node = request.node.as_deref().map(|name| node_named(state, name)).transpose()?;
     let shown = request.shown.iter().flatten().filter_map(|one| {
         let node = one.node.as_ref()?.parse::<NodeName>().ok()?;
-        Some(((one.name.clone(), one.from.clone()), node))
+        Some(((one.name.clone(), one.from.clone(), one.number), node))
     });
     Ok(VolumeRecoveryScope {
         project: only.cloned(),
         job,
         node: node.map(|node| node.name.clone()),
         shown: shown.collect(),
+        only_shown: request.only_shown,
         allow_empty: request.allow_empty,
         allow_damaged: request.allow_damaged,
         by: caller.name().to_owned(),
@@ -182,18 +188,24 @@ async fn read_inputs(
     let state: &ClusterState = &catalog.state;
     let mut repositories = BTreeMap::new();
     let mut refused_names = BTreeSet::new();
-    let plans: Vec<Arc<BackupPlan>> = state.backup_plans().all().cloned().collect();
-    for plan in plans {
+    let mut plans: Vec<Arc<BackupPlan>> = state.backup_plans().all().cloned().collect();
+    plans.retain(|plan| {
         let project = &plan.id.project;
         let is_in_scope = match plan.spec.scope {
             BackupScope::Project => scope.project.as_ref().is_none_or(|own| own == project),
             BackupScope::AllProjects => true,
             BackupScope::Cluster => false,
         };
-        if !is_in_scope || check_change(caller, &plan.id, plan.spec.scope).is_err() {
-            continue;
-        }
-        let contents = match read_repository(context, &plan, scope.allow_damaged).await {
+        is_in_scope && check_change(caller, &plan.id, plan.spec.scope).is_ok()
+    });
+    let mut reads = Vec::new();
+    for plan in &plans {
+        reads.push(read_repository(context, plan, scope.allow_damaged).boxed());
+    }
+    let read: Vec<_> =
+        futures::stream::iter(reads).buffered(REPOSITORIES_IN_FLIGHT).collect().await;
+    for (plan, result) in plans.iter().zip(read) {
+        let contents = match result {
             Ok(contents) => contents,
             Err(why) => RepositoryContents::Unreadable(format!("{}: {why}", plan.spec.target)),
         };
@@ -253,13 +265,15 @@ pub(crate) async fn recover_volumes(
         let why = "the plan has changed since it was shown, and nothing was started; try again";
         return Err(Problem::conflict(why).into());
     }
-    if plan.orders.is_empty() {
+    if plan.orders.is_empty() || request.dry_run {
         return Ok(Json(trial));
+    }
+    if plan.batches.len() > 1 {
+        let why = "the plan is too large for one request, and nothing was started; send each of \
+                   the batches of a dry run with only_shown, or run: orch volume recover";
+        return Err(Problem::conflict(why).into());
     }
     state.check_operations(&plan.orders).map_err(Problem::from)?;
-    if request.dry_run {
-        return Ok(Json(trial));
-    }
     let start = OperationChange::Start(plan.orders.clone());
     let Reply::Operations { ids } = context.propose(&caller, None, start.into()).await?.reply
     else {

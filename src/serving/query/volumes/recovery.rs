@@ -28,6 +28,7 @@ pub fn view(state: &State, plan: &VolumeRecoveryPlan, started: &[u64]) -> Volume
     let records = Vec::from_iter(ids.iter().filter_map(|id| state.volumes().operation(*id)));
     VolumeRecovery {
         volumes: plan.volumes.iter().map(volume_row).collect(),
+        batches: plan.batches.clone(),
         complete: complete && records.len() == ids.len(),
         warnings: plan.warnings.clone(),
         operations: records.into_iter().map(|one| operations::row(state, one)).collect(),
@@ -39,6 +40,7 @@ fn volume_row(entry: &RecoveryEntry) -> RecoveredVolume {
         name: entry.name.clone(),
         project: entry.project.to_string(),
         from: entry.from.to_string(),
+        number: entry.number,
         status: RecoveredVolumeState::Blocked,
         node: None,
         backup: None,

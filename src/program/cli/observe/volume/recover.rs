@@ -8,6 +8,8 @@ use crate::client::ApiCall;
 use crate::confirm::confirm;
 use crate::context::Context;
 use crate::failure::Failure;
+use crate::follow::{Follower, as_failed};
+use crate::limits::PROJECT_OPERATION_VOLUMES_MAX;
 use crate::model::name::NodeName;
 use crate::output::format::{age_or_dash, count, or_dash, printable};
 use crate::output::{Cell, note, warn};
@@ -44,7 +46,7 @@ pub(super) struct RecoverVolumesArgs {
     /// Don't ask for confirmation
     #[arg(long, short)]
     yes: bool,
-    /// Don't wait for the volumes
+    /// Don't wait for the volumes; with over 1,000, wait until the last ones have started
     #[arg(long, short, conflicts_with = "dry_run")]
     detach: bool,
     #[command(flatten)]
@@ -62,6 +64,7 @@ pub(super) async fn run(args: RecoverVolumesArgs, context: &Context) -> Result<(
         allow_damaged: args.allow_damaged,
         dry_run: true,
         shown: None,
+        only_shown: false,
     };
     let query = MoveProject { project };
     let mut recovery = send(&query, &request, context).await?;
@@ -76,6 +79,7 @@ pub(super) async fn run(args: RecoverVolumesArgs, context: &Context) -> Result<(
         note(&table);
     }
     recovery.warnings.iter().for_each(|text| warn(&printable(text)));
+    let mut followed = Ok(());
     if planned > 0 && !args.dry_run {
         let volumes = count(planned, "volume", "volumes");
         confirm(
@@ -83,29 +87,81 @@ pub(super) async fn run(args: RecoverVolumesArgs, context: &Context) -> Result<(
             &format!("This recovers {volumes}; jobs continue without later writes."),
         )?;
         request.dry_run = false;
-        request.shown = Some(recovery.volumes.clone());
-        recovery = send(&query, &request, context).await?;
+        followed = start_batches(&query, request, &mut recovery, context).await;
     }
     let waits = !args.dry_run && !args.detach && !recovery.operations.is_empty();
-    let followed = if waits {
-        follow_operations(&mut recovery.operations, |one| one.ended, context).await
-    } else {
-        Ok(())
-    };
+    if recovery.operations.is_empty() && followed.is_err() {
+        return followed;
+    }
+    if waits && followed.is_ok() {
+        followed = follow_operations(&mut recovery.operations, |one| one.ended, context).await;
+    }
     if !context.output.is_text() {
         printed = context.output.value(&recovery, String::new);
     } else if args.detach {
-        recovery.operations.iter().for_each(|one| note(&format!("follow it: {}", commands(one))));
+        let open = recovery.operations.iter().filter(|one| !one.ended);
+        open.for_each(|one| note(&format!("follow it: {}", commands(one))));
     } else if waits {
         for one in recovery.operations.iter().filter(|one| one.ended) {
             printed = printed.and(context.output.text(&printable(&one.message)));
         }
     }
     followed?;
-    if waits {
+    if args.detach {
+        recovery.operations.retain(|one| one.ended);
+    }
+    if !args.dry_run {
         check_done(&recovery.operations)?;
     }
     check_plan(&recovery).and(printed)
+}
+
+/// Starts the plan that was shown, batch by batch, and adds their operations to it.
+async fn start_batches(
+    query: &MoveProject,
+    mut request: RecoverVolumes,
+    recovery: &mut VolumeRecovery,
+    context: &Context,
+) -> Result<(), Failure> {
+    let mut rest = recovery.volumes.clone();
+    rest.retain(|one| one.status == RecoveredVolumeState::Planned);
+    request.only_shown = recovery.batches.len() > 1;
+    // A wait takes over Ctrl-C for good, so the requests have to listen for it too.
+    let mut follower = Follower::new("what has started", "orch volume operations".to_owned())?;
+    for (place, size) in recovery.batches.clone().into_iter().enumerate() {
+        let left = count(rest.len() as u64, "volume", "volumes");
+        request.shown = Some(rest.drain(..size.min(rest.len())).collect());
+        let start = start_batch(query, &request, size, recovery, context);
+        let started = follower.interruptible(start).await.unwrap_or_else(Err);
+        if let Err(failure) = started {
+            recovery.complete = false;
+            if request.only_shown {
+                warn(&format!("{left} may not have started; repeat the command to continue"));
+            }
+            return Err(if place == 0 { failure } else { as_failed(failure) });
+        }
+    }
+    Ok(())
+}
+
+/// Waits for the earlier operations first, if a project may not have that many volumes in progress.
+async fn start_batch(
+    query: &MoveProject,
+    request: &RecoverVolumes,
+    size: usize,
+    recovery: &mut VolumeRecovery,
+    context: &Context,
+) -> Result<(), Failure> {
+    let open = recovery.operations.iter().filter(|one| !one.ended);
+    let busy: usize = open.map(|one| one.volumes.len()).sum();
+    if busy + size > PROJECT_OPERATION_VOLUMES_MAX {
+        follow_operations(&mut recovery.operations, |one| one.ended, context).await?;
+    }
+    let mut started = send(query, request, context).await?;
+    recovery.complete &= started.complete;
+    started.operations.retain(|new| recovery.operations.iter().all(|known| known.id != new.id));
+    recovery.operations.extend(started.operations);
+    Ok(())
 }
 
 async fn send(

@@ -378,3 +378,27 @@ fn a_recovered_cluster_neither_repeats_an_operation_nor_deletes_its_volume() {
     assert_eq!(site.inactive("n1"), None);
     assert!(site.cluster.state.lost_copies(&data()).contains(&on("n1")));
 }
+
+#[test]
+fn jobs_share_the_copy_of_a_retry_after_the_discarded_one_is_gone() {
+    let mut site = Site::for_operations();
+    site.remove_host("n0");
+    let mut order = recovery(Some("n0"), "n1", snapshot());
+    assert!(site.start_operation(order.clone()));
+    site.write_volume();
+    site.cancel_operation();
+    assert!(site.advance(OperationStep::End));
+    site.assert_operation_refused(order.clone(), "still removing a discarded copy");
+    order.volumes[0].volume = data().copy(1);
+    assert!(site.start_operation(order));
+
+    let node = on("n1").node;
+    let discarded = site.cluster.state.volumes().inactive_copy(&node, &data()).unwrap();
+    let identity = discarded.identity.clone();
+    site.disks.remove(&on("n1"));
+    site.cluster.apply(MoveChange::Removed { node, volume: data(), identity }.into());
+    site.complete_operation();
+    assert_eq!(site.nodes("db"), ["n1"]);
+    assert_eq!(site.run(near("n2", "backup", "read_only: true", "")), ["n1"]);
+    assert_eq!(Vec::from_iter(site.disks.keys().map(|copy| copy.number)), [1]);
+}

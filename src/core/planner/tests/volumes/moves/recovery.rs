@@ -1,13 +1,13 @@
 //! The plan of a recovery: sources, nodes, and what it leaves out.
 
-use super::members::COMPOSE;
+use super::members::{COMPOSE, unnamed};
 use super::*;
 use crate::model::backup::{
     BackupId, BackupItem, BackupItemKind, BackupSnapshot, BackupSpec, CopyBackup,
 };
 use crate::model::certificate::RawBytes;
 use crate::state::backups::BackupAction;
-use crate::state::volumes::{OperationChange, OperationSource};
+use crate::state::volumes::{AnonymousMount, OperationChange, OperationSource};
 use crate::volume_recovery::{
     NodeInventory, NodeInventoryVolume, RecoveryObstacle, RecoveryOutcome, RepositoryContents,
     VolumeRecoveryInputs, VolumeRecoveryScope, plan_recovery,
@@ -268,4 +268,65 @@ fn volumes_without_a_record_come_from_a_paused_backup_to_one_node() {
     assert!(plan.warnings.is_empty(), "{plan:?}");
     assert!(site.cluster.ask(OperationChange::Start(plan.orders).into()));
     assert_eq!(site.recovery_lines(&inputs), ["in 1"; 2]);
+}
+
+#[test]
+fn a_large_plan_starts_in_batches_of_whole_sets() {
+    let snapshots = [("a", 600), ("b", 399), ("c", 2)].map(|(host, count)| {
+        let names = Vec::from_iter((0..count).map(|n| format!("{host}{n}")));
+        let items = Vec::from_iter(names.iter().map(|name| (name.as_str(), name.as_str())));
+        BackupSnapshot { host: host.into(), ..saved(host, Timestamp(1), &items) }
+    });
+    let mut site = Site::with_backup_that_starts(false);
+    let inputs = site.recovery_inputs(snapshots.to_vec());
+    let mut scope = VolumeRecoveryScope::default();
+    let plan = plan_recovery(&site.cluster.state, &scope, &inputs).unwrap();
+    assert_eq!(plan.batches, [999, 2]);
+
+    scope.only_shown = true;
+    for one in &plan.volumes[999..] {
+        scope.shown.insert((one.name.clone(), one.from.to_string(), one.number), on("n1").node);
+    }
+    let last = plan_recovery(&site.cluster.state, &scope, &inputs).unwrap();
+    assert_eq!(last.batches, [2]);
+    assert_eq!(last.orders[0].node, on("n1").node);
+    assert!(site.cluster.ask(OperationChange::Start(last.orders).into()));
+}
+
+#[test]
+fn an_anonymous_volume_returns_with_the_outdated_copy_beside_it() {
+    let mut site = Site::with_backup();
+    site.declare_volume();
+    assert_eq!(site.run(near("n0", "db", "", &format!("replicas: 1, {COMPOSE}"))), ["n0"]);
+    site.cluster.apply(MoveChange::Start(order("n0", "n1")).into());
+    let job: JobId = "db".parse().unwrap();
+    let identity = VolumeIdentity::created(Some(1));
+    assert!(site.take(MoveStep::Prepare(vec![
+        MoveSource { volume: data(), identity: site.disks[&on("n0")].clone(), replica: None },
+        MoveSource {
+            volume: unnamed(),
+            identity: identity.clone(),
+            replica: Some((job.clone(), 0))
+        },
+    ])));
+    let moved = site.last_move().copies.into_iter().find(|copy| copy.target == data()).unwrap();
+    site.disks.insert(on("n1"), moved.target_identity);
+    site.finish();
+    site.discard_host("n1");
+    let mut inputs = site.recovery_inputs(Vec::new());
+    let lines = site.recovery_lines(&inputs);
+    assert!(lines[0].contains("--allow-empty"), "n0 does not list it: {lines:?}");
+
+    let anonymous = Some(AnonymousMount { job, index: 0, path: "/data".into() });
+    let listed = NodeInventoryVolume { identity, size: None, anonymous: anonymous.clone() };
+    inputs.nodes.get_mut(&on("n0").node).unwrap().volumes.insert(unnamed(), listed);
+    assert_eq!(site.recovery_lines(&inputs), ["copy to n0"; 2]);
+    for node in ["n0", "n2"] {
+        let scope = VolumeRecoveryScope { node: Some(on(node).node), ..Default::default() };
+        let plan = plan_recovery(&site.cluster.state, &scope, &inputs).unwrap();
+        assert_eq!(plan.batches, [2], "{plan:?}");
+        let part = &plan.orders[0].volumes[1];
+        assert_eq!(part.anonymous, anonymous);
+        assert_eq!(part.exists, node == "n0");
+    }
 }
