@@ -108,6 +108,9 @@ impl ApplyContext<'_> {
             },
         };
         self.put_node(node, change);
+        if another || known.is_none() {
+            self.await_former_copies(name);
+        }
         if another {
             self.lose_allocs(name, &Reason::NodeReset);
             self.doubt_volumes(name);

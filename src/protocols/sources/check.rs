@@ -24,6 +24,7 @@ use crate::model::source::{ItemKey, SourceId, SyncProblem, SyncRecord};
 use crate::model::time::Timestamp;
 use crate::model::variable::Layer;
 use crate::planner::sources::{SyncChanges, changes};
+use crate::query::volumes::unused_data;
 use crate::query::{diff, expose, job, workflow_warnings};
 use crate::state::policies::PolicyChange;
 use crate::state::sources::{ItemContent, ItemWrite, Source, WriteAction};
@@ -166,10 +167,27 @@ impl CommitTrial {
             let note = format!("more than a third would be pruned; confirm with: {sync} --prune");
             self.plan.problems.push(note.into());
         }
+        self.warn_of_unused_data(&before, contents);
         self.warn_of_references();
         let shown = self.plan.writes.iter().chain(&orphans);
         let rows = shown.filter_map(|write| self.row(&before, contents, write));
         Ok(SyncPlan { rows: rows.collect(), ..std::mem::take(&mut self.plan) })
+    }
+
+    /// Puts the warnings about data first, since only some warnings are kept.
+    fn warn_of_unused_data(&mut self, before: &State, contents: &CommitContents) {
+        let mut jobs: Vec<&JobSpec> = Vec::new();
+        for write in &contents.wanted {
+            if let WriteAction::Put(ItemContent::Job(spec)) = &write.action {
+                jobs.push(spec);
+            }
+        }
+        let mut warnings = unused_data::of_commit(before, &jobs, &|job| {
+            self.source.items.contains_key(&ItemKey::Job(job.name.clone()))
+        });
+        warnings.truncate(SYNC_DETAILS_KEPT);
+        warnings.append(&mut self.plan.warnings);
+        self.plan.warnings = warnings;
     }
 
     /// Adds the warnings that depend on other jobs, once the state has all of the commit.

@@ -4,7 +4,7 @@
 //! outlasts later versions and the job itself, and ends when the volume is removed or used again.
 //! `mounts` finds them, and `renames` those of a job that had another name.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use imbl::OrdMap;
@@ -15,6 +15,7 @@ use crate::model::allocation::Allocation;
 use crate::model::job::{JobKind, JobSpec};
 use crate::model::name::{JobId, NodeName, ProjectName};
 use crate::model::volume::{VolumeGrant, VolumeId};
+use crate::model::volume_move::VolumeMove;
 use crate::state::format::Rule;
 use crate::state::table::Table;
 use crate::state::{ApplyContext, Job, State, cost};
@@ -30,8 +31,8 @@ pub struct DroppedVolume {
     pub new: MountStorage,
     /// False if the cluster can't know the contents of the new storage.
     pub(super) is_known_empty: bool,
-    /// The replicas whose anonymous volume was not removed yet.
-    pub(super) replicas: BTreeSet<u32>,
+    /// The replicas whose anonymous volume was not removed yet, each with the node that has that.
+    pub(super) replicas: BTreeMap<u32, NodeName>,
     /// The job that had the old volume, if this one seems to continue it under another name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub former_job: Option<JobId>,
@@ -141,6 +142,12 @@ impl State {
         dropped.into_iter().filter_map(|one| self.with_nodes(&id, one)).collect()
     }
 
+    /// The node with the anonymous volume that a replica had at a path, if its job has dropped that.
+    pub fn dropped_volume_node(&self, id: &JobId, replica: u32, target: &str) -> Option<&NodeName> {
+        let old = MountStorage::Anonymous(target.to_owned());
+        self.dropped_volumes.of(id).iter().find(|one| one.old == old)?.replicas.get(&replica)
+    }
+
     pub(super) fn with_nodes(&self, id: &JobId, volume: DroppedVolume) -> Option<UnusedData> {
         let nodes = self.nodes_with_storage(id, &volume.old, &volume.replicas);
         if nodes.is_empty() {
@@ -154,20 +161,20 @@ impl State {
         &self,
         id: &JobId,
         storage: &MountStorage,
-        replicas: &BTreeSet<u32>,
+        replicas: &BTreeMap<u32, NodeName>,
     ) -> BTreeSet<&NodeName> {
         match storage {
             MountStorage::Named(name) => {
                 let Some(volume) = self.volumes.get(name) else { return BTreeSet::new() };
-                let copies = volume.kept_copies().map(|(copy, _)| copy);
+                let copies = volume.copies_with_data();
                 let present = copies.filter(|copy| !self.copy_status(volume, copy).is_gone());
                 present.map(|copy| &copy.node).collect()
             }
-            MountStorage::Anonymous(_) => {
-                let Some(job) = self.job(id) else { return BTreeSet::new() };
-                let nodes = replicas.iter().filter_map(|index| job.volume_nodes.get(index));
-                nodes.filter(|node| self.node(node).is_some()).collect()
-            }
+            MountStorage::Anonymous(_) if self.job(id).is_some_and(|job| !job.purged) => replicas
+                .values()
+                .filter_map(|node| self.node(node))
+                .map(|node| &node.name)
+                .collect(),
             _ => BTreeSet::new(),
         }
     }
@@ -241,6 +248,24 @@ impl ApplyContext<'_> {
             one.replicas.remove(&replica);
         }
         self.state.dropped_volumes.set(job, own);
+    }
+
+    /// Follows the anonymous volumes that a move, or its undoing, has taken to another node.
+    pub(super) fn move_dropped_volumes(
+        &mut self,
+        moved: &VolumeMove,
+        from: &NodeName,
+        to: &NodeName,
+    ) {
+        for (job, replica) in moved.copies.iter().filter_map(|copy| copy.replica.as_ref()) {
+            let mut own = self.state.dropped_volumes.of(job).to_vec();
+            for node in own.iter_mut().filter_map(|one| one.replicas.get_mut(replica)) {
+                if node == from {
+                    node.clone_from(to);
+                }
+            }
+            self.state.dropped_volumes.set(job, own);
+        }
     }
 
     /// Forgets the volumes that were removed. One that is only missing may return.

@@ -3,15 +3,15 @@
 //! Names don't show that two volumes are meant for the same data. So a volume counts as replaced by
 //! what the version adds at its path, or else by a named volume that it adds at a new path.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
 use super::dropped::DroppedVolume;
 use crate::limits::VOLUMES_MAX;
-use crate::model::job::{JobSpec, MountOptions, TaskSpec, VolumeMount, VolumeSource};
-use crate::model::name::JobId;
+use crate::model::job::{JobKind, JobSpec, MountOptions, TaskSpec, VolumeMount, VolumeSource};
+use crate::model::name::{JobId, NodeName};
 use crate::model::volume::VolumeId;
 use crate::state::format::Rule;
 use crate::state::{Job, State};
@@ -211,7 +211,10 @@ impl State {
         let other_uses = spec.parts().flat_map(|part| part.volume_uses(!is_isolated));
         let other_names: BTreeSet<_> = other_uses.map(|one| one.id).collect();
         let own = self.volumes.all().filter(|(name, volume)| {
+            // A system job is no user of its volumes.
+            let mut writes = volume.copies.values().filter_map(|copy| copy.last_write.as_ref());
             volume.users.contains_key(&id)
+                || (spec.kind == JobKind::System && writes.any(|last| last.job == id))
                 || (volume.project == id.project && other_names.contains(*name))
         });
         own.map(|(name, _)| StorageMount::new(MountStorage::Named(name.clone()), "")).collect()
@@ -242,15 +245,15 @@ impl State {
         with_data.take(VOLUMES_MAX).collect()
     }
 
-    /// The replicas that have an anonymous volume; none for other storage.
-    fn replicas_with(&self, id: &JobId, storage: &MountStorage) -> BTreeSet<u32> {
+    /// The replicas that have an anonymous volume, with their nodes; none for other storage.
+    fn replicas_with(&self, id: &JobId, storage: &MountStorage) -> BTreeMap<u32, NodeName> {
         let earlier = self.dropped_volumes.of(id).iter().find(|one| one.old == *storage);
         match (storage, earlier, self.job(id)) {
             (_, Some(earlier), _) => earlier.replicas.clone(),
             (MountStorage::Anonymous(_), None, Some(job)) => {
-                job.volume_nodes.keys().copied().collect()
+                job.volume_nodes.iter().map(|(index, node)| (*index, node.clone())).collect()
             }
-            _ => BTreeSet::new(),
+            _ => BTreeMap::new(),
         }
     }
 
@@ -265,8 +268,8 @@ impl State {
     }
 
     /// Whether a job that mounts a volume gets data, or waits for it.
-    fn has_volume_data(&self, id: &VolumeId) -> bool {
+    pub fn has_volume_data(&self, id: &VolumeId) -> bool {
         let volume = self.volumes.get(id);
-        volume.is_some_and(|volume| volume.has_driver || volume.kept_copies().next().is_some())
+        volume.is_some_and(|volume| volume.has_driver || volume.copies_with_data().next().is_some())
     }
 }

@@ -4,7 +4,7 @@
 //! run the same program with a volume at the same path, and no other service has that volume. A job
 //! that continues to run has no successor, since the new one may be a second database.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
@@ -200,7 +200,7 @@ impl State {
                     new: MountStorage::Named(new.clone()),
                     is_known_empty: self.volumes.awaited.is_empty()
                         && !options.any(|how| how.external),
-                    replicas: BTreeSet::new(),
+                    replicas: BTreeMap::new(),
                     former_job: Some(best.job.clone()),
                 });
             }

@@ -331,6 +331,7 @@ impl ApplyContext<'_> {
     /// Keeps the copies of a removed node that had data, so that their jobs wait.
     pub(crate) fn leave_volumes(&mut self, node: &NodeName) {
         self.state.volumes.awaited.remove(node);
+        self.state.volumes.joined.remove(node);
         self.doubt_volumes(node);
         for (id, copy) in self.state.volumes.copies_on(node) {
             self.work.add(cost::ROW);

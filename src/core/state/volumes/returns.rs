@@ -80,7 +80,10 @@ impl State {
         let former = self.volumes.former_copies(id).iter().filter(|former| former.is_unlisted);
         let known = self.volumes.get(id).into_iter().flat_map(|volume| &volume.copies);
         let known = known.filter(|(_, copy)| copy.is_unlisted).map(|(copy, _)| &copy.node);
-        former.map(|former| &former.copy.node).chain(known).filter(move |name| {
+        // The host of a former copy can return under any name.
+        let former = former
+            .flat_map(move |former| std::iter::once(&former.copy.node).chain(&self.volumes.joined));
+        former.chain(known).filter(move |name| {
             self.node(name).is_some_and(|it| it.state == NodeState::Ready && it.lists_volumes())
         })
     }
@@ -145,6 +148,15 @@ impl State {
 }
 
 impl ApplyContext<'_> {
+    /// Follows the registration of a new agent, whose disk may have a former copy.
+    pub(crate) fn await_former_copies(&mut self, node: &NodeName) {
+        let table = &mut self.state.volumes;
+        self.work.add_each(table.former.len(), cost::SCAN);
+        if table.former.values().any(|all| all.iter().any(|former| former.is_unlisted)) {
+            table.joined.insert(node.clone());
+        }
+    }
+
     /// Notes that a node has listed its volumes, and returns whether a former copy waited for that.
     pub(super) fn confirm_former_copies(&mut self, node: &NodeName) -> bool {
         let table = &mut self.state.volumes;
@@ -158,7 +170,7 @@ impl ApplyContext<'_> {
                 former.is_unlisted = false;
             }
         }
-        !ids.is_empty()
+        table.joined.remove(node).is_some() || !ids.is_empty()
     }
 
     /// Before a restore: the replicas of a copy whose node is not ready may change to the new one.

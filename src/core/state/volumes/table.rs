@@ -207,6 +207,14 @@ impl Volume {
         self.copies.iter().filter(|(id, copy)| self.is_kept(id, copy))
     }
 
+    /// The kept copies, and the written ones if only system jobs have the volume, which bind nothing.
+    pub fn copies_with_data(&self) -> impl Iterator<Item = &CopyId> {
+        let all = self.copies.iter().filter(|(id, copy)| {
+            self.is_kept(id, copy) || (self.users.is_empty() && copy.last_write.is_some())
+        });
+        all.map(|(id, _)| id)
+    }
+
     pub(super) fn is_kept(&self, id: &CopyId, copy: &VolumeCopy) -> bool {
         !copy.is_disposable && (copy.status != CopyStatus::New || self.is_assigned(id))
     }
@@ -260,6 +268,8 @@ pub struct VolumeTable {
     pub(super) all: OrdMap<VolumeId, Arc<Volume>>,
     /// The nodes that have not listed their volumes since an upgrade or a restore.
     pub(super) awaited: OrdSet<NodeName>,
+    /// The nodes that have joined while a former copy could return, and have not listed their volumes.
+    pub(super) joined: OrdSet<NodeName>,
     /// The clusters whose snapshots were restored, and whose label a copy may have; after a recovery
     /// also this one.
     pub(super) former_clusters: Vec<u64>,
@@ -298,6 +308,7 @@ pub(crate) enum VolumeRow {
     WithoutCopy(VolumeId, BTreeSet<JobId>),
     Operation(Arc<OperationRecord>),
     LastOperation(u64),
+    Joined(NodeName),
 }
 
 impl VolumeTable {
@@ -481,6 +492,7 @@ impl Table for VolumeTable {
                 (self.operations.last > 0)
                     .then_some(VolumeRow::LastOperation(self.operations.last)),
             )
+            .chain(self.joined.iter().cloned().map(VolumeRow::Joined))
     }
 
     fn put_row(&mut self, row: VolumeRow) {
@@ -502,6 +514,7 @@ impl Table for VolumeTable {
             VolumeRow::WithoutCopy(id, jobs) => drop(self.without_copy.insert(id, jobs)),
             VolumeRow::Operation(one) => self.operations.put(one),
             VolumeRow::LastOperation(id) => self.operations.last = id,
+            VolumeRow::Joined(node) => drop(self.joined.insert(node)),
         }
     }
 

@@ -451,8 +451,7 @@ fn anonymous_removal(
     let replica = volume.replica?;
     let state = &catalog.state;
     // A node that the replica has left may have an older volume for the same path.
-    let is_current = state.job(&job)?.volume_nodes.get(&replica) == Some(node);
-    if !is_current || state.unused_data(&job).is_empty() {
+    if state.dropped_volume_node(&job, replica, &volume.target) != Some(node) {
         return None;
     }
     Some(VolumeChange::AnonymousRemoved { job, replica, target: volume.target.clone() })

@@ -69,20 +69,40 @@ impl DrainSurveys {
             let Some(drain) = &node.drain else { return };
             let name = &node.name;
             let since = drain.since;
+            let is_overdue = drain.deadline.is_some_and(|after| since + after <= state.stamp().at);
             let survey = match survey_node(&self.agents, state, name, Some(since)).await {
-                Ok(survey) if survey != drain.survey => survey,
-                Ok(_) => return,
+                Ok(survey) if is_overdue => with_lost_files(survey, &drain.survey),
+                Ok(survey) => survey,
                 Err(error) => {
                     tracing::debug!(%error, "a survey of volumes has failed");
                     return;
                 }
             };
+            if survey == drain.survey {
+                return;
+            }
             let command = Command::from(MoveChange::Survey { node: name.clone(), since, survey });
             if let Err(error) = self.consensus.propose(command.into()).await {
                 tracing::debug!(%error, "a survey of volumes was not recorded");
             }
         })
     }
+}
+
+/// Keeps the files of the containers that a deadline has ended. Their agent removes those after a
+/// while, which must not make the drain count as complete.
+fn with_lost_files(mut survey: VolumeSurvey, earlier: &VolumeSurvey) -> VolumeSurvey {
+    if !survey.is_complete {
+        return survey;
+    }
+    let lost = earlier.volumes.iter().filter(|one| {
+        matches!(one.lifetime, VolumeLifetime::Container { .. })
+            && one.contents != VolumeContents::Empty
+            && survey.contents_of(&one.job, one.index).is_none()
+    });
+    let lost: Vec<_> = lost.cloned().collect();
+    survey.volumes.extend(lost);
+    bounded(survey.volumes)
 }
 
 /// Whether the node has not answered yet, or its answer may change.
@@ -206,6 +226,21 @@ pub(super) fn container_volumes(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn files_that_a_deadline_has_cost_stay_in_the_survey_without_their_container() {
+        for (contents, count) in [(VolumeContents::Files, 1), (VolumeContents::Empty, 0)] {
+            let earlier = bounded(vec![SurveyedVolume {
+                job: "db".parse().unwrap(),
+                index: 0,
+                path: "/d".into(),
+                lifetime: VolumeLifetime::Container { id: "c1".into() },
+                contents,
+            }]);
+            assert_eq!(with_lost_files(bounded(Vec::new()), &earlier).volumes.len(), count);
+            assert_eq!(with_lost_files(earlier.clone(), &earlier), earlier);
+        }
+    }
 
     #[test]
     fn a_replica_that_does_not_fit_into_a_survey_is_unknown() {

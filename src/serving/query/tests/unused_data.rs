@@ -7,7 +7,7 @@ use crate::jobfile::Format;
 use crate::model::allocation::{AllocReport, AllocStatus, Allocation, Health, TaskState};
 use crate::model::image::{Image, ImageConfig, ImageRef};
 use crate::model::name::JobId;
-use crate::model::node::{Node, NodeSpec};
+use crate::model::node::{Node, NodeSpec, NodeState};
 use crate::model::time::Millis;
 use crate::model::volume::{VolumeId, VolumeIdentity};
 use crate::model::writers::DatabaseKind;
@@ -416,4 +416,79 @@ fn a_compose_service_is_compared_with_orphans_and_with_its_namesake_in_another_p
     assert_eq!(cluster.planned(&unrelated), "");
     cluster.submit(&moved);
     assert!(!cluster.has_dropped());
+}
+
+#[test]
+fn the_replaced_volume_of_a_system_job_is_named() {
+    let file = |mount: &str| {
+        format!("{{ job: db, per: node, shutdown_delay: 0s, image: 'a:1', volumes: ['{mount}'] }}")
+    };
+    let mut cluster = Cluster::running(5, &file("data:/d"));
+    let expected = format!("volume data on n0 {REPLACED}");
+    assert!(cluster.planned(&file("/srv/d:/d")).contains(&expected));
+    assert!(cluster.planned(&file("new:/d")).contains(&expected));
+    cluster.deploy(&file("new:/d"));
+    assert!(cluster.status_warnings().contains(&expected));
+    assert_eq!(cluster.planned(&file("data:/d")), "");
+    cluster.purge_db();
+    assert!(cluster.planned(&file("third:/d")).contains(&expected));
+}
+
+#[test]
+fn a_host_path_that_becomes_an_empty_volume_is_named_in_the_plan() {
+    let mut cluster = Cluster::running(5, &with("'/srv/d:/d'"));
+    let next = with("'data:/d'");
+    let expected = "the host path /srv/d on n0 may have data, but is replaced by volume data";
+    assert!(cluster.planned(&next).contains(expected), "{}", cluster.planned(&next));
+    assert_eq!(cluster.planned(&with("'data:/d', '/srv/d:/old'")), "");
+    cluster.restore_copy("data", "n0");
+    assert_eq!(cluster.planned(&next), "");
+}
+
+#[test]
+fn a_commit_that_renames_a_separate_application_names_its_volume() {
+    let file = |name: &str| {
+        let keys = format!("legacy_environment: compose, volumes: ['default.{name}_data:/pg']");
+        service(&format!("{name}-db"), &format!("image: 'a:1', {keys}"))
+    };
+    let cluster = Cluster::running(5, &file("wiki"));
+    let [wiki, docs] = ["wiki", "docs"].map(|name| one(&file(name), Format::Yaml));
+    let is_owned = |job: &JobId| *job == wiki.id();
+    let renamed = unused_data::of_commit(&cluster.state, &[&docs], &is_owned).concat();
+    assert!(renamed.contains(&format!("volume default.wiki_data on n0 {REPLACED}")), "{renamed}");
+    assert!(unused_data::of_commit(&cluster.state, &[&wiki, &docs], &is_owned).is_empty());
+    assert!(unused_data::of_commit(&cluster.state, &[&docs], &|_| false).is_empty());
+}
+
+#[test]
+fn a_new_volume_names_the_node_that_is_down_since_the_upgrade() {
+    let mut cluster = Cluster::new(0);
+    cluster.apply(Command::RaiseFormat { format: 3 });
+    cluster.add_node("n0");
+    cluster.apply(Command::RaiseFormat { format: 4 });
+    let spec = one(&with("'data:/d'"), Format::Yaml);
+    let planned = |cluster: &Cluster| submission::warnings(&cluster.state, &spec, &[]).concat();
+    assert_eq!(planned(&cluster), "");
+    let known = Node::example("n0").spec;
+    cluster.apply(Command::SetNodeState {
+        node: known.name,
+        agent_id: known.agent_id,
+        state: NodeState::Lost,
+        reason: "no heartbeat".into(),
+    });
+    assert!(planned(&cluster).contains("volume data starts empty, but may have data on n0"));
+}
+
+#[test]
+fn a_dropped_anonymous_volume_stays_on_its_node_when_its_replica_leaves() {
+    let compose = "image: 'a:1', legacy_environment: compose";
+    let mut cluster = Cluster::running(5, &service("db", compose));
+    let keys = format!("{compose}, tmpfs: /pg, volumes: [{{ type: volume, target: /x }}]");
+    cluster.deploy(&service("db", &keys));
+    cluster.add_node("n1");
+    cluster.apply(Command::DrainNode { node: "n0".parse().unwrap(), deadline: None });
+    cluster.converge();
+    assert_eq!(cluster.state.job(&db()).unwrap().volume_nodes[&0].as_str(), "n1");
+    assert!(cluster.status_warnings().contains(&format!("volume at /pg on n0 {REPLACED}")));
+    assert_eq!(cluster.state.dropped_volume_node(&db(), 0, "/pg").unwrap().as_str(), "n0");
 }

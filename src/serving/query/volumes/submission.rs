@@ -19,6 +19,7 @@ pub fn warnings(state: &State, spec: &JobSpec, file: &[JobSpec]) -> Vec<String> 
     let respelled = if all.is_empty() { respelled_volume(state, spec) } else { None };
     let others = respelled.into_iter().chain(artifacts_in_memory(spec));
     let others = others.chain(state.unconfirmed_warning(spec));
+    let others = others.chain(unused_data::unlisted_nodes(state, spec));
     let others = others.chain(constraints::warnings(state, spec, file));
     let others = others.chain(records::warnings(state, spec));
     all.extend(others.take(WARNINGS_SHOWN).map(|text| format!("job {}: {text}", spec.id())));

@@ -1,16 +1,20 @@
 //! Warnings that a job does not get the data that it had, each with the way to keep that.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
 use crate::jobfile::compose::normalize_name;
-use crate::model::job::{JobKind, JobSpec, TaskSpec};
-use crate::model::name::{JobId, ProjectName};
+use crate::model::job::{JobKind, JobSpec, TaskSpec, VolumeSource};
+use crate::model::name::{JobId, NodeName, ProjectName};
+use crate::model::node::NodeState;
 use crate::model::volume::{VolumeId, VolumeUse};
 use crate::state::volumes::{MountStorage, UnusedData, VolumeUser};
 use crate::state::{Job, State};
 
 /// Number of warnings for a job.
 const WARNINGS_SHOWN: usize = 10;
+/// Nodes in one message.
+const NODES_LISTED: usize = 5;
 
 /// The remedy for a [respelled](is_respelled) volume.
 pub(crate) const TWO_APPLICATIONS: &str =
@@ -41,6 +45,24 @@ pub fn of_new_job(
     left.map(|data| format!("job {id}: {}", with_remedy(&id, &data))).collect()
 }
 
+/// The warnings for all jobs of a source's commit. `is_owned` tells the jobs that the source has now,
+/// since only those leave with a commit.
+pub fn of_commit(
+    state: &State,
+    jobs: &[&JobSpec],
+    is_owned: &dyn Fn(&JobId) -> bool,
+) -> Vec<String> {
+    let mut all: Vec<_> = jobs.iter().flat_map(|spec| of_version(state, spec)).collect();
+    let mut added = jobs.iter().filter(|spec| !is_owned(&spec.id())).peekable();
+    let Some(project) = added.peek().map(|spec| spec.project.clone()) else { return all };
+    let others =
+        state.jobs().filter(|(id, job)| id.project == project && job.active() && !is_owned(id));
+    let mut remaining: Vec<JobSpec> = others.map(|(_, job)| JobSpec::clone(job.spec())).collect();
+    remaining.extend(jobs.iter().copied().cloned());
+    all.extend(added.flat_map(|spec| of_new_job(state, spec, &remaining, &|_| false)));
+    all
+}
+
 /// The data that a job would not get with this as its next version.
 pub(crate) fn left_by(state: &State, spec: &JobSpec) -> Vec<String> {
     let id = spec.id();
@@ -56,6 +78,7 @@ pub(crate) fn left_by(state: &State, spec: &JobSpec) -> Vec<String> {
         }
     });
     let all = dropped
+        .chain(replaced_host_paths(state, spec))
         .chain(changed_paths(state, spec))
         .chain(changed_data_directories(state, spec))
         .chain(older_copies(state, spec));
@@ -79,6 +102,73 @@ pub fn new_volumes(state: &State, spec: &JobSpec) -> Vec<String> {
         uses.filter(|one| created.contains(&one.id) && state.volumes().get(&one.id).is_none());
     let names: BTreeSet<_> = new.map(|one| one.id.name).collect();
     names.into_iter().collect()
+}
+
+/// The warning that a new volume may exist on a node that has been down since an upgrade or a restore.
+/// A job does not wait for such a node, since that may be gone for good.
+pub(crate) fn unlisted_nodes(state: &State, spec: &JobSpec) -> Option<String> {
+    let table = state.volumes();
+    if table.awaited().is_empty() && table.writes_lost_at().is_none() {
+        return None;
+    }
+    let mut uses = spec.parts().flat_map(|part| state.volume_uses(part));
+    let new = uses.find(|one| !one.is_disposable && table.get(&one.id).is_none())?;
+    let unlisted = state.nodes().filter(|node| {
+        let was_down = table.writes_lost_at().is_some_and(|at| node.state_since <= at);
+        node.state != NodeState::Ready
+            && (table.awaited().contains(&node.name) || (was_down && node.lists_volumes()))
+    });
+    let nodes = nodes_in_words(unlisted.map(|node| &node.name).collect())?;
+    Some(format!(
+        "volume {} starts empty, but may have data on {nodes}, whose volumes were not listed since \
+         the upgrade or restore; to use that data, start the agent there before this job",
+        new.id.name
+    ))
+}
+
+fn nodes_in_words(nodes: BTreeSet<&NodeName>) -> Option<String> {
+    let shown: Vec<_> = nodes.iter().take(NODES_LISTED).map(|node| node.as_str()).collect();
+    match nodes.len() {
+        0 => None,
+        1..=NODES_LISTED => Some(shown.join(", ")),
+        count => Some(format!("{} and {} more", shown.join(", "), count - NODES_LISTED)),
+    }
+}
+
+/// The host paths that a job writes to, and in whose place it gets a volume without data. The cluster
+/// does not see the removal of a host path, so nothing could end a lasting warning.
+fn replaced_host_paths(state: &State, spec: &JobSpec) -> BTreeSet<String> {
+    let id = spec.id();
+    let Some(job) = state.job(&id).filter(|job| !job.purged) else { return BTreeSet::new() };
+    let mounts = || spec.all_tasks().flat_map(|task| &task.volumes);
+    let before = || job.spec().all_tasks().flat_map(|task| &task.volumes);
+    let each = before().filter_map(|old| {
+        let VolumeSource::Path(path) = &old.source else { return None };
+        if old.read_only || mounts().any(|mount| mount.source == old.source) {
+            return None;
+        }
+        let covering = mounts().filter(|mount| Path::new(&old.target).starts_with(&mount.target));
+        let new = covering.max_by_key(|mount| mount.target.len())?;
+        let has_data = |mount: &NamedMount<'_>| {
+            Path::new(mount.target) == Path::new(&new.target) && state.has_volume_data(&mount.id)
+        };
+        let volume = match &new.source {
+            VolumeSource::Named(_) if named_mounts(state, spec).iter().any(has_data) => {
+                return None;
+            }
+            VolumeSource::Named(name) => format!("volume {name}"),
+            VolumeSource::Own => format!("the anonymous volume at {}", new.target),
+            VolumeSource::Path(_) | VolumeSource::Tmpfs => return None,
+        };
+        let started = state.allocs_of(&id).filter(|alloc| alloc.began_at.is_some());
+        let nodes = started.map(|alloc| &alloc.node).chain(job.homes.values()).collect();
+        let on = nodes_in_words(nodes).map(|nodes| format!(" on {nodes}")).unwrap_or_default();
+        Some(format!(
+            "the host path {path}{on} may have data, but is replaced by {volume}, which may start \
+             empty; to keep the data, mount the host path again, or copy its files into the volume"
+        ))
+    });
+    each.collect()
 }
 
 fn with_remedy(id: &JobId, data: &UnusedData) -> String {

@@ -88,19 +88,21 @@ fn a_job_that_has_waited_for_its_disk_continues_with_its_history() {
 
 #[test]
 fn a_replica_that_waits_for_a_node_does_not_get_the_copy_that_returns_with_it() {
-    for keys in ["", "per_replica: true"] {
+    for (keys, node) in [("", "n0"), ("per_replica: true", "n0"), ("", "n7")] {
         let mut site = Site::new(5);
         site.run(with_data("queue", keys, "replicas: 3, placement: { max_per_node: 1 }"));
         remove_node(&mut site, "n0");
         assert!(site.reset("n0"));
-        site.register("n0", 1);
+        let disk = site.disks.remove(&on("n0")).unwrap();
+        site.disks.insert(on(node), disk);
+        site.register(node, 1);
         site.work();
-        assert_eq!(site.nodes("queue").len(), 2, "n0 has not listed its volumes");
+        assert_eq!(site.nodes("queue").len(), 2, "{node} has not listed its volumes");
         site.settle();
         let allocs = site.cluster.running("queue");
-        let there = allocs.iter().find(|alloc| alloc.node.as_str() == "n0").unwrap();
+        let there = allocs.iter().find(|alloc| alloc.node.as_str() == node).unwrap();
         assert_eq!(there.grant.volumes[0].number, 1);
-        assert!(warning(&site, "n0").is_some());
+        assert!(warning(&site, node).is_some());
     }
 }
 

@@ -340,6 +340,7 @@ impl ApplyContext<'_> {
             table.remove_copy(&id, &old);
         }
         table.changed = self.stamp.index;
+        self.move_dropped_volumes(one, from, to);
         for (id, index) in &one.members.replicas {
             let Ok(mut job) = self.require_job(id) else { continue };
             self.work.add(cost::JOB);

@@ -258,6 +258,7 @@ impl ApplyContext<'_> {
             }
         }
         table.changed = self.stamp.index;
+        self.move_dropped_volumes(one, to, from);
         for job in one.members.jobs() {
             let has_moved = |index: u32| one.members.replicas.contains(&(job.clone(), index));
             self.redirect_replicas(job, from, &has_moved);

@@ -104,8 +104,7 @@ impl ApplyContext<'_> {
             && !is_inactive
         {
             // A node that the replica has left may have an older volume for the same path.
-            let home = self.state.job(&own.job).and_then(|job| job.volume_nodes.get(&own.index));
-            if home == Some(node) {
+            if self.state.dropped_volume_node(&own.job, own.index, &own.path) == Some(node) {
                 self.record_anonymous_removal(&own.job, own.index, &own.path);
             }
         } else if self.state.is_unrecovered(node, &part.volume)
