@@ -232,8 +232,12 @@ pub(super) async fn run(core: Arc<Core>) {
                 let call = core.call_peer(&leader, PeerCall::ReadIndex, true, CONFIRMATION_TIMEOUT);
                 call.await.is_ok()
             }
-            // A majority has admitted it in a history that this server does not have.
-            None => true,
+            // Either it was removed since, or a majority has admitted it in a history that this
+            // server does not have. Then this server's history has no majority for a read.
+            None => {
+                let is_retired = core.view().state.retired_server(leader).is_some();
+                !is_retired && super::reader::read(&core).await.is_err()
+            }
         };
         if has_majority {
             core.fail_for_history(index);

@@ -43,7 +43,7 @@ pub(super) async fn run(core: Arc<Core>, mut queue: mpsc::Receiver<PendingRead>)
     }
 }
 
-async fn read(core: &Core) -> Result<View, ReadError> {
+pub(super) async fn read(core: &Core) -> Result<View, ReadError> {
     let deadline = Instant::now() + core.tuning().propose_deadline;
     let mut why = "none is elected".to_owned();
     loop {
