@@ -96,7 +96,7 @@ impl VolumeIdentity {
     }
 }
 
-/// A time at which an agent has reported that tasks had written to a copy. The agent keeps its last
+/// A time at which an agent has reported that a copy had new contents. The agent keeps its last
 /// marks, so an older copy of its data directory lacks the newest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CopyMark {

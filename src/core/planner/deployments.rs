@@ -244,6 +244,7 @@ fn lack_capacity(pass: &Pass<'_>, id: &JobId, job: &Job, missing: &[u32]) -> boo
         Err(wait) => matches!(
             wait,
             VolumeWait::Missing { .. }
+                | VolumeWait::RolledBack { .. }
                 | VolumeWait::Unconfirmed
                 | VolumeWait::Moving { .. }
                 | VolumeWait::Operation { .. }

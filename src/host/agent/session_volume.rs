@@ -192,8 +192,9 @@ impl AgentSession {
         }
         let records = DirectoryRecords::new(&access.data_dir, self.offload);
         for volume in &mut volumes {
-            if request.mark {
-                let marked = records.mark(volume).await;
+            let is_changed = request.changed.contains(&volume.name);
+            if request.mark || is_changed {
+                let marked = records.mark(volume, is_changed).await;
                 marked.map_err(|error| SessionFailure::failed(error.to_string()))?;
             }
             // The next listing shows whether its disk has returned.

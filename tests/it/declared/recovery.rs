@@ -157,5 +157,9 @@ fn a_volume_that_has_moved_to_a_later_node_does_not_start_on_its_old_copy() {
     running(&cluster, "queue");
     cluster.start_member("n2");
     status_says(&cluster, "db", "has several copies");
+    cluster.orch(&["volume", "status", "v"]).says(&["a move has sent it to n2"]);
+    cluster
+        .orch(&["volume", "ls", "-o", "json"])
+        .says(&["volume v on n2 may have the newest data"]);
     status_says(&cluster, "queue", "volume queue has returned on n2");
 }

@@ -157,10 +157,29 @@ fn a_job_waits_on_an_older_copy_of_its_agents_data_directory() {
     cluster.start_member("n1");
     shell.wait("orch volume status data | grep 'n1: replaced'");
     shell.wait("orch status db | grep 'older copy of its data directory'");
-    shell.run("! orch volume save data file").ok();
+    shell.run("orch volume save data file").ok().says(&["the copy on n1 is replaced"]);
     has_starts(1);
     shell.run("orch volume reset data").ok();
     has_starts(2);
+    shell.run("orch stop db --wait").ok();
+
+    // No task runs on the contents that these commands put in place.
+    cluster.agent("n2", &["--runtime", "process"]);
+    shell.wait("orch node ls | grep 'n2 .*ready'");
+    let moves = "orch volume move data --to n2 && orch volume move data --to n1";
+    for change in ["orch volume restore data file --node n1", moves] {
+        shell.wait(&format!("{record} | grep '\"is_written\":false'"));
+        cluster.stop("n1");
+        shell.run(&format!("cp -a {directory} old")).ok();
+        cluster.start_member("n1");
+        shell.wait("orch volume status data | grep 'n1: present'");
+        shell.wait(change);
+        cluster.stop("n1");
+        shell.run(&format!("rm -r {directory}; mv old {directory}")).ok();
+        cluster.start_member("n1");
+        shell.wait("orch volume status data | grep 'n1: replaced'");
+        shell.run("orch volume reset data --node n1").ok();
+    }
     shell.run("orch stop db --purge --wait").ok();
 }
 

@@ -157,6 +157,12 @@ pub(super) fn later_commands() -> Vec<Command> {
         .into(),
         MoveChange::Step { id: 1, epoch: 1, step: MoveStep::Undo("no program".into()) }.into(),
         MoveChange::Step { id: 1, epoch: 1, step: MoveStep::SwitchBack }.into(),
+        MoveChange::Step {
+            id: 1,
+            epoch: 1,
+            step: MoveStep::MarkedSwitch(Default::default(), Vec::new()),
+        }
+        .into(),
         BackupAction::Compared { run: 1, open: vec![Default::default()], repaired: Vec::new() }
             .on(&backup),
         BackupAction::AcceptLoss("data".into()).on(&backup),

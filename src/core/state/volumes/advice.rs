@@ -4,6 +4,7 @@
 use super::binding::VolumeWait;
 use super::table::CopyId;
 use crate::model::name::{NodeName, ProjectName};
+use crate::model::node::NodeState;
 use crate::model::ownership::{ClusterName, NameKind};
 use crate::model::volume::VolumeId;
 use crate::state::State;
@@ -16,6 +17,14 @@ pub(super) const UNMOUNTED_DISK: &str =
 /// The remedy for all missing volumes of a project. Those for one volume follow it.
 pub(super) fn recover_advice(project: &ProjectName) -> String {
     format!("run: orch volume recover -p {project}; or ")
+}
+
+/// What to do about a node that has not listed its volumes.
+pub(super) fn listing_advice(node: &NodeName, is_connected: bool) -> String {
+    if is_connected {
+        return "if that takes more than a few minutes, check its agent and its engine".to_owned();
+    }
+    format!("check its agent and its engine, or if it is gone for good: orch node remove {node}")
 }
 
 /// The command always names the project, since the shell may have another as its default.
@@ -34,12 +43,22 @@ impl VolumeWait {
                 let text = self.to_string().replacen(UNMOUNTED_DISK, "", 1);
                 text.replacen(&recover_advice(project), "", 1)
             }
+            Self::Listing { volume, node, .. } => {
+                Self::Listing { volume: volume.clone(), node: node.clone(), is_connected: false }
+                    .to_string()
+            }
             _ => self.to_string(),
         }
     }
 }
 
 impl State {
+    /// The wait for a node that may have a volume, and has yet to list it.
+    pub(super) fn listing_wait(&self, id: &VolumeId, node: &NodeName) -> VolumeWait {
+        let is_connected = self.node(node).is_some_and(|it| it.state == NodeState::Ready);
+        VolumeWait::Listing { volume: id.name.clone(), node: node.clone(), is_connected }
+    }
+
     /// The project that commands need for a copy: the owner of its name, or else the project of its
     /// first job.
     pub fn volume_project(&self, named: &VolumeId) -> ProjectName {

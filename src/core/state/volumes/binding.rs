@@ -5,14 +5,14 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use super::OperationKind;
-use super::advice::{UNMOUNTED_DISK, recover_advice, use_command};
+use super::advice::{UNMOUNTED_DISK, listing_advice, recover_advice, use_command};
 use super::table::{CopyId, CopyStatus, RecordOrigin, Volume, VolumeUser};
 use crate::model::allocation::Allocation;
 use crate::model::job::{JobKind, JobSpec, VolumeSource};
 use crate::model::name::{JobId, NodeName, ProjectName};
 use crate::model::node::NodeState;
 use crate::model::source::ItemKey;
-use crate::model::volume::{VolumeGrant, VolumeId, VolumeUse, remedies};
+use crate::model::volume::{VolumeGrant, VolumeId, VolumeUse, remedies, rolled_back_text};
 use crate::model::workflow::StepAction;
 use crate::state::format::Rule;
 use crate::state::{Job, State};
@@ -51,11 +51,13 @@ impl CopyCondition {
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum VolumeWait {
     /// This node has to list its volumes first.
-    Listing { volume: String, node: NodeName },
+    Listing { volume: String, node: NodeName, is_connected: bool },
     /// A node that a recovery or restore has left out may have its data.
     Unconfirmed,
     /// Its copy is gone.
     Missing { volume: String, project: ProjectName, node: NodeName, status: CopyCondition },
+    /// The agent of its copy has an older copy of its data directory.
+    RolledBack { volume: String, project: ProjectName, node: NodeName },
     /// It has several copies, each in words, and none is the job's.
     Choice { volume: String, copies: Vec<String>, more: usize, command: Option<String> },
     /// Its copy was sent to another node, by a move whose outcome is not known.
@@ -79,7 +81,7 @@ impl VolumeWait {
     pub fn code(&self) -> &'static str {
         match self {
             Self::Listing { .. } | Self::Unconfirmed => "volume_unknown",
-            Self::Missing { .. } => "volume_missing",
+            Self::Missing { .. } | Self::RolledBack { .. } => "volume_missing",
             Self::Choice { .. } | Self::Sent { .. } | Self::Withheld { .. } => "volume_ambiguous",
             Self::Split { .. } => "volumes_apart",
             Self::InUse { .. } | Self::WriterFirst { .. } => "volume_in_use",
@@ -92,11 +94,13 @@ impl VolumeWait {
 impl fmt::Display for VolumeWait {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Listing { volume, node } => write!(
-                f,
-                "waiting for {node} to list its volumes, since it may have {volume}; check its \
-                 agent and its engine, or if it is gone for good: orch node remove {node}"
-            ),
+            Self::Listing { volume, node, is_connected } => {
+                write!(f, "waiting for {node} to list its volumes, since it may have {volume}; ")?;
+                f.write_str(&listing_advice(node, *is_connected))
+            }
+            Self::RolledBack { volume, project, node } => {
+                f.write_str(&rolled_back_text(volume, node, project))
+            }
             Self::Unconfirmed => f.write_str(
                 "its data may be on a node that the cluster has forgotten in its recovery or \
                  restore; start all agents, pin each job with a host directory to the node that has \
@@ -356,13 +360,7 @@ impl State {
             let status = self.copy_status(volume, copy);
             if status.is_gone() {
                 // A start would create an empty copy, or use other data, in its place.
-                let project = replica.job.project.clone();
-                return Err(VolumeWait::Missing {
-                    volume: name,
-                    project,
-                    node: copy.node.clone(),
-                    status,
-                });
+                return Err(self.gone_wait(&mount.id, copy, &replica.job.project, status));
             }
             if let Some(wait) = self.copy_wait(replica, &mount.id, copy) {
                 return Err(wait);
@@ -430,7 +428,7 @@ impl State {
                 .or_else(|| self.node_with_older_copy(replica, mount))
         {
             // That node may have a copy which the record lacks.
-            return Err(VolumeWait::Listing { volume: mount.id.name.clone(), node: node.clone() });
+            return Err(self.listing_wait(&mount.id, node));
         }
         let Some(volume) = record else {
             // No replica was placed for the volume, and no node has listed it.

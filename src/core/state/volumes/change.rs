@@ -327,11 +327,12 @@ impl ApplyContext<'_> {
 
     /// Records that a copy exists, whatever was known of it.
     fn put_found(&mut self, id: &CopyId, found: &FoundVolume) -> &mut VolumeCopy {
+        self.state.volumes.add_copy(&found.id, &found.project, id);
+        self.replace_mark(&found.id, id, found.mark);
         let copy = self.state.volumes.add_copy(&found.id, &found.project, id);
         copy.status = CopyStatus::Present;
         copy.identity = found.identity.clone();
         copy.size = found.size;
-        copy.mark = None;
         copy.is_unrecovered = false;
         copy.seen = self.stamp.index;
         copy

@@ -65,8 +65,8 @@ impl State {
                     .or_else(|| record?.unlisted_task_node(node))
                     .or_else(|| self.node_with_older_copy(replica, &mount))
             };
-            let node = awaited.or_else(|| self.returning_node(&mount.id))?.clone();
-            Some(VolumeWait::Listing { volume: mount.id.name, node })
+            let node = awaited.or_else(|| self.returning_node(&mount.id))?;
+            Some(self.listing_wait(&mount.id, node))
         });
         wait.or_else(|| self.unconfirmed_wait(replica, &bound))
     }

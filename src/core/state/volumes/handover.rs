@@ -79,6 +79,28 @@ impl Volume {
         }
     }
 
+    /// The move that has sent a copy elsewhere, while replicas have that copy or could get it.
+    fn undecided_handover(&self, id: &CopyId) -> Option<&CopyHandover> {
+        let known = self.copies.get(id).filter(|it| !it.is_disposable && !it.is_gone())?;
+        let handover = known.open_handover()?;
+        let is_passed_over = !self.is_assigned(id)
+            && (self.outdated_since(id).is_some()
+                || self.kept_copies().any(|(other, it)| it.is_chosen || self.is_assigned(other)));
+        if is_passed_over { None } else { Some(handover) }
+    }
+
+    /// The copy that replicas would get, although moves have sent its data on to `target`.
+    pub fn sender_of(&self, target: &CopyId) -> Option<&CopyId> {
+        self.copies.keys().find(|source| {
+            if *source == target || self.undecided_handover(source).is_none() {
+                return false;
+            }
+            let mut reached = vec![*source];
+            self.add_targets(&mut reached);
+            reached.contains(&target)
+        })
+    }
+
     /// An operator gives up a copy, and so chooses the one from which it came.
     pub(super) fn give_up_target(&mut self, id: &CopyId) {
         let Some(target) = self.copies.get(id).cloned() else { return };
@@ -101,6 +123,21 @@ impl State {
         rules.iter().all(|rule| rule.holds(node)) && !rules.iter().all(|rule| rule.holds(&renamed))
     }
 
+    /// The warning about a copy that a move has sent elsewhere, and that awaits a choice.
+    pub fn handover_warning(&self, id: &VolumeId, copy: &CopyId) -> Option<String> {
+        let target = &self.volumes.get(id)?.undecided_handover(copy)?.target;
+        Some(self.sent_wait(id, copy, target).to_string())
+    }
+
+    fn sent_wait(&self, id: &VolumeId, copy: &CopyId, target: &HandoverTarget) -> VolumeWait {
+        VolumeWait::Sent {
+            volume: id.copy_name(copy.number),
+            node: copy.node.clone(),
+            to: target.node.clone(),
+            project: self.volume_project(id),
+        }
+    }
+
     /// Why a job has to wait, if its copy may be outdated.
     pub(super) fn handover_wait(
         &self,
@@ -111,18 +148,13 @@ impl State {
         let known = self.volumes.get(id)?.copies.get(copy)?;
         if known.is_unlisted {
             // Only its agent knows whether it was sent.
-            return Some(VolumeWait::Listing { volume: id.name.clone(), node: copy.node.clone() });
+            return Some(self.listing_wait(id, &copy.node));
         }
         let CopyHandover { target, status } = known.open_handover()?;
         if *status != HandoverStatus::Pinned && self.pins_by_name(spec, &copy.node, &target.node) {
             return None;
         }
-        Some(VolumeWait::Sent {
-            volume: id.copy_name(copy.number),
-            node: copy.node.clone(),
-            to: target.node.clone(),
-            project: self.volume_project(id),
-        })
+        Some(self.sent_wait(id, copy, target))
     }
 }
 

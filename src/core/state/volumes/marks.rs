@@ -3,13 +3,14 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::binding::{CopyCondition, VolumeWait};
 use super::change::FoundVolume;
 use super::table::{CopyId, CopyStatus, VolumeCopy};
 use crate::model::allocation::{Allocation, Grant};
-use crate::model::name::NodeName;
+use crate::model::name::{NodeName, ProjectName};
 use crate::model::volume::{CopyMark, VolumeId};
-use crate::state::State;
 use crate::state::format::Rule;
+use crate::state::{ApplyContext, State};
 
 /// The last mark that was reported of a copy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,6 +53,24 @@ impl VolumeCopy {
 }
 
 impl State {
+    /// Why the replicas of a copy wait that is gone.
+    pub(super) fn gone_wait(
+        &self,
+        id: &VolumeId,
+        copy: &CopyId,
+        project: &ProjectName,
+        status: CopyCondition,
+    ) -> VolumeWait {
+        let known = self.volumes.get(id).and_then(|volume| volume.copies.get(copy));
+        let volume = id.copy_name(copy.number);
+        let project = project.clone();
+        let node = copy.node.clone();
+        if status == CopyCondition::Replaced && known.is_some_and(VolumeCopy::is_rolled_back) {
+            return VolumeWait::RolledBack { volume, project, node };
+        }
+        VolumeWait::Missing { volume, project, node, status }
+    }
+
     /// The mark that the agent of a copy has to have.
     pub(super) fn expected_mark(&self, node: &NodeName, copy: &VolumeCopy) -> Option<CopyMark> {
         let mark = copy.mark?;
@@ -87,5 +106,19 @@ impl State {
             grant.volumes = volumes.into();
         }
         grant
+    }
+}
+
+impl ApplyContext<'_> {
+    /// Gives a copy the mark of the contents that it has just got, in place of any earlier one.
+    pub(super) fn replace_mark(&mut self, id: &VolumeId, copy: &CopyId, mark: Option<ListedMark>) {
+        let agent_id = self.state.node(&copy.node).map(|node| node.agent_id);
+        let Some(known) = self.state.volumes.copy_mut(id, copy) else { return };
+        known.mark = match (agent_id, mark) {
+            (Some(agent_id), Some(ListedMark::Newest(at))) => {
+                Some(ReportedMark { agent_id, at, is_missing: false })
+            }
+            _ => None,
+        };
     }
 }

@@ -23,8 +23,7 @@ impl State {
         let replica = Replica::new(id, spec, 0);
         self.grants_on(replica, node).iter().find_map(|grant| {
             if self.returning_nodes(&grant.id).any(|other| other == node) {
-                let volume = grant.id.name.clone();
-                return Some(VolumeWait::Listing { volume, node: node.clone() });
+                return Some(self.listing_wait(&grant.id, node));
             }
             self.system_copy_wait(replica, grant, node)
         })

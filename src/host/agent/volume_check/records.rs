@@ -127,18 +127,21 @@ impl DirectoryRecords {
         Ok(())
     }
 
-    /// Gives a volume that is listed for the leader a new mark, if tasks have written to it.
+    /// Gives a volume that is listed for the leader a new mark, if it `is_changed` or tasks have
+    /// written to it.
     ///
     /// # Errors
     /// Its record can't be read.
-    pub(crate) async fn mark(&self, volume: &mut EngineVolume) -> io::Result<()> {
+    pub(crate) async fn mark(&self, volume: &mut EngineVolume, is_changed: bool) -> io::Result<()> {
         let Some(marks) = &mut volume.marks else { return Ok(()) };
         let id = VolumeId { name: volume.name.clone(), is_process: volume.process };
         let now = crate::clock::wall_nanos();
         let is_mounted = volume.mounted;
         let is_ours = volume.of_cluster;
-        let advance =
-            move |history: &mut DirectoryHistory| history.marks.advance(now, is_mounted, is_ours);
+        let advance = move |history: &mut DirectoryHistory| {
+            history.marks.is_written |= is_changed;
+            history.marks.advance(now, is_mounted, is_ours);
+        };
         marks.times = self.change(&id, advance).await?.marks.times;
         Ok(())
     }

@@ -134,6 +134,14 @@ impl VolumeCatalog {
             || inactive.is_some_and(|known| known.identity.differs_from(&found))
     }
 
+    /// Whether it is an older state of the recorded copy, and not another volume in its place.
+    pub(super) fn is_rolled_back(&self, volume: &EngineVolume, node: &NodeName) -> bool {
+        let (id, copy) = copy_of(volume, node);
+        let known = self.state.volumes().get(&id).and_then(|one| one.copies.get(&copy));
+        let found = VolumeIdentity(volume.identity.clone());
+        known.is_some_and(|known| known.is_rolled_back() && !known.identity.differs_from(&found))
+    }
+
     /// Whether a job of the project has the name, or the project has claimed it.
     pub(super) fn is_known_to(&self, name: &str, project: &ProjectName) -> bool {
         let name = &base_name(name);
@@ -267,6 +275,13 @@ impl VolumeCatalog {
             return None;
         }
         let name = &volume.name;
+        if let Some(source) = record.and_then(|record| record.sender_of(&copy)) {
+            return Some(format!(
+                "volume {name} on {node} may have the newest data, since a move has sent it there; \
+                 after its removal, the next run can get the copy on {}, which may be older",
+                source.node
+            ));
+        }
         let has_runs = |job: &&JobId| {
             state.job(job).is_some_and(|job| {
                 job.active()

@@ -44,7 +44,7 @@ pub(crate) const ROUTES: &[Route] = &[
     route!(restore_volume, Exec, Job, Project),
 ];
 
-/// Carries the warning of a response without a body.
+/// Carries the warning of a response without JSON.
 const WARNING_HEADER: HeaderName = HeaderName::from_static("orch-warning");
 
 /// The volume that a request names.
@@ -549,7 +549,10 @@ pub(crate) async fn save_volume(
     let target = VolumeTarget::find(&context, &caller, named, false).await?.existing()?;
     target.check_whole()?;
     target.check_exchanged()?;
-    if target.catalog.is_replaced(&target.volume, &target.node.name) {
+    let mut headers = HeaderMap::new();
+    if target.catalog.is_rolled_back(&target.volume, &target.node.name) {
+        headers.insert(WARNING_HEADER, HeaderValue::from_static("this copy may lack later writes"));
+    } else if target.catalog.is_replaced(&target.volume, &target.node.name) {
         let name = &target.volume.name;
         let node = &target.node.name;
         let detail = format!("volume {name} on {node} is not the one with its data");
@@ -560,7 +563,7 @@ pub(crate) async fn save_volume(
     let request = VolumeRequest { live, ..target.request(VolumeAction::Save) };
     match open(&context, &target.node, request).await? {
         (session, Frame::Stdout(first)) => {
-            Ok(files::stream("application/gzip", first, session, slot))
+            Ok((headers, files::stream("application/gzip", first, session, slot)).into_response())
         }
         _ => Err(unexpected().into()),
     }

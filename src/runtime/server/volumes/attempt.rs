@@ -10,8 +10,9 @@ use tokio::time::Instant;
 
 use super::inspection::{
     MoveInspection, check_containers, check_writers, empty_leftovers, id_of, inspect_move,
-    is_anonymous_member, volumes_on,
+    is_anonymous_member, marked_volumes_on, volumes_on,
 };
+use super::listings::newest_mark;
 use super::staging::{end_staged, ending_requests, exchange_staged, staged_by};
 use super::transfer::{TransferCounts, TransferSession, request, run_pass};
 use crate::limits::MOVE_STALL_MS;
@@ -22,6 +23,7 @@ use crate::operation::OperationAttempt;
 use crate::planner::NodeImages;
 use crate::planner::volume_moves::{check_fit, check_still_free, is_caught_up};
 use crate::rpc::v1::{TransferAction, TransferRequest, VolumeHandover};
+use crate::state::format::Rule;
 use crate::state::volumes::{MoveChange, MoveStep, job_in_words};
 use crate::state::{Command, State};
 use crate::{OperationError, ServerHandle};
@@ -127,11 +129,27 @@ impl MoveAttempt<'_> {
         self.step(MoveStep::Verify).await?;
         futures::future::try_join(self.run_passes(&mut sessions, true), self.check_anonymous())
             .await?;
+        let switch = self.switch_step().await?;
         check_still_free(&self.attempt.state(), order, members)
             .map_err(|error| OperationError::Failed(error.to_string()))?;
         // Another service may have been submitted since the inspection.
         check_writers(&self.attempt.state(), order, members, found)?;
-        self.step(MoveStep::Switch(self.progress())).await
+        self.step(switch).await
+    }
+
+    /// Has the new node mark its copies, so that no older state of it passes for the moved data.
+    async fn switch_step(&self) -> Result<MoveStep, OperationError> {
+        let state = self.attempt.state();
+        if !state.has(Rule::CopyMarks) {
+            return Ok(MoveStep::Switch(self.progress()));
+        }
+        let named = self.one.copies.iter().filter(|copy| copy.replica.is_none());
+        let named: Vec<_> = named.map(|copy| copy.target.clone()).collect();
+        let changed = named.iter().map(|id| id.name.clone()).collect();
+        let listed = marked_volumes_on(self.agents, &state, &self.one.order.to, changed).await?;
+        let marks = listed.iter().filter_map(|found| Some((id_of(found), newest_mark(found)?)));
+        let marks = marks.filter(|(id, _)| named.contains(id)).collect();
+        Ok(MoveStep::MarkedSwitch(self.progress(), marks))
     }
 
     /// A node that was lost during the move may be on probation.

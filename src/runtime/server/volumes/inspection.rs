@@ -47,8 +47,19 @@ pub(super) async fn volumes_on(
     state: &State,
     node: &NodeName,
 ) -> Result<Vec<EngineVolume>, OperationError> {
+    marked_volumes_on(agents, state, node, Vec::new()).await
+}
+
+/// The volumes of a node, after it has given those with the names in `changed` a new mark.
+pub(super) async fn marked_volumes_on(
+    agents: &dyn SessionOpener,
+    state: &State,
+    node: &NodeName,
+    changed: Vec<String>,
+) -> Result<Vec<EngineVolume>, OperationError> {
     let process = state.node(node).is_none_or(|node| !node.has_engine());
-    let listed = list(agents, node, VolumeRequest { process, ..VolumeRequest::default() }).await;
+    let request = VolumeRequest { process, changed, ..VolumeRequest::default() };
+    let listed = list(agents, node, request).await;
     listed.map_err(|why| {
         OperationError::Interrupted(format!("can't list the volumes of {node}: {why}"))
     })

@@ -290,6 +290,11 @@ pub fn found_volume(volume: EngineVolume, project: ProjectName) -> FoundVolume {
     }
 }
 
+/// The last mark that a node has given a volume.
+pub(super) fn newest_mark(volume: &EngineVolume) -> Option<u64> {
+    volume.marks.as_ref()?.times.last().copied()
+}
+
 fn bounded_identity(mut text: String) -> VolumeIdentity {
     text.truncate(text.floor_char_boundary(IDENTITY_BYTES_MAX));
     VolumeIdentity(text)

@@ -16,7 +16,7 @@ use crate::operation::{Operation, OperationAttempt};
 use crate::planner::volume_moves::{copying_moves, expired_copies, plan_moves};
 use crate::rpc::v1::session_request::Kind;
 use crate::rpc::v1::{TransferAction, VolumeAction, VolumeRequest};
-use crate::state::volumes::{MoveChange, MoveStep};
+use crate::state::volumes::{CopyId, ListedMark, MoveChange, MoveStep};
 use crate::state::{Command, State};
 use crate::{AgentCall, AgentCallError, OperationError, ServerHandle};
 
@@ -147,9 +147,13 @@ impl VolumeMoves {
             return Ok(());
         };
         let listed = volumes_on(&self.0, &state, new).await?;
+        let (id, copy) = CopyId::parse(named, new);
         // A copy only has the data of its move once its sealed copy is exchanged.
         let has_data = listed.iter().any(|found| {
+            let marks = found.marks.as_ref();
+            let mark = marks.and_then(|marks| state.compare_marks(&id, &copy, &marks.times));
             found.name == named.name
+                && mark != Some(ListedMark::RolledBack)
                 && found.identity == current.0
                 && found.staged.iter().all(|staged| !staged.sealed)
         });

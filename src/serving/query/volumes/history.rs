@@ -75,6 +75,8 @@ pub fn add_history(
     } else if let Some(warning) = outdated_warning(state, id, volume, copy) {
         record.status = VolumeCopyState::Outdated;
         record.warning = Some(warning);
+    } else if let Some(warning) = state.handover_warning(id, copy) {
+        record.warning = Some(warning);
     }
 }
 
@@ -155,5 +157,6 @@ pub(crate) fn of_volume(state: &State, job: &JobId, id: &VolumeId, volume: &Volu
     // Where the agent confirms that the copy is outdated, the job has nothing to decide.
     let mut unconfirmed = volume.copies.iter().filter(|(_, known)| !known.is_unused_since_move());
     let outdated = unconfirmed.find_map(|(copy, _)| outdated_warning(state, id, volume, copy));
-    returned.into_iter().chain(outdated).collect()
+    let sent = || volume.copies.keys().find_map(|copy| state.handover_warning(id, copy));
+    returned.or_else(sent).into_iter().chain(outdated).collect()
 }

@@ -58,7 +58,9 @@ pub fn record(
             .map(|last| format!("{}.{}", last.job, last.index)),
         last_mounted_at: known.last_write.as_ref().map(|last| Time(last.at)),
         last_backup_at: known.backup.as_ref().map(|last| Time(last.at)),
-        warning: if status.is_gone() {
+        warning: if status == CopyCondition::Replaced && known.is_rolled_back() {
+            lost_copy_advice(state, id, copy)
+        } else if status.is_gone() {
             let advice = lost_copy_advice(state, id, copy);
             Some(advice.map_or_else(remedies, |text| format!("{text}; or {}", remedies())))
         } else {

@@ -81,7 +81,23 @@ fn a_known_node_that_was_lost_may_be_the_target_or_the_source() {
     site.settle();
     site.register("n0", 1);
     site.work();
-    site.assert_waits("db", &["waiting for n0 to list its volumes"]);
+    site.assert_waits("db", &["waiting for n0 to list its volumes", "if that takes more than"]);
     site.settle();
     site.assert_waits("db", &[OUTDATED]);
+}
+
+#[test]
+fn both_ends_of_a_move_have_a_warning_until_a_choice() {
+    for chosen in ["n0", "n3"] {
+        let mut site = restored(&original(db("n0")), "n3");
+        site.register("n3", 1);
+        site.settle();
+        let state = &site.cluster.state;
+        assert!(state.handover_warning(&data(), &on("n0")).unwrap().contains(OUTDATED));
+        assert_eq!(state.volumes().get(&data()).unwrap().sender_of(&on("n3")), Some(&on("n0")));
+        site.choose(chosen);
+        let state = &site.cluster.state;
+        assert_eq!(state.handover_warning(&data(), &on("n0")), None);
+        assert_eq!(state.volumes().get(&data()).unwrap().sender_of(&on("n3")), None);
+    }
 }

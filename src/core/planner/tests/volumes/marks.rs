@@ -65,6 +65,14 @@ fn one_reset_accepts_a_rolled_back_copy_or_another_in_its_place() {
         site.disks.extend(identity.map(|identity| (on("n0"), identity)));
         list_marks(&mut site, &[3]);
         assert!(record(&site).is_gone());
+        let wait = site.cluster.state.data_node(&db("n0").id(), &db("n0"), 0).unwrap_err();
+        let text = wait.to_string();
+        assert_eq!(
+            text.contains("older copy of its data"),
+            record(&site).is_rolled_back(),
+            "{text}"
+        );
+        assert_ne!(text.contains("without its data"), record(&site).is_rolled_back(), "{text}");
         reset(&mut site);
         list_marks(&mut site, &[3]);
         assert!(!record(&site).is_gone());

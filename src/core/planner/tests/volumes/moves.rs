@@ -367,3 +367,33 @@ fn a_move_is_not_done_while_its_job_has_only_just_started() {
         .map(|now| plan_moves(&site.cluster.state, now, false).len());
     assert_eq!(steps, [0, 1]);
 }
+
+#[test]
+fn an_outdated_copy_stays_while_the_new_node_lacks_the_mark_of_the_move() {
+    let mut site = Site::new(5);
+    assert_eq!(site.run(db("n0")), ["n0"]);
+    site.cluster.apply(Command::StopJob { job: "db".parse().unwrap(), purge: false });
+    site.settle();
+    site.begin("n0", "n1");
+    site.pause();
+    assert!(site.take(MoveStep::MarkedSwitch(Default::default(), vec![(data(), 7)])));
+    site.lead();
+    let state = &site.cluster.state;
+    let mark = state.compare_marks(&data(), &on("n1"), &[3]);
+    let listing = VolumeListing {
+        node: on("n1").node,
+        agent_id: state.node(&on("n1").node).unwrap().agent_id,
+        since: state.stamp().index,
+        has_containers: true,
+        has_processes: true,
+        volumes: vec![FoundVolume { mark, ..site.found(&on("n1")) }],
+    };
+    let expires = |site: &Site| {
+        let state = &site.cluster.state;
+        let old = state.volumes().inactive_copy(&on("n0").node, &data()).unwrap();
+        state.outdated_until(old).is_some()
+    };
+    assert!(expires(&site));
+    site.cluster.apply(VolumeChange::Listed(listing).into());
+    assert!(!expires(&site));
+}

@@ -15,7 +15,7 @@ use crate::model::volume_move::{
 use crate::model::volume_survey::VolumeSurvey;
 use crate::state::allocations::truncate;
 use crate::state::format::Rule;
-use crate::state::volumes::{CopyChoice, CopyId, VolumeChange, job_in_words};
+use crate::state::volumes::{CopyChoice, CopyId, ListedMark, VolumeChange, job_in_words};
 use crate::state::{ApplyContext, Command, Event, Rejected, RejectedCode, Reply, cost};
 
 const CHANGED: &str = "its jobs or their volumes have changed";
@@ -76,6 +76,8 @@ pub enum MoveStep {
     Undo(String),
     /// Those have ended without a start, and the old copies become the current ones again.
     SwitchBack,
+    /// Like `Switch`, with the marks that the new node has then given its copies.
+    MarkedSwitch(MoveProgress, Vec<(VolumeId, u64)>),
 }
 
 impl MoveChange {
@@ -86,6 +88,7 @@ impl MoveChange {
             Self::Start(order) if order.overwrite => Rule::StagedCopies,
             Self::Survey { .. } => Rule::AnonymousMoves,
             Self::Step { step: MoveStep::Undo(_) | MoveStep::SwitchBack, .. } => Rule::UndoneMoves,
+            Self::Step { step: MoveStep::MarkedSwitch(..), .. } => Rule::CopyMarks,
             _ => Rule::VolumeRecords,
         }
     }
@@ -242,9 +245,18 @@ impl ApplyContext<'_> {
                 self.enter_phase(one, MovePhase::Verifying, None);
             }
             // The stop is checked again, since a node may have been lost during the pass.
-            (MoveStep::Switch(progress), MovePhase::Verifying) => {
+            (
+                MoveStep::Switch(progress) | MoveStep::MarkedSwitch(progress, _),
+                MovePhase::Verifying,
+            ) => {
                 self.require_stopped(&one)?;
                 self.switch_copies(&one)?;
+                if let MoveStep::MarkedSwitch(_, marks) = step {
+                    for (named, at) in marks {
+                        let (id, copy) = CopyId::parse(named, &one.order.to);
+                        self.replace_mark(&id, &copy, Some(ListedMark::Newest(*at)));
+                    }
+                }
                 self.record_switch(&one);
                 one.progress = *progress;
                 self.state.await_services(&mut one);

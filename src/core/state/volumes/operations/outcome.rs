@@ -66,6 +66,7 @@ impl ApplyContext<'_> {
         let (id, copy) = CopyId::parse(&part.volume, node);
         if part.is_in_place(node) {
             self.reactivate_copy(node, &part.volume, &order.project);
+            self.replace_mark(&id, &copy, found.mark);
             if let Some(lost) = &part.replaces {
                 self.replace_copy(&id, lost, &copy);
             }
@@ -88,7 +89,6 @@ impl ApplyContext<'_> {
             copy.number > 0 && volume.on(node).next().is_some_and(|(first, _)| *first == copy);
         let Some(known) = volume.copies.get_mut(&copy) else { return };
         known.is_confirmed = has_lost_writes;
-        known.mark = None;
         known.settle_return();
         known.settle_handover();
         known.is_substitute |= is_substitute;

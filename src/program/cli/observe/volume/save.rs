@@ -15,7 +15,7 @@ use crate::env::disk::sync_directory;
 use crate::failure::{Exit, Failure};
 use crate::output::format::bytes;
 use crate::output::warn;
-use crate::view::volume::{SaveVolume, VolumeRow};
+use crate::view::volume::{SaveVolume, VolumeCopyState, VolumeRow};
 
 #[derive(Serialize)]
 struct SavedFile<'v> {
@@ -33,13 +33,17 @@ impl SavedFile<'_> {
     }
 }
 
+fn is_replaced(volume: &VolumeRow) -> bool {
+    volume.record.as_ref().is_some_and(|record| record.status == VolumeCopyState::Replaced)
+}
+
 pub(super) async fn one(
     volume: &VolumeRow,
     file: &Path,
     live: bool,
     context: &Context,
 ) -> Result<(), Failure> {
-    if volume.is_inactive()
+    if (volume.is_inactive() || is_replaced(volume))
         && let Some(record) = &volume.record
     {
         warn(&format!("the copy on {} is {}", volume.node, record.status));
@@ -74,6 +78,14 @@ pub(super) async fn all(
             let node = &volume.node;
             // The name comes from an agent, and becomes part of a path.
             super::volume_name(name).map_err(Failure::failed)?;
+            if is_replaced(volume) {
+                // Its file would take the place of one with newer data.
+                warn(&format!(
+                    "{name} on {node}: it is not the one with its data; see: orch volume \
+                     status {name}"
+                ));
+                continue;
+            }
             let is_shared =
                 found.items.iter().filter(|one| (&one.name, &one.node) == (name, node)).count() > 1;
             let kind = if is_shared && volume.process { ".process" } else { "" };

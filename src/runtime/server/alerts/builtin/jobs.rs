@@ -420,10 +420,19 @@ pub(super) fn failed_moves(input: &RuleInput) -> Vec<Condition> {
 pub(super) fn missing_volumes(input: &RuleInput) -> Vec<Condition> {
     input.each_job(&|id, job| {
         let mut waits = input.state.volume_waits(id, job).into_iter();
-        let wait = waits
-            .find(|wait| matches!(wait, VolumeWait::Missing { .. } | VolumeWait::Unconfirmed))?;
+        let wait = waits.find(|wait| {
+            matches!(
+                wait,
+                VolumeWait::Missing { .. }
+                    | VolumeWait::RolledBack { .. }
+                    | VolumeWait::Unconfirmed
+            )
+        })?;
         let remedy = if matches!(wait, VolumeWait::Unconfirmed) {
             "Start the agents that the cluster has forgotten, then run orch volume confirm"
+        } else if matches!(wait, VolumeWait::RolledBack { .. }) {
+            "Bring back the newer data directory of the agent, or reset the volume to continue with \
+             the files that are there"
         } else {
             "Mount the disk of the volume if it is not mounted, bring it back with orch volume \
              recover, or reset it to start without its data"

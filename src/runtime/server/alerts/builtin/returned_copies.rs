@@ -1,4 +1,4 @@
-//! The rule on copies of volumes that have returned.
+//! The rule on copies of volumes that have returned, or that a forgotten move has left behind.
 
 use super::condition::{Condition, RuleInput};
 
@@ -6,8 +6,11 @@ pub(super) fn unchosen(input: &RuleInput) -> Vec<Condition> {
     let mut conditions = Vec::new();
     for (id, volume) in input.state.volumes().all() {
         let project = &volume.project;
-        for (copy, _) in volume.copies.iter().filter(|(_, known)| known.has_returned) {
-            let Some(warning) = input.state.return_warning(id, copy, project) else { continue };
+        let copies = volume.copies.iter();
+        for (copy, _) in copies.filter(|(_, known)| known.has_returned || known.may_be_outdated()) {
+            let returned = input.state.return_warning(id, copy, project);
+            let warning = returned.or_else(|| input.state.handover_warning(id, copy));
+            let Some(warning) = warning else { continue };
             let condition = Condition::of_project(project)
                 .with("volume", &id.copy_name(copy.number))
                 .with("on", copy.node.as_str());

@@ -16,11 +16,11 @@ use crate::rpc::v1::{
     VolumeRequest,
 };
 use crate::state::volumes::{
-    OperationFault, OperationKind, OperationPhase, OperationRecord, OperationResult,
-    OperationSource, OperationStep, OperationVolume, OperationVolumeStatus,
+    FoundVolume, ListedMark, OperationFault, OperationKind, OperationPhase, OperationRecord,
+    OperationResult, OperationSource, OperationStep, OperationVolume, OperationVolumeStatus,
 };
 use crate::volumes::inspection::id_of;
-use crate::volumes::listings::{found_volume, request_listing};
+use crate::volumes::listings::{found_volume, newest_mark, request_listing};
 use crate::volumes::transfer::{TransferSession, request};
 use crate::{
     AgentCall, AgentCallError, OperationError, SessionChannels, SessionError, SessionOpener,
@@ -138,7 +138,12 @@ impl VolumeSteps<'_> {
     pub(super) async fn list(&self) -> Result<VolumeFinding, OperationError> {
         let node = self.node();
         let volume = &self.part().volume;
-        let listing = request_listing(self, node, self.request(VolumeAction::List)).await;
+        let mut asked = self.request(VolumeAction::List);
+        // Any listing may be the one that is recorded, so each has a mark of the current contents.
+        if !self.is_removal() && self.part().anonymous.is_none() {
+            asked.changed.push(volume.name.clone());
+        }
+        let listing = request_listing(self, node, asked).await;
         let listing = listing.map_err(|why| {
             OperationError::Interrupted(format!(
                 "can't list volume {} on {node}: {why}",
@@ -182,7 +187,10 @@ impl VolumeSteps<'_> {
         finding: VolumeFinding,
         mut result: OperationResult,
     ) -> Result<(), OperationError> {
-        result.found = finding.listed.map(|one| found_volume(one, self.one.order.project.clone()));
+        result.found = finding.listed.map(|one| {
+            let mark = newest_mark(&one).map(ListedMark::Newest);
+            FoundVolume { mark, ..found_volume(one, self.one.order.project.clone()) }
+        });
         let step = OperationStep::Written(self.place, Box::new(result));
         self.attempt.conclude(step.of(self.one).into()).await
     }
