@@ -149,6 +149,13 @@ pub struct CopyBackup {
     pub is_restored: bool,
 }
 
+impl CopyBackup {
+    /// Whether a snapshot is from the copy's last run or a later one, or is later than its source.
+    pub fn is_followed_by(&self, snapshot: &BackupSnapshot) -> bool {
+        self.at < snapshot.at || (self.at == snapshot.at && !self.is_restored)
+    }
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, strum::IntoStaticStr)]
 #[strum(serialize_all = "snake_case")]
 pub enum BackupEvent {

@@ -25,6 +25,8 @@ use crate::tasks::OpenRepository;
 
 /// Precedes the backup's project and name.
 pub(crate) const BACKUP_TAG: &str = "orch-backup=";
+/// The tag of a snapshot with `is_unused`.
+pub(crate) const UNUSED_TAG: &str = "orch-unused";
 /// Files that are opened ahead.
 const QUEUE_CAPACITY: usize = 16;
 // restic stores modes as Go's `fs.FileMode`.
@@ -204,6 +206,9 @@ pub(crate) fn run(
     };
     file.tags.add(format!("{BACKUP_TAG}{}", snapshot.backup));
     snapshot.items.iter().for_each(|item| file.tags.add(item.to_tag()));
+    if snapshot.is_unused {
+        file.tags.add(UNUSED_TAG.to_owned());
+    }
     let tops = snapshot.items.iter().map(|item| Path::new("/").join(&item.name));
     let source = SnapshotSource(source, tops.collect(), at);
     let options = BackupOptions::default().parent_opts(ParentOptions::default().force(true));

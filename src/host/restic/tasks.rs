@@ -17,7 +17,7 @@ use sha2::{Digest as _, Sha256};
 
 use crate::backend::StoreBackend;
 use crate::outcome::{CHECK, library_error};
-use crate::save::{BACKUP_TAG, SaveSource};
+use crate::save::{BACKUP_TAG, SaveSource, UNUSED_TAG};
 use crate::store::SharedStore;
 use crate::trees::SnapshotTrees;
 use crate::{lock, losses, restore, save};
@@ -167,6 +167,7 @@ fn list(store: &SharedStore, repository: &OpenRepository) -> io::Result<Snapshot
             reply.snapshots.push(BackupSnapshot {
                 id,
                 backup: backup.to_owned(),
+                is_unused: file.tags.iter().any(|tag| tag == UNUSED_TAG),
                 at: Timestamp(file.time.timestamp().as_millisecond().max(0) as u64),
                 host: file.hostname,
                 bytes: file.summary.map_or(0, |summary| summary.total_bytes_processed),

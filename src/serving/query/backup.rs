@@ -254,14 +254,33 @@ pub fn choose_restore<'c>(
     let wanted = |item: &BackupItem| matches(item) && Some(base(item)) == name;
     copies.retain(|copy| Some(&copy.volume.name) == name.as_ref());
     let is_of = |item: &BackupItem, copy: &BackupSource| copy.record.series() == Some(&item.series);
+    copies.sort_by_key(|copy| copy.writers.is_empty());
+    // Before 0.5.0, a copy that had returned was saved in the series of the one in use.
+    let is_of_unused = |one: &BackupSnapshot, item: &BackupItem| {
+        let used = copies.iter().find(|copy| is_of(item, copy) && !copy.writers.is_empty());
+        let Some(used) = used else { return one.is_unused };
+        let is_saved = |it: &BackupSource| {
+            it.copy != used.copy && it.copy.node.as_str() == one.host && it.name() == item.name
+        };
+        copies.iter().any(is_saved)
+            && used.record.backup.as_ref().is_none_or(|last| last.is_followed_by(one))
+    };
+    let mut offered = Vec::from_iter(
+        all.iter().filter(|one| one.items.iter().any(|it| wanted(it) && !is_of_unused(one, it))),
+    );
+    if offered.is_empty() {
+        offered.extend(all);
+    }
     // The records may be older than the repository.
-    let newest = items().find(|item| wanted(item));
+    let newest = offered.iter().flat_map(|one| &one.items).find(|item| wanted(item));
     let own =
         copies.first().filter(|only| copies.len() == 1 && newest.is_some_and(|it| is_of(it, only)));
     let is_own = |item: &BackupItem| own.is_none_or(|own| is_of(item, own));
-    let (snapshot, item) = BackupSnapshot::newest(all, &|item| wanted(item) && is_own(item))
-        .map_err(|why| format!("volume {typed} {why}"))?;
-    let earlier = all.iter().find(|one| one.items.iter().any(|item| wanted(item) && !is_own(item)));
+    let (snapshot, item) =
+        BackupSnapshot::newest(offered.iter().copied(), &|item| wanted(item) && is_own(item))
+            .map_err(|why| format!("volume {typed} {why}"))?;
+    let earlier =
+        offered.iter().find(|one| one.items.iter().any(|item| wanted(item) && !is_own(item)));
     let warning = earlier.map(|one| {
         let id = one.short_id();
         let at = one.at.to_rfc3339();

@@ -1,6 +1,8 @@
 //! Targets, expiry, and the choice of a snapshot; without a cluster.
 
-use orch::model::backup::{BackupItem, BackupRetention, BackupSnapshot, BackupTarget};
+use orch::model::backup::{
+    BackupItem, BackupItemKind, BackupRetention, BackupSnapshot, BackupTarget,
+};
 use orch::model::time::{Millis, Timestamp};
 use orch::model::volume::{VolumeId, VolumeIdentity};
 use orch::query::backup::choose_restore;
@@ -36,19 +38,49 @@ fn a_snapshot_stays_while_any_of_its_volumes_needs_it() {
     assert!(retention.expired(&all, &Default::default(), Timestamp(999)).is_empty());
 }
 
+/// A copy on the node that has the name of its series.
+fn copy(series: char) -> BackupSource {
+    let mut record = VolumeCopy::default();
+    record.identity = VolumeIdentity::assigned(&series.to_string());
+    BackupSource {
+        volume: VolumeId { name: "shop_db".into(), is_process: false },
+        copy: CopyId { node: series.to_string().parse().unwrap(), number: 0 },
+        record,
+        project: "shop".parse().unwrap(),
+        writers: Default::default(),
+    }
+}
+
+#[test]
+fn a_restore_takes_the_snapshot_of_an_unused_copy_only_by_its_id() {
+    // The second repository is from before 0.5.0.
+    for (saved, is_unused) in [("b a", true), ("a a", false)] {
+        let mut all = snapshots(saved);
+        all[0].host = "b".into();
+        all[0].is_unused = is_unused;
+        let mut used = copy('a');
+        used.writers.insert(("db".parse().unwrap(), 0));
+        for (snapshot, expected) in [(None, "11111111"), (Some("00000000"), "00000000")] {
+            let snapshot = snapshot.map(str::to_owned);
+            let request =
+                RestoreBackup { volume: "db".into(), snapshot, ..RestoreBackup::default() };
+            let choice = choose_restore(vec![copy('b'), used.clone()], &all, &request).unwrap();
+            assert_eq!(choice.snapshot.id, expected);
+        }
+    }
+}
+
+#[test]
+fn a_cluster_follows_an_earlier_one_unless_both_write() {
+    for (saved, expected) in [("a a", None), ("c b a a", Some(1)), ("b a b", None)] {
+        let mut all = snapshots(saved);
+        all.iter_mut().for_each(|one| one.items[0].kind = BackupItemKind::Cluster);
+        assert_eq!(BackupSnapshot::earlier_cluster(&all), expected, "{saved}");
+    }
+}
+
 #[test]
 fn a_restore_does_not_guess_between_copies() {
-    let copy = |series: char| {
-        let mut record = VolumeCopy::default();
-        record.identity = VolumeIdentity::assigned(&series.to_string());
-        BackupSource {
-            volume: VolumeId { name: "shop_db".into(), is_process: false },
-            copy: CopyId { node: series.to_string().parse().unwrap(), number: 0 },
-            record,
-            project: "shop".parse().unwrap(),
-            writers: Default::default(),
-        }
-    };
     for (saved, copies, snapshot, expected) in [
         ("a a", "", None, "00000000 for None"),
         ("a a", "z", None, "00000000 for Some(z)"),

@@ -63,6 +63,10 @@ pub struct BackupSnapshot {
     pub host: String,
     pub bytes: u64,
     pub items: Vec<BackupItem>,
+    /// It is of a copy that no replica had, while another copy was in use. Agents before 0.5.0
+    /// don't record that.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_unused: bool,
 }
 
 impl BackupSnapshot {
@@ -88,14 +92,23 @@ impl BackupSnapshot {
         }
     }
 
+    /// The place of the first snapshot of an earlier cluster, if the newest cluster has taken over
+    /// the backup, and no other has written since. `all` is newest first.
+    pub fn earlier_cluster(all: &[Self]) -> Option<usize> {
+        let newest = all.first().filter(|one| one.is_of_cluster())?;
+        let place = all.iter().position(|one| one.items != newest.items)?;
+        let is_earlier = |one: &Self| one.items != newest.items && one.backup == newest.backup;
+        all[place..].iter().all(is_earlier).then_some(place)
+    }
+
     /// The newest `wanted` item with its snapshot, if all wanted items are of one series. Several
     /// series are an error, since the newer one may be empty. `all` is newest first.
     pub fn newest<'s>(
-        all: &'s [Self],
+        all: impl IntoIterator<Item = &'s Self>,
         wanted: &dyn Fn(&BackupItem) -> bool,
     ) -> Result<(&'s Self, &'s BackupItem), String> {
         let mut seen = BTreeSet::new();
-        let items = all.iter().flat_map(|one| one.items.iter().map(move |item| (one, item)));
+        let items = all.into_iter().flat_map(|one| one.items.iter().map(move |item| (one, item)));
         match Vec::from_iter(items.filter(|(_, it)| wanted(it) && seen.insert(&it.series)))[..] {
             [] => Err("has no snapshot".to_owned()),
             [only] => Ok(only),

@@ -209,7 +209,9 @@ fn unrecorded(state: &State, inputs: &VolumeRecoveryInputs) -> Vec<MissingVolume
             continue;
         };
         let since = plan.last_success.map(|(at, _)| at).unwrap_or_default();
-        for snapshot in snapshots.iter().filter(|one| one.at >= since) {
+        let mut newer = Vec::from_iter(snapshots.iter().filter(|one| one.at >= since));
+        newer.sort_by_key(|one| one.is_unused);
+        for snapshot in newer {
             let Ok(node) = snapshot.host.parse::<NodeName>() else { continue };
             for item in &snapshot.items {
                 let id = volume_of(item);

@@ -41,7 +41,7 @@ pub enum RecoveryObstacle {
     SilentNode(NodeName),
     #[error("node {0} no longer lists it, which the cluster has not recorded yet; try again")]
     Unrecorded(NodeName),
-    #[error("its last snapshot is of another copy than the lost one; choose one with: {restore}")]
+    #[error("another copy of it has snapshots that may be the right ones; choose with: {restore}")]
     OtherSeries { restore: String },
     #[error("it has a copy of unknown age on {node}; to continue with that: {command}")]
     SpareCopy { node: NodeName, command: String },

@@ -36,6 +36,28 @@ impl RecoverySource<'_> {
         }
     }
 
+    fn is_unused(&self) -> bool {
+        matches!(self, Self::Snapshot { snapshot, .. } if snapshot.is_unused)
+    }
+
+    /// Whether its copy has taken the place of that of `other`. The copies of several replicas are
+    /// saved in the same runs, which takes two snapshots to rule out, and a much smaller copy may
+    /// have begun empty. `all` has the snapshots of both.
+    fn succeeds(&self, other: &Self, all: &[Self]) -> bool {
+        let Self::Snapshot { snapshot: own, .. } = self else { return false };
+        let Self::Snapshot { snapshot: earlier, .. } = other else { return false };
+        let series = all.iter().filter(|it| it.series() == self.series() && !it.is_unused());
+        let times = BTreeSet::from_iter(series.map(Self::at));
+        times.len() > 1 && times.iter().all(|at| *at > earlier.at) && own.bytes >= earlier.bytes / 2
+    }
+
+    fn series(&self) -> Option<&str> {
+        match self {
+            Self::Snapshot { item, .. } => Some(item.series.as_str()),
+            Self::Copy { .. } => None,
+        }
+    }
+
     /// What the sources of one snapshot, or of one move, have in common.
     fn moment(&self) -> (Timestamp, &str) {
         match self {
@@ -126,8 +148,23 @@ impl<'i> SourceSearch<'i> {
         all
     }
 
+    /// Before 0.5.0, a copy that had returned was saved in the series of the one in use.
+    fn is_of_other_copy(&self, one: &MissingVolume, source: &RecoverySource<'_>) -> bool {
+        let RecoverySource::Snapshot { snapshot, item, .. } = source else { return false };
+        let Some(known) = self.record(one) else { return false };
+        let mut copies = self.state.volumes().get(&one.id).into_iter().flat_map(|it| &it.copies);
+        known.backup.as_ref().is_none_or(|last| last.is_followed_by(snapshot))
+            && copies.any(|(copy, _)| {
+                *copy != one.copy
+                    && copy.node.as_str() == snapshot.host
+                    && one.id.copy_name(copy.number) == item.name
+            })
+    }
+
     fn offers(&self, one: &MissingVolume) -> Vec<RecoverySource<'i>> {
-        let mut all = self.snapshots(one, self.record(one).and_then(VolumeCopy::series));
+        let series = self.record(one).and_then(VolumeCopy::series);
+        let mut all = self.snapshots(one, series);
+        all.retain(|it| (series.is_some() || !it.is_unused()) && !self.is_of_other_copy(one, it));
         let table = self.state.volumes();
         let Some(volume) = table.get(&one.id) else { return all };
         // With the copies of several replicas, only a move shows which one an old copy belongs to.
@@ -210,13 +247,19 @@ impl<'i> SourceSearch<'i> {
             }
         }
         let has_series = self.record(one).and_then(VolumeCopy::series).is_some();
-        for other in self.snapshots(one, None) {
-            let RecoverySource::Snapshot { backup, item, .. } = &other else { continue };
+        let others = self.snapshots(one, None);
+        // The records are older than the repository, and its jobs have changed to another copy since.
+        let left =
+            chosen.iter().filter(|it| it.is_unused() && last.is_none_or(|last| last.at < it.at()));
+        let used = others.iter().filter(|it| chosen.is_none() || !it.is_unused());
+        for other in left.chain(used) {
+            let RecoverySource::Snapshot { backup, item, .. } = other else { continue };
             let is_in_doubt = match &chosen {
                 None => true,
+                Some(_) if other.is_unused() => true,
                 // Without a record of the series, the newest one may be that of an empty copy.
-                Some(RecoverySource::Snapshot { item: own, .. }) if !has_series => {
-                    own.series != item.series
+                Some(own @ RecoverySource::Snapshot { .. }) if !has_series => {
+                    own.series() != other.series() && !own.succeeds(other, &others)
                 }
                 Some(own) => own.at() < other.at(),
             };
@@ -295,6 +338,18 @@ impl<'i> SourceSearch<'i> {
         }
         if let Some((other, _)) = self.newer_companions(one, chosen.at()).first() {
             texts.push(format!("its jobs also have volume {other}, which is of another time"));
+        }
+        if let Some(own) = chosen.series()
+            && let Some(RecoverySource::Snapshot { backup, snapshot, item }) =
+                all.iter().find(|other| other.series().is_some_and(|series| series != own))
+        {
+            texts.push(format!(
+                "an earlier copy was last saved at {}; for that: {} {} --snapshot {}",
+                snapshot.at.to_rfc3339(),
+                backup.command("restore"),
+                item.name,
+                snapshot.short_id()
+            ));
         }
         texts.extend(self.spare_copy(one).map(|spare| spare.to_string()));
         if one.is_recorded && one.saved_at.is_none() && self.state.node(&one.copy.node).is_some() {

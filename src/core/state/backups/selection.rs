@@ -27,6 +27,19 @@ impl BackupSource {
     }
 }
 
+impl Volume {
+    /// The series in which a copy is saved. Records from before format 5 can give several copies the
+    /// same one, and only the copy that has continued with the replicas keeps that.
+    pub fn series_to_save(&self, id: &CopyId) -> Option<String> {
+        let own = self.copies.get(id)?.series()?;
+        let sharing = self.copies.iter().filter(|(_, known)| known.series() == Some(own));
+        let (owner, _) = sharing.max_by_key(|(copy, known)| {
+            (self.is_assigned(copy), !known.has_returned, known.identity.id() != Some(own))
+        })?;
+        Some(if owner == id { own.to_owned() } else { format!("{own}-{}-{}", id.node, id.number) })
+    }
+}
+
 impl State {
     /// None: its project was deleted, or it was restored under a name that no job has.
     fn volume_owner(

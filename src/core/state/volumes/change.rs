@@ -303,7 +303,11 @@ impl ApplyContext<'_> {
         let lost = self.state.lost_twin(id, listed);
         let has_twin = self.state.has(Rule::CopyHistory)
             && self.state.volumes.twins(&listed.id, id, &listed.identity).next().is_some();
-        // In a shared series, the backup of a duplicate could be restored as that of its original.
+        // A restored or moved copy continues the series that began with this one's identity. In a
+        // shared series, the backup of one copy could be restored as that of the other.
+        let mut others = self.state.volumes.get(&listed.id).into_iter().flat_map(|it| &it.copies);
+        let is_continued = self.state.has(Rule::CopyHistory)
+            && others.any(|(_, other)| other.series() == listed.identity.id());
         let series = listed.identity.id().map(|own| format!("{own}-{:x}", self.stamp.index));
         let found = self.origin_now(CopyOriginKind::Found);
         let is_late = !has_twin && self.state.volumes.has_continued(&listed.id);
@@ -313,7 +317,7 @@ impl ApplyContext<'_> {
         let copy = self.put_found(id, listed);
         copy.is_disposable = is_cache;
         copy.origin = found;
-        copy.own_series = if has_twin { series } else { None };
+        copy.own_series = if has_twin || is_continued || former.is_some() { series } else { None };
         if let Some(former) = former {
             self.recognize_former(id, listed, former);
         } else if let Some(lost) = lost {

@@ -48,10 +48,22 @@ impl Volume {
     }
 
     /// Whether no replica has a copy, while another copy is in use.
+    pub fn is_unused(&self, id: &CopyId) -> bool {
+        !self.is_assigned(id) && self.kept_copies().any(|(other, _)| self.is_assigned(other))
+    }
+
     fn is_superseded(&self, id: &CopyId) -> bool {
-        !self.is_assigned(id)
-            && self.copies.get(id).is_some_and(|copy| copy.outdated_at.is_none())
-            && self.kept_copies().any(|(other, _)| self.is_assigned(other))
+        self.is_unused(id) && self.copies.get(id).is_some_and(|copy| copy.outdated_at.is_none())
+    }
+
+    /// The copy with which the replica of a returned one has continued, or else any other.
+    pub fn alternative_to(&self, id: &CopyId) -> Option<&CopyId> {
+        let known = self.copies.get(id)?;
+        let replica = |one: &VolumeCopy| one.last_write.as_ref().map(|last| last.index);
+        let others = self.kept_copies().filter(|(other, _)| *other != id);
+        let best = others
+            .min_by_key(|(other, one)| (!self.is_assigned(other), replica(one) != replica(known)));
+        best.map(|(other, _)| other)
     }
 }
 
@@ -129,20 +141,21 @@ impl State {
         let name = id.copy_name(copy.number);
         let returned = volume.describe(copy, reader);
         let command = self.command_to_use(id, copy)?;
-        let replica = |one: &VolumeCopy| one.last_write.as_ref().map(|last| last.index);
-        let others = volume.kept_copies().filter(|(other, _)| *other != copy);
-        // The copy that matters is the one with which the same replica has continued.
-        let other = others.min_by_key(|(other, one)| {
-            (!volume.is_assigned(other), replica(one) != replica(known))
-        });
-        Some(match other {
-            Some((other, _)) => format!(
+        let lost = self.lost_copies(id);
+        Some(match volume.alternative_to(copy) {
+            Some(other) if lost.contains(other) && volume.is_assigned(other) => format!(
+                "volume {name} has returned {returned}, and its other copy {} is lost; recover \
+                 that: orch volume recover -p {}, or use the returned one: {command}",
+                volume.describe(other, reader),
+                self.volume_project(id)
+            ),
+            Some(other) if !lost.contains(other) => format!(
                 "volume {name} has returned {returned}, and has another copy {}; choose one: \
                  {command}, or: {}",
                 volume.describe(other, reader),
                 self.command_to_use(id, other)?
             ),
-            None => format!("volume {name} has returned {returned}; to use it: {command}"),
+            _ => format!("volume {name} has returned {returned}; to use it: {command}"),
         })
     }
 }

@@ -416,7 +416,8 @@ impl BackupAttempt<'_> {
         if record.is_replaced_by(&identity) {
             return Err(missing());
         }
-        let known = record.series().or(identity.id());
+        let known = state.volumes().get(volume).and_then(|one| one.series_to_save(copy));
+        let known = known.as_deref().or(identity.id());
         let backup = CopyBackup {
             backup: self.plan.id.clone(),
             series: known.map_or_else(|| format!("{:016x}", crate::clock::random()), str::to_owned),
@@ -441,6 +442,11 @@ impl BackupAttempt<'_> {
             } else {
                 BackupItemKind::Volume
             };
+            // A copy without a replica has no writers, so it is alone in its group.
+            let state = self.controller.state();
+            let volume = state.volumes().get(&source.volume);
+            snapshot.is_unused =
+                source.writers.is_empty() && volume.is_some_and(|it| it.is_unused(&source.copy));
             let project = source.project.clone();
             let series = one.backup.series.clone();
             snapshot.items.push(BackupItem { kind, project, name: source.name(), series });

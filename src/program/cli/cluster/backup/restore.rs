@@ -211,6 +211,12 @@ async fn fetch_cluster(args: &RestoreBackupArgs, context: &Context) -> Result<()
         let why = "--from: the repository has volumes; put a backup with this target, and restore from that";
         return Err(Failure::usage(why).hint("orch help backup"));
     }
+    let (all, earlier) = all.split_at(BackupSnapshot::earlier_cluster(all).unwrap_or(all.len()));
+    if let Some(last) = earlier.first() {
+        let at = last.at.to_rfc3339();
+        let id = last.short_id();
+        warn(&format!("an earlier cluster was last saved at {at}; for that, add --snapshot {id}"));
+    }
     let (snapshot, item) =
         BackupSnapshot::newest(all, &|item| item.kind == BackupItemKind::Cluster)
             .map_err(|why| Failure::failed(format!("the cluster {why}")))?;

@@ -11,7 +11,12 @@ pub(super) fn unchosen(input: &RuleInput) -> Vec<Condition> {
             let returned = input.state.return_warning(id, copy, project);
             let warning = returned.or_else(|| input.state.handover_warning(id, copy));
             let Some(warning) = warning else { continue };
+            // The text names the other copy, and only a new alert stores a new text.
+            let lost = input.state.lost_copies(id);
+            let other = volume.alternative_to(copy).filter(|other| !lost.contains(other));
+            let other = other.map(|it| format!("{} on {}", id.copy_name(it.number), it.node));
             let condition = Condition::of_project(project)
+                .with("other", &other.unwrap_or_default())
                 .with("volume", &id.copy_name(copy.number))
                 .with("on", copy.node.as_str());
             conditions.push(condition.describe(

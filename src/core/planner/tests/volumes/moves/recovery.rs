@@ -33,6 +33,7 @@ fn saved(id: &str, at: Timestamp, volumes: &[(&str, &str)]) -> BackupSnapshot {
         host: "n0".into(),
         bytes: 100,
         items,
+        is_unused: false,
     }
 }
 
@@ -328,5 +329,80 @@ fn an_anonymous_volume_returns_with_the_outdated_copy_beside_it() {
         let part = &plan.orders[0].volumes[1];
         assert_eq!(part.anonymous, anonymous);
         assert_eq!(part.exists, node == "n0");
+    }
+}
+
+/// The copy on n0 is restored on n1 from its snapshot of time 1, and then returns.
+fn with_returned_copy(mut site: Site) -> Site {
+    site.run(db("n0"));
+    let series = site.disks[&on("n0")].id().unwrap().to_owned();
+    site.discard_host("n0");
+    site.make(&on("n1"));
+    let backup = CopyBackup { backup: nightly(), series, at: Timestamp(1), is_restored: true };
+    let volume = site.found(&on("n1"));
+    site.cluster.apply(VolumeChange::RestoredFrom { node: on("n1").node, volume, backup }.into());
+    site.settle();
+    site.register("n0", 1);
+    site.settle();
+    site
+}
+
+#[test]
+fn a_returned_copy_is_not_saved_in_the_series_of_the_one_in_use() {
+    for format in [4, 5] {
+        let site = with_returned_copy(Site::new(format));
+        let volume = site.cluster.state.volumes().get(&data()).unwrap();
+        let first = site.disks[&on("n0")].id();
+        assert_eq!(volume.series_to_save(&on("n1")).as_deref(), first);
+        assert_ne!(volume.series_to_save(&on("n0")).as_deref(), first);
+        assert_eq!(volume.copies[&on("n0")].series() == first, format == 4);
+        assert!(volume.is_unused(&on("n0")) && !volume.is_unused(&on("n1")));
+    }
+}
+
+#[test]
+fn the_snapshots_of_a_returned_copy_do_not_replace_those_of_the_lost_one() {
+    let mut site = with_returned_copy(Site::with_backup());
+    site.discard_host("n1");
+    let warning = site.cluster.state.return_warning(&data(), &on("n0"), &Default::default());
+    assert!(warning.unwrap().contains("is lost; recover that: orch volume recover"));
+    let items = [("data", site.disks[&on("n0")].id().unwrap())];
+    let first = saved("first", Timestamp(1), &items);
+    let own = BackupSnapshot { host: "n1".into(), ..saved("own", Timestamp(2), &items) };
+    let shared = saved("shared", Timestamp(3), &items);
+    let unused = BackupSnapshot { is_unused: true, ..saved("x", Timestamp(4), &[("data", "x")]) };
+    let left = BackupSnapshot { is_unused: true, ..own.clone() };
+    for (snapshots, words) in [
+        (vec![unused, shared.clone(), own, first.clone()], "own to"),
+        (vec![shared, first.clone()], "first to"),
+        (vec![left, first], "another copy"),
+    ] {
+        let lines = site.recovery_lines(&site.recovery_inputs(snapshots));
+        assert!(lines[0].starts_with(words), "{lines:?}");
+    }
+}
+
+#[test]
+fn without_a_record_the_copy_that_was_last_in_use_is_recovered() {
+    let site = Site::with_backup_that_starts(false);
+    // Each letter is a snapshot of that series, newest first; u is unused, and e is empty.
+    for (letters, words) in [
+        ("uaua", "a to"),
+        ("bbaa", "b to"),
+        ("ba", "another copy"),
+        ("bbab", "another copy"),
+        ("eea", "another copy"),
+        ("u", "another copy"),
+    ] {
+        let snapshots = letters.chars().zip(0..).map(|(letter, age)| {
+            let name = letter.to_string();
+            BackupSnapshot {
+                is_unused: letter == 'u',
+                bytes: if letter == 'e' { 0 } else { 100 },
+                ..saved(&name, Timestamp(9 - age), &[("data", name.as_str())])
+            }
+        });
+        let lines = site.recovery_lines(&site.recovery_inputs(snapshots.collect()));
+        assert!(lines[0].starts_with(words), "{letters}: {lines:?}");
     }
 }

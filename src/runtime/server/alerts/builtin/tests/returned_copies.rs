@@ -49,6 +49,17 @@ fn a_copy_that_returns_after_a_restore_has_an_alert_until_it_is_removed() {
     let summary = &alert.annotations["summary"];
     assert!(summary.contains("has returned on n1") && summary.contains("copy on n2"), "{summary}");
 
+    scenario.set_node("n2", NodeState::Lost);
+    scenario.apply(Command::RemoveNode { node: "n2".parse().unwrap() });
+    let without = scenario.fires(RULE);
+    let summary = &without.annotations["summary"];
+    assert!(!summary.contains("--node n2"), "{summary}");
+    scenario.register("n3");
+    scenario.apply(restore("n3"));
+    let recovered = scenario.fires(RULE);
+    assert!(recovered.annotations["summary"].contains("--node n3"));
+    assert!(alert.labels != without.labels && alert.labels != recovered.labels);
+
     let copy = CopyId { node: spec.name, number: 0 };
     scenario.apply(VolumeChange::Removed { id: found("n1").id, copy }.into());
     scenario.quiet(RULE);
