@@ -149,7 +149,10 @@ pub fn next_steps(status: &JobStatus, name: &str) -> Vec<NextStep> {
             VolumeCopyState::Missing | VolumeCopyState::Replaced | VolumeCopyState::NodeRemoved
         )
     };
-    if !lost.is_empty() || status.volumes.iter().any(is_gone) {
+    if let Some(id) = status.volumes.iter().find_map(|one| one.recovery) {
+        add(format!("orch volume operations {id} -p {}", row.project), "follow its recovery");
+    }
+    if !lost.is_empty() || status.volumes.iter().any(|one| is_gone(one) && one.recovery.is_none()) {
         add(format!("orch volume recover {name}"), "bring back its volumes from their backups");
     }
     steps

@@ -226,6 +226,9 @@ pub struct JobVolume {
     /// The node that keeps the copy from before a move, while the job does not come up after it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub moved_from: Option<String>,
+    /// The ID of the operation that is recovering the copy.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub recovery: Option<u64>,
 }
 
 /// The outcome of a reset.

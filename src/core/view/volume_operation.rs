@@ -25,7 +25,7 @@ pub struct OperationRow {
     pub by: String,
     /// The operation's volumes. Jobs get all of them or none.
     pub volumes: Vec<OperationVolumeRow>,
-    /// The operation's state. Only `done` is a success.
+    /// The operation's state. Only `done` is a success, and only without `unread` paths.
     pub status: OperationState,
     /// The operation's progress, or what it waits for, in words.
     pub message: String,
@@ -60,6 +60,9 @@ pub struct OperationVolumeRow {
     /// The number of all those paths.
     #[serde(default)]
     pub unread_count: u64,
+    /// Whether the operation may have changed the volume before it failed or was cancelled.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub in_doubt: bool,
 }
 
 /// A move, a run of a backup or an operation that is in progress.

@@ -8,6 +8,7 @@ use std::io::{self, BufWriter, Seek as _};
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::runtime::Handle;
 use tokio::sync::{OwnedRwLockWriteGuard, mpsc};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
@@ -101,15 +102,18 @@ impl AgentSession {
         let verb = if file.is_some() { "restore" } else { "remove" };
         let lock = locks::exclusive(LockKey::Volume(name.clone())).await;
         self.volume_access().await?.check_unused(&name)?;
+        if file.is_none() {
+            self.fence.begin_change().await?;
+        }
         let fence = self.fence.clone();
+        let handle = Handle::current();
         let change = move || {
             let _lock = lock;
-            let begin = || fence.begin_change().map_err(io::Error::other);
             let Some(mut file) = file else {
-                begin()?;
                 return runtime.volumes.remove(&request.name);
             };
             file.rewind()?;
+            let begin = || handle.block_on(fence.begin_change()).map_err(io::Error::other);
             runtime.volumes.restore(&request.name, &request.project, file, begin)
         };
         let volume = VolumeId { name: name.clone(), is_process: true };

@@ -251,7 +251,7 @@ impl VolumeTransfer<'_> {
             lock = Some(self.lock_staged().await?);
         } else if !is_sender {
             lock = Some(self.lock().await?);
-            self.session.fence.begin_change()?;
+            self.session.fence.begin_change().await?;
             let has_id = VolumeIdentity(self.request.identity.clone()).is_assigned();
             if has_id && self.presence().await? == VolumePresence::Absent {
                 // A volume that was removed by hand may have had the same identity.

@@ -102,7 +102,7 @@ impl AgentSession {
             let volume = VolumeId { name: request.name.clone(), is_process: false };
             let fence = self.fence.clone();
             let work = async move {
-                fence.begin_change()?;
+                fence.begin_change().await?;
                 simulated.remove(&request.name).map_err(SessionFailure::from)
             };
             return self.change_volume(action, volume, work).await;

@@ -6,6 +6,8 @@
 //! A field that must not be ignored needs a new kind of session, which older leaders and agents
 //! refuse, or a confirmation (`LogsRequest.confirm`).
 
+use std::sync::Arc;
+
 use futures::future::join_all;
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
@@ -126,7 +128,7 @@ pub(super) async fn run(
         Err(SessionFailure(code, "too many sessions are open on this node".to_owned()))
     } else {
         let serve = async {
-            let fence = fences.enter(request.fence).await?;
+            let fence = fences.enter(request.fence, Arc::new(client.clone())).await?;
             let frames = frames.clone();
             let session =
                 AgentSession { frames, events, clock, offload, output, network, workers, fence };

@@ -2,24 +2,43 @@
 //!
 //! An operation has one session at a time, with the work that outlives it. A later attempt ends the
 //! sessions of earlier ones. Only that a volume is unchanged outlasts a restart of the agent.
+//! An agent that was frozen or cut off has missed a cancellation, so it asks before each change.
 
 use std::collections::BTreeMap;
+use std::fmt::Debug;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedMutexGuard, watch};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
+use tonic::Status;
+use tonic::transport::Channel;
 
 use super::runtime::RuntimeError;
 use super::sessions::SessionFailure;
 use super::volume_unchanged::UnchangedVolumes;
+use crate::rpc::v1::agents_client::AgentsClient;
 use crate::rpc::v1::{OperationFence, VolumeEffect};
 
 /// An operation without a session is forgotten after this time.
 const KEPT_TIME: Duration = Duration::from_secs(24 * 3600);
 const SUPERSEDED: &str = "a later attempt has begun";
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Knows whether an attempt may still change its volume.
+pub(super) trait ChangeAuthority: Debug + Send + Sync {
+    fn confirm(&self, fence: OperationFence) -> BoxFuture<'static, Result<(), Status>>;
+}
+
+impl ChangeAuthority for AgentsClient<Channel> {
+    fn confirm(&self, fence: OperationFence) -> BoxFuture<'static, Result<(), Status>> {
+        let mut client = self.clone();
+        Box::pin(async move { client.confirm_change(fence).await.map(drop) })
+    }
+}
 
 #[derive(Debug)]
 struct FencedOperation {
@@ -44,6 +63,7 @@ struct FenceTurn {
     operation: Arc<FencedOperation>,
     fence: OperationFence,
     unchanged: UnchangedVolumes,
+    servers: Arc<dyn ChangeAuthority>,
     _guard: OwnedMutexGuard<()>,
 }
 
@@ -75,6 +95,7 @@ impl VolumeFences {
     pub(super) async fn enter(
         &self,
         fence: Option<OperationFence>,
+        servers: Arc<dyn ChangeAuthority>,
     ) -> Result<SessionFence, SessionFailure> {
         let Some(fence) = fence else { return Ok(SessionFence::default()) };
         let operation = self.operation(fence);
@@ -94,7 +115,8 @@ impl VolumeFences {
                 VolumeEffect::Unknown
             }
         });
-        Ok(SessionFence(Some(Arc::new(FenceTurn { operation, fence, unchanged, _guard: guard }))))
+        let turn = FenceTurn { operation, fence, unchanged, servers, _guard: guard };
+        Ok(SessionFence(Some(Arc::new(turn))))
     }
 }
 
@@ -112,9 +134,15 @@ impl SessionFence {
         self.0.as_ref().is_some_and(|turn| !turn.fence.is_waiting)
     }
 
-    /// Has to precede the first change of the volume, which a superseded attempt must not make.
-    pub(crate) fn begin_change(&self) -> Result<(), RuntimeError> {
+    /// Has to precede the first change of the volume, which an attempt that has ended must not make.
+    pub(crate) async fn begin_change(&self) -> Result<(), RuntimeError> {
         let Some(turn) = &self.0 else { return Ok(()) };
+        let unconfirmed = |why: &str| {
+            RuntimeError::Unavailable(format!("no server has confirmed the change: {why}"))
+        };
+        let answer = timeout(CONFIRM_TIMEOUT, turn.servers.confirm(turn.fence)).await;
+        let answer = answer.map_err(|_| unconfirmed("timed out"))?;
+        answer.map_err(|status| unconfirmed(status.message()))?;
         if *turn.operation.attempt.borrow() > turn.fence.attempt {
             return Err(RuntimeError::Unavailable(SUPERSEDED.to_owned()));
         }
@@ -154,6 +182,21 @@ mod tests {
 
     use super::*;
 
+    /// Servers that confirm all changes, or none.
+    #[derive(Debug)]
+    struct FixedAuthority(bool);
+
+    impl ChangeAuthority for FixedAuthority {
+        fn confirm(&self, _: OperationFence) -> BoxFuture<'static, Result<(), Status>> {
+            let answer = if self.0 { Ok(()) } else { Err(Status::aborted("it has ended")) };
+            Box::pin(std::future::ready(answer))
+        }
+    }
+
+    fn servers() -> Arc<dyn ChangeAuthority> {
+        Arc::new(FixedAuthority(true))
+    }
+
     fn fence(attempt: u64, is_waiting: bool) -> Option<OperationFence> {
         Some(OperationFence { cluster_id: 9, operation: 1, attempt, place: 0, is_waiting })
     }
@@ -162,40 +205,55 @@ mod tests {
     async fn a_later_attempt_waits_for_the_work_of_an_earlier_one_which_changes_nothing() {
         let dir = tempfile::tempdir().unwrap();
         let fences = VolumeFences::new(dir.path());
-        drop(fences.enter(fence(1, true)).await.unwrap());
-        let first = fences.enter(fence(1, false)).await.unwrap();
+        drop(fences.enter(fence(1, true), servers()).await.unwrap());
+        let first = fences.enter(fence(1, false), servers()).await.unwrap();
         assert!(first.superseded().now_or_never().is_none());
-        let mut second = Box::pin(fences.enter(fence(2, false)));
+        let mut second = Box::pin(fences.enter(fence(2, false), servers()));
         assert!(second.as_mut().now_or_never().is_none());
         first.superseded().await;
-        assert!(first.begin_change().is_err());
+        assert!(first.begin_change().await.is_err());
         drop(first);
         assert_eq!(second.await.unwrap().effect(), VolumeEffect::Unchanged);
-        assert!(fences.enter(fence(1, false)).await.is_err());
+        assert!(fences.enter(fence(1, false), servers()).await.is_err());
     }
 
     #[tokio::test]
     async fn a_volume_is_unchanged_only_if_the_agent_has_seen_all_attempts() {
         let dir = tempfile::tempdir().unwrap();
         let restarted = VolumeFences::new(dir.path());
-        assert_eq!(restarted.enter(fence(2, false)).await.unwrap().effect(), VolumeEffect::Unknown);
+        assert_eq!(
+            restarted.enter(fence(2, false), servers()).await.unwrap().effect(),
+            VolumeEffect::Unknown
+        );
         let fences = VolumeFences::new(dir.path());
-        fences.enter(fence(1, true)).await.unwrap().begin_change().unwrap();
-        let second = fences.enter(fence(2, true)).await.unwrap();
+        fences.enter(fence(1, true), servers()).await.unwrap().begin_change().await.unwrap();
+        let second = fences.enter(fence(2, true), servers()).await.unwrap();
         assert_eq!(second.effect(), VolumeEffect::Unknown);
         second.end_change();
         drop(second);
-        assert_eq!(fences.enter(fence(3, false)).await.unwrap().effect(), VolumeEffect::Written);
+        assert_eq!(
+            fences.enter(fence(3, false), servers()).await.unwrap().effect(),
+            VolumeEffect::Written
+        );
     }
 
     #[tokio::test]
     async fn a_restarted_agent_knows_that_a_volume_is_unchanged_until_a_change_begins() {
         let dir = tempfile::tempdir().unwrap();
-        drop(VolumeFences::new(dir.path()).enter(fence(1, true)).await.unwrap());
-        let second = VolumeFences::new(dir.path()).enter(fence(2, false)).await.unwrap();
+        drop(VolumeFences::new(dir.path()).enter(fence(1, true), servers()).await.unwrap());
+        let second = VolumeFences::new(dir.path()).enter(fence(2, false), servers()).await.unwrap();
         assert_eq!(second.effect(), VolumeEffect::Unchanged);
-        second.begin_change().unwrap();
-        let third = VolumeFences::new(dir.path()).enter(fence(3, false)).await.unwrap();
+        second.begin_change().await.unwrap();
+        let third = VolumeFences::new(dir.path()).enter(fence(3, false), servers()).await.unwrap();
         assert_eq!(third.effect(), VolumeEffect::Unknown);
+    }
+
+    #[tokio::test]
+    async fn an_agent_that_has_missed_a_cancellation_changes_nothing() {
+        let dir = tempfile::tempdir().unwrap();
+        let fences = VolumeFences::new(dir.path());
+        let turn = fences.enter(fence(1, true), Arc::new(FixedAuthority(false))).await.unwrap();
+        assert!(matches!(turn.begin_change().await, Err(RuntimeError::Unavailable(_))));
+        assert_eq!(turn.effect(), VolumeEffect::Unchanged);
     }
 }

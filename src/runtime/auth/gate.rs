@@ -76,6 +76,7 @@ const METHODS: &[(&str, AllowedCallers)] = &[
     ("/orch.v1.Agents/Attach", AllowedCallers::Only(MemberRole::Agent)),
     ("/orch.v1.Agents/Session", AllowedCallers::Only(MemberRole::Agent)),
     ("/orch.v1.Agents/Leave", AllowedCallers::Only(MemberRole::Agent)),
+    ("/orch.v1.Agents/ConfirmChange", AllowedCallers::Only(MemberRole::Agent)),
     ("/orch.v1.Agents/Relay", AllowedCallers::Only(MemberRole::Server)),
     ("/orch.v1.Agents/Usage", AllowedCallers::Only(MemberRole::Server)),
     ("/orch.v1.Agents/Removable", AllowedCallers::Only(MemberRole::Agent)),

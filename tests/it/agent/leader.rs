@@ -248,6 +248,13 @@ impl Agents for Service {
         Err(Status::unimplemented("this leader drains no node"))
     }
 
+    async fn confirm_change(
+        &self,
+        _: Request<orch::rpc::v1::OperationFence>,
+    ) -> Result<Response<orch::rpc::v1::ConfirmChangeReply>, Status> {
+        Err(Status::unimplemented("this leader has no operations"))
+    }
+
     async fn removable(
         &self,
         _: Request<orch::rpc::v1::RemovableRequest>,

@@ -129,5 +129,8 @@ fn a_restore_outlasts_faults_of_s3_and_saves_what_damage_has_left() {
     site.run("for index in $R/index/*; do echo damage > $index; done").ok();
     site.run("! restore rest").ok().says(&["lost can't be read", "--allow-damaged"]);
     site.run("restore rest --allow-damaged").code(1).says(&["1 path", "lost"]);
+    for command in ["status", "volume status rest", "volume operations"] {
+        site.run(&format!("orch {command}")).ok().says(&["incomplete"]);
+    }
     site.run("rm data/lost; diff -r data $W/rest").ok();
 }

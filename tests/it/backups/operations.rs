@@ -114,9 +114,8 @@ fn a_cancelled_restore_leaves_the_old_data(site: &mut BackupSite) {
     // Without its repository, the restore can't finish before the cancellation.
     site.cluster.process("n2").signal(Signal::STOP);
     drop(save);
-    let cancel = format!("{OPERATIONS}/{}/cancel", started.value()["id"]);
-    http.send("POST", &cancel, &[], Vec::new()).unwrap().ok();
-    site.wait_for_operation("restore", "cancelled");
+    let cancel = format!("orch volume operations {} --cancel", started.value()["id"]);
+    site.run(&cancel).ok().says(&["was cancelled"]);
     site.cluster.process("n2").signal(Signal::CONT);
     site.run("grep newer $V/data/f; orch volume status data | grep 'n1: present'").ok();
 }

@@ -13,6 +13,7 @@ use crate::model::job::{JobKind, JobSpec, VolumeSource};
 use crate::model::name::{JobId, NodeName, ProjectName};
 use crate::model::resources::ByteSize;
 use crate::model::volume::VolumeId;
+use crate::model::volume_move::InactiveStatus;
 use crate::scheduler::{Fleet, NodeRefusal, PlacementRequest, PreparedNodes, refusal_when_empty};
 use crate::state::State;
 use crate::state::volumes::{
@@ -298,16 +299,20 @@ impl<'s> NodeChoice<'s> {
         }
     }
 
-    /// The first name of a volume under which a node has nothing.
+    /// The first name of a volume under which a node keeps nothing. That of a discarded copy is
+    /// refused until the copy is removed, since a further number would stay for good.
     fn free_name(&self, node: &NodeName, one: &MissingVolume, taken: &[VolumeId]) -> VolumeId {
         let table = self.state.volumes();
         let is_free = |number: &u32| {
             let named = one.id.copy(*number);
             let copy = CopyId { node: node.clone(), number: *number };
             let known = table.get(&one.id).and_then(|volume| volume.copies.get(&copy));
+            let is_unused = match table.inactive_copy(node, &named) {
+                Some(inactive) => inactive.status == InactiveStatus::Discarded,
+                None => self.inputs.listed(node, &named).is_none(),
+            };
             known.is_none_or(|known| known.status == CopyStatus::Missing && copy == one.copy)
-                && table.inactive_copy(node, &named).is_none()
-                && self.inputs.listed(node, &named).is_none()
+                && is_unused
                 && !taken.contains(&named)
                 && !self.names.contains(&(node.clone(), named))
         };

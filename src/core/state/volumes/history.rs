@@ -27,6 +27,8 @@ use crate::state::{ApplyContext, cost};
 pub struct CopyOrigin {
     pub kind: CopyOriginKind,
     pub at: Timestamp,
+    /// The number of paths that a restore from a damaged snapshot has left out.
+    pub unread: u64,
 }
 
 /// How a copy came to its node.
@@ -92,7 +94,11 @@ impl fmt::Display for CopyOrigin {
             CopyOriginKind::Found => f.write_str("found"),
             CopyOriginKind::Returned => f.write_str("returned"),
         }?;
-        write!(f, " at {}", self.at.to_rfc3339())
+        write!(f, " at {}", self.at.to_rfc3339())?;
+        if self.unread > 0 {
+            write!(f, ", incomplete (unread paths of its snapshot: {})", self.unread)?;
+        }
+        Ok(())
     }
 }
 
@@ -228,7 +234,8 @@ impl VolumeTable {
 impl ApplyContext<'_> {
     /// The origin of a copy that comes to its node now; none in a format without history.
     pub(super) fn origin_now(&self, kind: CopyOriginKind) -> Option<CopyOrigin> {
-        self.state.has(Rule::CopyHistory).then_some(CopyOrigin { kind, at: self.stamp.at })
+        let origin = CopyOrigin { kind, at: self.stamp.at, unread: 0 };
+        self.state.has(Rule::CopyHistory).then_some(origin)
     }
 
     /// Records the origin of the copies that a node is about to create for a replica.
@@ -263,7 +270,8 @@ impl ApplyContext<'_> {
             let Some(known) = self.state.volumes.copy_mut(&id, &new) else { continue };
             let end = CopyEnd::Outdated { to: to.clone(), agent_id };
             let former = FormerCopy::new(&old, known, end, origin.at);
-            known.origin = Some(origin.clone());
+            let unread = known.origin.as_ref().map_or(0, |old| old.unread);
+            known.origin = Some(CopyOrigin { unread, ..origin.clone() });
             self.state.volumes.forget_former(&id, &new, &moved.target_identity);
             self.put_former(&id, FormerCopy { identity: moved.source_identity.clone(), ..former });
         }

@@ -35,7 +35,7 @@ pub(super) async fn run(
         let unchanged =
             |SessionFailure(code, why)| SessionFailure(code, format!("{why}; nothing was changed"));
         reply = worker.run().await.map_err(unchanged)?;
-        session.fence.begin_change()?;
+        session.fence.begin_change().await?;
         Ok::<_, SessionFailure>(restored)
     };
     let created = failed(format!("volume {name} was created meanwhile; nothing was changed"));

@@ -102,6 +102,7 @@ async fn list(args: &StatusArgs, context: &Context) -> Result<(), Failure> {
         // Servers of older releases don't have the route.
         let status = context.client.json(ApiCall::get(["marathon"])).await.unwrap_or_default();
         let text = in_progress::overview(args.project.name(), context).await
+            + &super::volume::operations::incomplete_warnings(args.project.name(), context).await
             + &source::show::overview(args.project.name(), context).await
             + &backup::show::overview(args.project.name(), context).await
             + &marathon_warnings(&status, output)

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::extract::State;
 use axum::{Extension, Json};
@@ -20,6 +21,7 @@ use crate::model::backup::{BackupPlan, BackupScope};
 use crate::model::name::{JobId, NodeName, ProjectName};
 use crate::model::node::{Node, NodeState};
 use crate::model::volume::{VolumeId, VolumeIdentity};
+use crate::model::volume_move::InactiveStatus;
 use crate::planner::volume_recovery::{
     NodeInventory, NodeInventoryVolume, RepositoryContents, VolumeRecoveryInputs,
     VolumeRecoveryScope, plan_recovery,
@@ -42,6 +44,8 @@ pub(crate) const ROUTES: &[Route] = &[route!(recover_volumes, Write, Job, Projec
 const NODES_IN_FLIGHT: usize = 32;
 /// Repositories that one request reads at a time, each with a worker of its own.
 const REPOSITORIES_IN_FLIGHT: usize = 4;
+/// Time for the leader to remove what a failed recovery has written.
+const DISCARD_WAIT: Duration = Duration::from_secs(5);
 
 /// What a restore needs in a project, or in all.
 fn check_restore(caller: &Caller, project: Option<&ProjectName>) -> Result<(), Problem> {
@@ -160,7 +164,12 @@ async fn read_node(
             size: one.size,
             anonymous: replica.map(|(job, index)| AnonymousMount { job, index, path: one.target }),
         };
-        inventory.volumes.insert(VolumeId { name: one.name, is_process: one.process }, volume);
+        let id = VolumeId { name: one.name, is_process: one.process };
+        // A discarded copy may be gone by the time of the plan, whose state decides about its name.
+        let inactive = state.volumes().inactive_copy(name, &id);
+        if inactive.is_none_or(|copy| copy.status != InactiveStatus::Discarded) {
+            inventory.volumes.insert(id, volume);
+        }
     }
     for is_process in [false, true] {
         if (is_process || node.has_engine())
@@ -227,6 +236,19 @@ async fn read_inputs(
     VolumeRecoveryInputs { repositories, nodes, refused_names }
 }
 
+/// Lets a prompt retry have the names and nodes of the recovery that has failed.
+async fn wait_for_discards(context: &Context) {
+    let is_discarding = |state: &ClusterState| {
+        state.volumes().inactive_copies().any(|(node, _, copy)| {
+            copy.status == InactiveStatus::Discarded
+                && state.node(node).is_some_and(|node| node.state == NodeState::Ready)
+        })
+    };
+    let mut views = context.consensus.views();
+    let removed = views.wait_for(|view| !is_discarding(&view.state));
+    let _ = tokio::time::timeout(DISCARD_WAIT, removed).await;
+}
+
 fn planned(volumes: &[RecoveredVolume]) -> Vec<&RecoveredVolume> {
     volumes.iter().filter(|one| one.status == RecoveredVolumeState::Planned).collect()
 }
@@ -249,6 +271,7 @@ pub(crate) async fn recover_volumes(
     let described = RecoverVolumes { shown: None, ..request.clone() };
     caller.audit.describe(serde_json::json!(described));
     let _slot = context.stream_slot(&caller)?;
+    wait_for_discards(&context).await;
     let catalog = VolumeCatalog::read(&context).await?;
     let scope = scope_of(&catalog.state, &caller, &query, &request)?;
     let inputs = read_inputs(&context, &caller, &catalog, &scope).await;

@@ -276,6 +276,26 @@ impl v1::agents_server::Agents for AgentService {
         leave::handle(&self.inner.consensus, caller, request.into_inner()).await.map(Response::new)
     }
 
+    async fn confirm_change(
+        &self,
+        request: Request<v1::OperationFence>,
+    ) -> Result<Response<v1::ConfirmChangeReply>, Status> {
+        let caller = request.extensions().get::<GrpcCaller>().cloned();
+        let fence = request.into_inner();
+        let view = self.inner.consensus.read(Consistency::Linearizable).await;
+        let state = view.map_err(|error| Status::unavailable(error.to_string()))?.state;
+        if fence.cluster_id != state.cluster_id() {
+            return Err(Status::permission_denied("this server belongs to another cluster"));
+        }
+        let one = state.volumes().operation(fence.operation);
+        let Some(one) = one.filter(|one| one.allows_change(fence.attempt, fence.place as usize))
+        else {
+            return Err(Status::aborted("this attempt has ended"));
+        };
+        validate::own_node(caller.as_ref(), &one.order.node)?;
+        Ok(Response::new(v1::ConfirmChangeReply {}))
+    }
+
     type RelayStream = Answers<v1::SessionFrame>;
 
     async fn relay(

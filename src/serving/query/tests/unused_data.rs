@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use super::{Cluster, one};
 use crate::jobfile::Format;
 use crate::model::allocation::{AllocReport, AllocStatus, Allocation, Health, TaskState};
+use crate::model::backup::{BackupId, BackupItem, BackupItemKind};
 use crate::model::image::{Image, ImageConfig, ImageRef};
 use crate::model::name::JobId;
 use crate::model::node::{Node, NodeSpec, NodeState};
@@ -14,8 +15,12 @@ use crate::model::writers::DatabaseKind;
 use crate::planner::{PlanInputs, PlanScope, plan};
 use crate::query::job;
 use crate::query::volumes::{submission, unused_data};
-use crate::state::volumes::{CopyId, FoundVolume, VolumeChange};
+use crate::state::volumes::{
+    CopyId, FoundVolume, OperationChange, OperationKind, OperationOrder, OperationSnapshot,
+    OperationSource, OperationVolume, VolumeChange,
+};
 use crate::state::{Command, Stamp};
+use crate::view::next_step::next_steps;
 
 const REPLACED: &str = "has data, but is replaced by";
 
@@ -491,4 +496,50 @@ fn a_dropped_anonymous_volume_stays_on_its_node_when_its_replica_leaves() {
     assert_eq!(cluster.state.job(&db()).unwrap().volume_nodes[&0].as_str(), "n1");
     assert!(cluster.status_warnings().contains(&format!("volume at /pg on n0 {REPLACED}")));
     assert_eq!(cluster.state.dropped_volume_node(&db(), 0, "/pg").unwrap().as_str(), "n0");
+}
+
+#[test]
+fn a_recovery_is_not_advised_while_it_runs() {
+    let mut cluster = Cluster::running(5, &with("'data:/pg'"));
+    cluster.add_node("n1");
+    let lost = CopyId { node: "n0".parse().unwrap(), number: 0 };
+    let node = lost.node.clone();
+    let agent_id = cluster.state.node(&node).unwrap().agent_id;
+    let state = NodeState::Lost;
+    cluster.apply(Command::SetNodeState { node, agent_id, state, reason: "silent".into() });
+    cluster.apply(Command::RemoveNode { node: lost.node.clone() });
+    let advice = |cluster: &Cluster| {
+        let known = cluster.state.job(&db()).unwrap();
+        let status = job::status(&cluster.state, cluster.now, &db(), known);
+        format!("{:?} {:?}", next_steps(&status, "db"), status.warnings)
+    };
+    assert!(advice(&cluster).contains("orch volume recover"));
+    let snapshot = OperationSnapshot {
+        backup: BackupId { project: Default::default(), name: "nightly".parse().unwrap() },
+        snapshot: "4f9c01ab".into(),
+        at: cluster.now,
+        item: BackupItem {
+            kind: BackupItemKind::Volume,
+            project: Default::default(),
+            name: "data".into(),
+            series: "1".into(),
+        },
+        allow_damaged: false,
+    };
+    let part = OperationVolume {
+        source: Some(OperationSource::Snapshot(Box::new(snapshot))),
+        replaces: Some(lost),
+        ..OperationVolume::new(container_volume("data"))
+    };
+    let order = OperationOrder {
+        kind: OperationKind::Recovery,
+        project: Default::default(),
+        node: "n1".parse().unwrap(),
+        by: "ann".into(),
+        volumes: vec![part],
+        allow_empty: true,
+    };
+    cluster.apply(OperationChange::Start(vec![order]).into());
+    let text = advice(&cluster);
+    assert!(text.contains("volume operations 1") && !text.contains("volume recover"), "{text}");
 }

@@ -33,7 +33,7 @@ pub fn row(state: &State, one: &OperationRecord) -> OperationRow {
         node_lost: one.phase.is_open()
             && state.node(node).is_some_and(|it| it.state == NodeState::Lost),
         by: by.clone(),
-        volumes: volumes.iter().map(volume_row).collect(),
+        volumes: volumes.iter().map(|part| volume_row(one, part)).collect(),
         status: match one.phase {
             OperationPhase::Running => OperationState::Running,
             OperationPhase::Stopping => OperationState::Stopping,
@@ -55,7 +55,14 @@ pub fn row(state: &State, one: &OperationRecord) -> OperationRow {
     }
 }
 
-fn volume_row(part: &OperationVolume) -> OperationVolumeRow {
+fn is_in_doubt(one: &OperationRecord, part: &OperationVolume) -> bool {
+    matches!(one.phase, OperationPhase::Failed | OperationPhase::Cancelled)
+        && part.exists
+        && part.status != OperationVolumeStatus::Waiting
+        && !part.is_in_place(&one.order.node)
+}
+
+fn volume_row(one: &OperationRecord, part: &OperationVolume) -> OperationVolumeRow {
     let source = part.source.as_ref().map(|source| match source {
         OperationSource::Snapshot(from) => {
             format!("backup {} of {}", from.backup.name, from.at.to_rfc3339())
@@ -68,6 +75,7 @@ fn volume_row(part: &OperationVolume) -> OperationVolumeRow {
         source,
         unread: result.unread,
         unread_count: result.unread_count,
+        in_doubt: is_in_doubt(one, part),
     }
 }
 
@@ -84,7 +92,13 @@ fn message(state: &State, one: &OperationRecord) -> String {
         }
         OperationPhase::Running if done > 0 => format!("has written {}", ByteSize(done)),
         OperationPhase::Running => "is running".to_owned(),
+        OperationPhase::Stopping if one.is_cancelled => {
+            "is stopping; only its agent can tell whether the cancellation is in time".to_owned()
+        }
         OperationPhase::Stopping => "is stopping".to_owned(),
+        OperationPhase::Done if one.is_cancelled => {
+            "is done; the cancellation came too late".to_owned()
+        }
         OperationPhase::Done => "is done".to_owned(),
         OperationPhase::Failed => "has failed".to_owned(),
         OperationPhase::Cancelled => "was cancelled".to_owned(),
@@ -111,12 +125,16 @@ fn message(state: &State, one: &OperationRecord) -> String {
             text += &format!("; waiting for node {node} to join; if it won't, cancel the {kind}")
         }
     }
-    let is_in_doubt = |part: &&OperationVolume| {
-        part.exists && part.status != OperationVolumeStatus::Waiting && !part.is_in_place(node)
-    };
-    if matches!(one.phase, OperationPhase::Failed | OperationPhase::Cancelled)
-        && let Some(part) = volumes.iter().find(is_in_doubt)
-    {
+    if one.phase == OperationPhase::Done {
+        for part in volumes {
+            let unread = part.result().map_or(0, |result| result.unread_count);
+            if unread > 0 {
+                let name = &part.volume.name;
+                text += &format!("; volume {name} is incomplete (unread paths: {unread})");
+            }
+        }
+    }
+    if let Some(part) = volumes.iter().find(|part| is_in_doubt(one, part)) {
         let name = &part.volume.name;
         text += &format!("; volume {name} may have been changed, see: orch volume status {name}");
     }
@@ -198,12 +216,49 @@ fn operation_progress(state: &State, one: &OperationRecord) -> InProgressRow {
 
 #[cfg(test)]
 mod tests {
-    use super::percent;
+    use super::*;
+    use crate::model::time::Timestamp;
+    use crate::model::volume::VolumeId;
+    use crate::state::volumes::OperationResult;
 
     #[test]
     fn an_unknown_total_has_no_share() {
         let shares = [(5, 0), (1, 3), (9, 3), (u64::MAX, u64::MAX)];
         let shares = shares.map(|(done, total)| percent(done, total));
         assert_eq!(shares, [None, Some(33), Some(100), Some(100)]);
+    }
+
+    #[test]
+    fn a_row_names_a_late_cancellation_and_unread_paths() {
+        let result = OperationResult { unread_count: 2, ..OperationResult::default() };
+        let part = OperationVolume {
+            exists: true,
+            status: OperationVolumeStatus::Written(Box::new(result)),
+            ..OperationVolume::new(VolumeId { name: "data".into(), is_process: false })
+        };
+        let mut one = OperationRecord {
+            id: 1,
+            order: OperationOrder {
+                kind: OperationKind::Restore,
+                project: Default::default(),
+                node: "n1".parse().unwrap(),
+                by: "ann".into(),
+                volumes: vec![part],
+                allow_empty: false,
+            },
+            phase: OperationPhase::Done,
+            attempt: 1,
+            progress: OperationProgress::default(),
+            error: None,
+            fault: None,
+            is_cancelled: true,
+            started_at: Timestamp(1),
+            changed_at: Timestamp(1),
+        };
+        let done = row(&State::default(), &one);
+        assert!(done.message.contains("came too late; volume data is incomplete"), "{done:?}");
+        assert!(!done.volumes[0].in_doubt);
+        one.phase = OperationPhase::Cancelled;
+        assert!(row(&State::default(), &one).volumes[0].in_doubt);
     }
 }

@@ -3,16 +3,18 @@
 use std::collections::BTreeSet;
 
 use super::writers::{overlapping_update, second_writer, shared_copy, unenforced};
-use super::{choice, constraints, history, moves};
+use super::{choice, constraints, history, moves, operations};
+use crate::limits::OPERATION_KEPT_MS;
 use crate::model::allocation::ReportKind;
 use crate::model::capability::Capability;
 use crate::model::job::{JobKind, JobSpec};
 use crate::model::name::JobId;
+use crate::model::time::Millis;
 use crate::model::volume::{VolumeId, VolumeUse, remedies, rolled_back_text};
 use crate::model::workflow::StepAction;
 use crate::planner::scheduler::refusal_when_empty;
 use crate::state::format::Rule;
-use crate::state::volumes::{CopyCondition, CopyId, Volume};
+use crate::state::volumes::{CopyCondition, CopyId, OperationKind, OperationRecord, Volume};
 use crate::state::{Job, State};
 use crate::view::time::Time;
 use crate::view::volume::{CopyRecord, JobVolume, VolumeCopyState};
@@ -58,7 +60,9 @@ pub fn record(
             .map(|last| format!("{}.{}", last.job, last.index)),
         last_mounted_at: known.last_write.as_ref().map(|last| Time(last.at)),
         last_backup_at: known.backup.as_ref().map(|last| Time(last.at)),
-        warning: if status == CopyCondition::Replaced && known.is_rolled_back() {
+        warning: if let Some(one) = recovery_of(state, id, copy) {
+            Some(operations::row(state, one).message)
+        } else if status == CopyCondition::Replaced && known.is_rolled_back() {
             lost_copy_advice(state, id, copy)
         } else if status.is_gone() {
             let advice = lost_copy_advice(state, id, copy);
@@ -82,8 +86,25 @@ pub(crate) fn copy_state(condition: CopyCondition) -> VolumeCopyState {
     }
 }
 
+/// The recovery that is bringing a copy back.
+fn recovery_of<'s>(state: &'s State, id: &VolumeId, copy: &CopyId) -> Option<&'s OperationRecord> {
+    let one = state.volumes().operation_on(&copy.node, &id.copy(copy.number));
+    one.filter(|one| one.order.kind == OperationKind::Recovery)
+}
+
+/// Warns of a copy that lacks paths of its snapshot. After a day, only its history says so.
+fn incomplete(state: &State, id: &VolumeId, copy: &CopyId) -> Option<String> {
+    let origin = state.volumes().get(id)?.copies.get(copy)?.origin.as_ref()?;
+    let is_recent = state.stamp().at < origin.at + Millis(OPERATION_KEPT_MS);
+    (origin.unread > 0 && is_recent)
+        .then(|| format!("volume {} on {} was {origin}", id.copy_name(copy.number), copy.node))
+}
+
 /// The ways to get the data of a copy that is gone or can't be reached, the best one first.
 fn lost_copy_advice(state: &State, id: &VolumeId, copy: &CopyId) -> Option<String> {
+    if recovery_of(state, id, copy).is_some() {
+        return None;
+    }
     let ways = [
         unmounted(state, id, copy),
         from_backup(state, id, copy),
@@ -218,6 +239,7 @@ pub(crate) fn of_job(state: &State, id: &JobId, job: &Job) -> (Vec<JobVolume>, V
         }
         warnings.extend(own.iter().find_map(|copy| lost_copy_advice(state, &mount.id, copy)));
         warnings.extend(own.iter().find_map(|copy| unchecked(state, &mount.id, copy)));
+        warnings.extend(own.iter().find_map(|copy| incomplete(state, &mount.id, copy)));
         rows.extend(own.into_iter().take(SHOWN).map(|copy| {
             JobVolume {
                 name: mount.id.copy_name(copy.number),
@@ -230,6 +252,7 @@ pub(crate) fn of_job(state: &State, id: &JobId, job: &Job) -> (Vec<JobVolume>, V
                 moved_from: stalled
                     .filter(|one| one.order.to == copy.node)
                     .map(|one| one.order.from.to_string()),
+                recovery: recovery_of(state, &mount.id, copy).map(|one| one.id),
             }
         }));
     }

@@ -73,6 +73,10 @@ impl ApplyContext<'_> {
             self.emit_volume(&id, &copy, VolumeEvent::Chosen);
         } else {
             self.record_restore(node, found, part.backup().as_ref(), part.replaces.as_ref());
+            let known = self.state.volumes.copy_mut(&id, &copy);
+            if let Some(origin) = known.and_then(|known| known.origin.as_mut()) {
+                origin.unread = part.result().map_or(0, |result| result.unread_count);
+            }
         }
         if order.kind != OperationKind::Recovery {
             return;
@@ -122,9 +126,16 @@ impl ApplyContext<'_> {
 
     /// Keeps replicas from the volumes that an operation may have changed before it failed.
     pub(super) fn doubt_results(&mut self, order: &OperationOrder) {
-        // No agent removes a new volume from a removed node, but a changed one may return with it.
+        // A removed node may return. Only an identity then distinguishes a new volume from one that
+        // another host has under these names.
         let has_node = self.state.node(&order.node).is_some();
-        for part in order.volumes.iter().filter(|part| has_node || part.exists) {
+        let has_identity = |part: &OperationVolume| {
+            let found = part.result().and_then(|result| result.found.as_ref());
+            found.is_some_and(|found| found.identity.is_assigned())
+        };
+        for part in
+            order.volumes.iter().filter(|part| has_node || part.exists || has_identity(part))
+        {
             if part.status != OperationVolumeStatus::Waiting && !part.is_in_place(&order.node) {
                 self.doubt_result(order, part);
             }

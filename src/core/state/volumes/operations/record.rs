@@ -171,6 +171,14 @@ pub struct OperationRecord {
 }
 
 impl OperationRecord {
+    /// Whether the agent may now change the volume at `place` for an attempt.
+    pub fn allows_change(&self, attempt: u64, place: usize) -> bool {
+        let part = self.order.volumes.get(place);
+        self.phase == OperationPhase::Running
+            && self.attempt == attempt
+            && part.is_some_and(|part| part.status == OperationVolumeStatus::Begun)
+    }
+
     /// When a running upload has to be stopped, since the server that relays it has become silent.
     pub fn upload_deadline(&self) -> Option<Timestamp> {
         let is_relayed =

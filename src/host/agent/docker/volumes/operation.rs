@@ -116,7 +116,7 @@ impl VolumeOperation {
         let _lock = self.lock().await?;
         self.check_unmounted().await?;
         self.remove_containers().await?;
-        fence.begin_change()?;
+        fence.begin_change().await?;
         self.delete().await
     }
 

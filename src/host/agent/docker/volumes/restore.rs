@@ -59,7 +59,7 @@ impl VolumeOperation {
             self.check_unmounted().await?;
             self.remove_containers().await?;
         }
-        fence.begin_change()?;
+        fence.begin_change().await?;
         pending.begin(rewound(file)?, labels).await.map_err(unchanged)?;
         let Err(error) = self.refill().await else { return Ok(()) };
         if is_new && matches!(self.inspect().await, Ok(None)) && pending.end().await.is_ok() {
@@ -87,7 +87,7 @@ impl VolumeOperation {
                 let written = new.clone();
                 blocking(move || Ok(syncfs(File::open(written)?)?)).await?;
                 self.check_unused().await?;
-                fence.begin_change()?;
+                fence.begin_change().await?;
                 self.exchange(new).await
             };
             let exchanged = exchange.await;

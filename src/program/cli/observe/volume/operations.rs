@@ -1,6 +1,7 @@
 //! `orch volume operations`: lists, follows and cancels restores, uploads, removals and recoveries.
 
-use std::collections::BTreeMap;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use clap::Args;
@@ -10,6 +11,7 @@ use crate::client::ApiCall;
 use crate::context::Context;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::follow::{Follower, as_failed};
+use crate::model::time::Millis;
 use crate::output::format::{age, count, printable};
 use crate::output::{Cell, note};
 use crate::target::ProjectFlag;
@@ -21,6 +23,7 @@ use crate::view::volume_operation::{
 
 /// An operation that ends within this time shows no progress.
 const SILENT_WAIT: Duration = Duration::from_secs(1);
+const WARNING_TIME: Millis = Millis(7 * 24 * 3600 * 1000);
 const LIST_COMMAND: &str = "orch volume operations";
 
 #[derive(Debug, Args)]
@@ -28,12 +31,13 @@ const LIST_COMMAND: &str = "orch volume operations";
   orch volume operations               those in progress, and those of the last day
   orch volume operations 7             follow one to its end
   orch volume operations 7 --cancel
-With an ID, the exit code is 0 if the operation is done and has left out nothing.")]
+With an ID, the exit code is 0 if the operation is done and has left out nothing.
+With --cancel, it is 0 only if the operation is known to have stopped in time.")]
 pub(super) struct OperationsArgs {
     /// Follow this operation to its end
     #[arg(value_name = "ID")]
     id: Option<u64>,
-    /// Cancel it
+    /// Cancel it, and wait until it has stopped or its node is lost
     #[arg(long, requires = "id")]
     cancel: bool,
     #[command(flatten)]
@@ -62,7 +66,7 @@ pub(super) async fn run(args: OperationsArgs, context: &Context) -> Outcome {
                 row.kind.as_str().into(),
                 row.project.clone().into(),
                 row.node.clone().into(),
-                Cell::state(row.status.as_str()),
+                Cell::state(if is_incomplete(row) { "incomplete" } else { row.status.as_str() }),
                 age(context.output.now, row.started_at).into(),
                 row.message.clone().into(),
             ]
@@ -76,14 +80,58 @@ pub(super) async fn run(args: OperationsArgs, context: &Context) -> Outcome {
         let call = ApiCall::new(Method::POST, ["volume-operations", &id.to_string(), "cancel"]);
         let query = MoveProject { project: Some(row.project.clone()) };
         let row: OperationRow = context.client.json(call.query(&query)).await?;
-        context.output.value(&row, || printable(&row.message))?;
-        return Ok(Exit::DONE);
+        let row = wait_for_operation(&row, context).await?;
+        let printed = context.output.value(&row, || printable(&row.message));
+        return check_cancelled(&row).and(printed).map(|()| Exit::DONE);
     }
     let mut rows = [row.clone()];
     follow_operations(&mut rows, |row| row.ended, context).await?;
     let [row] = &rows;
     let printed = context.output.value(row, || printable(&row.message));
     check_done(&rows).and(printed).map(|()| Exit::DONE)
+}
+
+fn check_cancelled(row: &OperationRow) -> Result<(), Failure> {
+    let id = row.id;
+    let why = if !row.ended {
+        format!("the outcome of operation {id} is open until node {} answers", row.node)
+    } else if row.status != OperationState::Cancelled {
+        format!("operation {id} has ended without being cancelled")
+    } else if row.volumes.iter().any(|one| one.in_doubt) {
+        format!("the cancellation of operation {id} may have come too late")
+    } else {
+        return Ok(());
+    };
+    Err(Failure::failed(why).hint(format!("{LIST_COMMAND} {id} -p {}", row.project)))
+}
+
+fn is_incomplete(row: &OperationRow) -> bool {
+    row.status == OperationState::Done && row.volumes.iter().any(|one| one.unread_count > 0)
+}
+
+/// The lines of `orch status` for volumes whose last operation has left out paths.
+pub(crate) async fn incomplete_warnings(project: Option<String>, context: &Context) -> String {
+    // Servers of older releases don't have the route.
+    let mut rows = fetch(project, context).await.unwrap_or_default();
+    // A record stays until the next operation starts, which may be never.
+    let is_recent = |row: &OperationRow| context.output.now < row.started_at.0 + WARNING_TIME;
+    rows.retain(|row| row.status == OperationState::Done && is_recent(row));
+    rows.sort_by_key(|row| Reverse(row.id));
+    let mut seen = BTreeSet::new();
+    let mut text = String::new();
+    for row in &rows {
+        for one in &row.volumes {
+            if seen.insert((&row.node, &one.name)) && one.unread_count > 0 {
+                let line = format!(
+                    "warning: volume {} on {} is incomplete after its {}; see: {LIST_COMMAND} {} \
+                     -p {}",
+                    one.name, row.node, row.kind, row.id, row.project
+                );
+                text += &format!("\n{}\n", printable(&line));
+            }
+        }
+    }
+    text
 }
 
 /// The commands that show and cancel an operation.
@@ -275,5 +323,27 @@ mod tests {
         let context = server(vec![problem(StatusCode::NOT_FOUND), page("done", &[])]).await;
         assert!(!can_follow(None, &context).await);
         assert!(can_follow(None, &context).await);
+    }
+
+    #[tokio::test]
+    async fn a_cancellation_succeeds_only_if_it_is_known_to_be_in_time() {
+        let mut lost = page("running", &[]);
+        lost.1["items"][0]["node_lost"] = json!(true);
+        let mut changed = page("cancelled", &[]);
+        changed.1["items"][0]["volumes"][0]["in_doubt"] = json!(true);
+        for (last, is_in_time) in [
+            (page("cancelled", &[]), true),
+            (page("done", &[]), false),
+            (lost, false),
+            (changed, false),
+        ] {
+            let running = page("running", &[]);
+            let accepted = (StatusCode::OK, running.1["items"][0].clone());
+            let context = server(vec![running, accepted, last]).await;
+            let project = ProjectFlag::default();
+            let outcome =
+                run(OperationsArgs { id: Some(7), cancel: true, project }, &context).await;
+            assert_eq!(outcome.is_ok(), is_in_time);
+        }
     }
 }

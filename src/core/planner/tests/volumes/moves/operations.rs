@@ -402,3 +402,31 @@ fn jobs_share_the_copy_of_a_retry_after_the_discarded_one_is_gone() {
     assert_eq!(site.run(near("n2", "backup", "read_only: true", "")), ["n1"]);
     assert_eq!(Vec::from_iter(site.disks.keys().map(|copy| copy.number)), [1]);
 }
+
+#[test]
+fn only_the_running_attempt_may_change_a_volume() {
+    let mut site = Site::for_operations();
+    site.stop_db_for_operation();
+    assert!(site.start_operation(change(OperationKind::Upload, "n0")));
+    let attempt = site.last_operation().attempt;
+    assert!(!site.last_operation().allows_change(attempt, 0));
+    assert!(site.advance(OperationStep::Begin(0)));
+    assert!(site.last_operation().allows_change(attempt, 0));
+    assert!(!site.last_operation().allows_change(attempt + 1, 0));
+    site.cancel_operation();
+    assert!(!site.last_operation().allows_change(attempt, 0));
+}
+
+#[test]
+fn half_a_recovery_is_discarded_when_its_node_is_removed() {
+    let mut site = Site::for_operations();
+    site.remove_host("n0");
+    let mut order = recovery(Some("n0"), "n1", snapshot());
+    let other = OperationVolume::new(VolumeId { name: "log".into(), is_process: false });
+    order.volumes.push(OperationVolume { source: snapshot(), ..other });
+    assert!(site.start_operation(order));
+    let written = site.write_volume();
+    assert!(site.advance(written));
+    site.remove_host("n1");
+    assert_eq!(site.inactive("n1"), Some("discarded"));
+}

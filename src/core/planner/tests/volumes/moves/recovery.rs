@@ -7,7 +7,7 @@ use crate::model::backup::{
 };
 use crate::model::certificate::RawBytes;
 use crate::state::backups::BackupAction;
-use crate::state::volumes::{AnonymousMount, OperationChange, OperationSource};
+use crate::state::volumes::{AnonymousMount, OperationChange, OperationSource, OperationStep};
 use crate::volume_recovery::{
     NodeInventory, NodeInventoryVolume, RecoveryObstacle, RecoveryOutcome, RepositoryContents,
     VolumeRecoveryInputs, VolumeRecoveryScope, plan_recovery,
@@ -405,4 +405,19 @@ fn without_a_record_the_copy_that_was_last_in_use_is_recovered() {
         let lines = site.recovery_lines(&site.recovery_inputs(snapshots.collect()));
         assert!(lines[0].starts_with(words), "{letters}: {lines:?}");
     }
+}
+
+#[test]
+fn a_retry_takes_no_further_name_because_of_a_discarded_copy() {
+    let mut site = Site::after_host_loss(vec![owner("db", "'rows:/r'", "")], &["rows"]);
+    let mut inputs = site.recovery_inputs(vec![saved("s", Timestamp(1), &[("rows", "rows")])]);
+    inputs.nodes.retain(|node, _| node.as_str() == "n1");
+    let plan = plan_recovery(&site.cluster.state, &VolumeRecoveryScope::default(), &inputs);
+    assert!(site.cluster.ask(OperationChange::Start(plan.unwrap().orders).into()));
+    for step in [OperationStep::Begin(0), OperationStep::Stop("why".into()), OperationStep::End] {
+        let change = step.of(site.cluster.state.volumes().operation(1).unwrap());
+        assert!(site.cluster.ask(change.into()));
+    }
+    let lines = site.recovery_lines(&inputs);
+    assert!(lines[0].contains("still removing a discarded copy"), "{lines:?}");
 }
