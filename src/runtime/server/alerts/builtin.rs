@@ -136,7 +136,8 @@ pub const RULES: &[BuiltinRule] = {
             "VolumeCopyReturned",
             5,
             State(returned_copies::unchosen),
-            "a copy of a volume is back after its jobs have continued without it",
+            "a copy of a volume is back after its jobs have continued without it, or a forgotten move \
+             may have left it outdated",
         ),
         warning("BackupFailed", 0, State(backups::failed), "the last run of a backup has failed"),
         warning(
