@@ -2353,6 +2353,11 @@ export interface components {
             name: string;
             /** @description The volume's node. */
             node: string;
+            /**
+             * Format: int64
+             * @description The ID of the operation that is recovering the copy.
+             */
+            recovery?: number | null;
             /** @description The copy's state, as in the list of volumes. */
             status: components["schemas"]["VolumeCopyState"];
         };
@@ -3118,7 +3123,7 @@ export interface components {
             project: string;
             /** @description The time when the operation began. */
             started_at: components["schemas"]["Time"];
-            /** @description The operation's state. Only `done` is a success. */
+            /** @description The operation's state. Only `done` is a success, and only without `unread` paths. */
             status: components["schemas"]["OperationState"];
             /**
              * Format: int64
@@ -3135,6 +3140,8 @@ export interface components {
         OperationState: "running" | "stopping" | "done" | "failed" | "cancelled";
         /** @description A volume of an operation. */
         OperationVolumeRow: {
+            /** @description Whether the operation may have changed the volume before it failed or was cancelled. */
+            in_doubt?: boolean;
             /** @description The volume's name in the engine. */
             name: string;
             /** @description Where its data comes from, in words; absent in an upload or a removal. */
@@ -3843,7 +3850,7 @@ export interface components {
                 project: string;
                 /** @description The time when the operation began. */
                 started_at: components["schemas"]["Time"];
-                /** @description The operation's state. Only `done` is a success. */
+                /** @description The operation's state. Only `done` is a success, and only without `unread` paths. */
                 status: components["schemas"]["OperationState"];
                 /**
                  * Format: int64
@@ -5757,6 +5764,11 @@ export interface components {
              */
             node: string | null;
             /**
+             * @description Whether to plan only the volumes of `shown`, such as one of the dry run's `batches`.
+             * @default false
+             */
+            only_shown: boolean;
+            /**
              * @description The `volumes` of a dry run. With them, the request is refused if it would start anything else.
              * @default null
              */
@@ -5776,6 +5788,11 @@ export interface components {
             name: string;
             /** @description The node that gets it. */
             node?: string | null;
+            /**
+             * Format: int32
+             * @description Which of the copies on that node it was, from 0.
+             */
+            number: number;
             /** @description The volume's project. */
             project: string;
             saved_at?: components["schemas"]["Time"] | null;
@@ -7426,6 +7443,11 @@ export interface components {
         };
         /** @description The plan of a recovery, and the operations that carry it out. */
         VolumeRecovery: {
+            /**
+             * @description How many of the `planned` volumes, in their order, each request can start. With several,
+             *     send each as `shown`, with `only_shown`, once the operations of the one before have ended.
+             */
+            batches: number[];
             /** @description Whether the plan is known to bring back all of them. */
             complete: boolean;
             /** @description The operations that it has started, and earlier ones that have volumes of the plan. */
