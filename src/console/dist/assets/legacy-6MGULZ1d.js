@@ -1,0 +1,1 @@
+import{Dn as e}from"./index-yU6xQKRl.js";e();

@@ -1,1 +1,0 @@
-import{Dn as e}from"./index-BEC5Tr1X.js";e();
