@@ -61,7 +61,7 @@ pub enum VolumeWait {
     /// It has several copies, each in words, and none is the job's.
     Choice { volume: String, copies: Vec<String>, more: usize, command: Option<String> },
     /// Its copy was sent to another node, by a move whose outcome is not known.
-    Sent { volume: String, node: NodeName, to: NodeName, project: ProjectName },
+    Sent { volume: String, node: NodeName, to: NodeName, project: ProjectName, is_connected: bool },
     /// Its volumes are on different nodes.
     Split { volume: String, node: NodeName, other: NodeName },
     /// A job that is about to end still writes to it.
@@ -133,13 +133,20 @@ impl fmt::Display for VolumeWait {
                     }
                 }
             }
-            Self::Sent { volume, node, to, project } => write!(
-                f,
-                "volume {volume} on {node} may be outdated, since a move has sent it to {to}; start \
-                 the agent of {to}, then: {}; or continue with the data on {node}: {}",
-                use_command(volume, to.as_str(), project),
-                use_command(volume, node.as_str(), project)
-            ),
+            Self::Sent { volume, node, to, project, is_connected } => {
+                let step = if *is_connected {
+                    format!("continue with the data on {to}")
+                } else {
+                    format!("start the agent of {to}, then")
+                };
+                write!(
+                    f,
+                    "volume {volume} on {node} may be outdated, since a move has sent it to {to}; \
+                     {step}: {}; or continue with the data on {node}: {}",
+                    use_command(volume, to.as_str(), project),
+                    use_command(volume, node.as_str(), project)
+                )
+            }
             Self::Split { volume, node, other } => write!(
                 f,
                 "volume {volume} is on {node}, and its other data on {other}; bring them together: \

@@ -42,7 +42,7 @@ pub struct DroppedVolume {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UnusedData {
     pub volume: DroppedVolume,
-    nodes: Vec<NodeName>,
+    pub nodes: Vec<NodeName>,
 }
 
 impl UnusedData {

@@ -10,7 +10,7 @@ use super::change::FoundVolume;
 use super::table::{CopyId, Volume, VolumeCopy};
 use crate::model::job::JobSpec;
 use crate::model::name::NodeName;
-use crate::model::node::Node;
+use crate::model::node::{Node, NodeState};
 use crate::model::volume::{VolumeId, VolumeIdentity};
 use crate::state::{ApplyContext, State, cost};
 
@@ -135,6 +135,7 @@ impl State {
             node: copy.node.clone(),
             to: target.node.clone(),
             project: self.volume_project(id),
+            is_connected: self.node(&target.node).is_some_and(|it| it.state == NodeState::Ready),
         }
     }
 

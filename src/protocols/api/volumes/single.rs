@@ -393,6 +393,18 @@ pub(crate) async fn remove_volume(
     let volume = target.as_ref().map(|target| target.volume.clone()).or(recorded.clone());
     let volume = volume.ok_or_else(|| Problem::not_found("volume", format!("{name} on {node}")))?;
     let (id, copy) = copy_of(&volume, &node);
+    if target.is_some()
+        && let Some(record) = catalog.state.volumes().get(&id)
+        && let Some(source) = record.sender_of(&copy)
+        && let Some(command) = catalog.state.use_command(&id.copy(copy.number), "NODE")
+    {
+        let why = format!(
+            "volume {name} on {node} may have the newest data, since a move has sent it there from \
+             {}; first choose the copy to continue with: {command}",
+            source.node
+        );
+        return Err(Problem::conflict(why).into());
+    }
     // The jobs that wait for a lost copy would start without its data, which only a reset allows.
     let is_lost =
         recorded.is_some() && (target.is_none() || catalog.state.lost_copies(&id).contains(&copy));

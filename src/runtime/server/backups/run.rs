@@ -58,8 +58,8 @@ enum BackupRunError {
     #[error("project {0} has no volume to save; see: orch volume ls")]
     NoVolumes(ProjectName),
     /// `restore` is the command that brings the volume back.
-    #[error("its node was removed; restore it: {restore}; or give it up: orch volume rm {volume}")]
-    NodeRemoved { restore: String, volume: String },
+    #[error("its node was removed; restore it: {restore}; or give it up: {reset}")]
+    NodeRemoved { restore: String, reset: String },
     #[error(
         "missing or replaced; see: orch volume status {volume}; if its data is gone, restore it: \
          {restore}"
@@ -370,7 +370,7 @@ impl BackupAttempt<'_> {
         proposed.map(drop).map_err(BackupRunError::Record)
     }
 
-    /// The copy as its node has it now; none if it has moved, or was removed.
+    /// The copy as its node has it now; none if it has moved, was removed, or is lost and unused.
     async fn inspect(
         &self,
         source: &BackupSource,
@@ -381,13 +381,20 @@ impl BackupAttempt<'_> {
         let state = self.controller.state();
         let record = state.volumes().get(volume).and_then(|one| one.copies.get(copy));
         let Some(record) = record else { return Ok(None) };
+        // Replicas may be waiting for an unrecovered copy, although none has it yet.
+        let is_unused = !record.is_unrecovered
+            && state.volumes().get(volume).is_some_and(|one| one.is_unused(copy));
+        if is_unused && state.lost_copies(volume).contains(copy) {
+            return Ok(None);
+        }
         let restore = if state.has(Rule::VolumeOperations) {
             format!("orch volume recover -p {project}")
         } else {
             format!("{} {name} --node NODE", self.plan.id.command("restore"))
         };
         if state.node(&copy.node).is_none() {
-            return Err(BackupRunError::NodeRemoved { restore, volume: name });
+            let reset = format!("orch volume reset {name} --node {} -p {project}", copy.node);
+            return Err(BackupRunError::NodeRemoved { restore, reset });
         }
         state
             .check_unfenced(&copy.node, &volume.copy(copy.number))
@@ -398,10 +405,10 @@ impl BackupAttempt<'_> {
             ..VolumeRequest::default()
         };
         let listed = list(&self.repository, &copy.node, request).await?;
-        let missing =
-            || BackupRunError::CopyLost { restore: restore.clone(), volume: name.clone() };
-        let found =
-            listed.into_iter().find(|one| one.process == volume.is_process).ok_or_else(missing)?;
+        let lost = BackupRunError::CopyLost { restore, volume: name };
+        let Some(found) = listed.into_iter().find(|one| one.process == volume.is_process) else {
+            return if is_unused { Ok(None) } else { Err(lost) };
+        };
         // As for tasks, owning a name gives no access to a volume that was made for others.
         let claim = state.ownership().get(&ClusterName::new(NameKind::Volume, &volume.name));
         if self.plan.spec.scope == BackupScope::Project
@@ -414,7 +421,7 @@ impl BackupAttempt<'_> {
         }
         let identity = found_volume(found, project.clone()).identity;
         if record.is_replaced_by(&identity) {
-            return Err(missing());
+            return if is_unused { Ok(None) } else { Err(lost) };
         }
         let known = state.volumes().get(volume).and_then(|one| one.series_to_save(copy));
         let known = known.as_deref().or(identity.id());

@@ -223,7 +223,7 @@ fn the_warning_outlasts_versions_and_a_purge_until_the_old_volume_is_removed() {
     let expected = "volume data on n0 has data, but is replaced by volume new, which starts empty; \
         to keep the data, mount the old volume again, or stop the new version and copy it: orch \
         volume save data FILE, then: orch volume restore new FILE; if the data is no longer needed \
-        there: orch volume rm data";
+        there: orch volume rm data --node n0";
     assert!(cluster.status_warnings().contains(expected), "{}", cluster.status_warnings());
     cluster.remove_copy("data");
     assert!(!cluster.has_dropped());

@@ -209,9 +209,13 @@ fn with_remedy(id: &JobId, data: &UnusedData) -> String {
     let names = if has_placeholder { "; orch volume ls shows NAME" } else { "" };
     let cause = former.map(|job| format!("this job may be {job} under a new name; "));
     let cause = cause.unwrap_or_default();
+    let node = match data.nodes.as_slice() {
+        [only] => only.as_str(),
+        _ => "NODE",
+    };
     format!(
         "{data}; {cause}to keep the data, mount the old volume again{copy}; if the data is no \
-         longer needed there: orch volume rm {old}{names}"
+         longer needed there: orch volume rm {old} --node {node}{names}"
     )
 }
 

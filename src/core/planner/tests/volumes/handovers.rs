@@ -93,7 +93,8 @@ fn both_ends_of_a_move_have_a_warning_until_a_choice() {
         site.register("n3", 1);
         site.settle();
         let state = &site.cluster.state;
-        assert!(state.handover_warning(&data(), &on("n0")).unwrap().contains(OUTDATED));
+        let warning = state.handover_warning(&data(), &on("n0")).unwrap();
+        assert!(warning.contains(OUTDATED) && !warning.contains("start the agent"), "{warning}");
         assert_eq!(state.volumes().get(&data()).unwrap().sender_of(&on("n3")), Some(&on("n0")));
         site.choose(chosen);
         let state = &site.cluster.state;
