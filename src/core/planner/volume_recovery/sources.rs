@@ -221,10 +221,11 @@ impl<'i> SourceSearch<'i> {
         chosen: Option<RecoverySource<'i>>,
     ) -> Result<RecoverySource<'i>, RecoveryObstacle> {
         let last = self.record(one).and_then(|known| known.backup.as_ref());
-        // The last snapshot that any backup has made of a copy is in its record.
-        let is_newest = last
-            .zip(chosen.as_ref())
-            .is_some_and(|(last, chosen)| !last.is_restored && last.at <= chosen.at());
+        // A copy's record has its last snapshot of any backup, unless writes were lost since.
+        let lost_at = self.state.volumes().writes_lost_at();
+        let is_newest = last.zip(chosen.as_ref()).is_some_and(|(last, chosen)| {
+            !last.is_restored && last.at <= chosen.at() && lost_at.is_none_or(|at| at < last.at)
+        });
         let mut is_withheld = false;
         for plan in self.state.backup_plans().all() {
             let named = &plan.spec.volumes;

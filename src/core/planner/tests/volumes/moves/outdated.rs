@@ -27,7 +27,7 @@ fn restored(old: Site) -> Site {
     site
 }
 
-fn recovered(mut site: Site) -> Site {
+pub(super) fn recovered(mut site: Site) -> Site {
     let name = "s1".parse().unwrap();
     let survivor = Server { id: 1, name, rpc_addr: String::new(), api_addr: String::new() };
     let request =

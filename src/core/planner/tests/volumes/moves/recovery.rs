@@ -229,7 +229,11 @@ fn an_unread_backup_is_skipped_if_another_has_the_last_snapshot() {
     let volume = site.found(&on("n0"));
     site.cluster.apply(VolumeChange::RestoredFrom { node: on("n0").node, volume, backup }.into());
     site.discard_host("n0");
-    for (at, words) in [(2, "s to n"), (1, "can't be read")] {
+    let cases = [(2, false, "s to n"), (1, false, "can't be read"), (2, true, "can't be read")];
+    for (at, has_lost_writes, words) in cases {
+        if has_lost_writes {
+            site = super::outdated::recovered(site);
+        }
         let mut inputs = site.recovery_inputs(vec![saved("s", Timestamp(at), &[("data", "1")])]);
         inputs.repositories.insert(other.clone(), RepositoryContents::Unreadable("lost".into()));
         let lines = site.recovery_lines(&inputs);
