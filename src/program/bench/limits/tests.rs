@@ -31,7 +31,7 @@ fn every_command_has_a_case_and_no_entry_is_too_much() {
     let mut covered = BTreeSet::new();
     for case in cases() {
         let (command, entries) = entries(&mut cluster, case);
-        let variant = if command.contains("_volume") { "change_volumes" } else { command };
+        let variant = if command.contains("volume") { "change_volumes" } else { command };
         covered.insert(variant.replace('_', ""));
         for entry in entries.iter().filter(|_| case.outcome != CaseOutcome::Atomic) {
             let is_small = entry.count_total <= ALLOCATIONS_MAX && entry.bytes_max <= BYTES_MAX;
