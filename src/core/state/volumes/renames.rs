@@ -13,7 +13,7 @@ use xxhash_rust::xxh3::Xxh3;
 use super::dropped::{DroppedVolume, UnusedData};
 use super::history::CopyOriginKind;
 use super::mounts::MountStorage;
-use super::table::VolumeCopy;
+use super::table::{Volume, VolumeCopy};
 use crate::limits::VOLUMES_MAX;
 use crate::model::image::{normalized, repository};
 use crate::model::job::{JobKind, JobSpec, TaskSpec};
@@ -65,6 +65,22 @@ impl LeftVolume<'_> {
         is_related
             && self.purpose.program == purpose.program
             && Path::new(&self.purpose.target) == Path::new(&purpose.target)
+    }
+}
+
+impl Volume {
+    /// The jobs that write to it, each with its purpose if that was kept at the job's deletion.
+    fn writers(&self) -> BTreeMap<&JobId, Option<&MountPurpose>> {
+        if !self.users.is_empty() {
+            let writing = self.users.iter().filter(|(_, user)| user.writes);
+            return writing.map(|(job, user)| (job, user.purpose.as_ref())).collect();
+        }
+        // Only system jobs have it.
+        let writes = self.copies.values().filter_map(|copy| copy.last_write.as_ref());
+        let purpose = |job: &JobId| {
+            self.system_purpose.as_ref().filter(|(own, _)| own == job).map(|(_, purpose)| purpose)
+        };
+        writes.map(|last| (&last.job, purpose(&last.job))).collect()
     }
 }
 
@@ -142,21 +158,20 @@ impl State {
             active.flat_map(|id| self.dropped_volumes.of(id)).map(|one| &one.old).collect();
         let mut left = Vec::new();
         for (id, volume) in self.volumes.all() {
-            let users = volume.users.iter().filter(|(job, user)| user.writes && has_left(job));
-            for (job, user) in users {
+            for (job, kept) in volume.writers().into_iter().filter(|(job, _)| has_left(job)) {
                 let purpose = match self.job(job) {
                     Some(known) => {
                         let mut all = self.mount_purposes(known.spec()).into_iter();
                         all.find(|(own, _)| own == id).map(|(_, purpose)| purpose)
                     }
-                    None => user.purpose.clone(),
+                    None => kept.cloned(),
                 };
                 if let Some(purpose) = purpose
                     && !replaced.contains(&MountStorage::Named(id.clone()))
                     && self.writing_services(id).into_iter().all(has_left)
                     && volume
-                        .kept_copies()
-                        .any(|(copy, _)| !self.copy_status(volume, copy).is_gone())
+                        .copies_with_data()
+                        .any(|copy| !self.copy_status(volume, copy).is_gone())
                 {
                     let writes = volume.copies.values().filter_map(|copy| copy.last_write.as_ref());
                     let written_at = writes.map(|last| last.at).max();
@@ -176,7 +191,8 @@ impl State {
             })
         };
         self.volumes.get(id).is_none_or(|volume| {
-            !volume.has_driver && volume.kept_copies().all(|(_, copy)| is_own(copy))
+            let mut copies = volume.copies_with_data().filter_map(|copy| volume.copies.get(copy));
+            !volume.has_driver && copies.all(is_own)
         })
     }
 
@@ -257,8 +273,10 @@ impl ApplyContext<'_> {
         }
         for (volume, purpose) in self.state.mount_purposes(job.spec()) {
             self.work.add(cost::ROW);
-            let volume = self.state.volumes.get_mut(&volume);
-            if let Some(user) = volume.and_then(|volume| volume.users.get_mut(id)) {
+            let Some(volume) = self.state.volumes.get_mut(&volume) else { continue };
+            if job.spec().kind == JobKind::System {
+                volume.system_purpose = Some((id.clone(), purpose));
+            } else if let Some(user) = volume.users.get_mut(id) {
                 user.purpose = Some(purpose);
             }
         }

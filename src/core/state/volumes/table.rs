@@ -33,6 +33,9 @@ pub struct Volume {
     /// An engine has it with a driver, which its jobs don't state. It then has no copies.
     pub(super) has_driver: bool,
     pub(super) origin: RecordOrigin,
+    /// What the last system job that was deleted had in it, since such a job is not among `users`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) system_purpose: Option<(JobId, MountPurpose)>,
 }
 
 /// Where a record comes from, and so how far it can be trusted.
@@ -403,6 +406,7 @@ impl VolumeTable {
             users: BTreeMap::new(),
             has_driver: false,
             origin,
+            system_purpose: None,
         };
         Arc::make_mut(self.all.entry(id.clone()).or_insert_with(|| Arc::new(new())))
     }

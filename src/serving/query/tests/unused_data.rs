@@ -399,6 +399,28 @@ fn a_job_that_is_renamed_with_its_volume_is_warned_and_a_second_database_is_not(
 }
 
 #[test]
+fn a_system_job_that_is_renamed_with_its_volume_is_warned() {
+    let each = |name: &str, volume: &str| {
+        format!(
+            "{{ job: {name}, per: node, shutdown_delay: 0s, image: 'a:1', \
+             volumes: ['{volume}:/d'] }}"
+        )
+    };
+    for purge in [false, true] {
+        let mut cluster = Cluster::running(5, &each("old", "data"));
+        cluster.deploy(&each("other", "full"));
+        assert_eq!(cluster.planned(&each("db", "new")), "");
+        cluster.apply(Command::StopJob { job: "old".parse().unwrap(), purge });
+        cluster.converge();
+        assert_eq!(cluster.planned(&each("db", "full")), "");
+        let expected = format!("volume data on n0 {REPLACED} volume new");
+        assert!(cluster.planned(&each("db", "new")).contains(&expected));
+        cluster.deploy(&each("db", "new"));
+        assert!(cluster.status_warnings().contains(&expected));
+    }
+}
+
+#[test]
 fn a_compose_service_is_compared_with_orphans_and_with_its_namesake_in_another_project() {
     let file = |name: &str, volume: &str, keys: &str| {
         let usual = format!("image: 'a:1', legacy_environment: compose, volumes: ['{volume}:/pg']");
