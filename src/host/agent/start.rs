@@ -75,8 +75,12 @@ impl TaskStart {
         let started = self.runtime.start(&self.order, reuse).await;
         drop(permit);
         if started.is_ok() {
-            volume_check::record_start(&*self.runtime, &self.order, &self.directories).await;
-            if let Some(text) = self.runtime.take_start_warning(&self.order) {
+            let unchecked =
+                volume_check::record_start(&*self.runtime, &self.order, &self.directories).await;
+            let warnings =
+                self.runtime.take_start_warning(&self.order).into_iter().chain(unchecked);
+            let text = Vec::from_iter(warnings).join("; ");
+            if !text.is_empty() {
                 let warning = converge::Event::Warning { key: self.order.key.clone(), text };
                 let _ = self.events.send(Event::Reconcile(warning)).await;
             }

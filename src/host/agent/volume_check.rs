@@ -12,7 +12,7 @@ mod scan;
 pub(crate) use self::probe::{DiskLayout, ProbeMoment, VolumeProbe};
 pub(crate) use self::records::DirectoryRecords;
 pub(crate) use self::scan::{
-    RECOVERED_FILES, TRANSIENT_TYPES, directory_key, has_files, is_reachable, mounts_in,
+    KERNEL_TYPES, RECOVERED_FILES, directory_key, has_files, is_reachable, mounts_in,
 };
 use super::launch_spec::{LaunchSpec, TaskOwner};
 use super::runtime::{Runtime, RuntimeError};
@@ -93,11 +93,13 @@ async fn check_identities(runtime: &dyn Runtime, order: &LaunchSpec) -> Result<(
 }
 
 /// Records that a task has started, and so may write files before its volumes are listed again.
+/// Returns a warning for the task's status if one of them could not be checked.
 pub(super) async fn record_start(
     runtime: &dyn Runtime,
     order: &LaunchSpec,
     records: &DirectoryRecords,
-) {
+) -> Option<String> {
+    let mut warning = None;
     for mount in &order.spec.volumes {
         let Some(volume) = order.spec.volume_of(mount, None) else { continue };
         // A listing records the directory, and `check` has listed only the expected ones.
@@ -111,7 +113,15 @@ pub(super) async fn record_start(
         if let Err(error) = probed.await {
             tracing::warn!(volume = volume.name, %error, "can't record the contents of a volume");
         }
+        if records.history(&volume).await.is_ok_and(|history| history.has_unread_mounts) {
+            warning = Some(format!(
+                "can't check that the disks of volume {} are mounted, so it may have old files; \
+                 run the agent of {} as root with the engine's directory",
+                volume.name, order.owner.node
+            ));
+        }
     }
+    warning
 }
 
 /// The error for a volume that must not be created.

@@ -9,7 +9,7 @@ use std::thread;
 
 use crate::support::docker::{Volumes, docker, require_image, wait_for_removal};
 use crate::support::shell::Shell;
-use crate::support::{Cluster, program};
+use crate::support::{Cluster, SmallDisk, program};
 
 /// A directory that stands for a disk; unmounted when dropped.
 pub(super) struct BindMount(String);
@@ -119,6 +119,23 @@ fn a_process_waits_for_the_disk_to_which_its_files_were_moved() {
     has_starts(3);
     shell.run("orch volume reset data").ok();
     has_starts(4);
+
+    // An overlay is a disk too, although programs also mount those for themselves.
+    shell.run(&format!("orch stop db --wait; orch volume ls; mkdir lower {volume}/sub")).ok();
+    let store = tempfile::tempdir().unwrap();
+    let _store = SmallDisk::mount(store.path(), "1m");
+    let store = store.path().display();
+    shell.run(&format!("mkdir {store}/upper {store}/work; echo > {store}/upper/rows")).ok();
+    let options = format!("lowerdir=$PWD/lower,upperdir={store}/upper,workdir={store}/work");
+    shell.run(&format!("mount -t overlay -o {options} overlay {volume}/sub")).ok();
+    let overlay = BindMount(format!("{volume}/sub"));
+    shell.run("orch restart db --detach").ok();
+    has_starts(5);
+    shell.run("orch stop db --wait").ok();
+    drop(overlay);
+    shell.run("orch restart db --detach").ok();
+    shell.wait("orch status db | grep 'may not be mounted'");
+    has_starts(5);
     shell.run("orch stop db --purge --wait").ok();
     drop(disk);
 }

@@ -173,11 +173,19 @@ pub(crate) struct DirectoryHistory {
     store: String,
     #[serde(default)]
     pub(super) marks: MarkRecord,
+    /// Neither a scan nor a probe can read its mounts, so old files would pass for the data.
+    #[serde(default)]
+    pub(super) has_unread_mounts: bool,
 }
 
 impl DirectoryHistory {
     pub(super) fn is_empty(&self) -> bool {
-        self.versions.is_empty() && self.marks == MarkRecord::default()
+        self.versions.is_empty() && self.marks == MarkRecord::default() && !self.has_unread_mounts
+    }
+
+    /// Whether it is known that no task has had the volume since its last listing.
+    pub(super) fn is_idle(&self) -> bool {
+        self.versions.last().is_some_and(|current| !current.is_in_use)
     }
 
     /// The directories that a scan has to include.
@@ -203,6 +211,7 @@ impl DirectoryHistory {
         found: DirectoryMap,
         has_entry_before: impl Fn(&str, Duration) -> bool,
     ) {
+        self.has_unread_mounts = false;
         let is_own = |version: &DirectoryVersion| !version.label.differs_from(label);
         let same = self.versions.iter().rposition(|one| is_own(one) && one.is_shown_by(&found));
         let current = match same.or(self.with_data(label)) {

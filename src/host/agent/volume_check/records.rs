@@ -11,7 +11,7 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use super::history::DirectoryHistory;
 use super::probe::{DiskLayout, ProbeMoment, VolumeProbe};
-use super::scan::{global_key, has_entry_before, scan};
+use super::scan::{MountedBy, global_key, has_entry_before, scan};
 use crate::agent::locks::{self, LockKey};
 use crate::env::Offload;
 use crate::env::disk::{replace, sync_directory};
@@ -104,10 +104,16 @@ impl DirectoryRecords {
         let scanned_label = label.clone();
         // A move may have exchanged the directory, and not yet have recorded that.
         let is_staged = !volume.staged.is_empty();
+        let is_process = volume.process;
         let observe = move |history: &mut DirectoryHistory| {
+            let mounted_by = if is_process && !history.is_idle() {
+                MountedBy::OperatorOrTask
+            } else {
+                MountedBy::Operator
+            };
             if !is_staged
                 && (may_record || !history.is_empty())
-                && let Ok(found) = scan(&directory, history.paths())
+                && let Ok(found) = scan(&directory, &history.paths(), mounted_by)
             {
                 if let Ok(store) = global_key(directory.ancestors().nth(2).unwrap_or(&directory)) {
                     history.observe_store(store);
@@ -165,6 +171,11 @@ impl DirectoryRecords {
     ) {
         self.update(volume, move |history| history.observe_probe(&listed, probe, layout, moment))
             .await;
+    }
+
+    /// Records whether a probe has failed to read the mounts of a volume.
+    pub(crate) async fn set_unread_mounts(&self, volume: &VolumeId, are_unread: bool) {
+        self.update(volume, move |history| history.has_unread_mounts = are_unread).await;
     }
 
     /// Records that a task has started on a volume that was just listed.

@@ -15,9 +15,10 @@ use serde::{Deserialize, Serialize};
 pub(super) const TOP: &str = "";
 /// A tree with more entries counts as one with files.
 const ENTRIES_SEARCHED: usize = 4096;
-/// The types of file systems that programs mount for their own run.
-pub(crate) const TRANSIENT_TYPES: [&str; 7] =
-    ["overlay", "fuse", "squashfs", "proc", "sysfs", "devtmpfs", "devpts"];
+/// The types of file systems that never have a volume's data.
+pub(crate) const KERNEL_TYPES: [&str; 4] = ["proc", "sysfs", "devtmpfs", "devpts"];
+/// The types of file systems that an operator mounts as disks, and programs for their own run.
+const AMBIGUOUS_TYPES: [&str; 3] = ["overlay", "fuse", "squashfs"];
 const MEMORY_TYPE: &str = "tmpfs";
 /// What `fsck` has recovered does not show that a disk is the one with the data.
 pub(crate) const RECOVERED_FILES: &str = "lost+found";
@@ -36,6 +37,12 @@ pub(super) struct DirectoryFacts {
     pub(super) mount_depth: usize,
 }
 
+impl DirectoryFacts {
+    fn absent() -> Self {
+        Self { is_root: true, ..Self::default() }
+    }
+}
+
 /// The directories of a volume, by their relative paths.
 pub(super) type DirectoryMap = BTreeMap<String, DirectoryFacts>;
 
@@ -44,6 +51,16 @@ pub(crate) struct MountEntry {
     pub(crate) point: PathBuf,
     /// Its type, up to a dot.
     kind: String,
+    /// The directory in which an overlay stores its changes.
+    upper: Option<PathBuf>,
+}
+
+/// Who may have mounted the file systems in a volume that no scan has found before.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum MountedBy {
+    /// No process has the volume, and what a container mounts does not reach the host.
+    Operator,
+    OperatorOrTask,
 }
 
 /// The file systems at or below a path that has no links.
@@ -57,7 +74,9 @@ pub(crate) fn mounts_in(path: &Path) -> io::Result<Vec<MountEntry>> {
         let mut fields = line.split(' ').skip(1);
         let point = PathBuf::from(fields.next()?.replace("\\040", " "));
         let kind = fields.next()?.split('.').next()?.to_owned();
-        Some(MountEntry { point, kind })
+        let upper = fields.next()?.split(',').find_map(|option| option.strip_prefix("upperdir="));
+        let upper = upper.map(|path| PathBuf::from(path.replace("\\040", " ")));
+        Some(MountEntry { point, kind, upper })
     });
     Ok(mounts.filter(|mount| mount.point.starts_with(path)).collect())
 }
@@ -130,7 +149,7 @@ pub(super) fn has_entry_before(directory: &Path, time: Duration) -> io::Result<b
 
 /// Whether the agent can scan a volume's directory.
 pub(crate) fn is_reachable(path: &Path) -> bool {
-    scan(path, BTreeSet::new()).is_ok()
+    scan(path, &BTreeSet::new(), MountedBy::OperatorOrTask).is_ok()
 }
 
 /// Like [`directory_key`], but also among file systems: the top directories of two new ones can have
@@ -146,24 +165,34 @@ pub(super) fn global_key(path: &Path) -> io::Result<String> {
 ///
 /// # Errors
 /// The agent can't reach them, as in a container or without root.
-pub(super) fn scan(path: &Path, known: BTreeSet<String>) -> io::Result<DirectoryMap> {
+pub(super) fn scan(
+    path: &Path,
+    known: &BTreeSet<String>,
+    mounted_by: MountedBy,
+) -> io::Result<DirectoryMap> {
     let top = match path.canonicalize() {
         // The disk that is missing may be that of the parent, or the target of a link.
         Err(error)
             if error.kind() == io::ErrorKind::NotFound
                 && path.parent().is_some_and(Path::is_dir) =>
         {
-            let absent = DirectoryFacts { is_root: true, ..DirectoryFacts::default() };
-            return Ok(DirectoryMap::from([(TOP.to_owned(), absent)]));
+            return Ok(DirectoryMap::from([(TOP.to_owned(), DirectoryFacts::absent())]));
         }
         top => top?,
     };
     let mut roots = BTreeSet::from([TOP.to_owned()]);
     let mut in_memory = BTreeSet::new();
     let mounts = mounts_in(Path::new("/"))?;
-    for MountEntry { point, kind } in &mounts {
+    for MountEntry { point, kind, upper } in &mounts {
         let Some(relative) = point.strip_prefix(&top).ok().and_then(Path::to_str) else { continue };
-        if !TRANSIENT_TYPES.contains(&kind.as_str()) {
+        let is_disk = if AMBIGUOUS_TYPES.contains(&kind.as_str()) {
+            // The data of such an overlay is in the volume, also if a crashed task has left it.
+            let is_stored_inside = upper.as_ref().is_some_and(|upper| upper.starts_with(&top));
+            !is_stored_inside && (mounted_by == MountedBy::Operator || known.contains(relative))
+        } else {
+            !KERNEL_TYPES.contains(&kind.as_str())
+        };
+        if is_disk {
             roots.insert(relative.to_owned());
         }
         if kind.as_str() == MEMORY_TYPE && relative != TOP {
@@ -171,9 +200,13 @@ pub(super) fn scan(path: &Path, known: BTreeSet<String>) -> io::Result<Directory
         }
     }
     let mut found = DirectoryMap::new();
-    for relative in roots.union(&known) {
+    for relative in roots.union(known) {
         let path = top.join(relative);
         if relative != TOP && !path.symlink_metadata().is_ok_and(|facts| facts.is_dir()) {
+            // A disk that is mounted and does not answer must not be forgotten.
+            if roots.contains(relative) && known.contains(relative) && path.try_exists().is_err() {
+                found.insert(relative.clone(), DirectoryFacts::absent());
+            }
             continue;
         }
         // A subdirectory in memory, as for temporary files, is new and empty after each reboot.

@@ -17,7 +17,7 @@ use crate::agent::docker::client::Client as Engine;
 use crate::agent::docker::create::start_existing;
 use crate::agent::docker::engine::error;
 use crate::agent::runtime::RuntimeError;
-use crate::agent::volume_check::{DiskLayout, TRANSIENT_TYPES};
+use crate::agent::volume_check::{DiskLayout, KERNEL_TYPES};
 
 /// The label of these containers, and the start of their names.
 const LABEL: &str = "orch-mount-table";
@@ -75,7 +75,7 @@ fn parse_layout(output: &str, path: &str) -> DiskLayout {
             let count = |point: &&Path| point.components().count();
             let on_path = points.iter().filter(|point| path.starts_with(point)).map(count).max();
             depth = on_path.or(points.iter().map(count).min()).unwrap_or(0);
-        } else if TRANSIENT_TYPES.contains(&row.kind) {
+        } else if KERNEL_TYPES.contains(&row.kind) {
             continue;
         }
         let prefix = format!("{} ", row.point.display());
@@ -223,11 +223,12 @@ mod tests {
              3 0 8:16 / /volume ro master:3 - xfs /dev/sdb rw\n\
              4 3 8:32 / /volume/wal ro - xfs /dev/sdc rw\n\
              5 3 0:44 / /volume/remote ro - fuse.sshfs host: rw\n\
-             /volume/wal 128-7\n/volume 128-6\n"
+             6 3 0:45 / /volume/proc ro - proc proc rw\n\
+             /volume/remote 1-0\n/volume/wal 128-7\n/volume 128-6\n"
             ),
             path,
         );
-        assert_eq!(Vec::from_iter(mounted.keys.values()), ["/ 128-6", "/ 128-7"]);
+        assert_eq!(Vec::from_iter(mounted.keys.values()), ["/ 128-6", "/ 1-0", "/ 128-7"]);
         assert_eq!([bare.depth, mounted.depth], [2, 5]);
         image().unwrap();
     }

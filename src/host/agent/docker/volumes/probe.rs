@@ -118,6 +118,7 @@ impl VolumeOperation {
                 None
             }
         };
+        records.set_unread_mounts(&id, layout.is_none()).await;
         match probe {
             Ok(probe) => records.record_probe(&id, identity, probe, layout, moment).await,
             Err(why @ RuntimeError::Unavailable(_)) => return Err(why),
