@@ -1,6 +1,8 @@
 //! The house rules that the compiler does not hold: which package may build on which, what must be
 //! absent where, how long a file may be. Each failure names the file, the line and the rule.
 
+mod trust;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};

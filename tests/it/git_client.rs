@@ -102,8 +102,8 @@ async fn a_servers_own_certificate_is_trusted_for_its_host_until_it_expires() {
         (authority(named("127.0.0.1"), "git"), false, None),
         (authority(CertificateParams::default(), "127.0.0.1"), false, None),
         (named("127.0.0.1"), true, None),
-        (authority(named("other.example"), "git"), false, Some("is not for the URL's host;")),
-        (expired, true, Some("has expired;")),
+        (authority(named("other.example"), "git"), false, Some("is for other names")),
+        (expired, true, Some("has expired")),
     ] {
         let signing_key = KeyPair::generate().unwrap();
         let cert = if is_issued {

@@ -45,7 +45,7 @@ impl ClusterCredentials {
     pub fn on_server(dir: &Path) -> Self {
         let local = store::local(dir).unwrap();
         let authorities = Authorities::parse(&std::fs::read(local.authorities).unwrap()).unwrap();
-        let mut tls = client::config(Some(&authorities)).unwrap();
+        let mut tls = client::api_config(Some(&authorities)).unwrap();
         tls.time_provider = Arc::new(VirtualTime);
         tls.resumption = rustls::client::Resumption::disabled();
         Self { tls: Arc::new(tls), token: local.secret, agent_secret: None, joins: Arc::default() }

@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use rustls::RootCertStore;
-use rustls::server::{ResolvesServerCert, WebPkiClientVerifier};
+use orch_env::tls::{ClientTrust, TrustedCertificates};
+use rustls::server::ResolvesServerCert;
 use rustls::sign::SingleCertAndKey;
 use tokio_rustls::TlsAcceptor;
 use x509_parser::asn1_rs::{Any, ToDer};
@@ -73,25 +73,20 @@ pub fn acceptor(
         (None, None) => return Err(TlsError::Pair("both are missing".to_owned())),
     };
     let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let builder = rustls::ServerConfig::builder_with_provider(provider.clone())
+    let builder = rustls::ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .map_err(|error| TlsError::Pair(error.to_string()))?;
     let builder = match &files.client_ca {
         None => builder.with_no_client_auth(),
         Some(path) => {
-            let mut roots = RootCertStore::empty();
             let read = auth::web::certificates(path).map_err(|error| match error {
                 KeyPairError::File { reason, .. } | KeyPairError::Pair { reason, .. } => {
                     of_client_ca(path, reason)
                 }
             })?;
-            for root in read {
-                roots.add(root).map_err(|error| of_client_ca(path, error))?;
-            }
-            let verifier = WebPkiClientVerifier::builder_with_provider(roots.into(), provider)
-                .build()
-                .map_err(|error| of_client_ca(path, error))?;
-            builder.with_client_cert_verifier(verifier)
+            let trusted =
+                TrustedCertificates::new(read).map_err(|error| of_client_ca(path, error))?;
+            builder.with_client_cert_verifier(Arc::new(ClientTrust::Given(trusted)))
         }
     };
     Ok(TlsAcceptor::from(Arc::new(builder.with_cert_resolver(resolver))))

@@ -223,7 +223,7 @@ impl ApiClient {
     pub(super) fn new(login: ClusterConnection, clock: SharedClock) -> Result<Self, Failure> {
         super::command::install_crypto();
         let hosts = HostResolver::default();
-        let mut tls = auth::client::config(login.authorities.as_ref())
+        let mut tls = auth::client::api_config(login.authorities.as_ref())
             .map_err(|error| Failure::failed(error.to_string()))?;
         if let Some(files) = certificate()? {
             let pair = auth::web::pair(&files);
@@ -304,7 +304,8 @@ impl ApiClient {
 
     /// An HTTP client for hosts other than orch's servers, without the cluster's authorities.
     pub(super) fn external_http(&self) -> Result<reqwest::Client, Failure> {
-        let tls = auth::client::config(None).map_err(|error| Failure::failed(error.to_string()))?;
+        let tls = auth::client::outside_config(None)
+            .map_err(|error| Failure::failed(error.to_string()))?;
         build_client(builder(&self.hosts, tls))
     }
 

@@ -75,7 +75,8 @@ impl AuditExports<'_> {
 
     fn tls(&self) -> io::Result<(ClientConfig, Arc<ClientCertificate>)> {
         let certificate = ClientCertificate::new(self.config.certificate.clone());
-        let mut tls = client::config(self.config.authorities.as_ref()).map_err(io::Error::other)?;
+        let mut tls =
+            client::outside_config(self.config.authorities.as_ref()).map_err(io::Error::other)?;
         tls.client_auth_cert_resolver = certificate.clone();
         // A resumed session would not show a renewed certificate.
         tls.resumption = Resumption::disabled();

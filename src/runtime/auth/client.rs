@@ -1,24 +1,16 @@
-//! TLS of the API's clients: which servers they accept.
+//! The settings of clients: the authorities that they trust, and where credentials may be sent.
 
 use std::net::IpAddr;
-use std::sync::{Arc, OnceLock};
 
 use reqwest::Url;
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::verify_server_name;
-use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
+use rustls::ClientConfig;
+use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::server::ParsedCertificate;
-use rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, Error as TlsError, SignatureScheme,
-};
-use rustls_platform_verifier::Verifier as HostVerifier;
-use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use super::authority::to_pem;
-use super::credentials::{CredentialsError, provider, verifier};
+use super::credentials::{CredentialsError, verifier};
 use super::members::server_name;
+use crate::tls::{ServerTrust, TrustedCertificates, client_config};
 
 /// Why a text has no usable certificates.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -59,139 +51,32 @@ impl Authorities {
     pub fn to_text(&self) -> String {
         self.0.iter().map(|certificate| to_pem(certificate)).collect()
     }
+
+    fn trusted(&self) -> TrustedCertificates {
+        TrustedCertificates::of_valid(self.0.clone())
+    }
 }
 
-/// The configuration of a client that trusts these authorities, or else those of its host, which
-/// are only read at the first connection with TLS.
-///
-/// An authority of a cluster signs for members alone, so its servers are also accepted at addresses
-/// that their certificates don't name.
-///
-/// # Errors
-/// The certificates can't be used.
-pub fn config(authorities: Option<&Authorities>) -> Result<ClientConfig, CredentialsError> {
-    trusting(match authorities {
-        Some(authorities) => TrustRoots::Cluster(verifier(&authorities.0)?, authorities.clone()),
-        None => TrustRoots::Host(OnceLock::new()),
-    })
-}
-
-/// As [`config`], for a server outside the cluster: its certificate must name its address.
+/// The configuration of a client that trusts these authorities, or else those of its host. A
+/// server's certificate must name the address that is called.
 ///
 /// # Errors
-/// The certificates can't be used.
-pub fn outside_config(authorities: &Authorities) -> Result<ClientConfig, CredentialsError> {
-    trusting(TrustRoots::Outside(verifier(&authorities.0)?, authorities.clone()))
+/// TLS can't be set up.
+pub fn outside_config(authorities: Option<&Authorities>) -> Result<ClientConfig, CredentialsError> {
+    let trust = authorities.map_or(ServerTrust::Host, |given| ServerTrust::Given(given.trusted()));
+    client_config(trust).map_err(CredentialsError::new)
 }
 
-fn trusting(roots: TrustRoots) -> Result<ClientConfig, CredentialsError> {
-    let provider = provider();
-    let algorithms = provider.signature_verification_algorithms;
-    let mut config = ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
-        .map_err(CredentialsError::new)?
-        .dangerous()
-        .with_custom_certificate_verifier(Arc::new(ApiServerVerifier { roots, algorithms }))
-        .with_no_client_auth();
-    config.alpn_protocols = vec![b"http/1.1".to_vec()];
-    Ok(config)
-}
-
-#[derive(Debug)]
-enum TrustRoots {
-    Cluster(Arc<dyn ServerCertVerifier>, Authorities),
-    Outside(Arc<dyn ServerCertVerifier>, Authorities),
-    Host(OnceLock<Result<HostVerifier, TlsError>>),
-}
-
-#[derive(Debug)]
-struct ApiServerVerifier {
-    roots: TrustRoots,
-    algorithms: WebPkiSupportedAlgorithms,
-}
-
-/// Checks a server's certificate that is itself among the trusted ones. `openssl req -x509` marks it
-/// as an authority, which webpki refuses of a server, and by default gives it only a common name.
-fn verify_trusted(
-    certificate: &CertificateDer<'_>,
-    name: &ServerName<'_>,
-    now: UnixTime,
-) -> Result<ServerCertVerified, TlsError> {
-    let (_, parsed) =
-        X509Certificate::from_der(certificate).map_err(|_| CertificateError::BadEncoding)?;
-    let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
-    if now < parsed.validity().not_before.timestamp() {
-        return Err(CertificateError::NotValidYet.into());
-    }
-    if now > parsed.validity().not_after.timestamp() {
-        return Err(CertificateError::Expired.into());
-    }
-    let mut common = parsed.subject().iter_common_name().filter_map(|one| one.as_str().ok());
-    let is_named = matches!(parsed.subject_alternative_name(), Ok(None))
-        && common.any(|one| one.eq_ignore_ascii_case(&name.to_str()));
-    if !is_named {
-        verify_server_name(&ParsedCertificate::try_from(certificate)?, name)?;
-    }
-    Ok(ServerCertVerified::assertion())
-}
-
-impl ServerCertVerifier for ApiServerVerifier {
-    fn verify_server_cert(
-        &self,
-        end_entity: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        name: &ServerName<'_>,
-        ocsp: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, TlsError> {
-        let cluster = match &self.roots {
-            TrustRoots::Cluster(_, trusted) | TrustRoots::Outside(_, trusted)
-                if trusted.0.iter().any(|one| one == end_entity) =>
-            {
-                return verify_trusted(end_entity, name, now);
-            }
-            TrustRoots::Cluster(cluster, _) => cluster,
-            TrustRoots::Outside(outside, _) => {
-                return outside.verify_server_cert(end_entity, intermediates, name, ocsp, now);
-            }
-            TrustRoots::Host(host) => {
-                let host = host.get_or_init(|| HostVerifier::new(provider()));
-                let host = host.as_ref().map_err(Clone::clone)?;
-                return host.verify_server_cert(end_entity, intermediates, name, ocsp, now);
-            }
-        };
-        let by_name = cluster.verify_server_cert(end_entity, intermediates, name, ocsp, now);
-        let Err(TlsError::InvalidCertificate(
-            CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
-        )) = &by_name
-        else {
-            return by_name;
-        };
-        let role = server_name().map_err(|error| TlsError::General(error.to_string()))?;
-        cluster.verify_server_cert(end_entity, intermediates, &role, ocsp, now).or(by_name)
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, TlsError> {
-        verify_tls12_signature(message, cert, dss, &self.algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, TlsError> {
-        verify_tls13_signature(message, cert, dss, &self.algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
-    }
+/// As [`outside_config`], for a client of orch's API. An authority of a cluster signs for members
+/// alone, so its servers are also accepted at addresses that their certificates don't name.
+///
+/// # Errors
+/// TLS can't be set up.
+pub fn api_config(authorities: Option<&Authorities>) -> Result<ClientConfig, CredentialsError> {
+    let Some(authorities) = authorities else { return outside_config(None) };
+    let shared = server_name().map_err(CredentialsError::new)?;
+    client_config(ServerTrust::Cluster(authorities.trusted(), shared))
+        .map_err(CredentialsError::new)
 }
 
 /// Whether the host of a URL is this machine, so that credentials may go there without TLS.
@@ -230,6 +115,9 @@ pub fn private_url(text: &str) -> Result<Url, PrivateUrlError> {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
+    use rustls::pki_types::ServerName;
     use tokio_rustls::{TlsAcceptor, TlsConnector};
 
     use super::*;
@@ -257,7 +145,7 @@ mod tests {
 
     /// Connects to `name`; returns the client's error.
     async fn connect(acceptor: &TlsAcceptor, trusted: &str, name: &str) -> Result<(), String> {
-        let config = config(Some(&Authorities::parse(trusted.as_bytes()).unwrap())).unwrap();
+        let config = api_config(Some(&Authorities::parse(trusted.as_bytes()).unwrap())).unwrap();
         let (near, far) = tokio::io::duplex(64 << 10);
         let name = ServerName::try_from(name.to_owned()).unwrap();
         let client = TlsConnector::from(Arc::new(config)).connect(name, near);
@@ -277,6 +165,19 @@ mod tests {
         let (own, agent) = cluster(MemberRole::Agent);
         for name in ["s1.example", "10.0.0.1"] {
             connect(&agent, &own, name).await.unwrap_err();
+        }
+    }
+
+    #[tokio::test]
+    async fn a_server_outside_the_cluster_needs_the_name_that_is_called() {
+        let (own, server) = cluster(MemberRole::Server);
+        let config = outside_config(Some(&Authorities::parse(own.as_bytes()).unwrap())).unwrap();
+        let connector = TlsConnector::from(Arc::new(config));
+        for (name, is_accepted) in [("s1.example", true), ("id.example", false)] {
+            let (near, far) = tokio::io::duplex(64 << 10);
+            let client = connector.connect(ServerName::try_from(name).unwrap(), near);
+            let (client, _) = tokio::join!(client, server.accept(far));
+            assert_eq!(client.is_ok(), is_accepted, "{name}");
         }
     }
 

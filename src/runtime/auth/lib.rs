@@ -6,7 +6,7 @@
 
 #![cfg_attr(test, expect(clippy::disallowed_methods, reason = "unit tests are not simulated"))]
 
-use orch_env::{clock, disk, fault, net, remedy};
+use orch_env::{clock, disk, fault, net, remedy, tls};
 use orch_model as model;
 use orch_rpc as rpc;
 

@@ -15,9 +15,9 @@ use tokio_rustls::TlsAcceptor;
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
-use super::client_certs::AnyClientVerifier;
 use super::config::WebFiles;
 use super::credentials::{Credentials, provider};
+use crate::tls::ClientTrust;
 
 /// Interval at which the files are checked for changes.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(5);
@@ -200,11 +200,8 @@ pub fn acceptor(
     certificate: Arc<WebCertificate>,
     asks: bool,
 ) -> Result<TlsAcceptor, rustls::Error> {
-    let clients = if asks {
-        Arc::new(AnyClientVerifier(provider().signature_verification_algorithms))
-    } else {
-        WebPkiClientVerifier::no_client_auth()
-    };
+    let clients =
+        if asks { Arc::new(ClientTrust::Deferred) } else { WebPkiClientVerifier::no_client_auth() };
     let mut config = ServerConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()?
         .with_client_cert_verifier(clients)

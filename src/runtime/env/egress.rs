@@ -9,6 +9,7 @@ mod filter;
 mod mail;
 mod message;
 mod os;
+mod smtp_connection;
 
 use std::fmt::Debug;
 use std::sync::{Arc, OnceLock};

@@ -19,6 +19,7 @@ pub mod egress;
 pub mod staged_binaries;
 pub mod remedy;
 pub mod retry;
+pub mod tls;
 pub mod work;
 pub mod workers;
 

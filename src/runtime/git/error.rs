@@ -1,6 +1,7 @@
 //! Why a repository can't be read.
 
-use crate::env::egress::{EgressError, causes};
+use crate::env::egress::EgressError;
+use crate::env::tls::CertificateRefusal;
 use crate::limits::GIT_TEXT_CHARS_MAX;
 use crate::model::time::Millis;
 
@@ -48,28 +49,13 @@ impl From<EgressError> for GitError {
                 "the Git server has an address that only this host can reach; use another one"
                     .to_owned(),
             ),
-            other => Self::Connection(explain_certificate(other.to_string())),
+            EgressError::Certificate(CertificateRefusal::Untrusted) => Self::Connection(
+                "its certificate is not trusted; pass it, or that of its authority, as --ca"
+                    .to_owned(),
+            ),
+            other => Self::Connection(other.to_string()),
         }
     }
-}
-
-/// Replaces the TLS library's words for a refused certificate, and adds the remedy.
-fn explain_certificate(cause: String) -> String {
-    let Some(why) = causes::certificate_refusal(&cause) else { return cause };
-    let explained = if causes::is_for_other_host(why) {
-        "is not for the URL's host; use a host that it names, or add this one to its subjectAltName"
-    } else if causes::is_expired(why) {
-        "has expired; renew it"
-    } else if causes::is_not_valid_yet(why) {
-        "is not valid yet; check the clocks"
-    } else if causes::is_untrusted(why) {
-        "is not trusted; pass it, or that of its authority, as --ca"
-    } else if causes::is_version_1(why) {
-        "has X.509 version 1; issue one with a subjectAltName"
-    } else {
-        return format!("its certificate can't be used ({why}); issue a new one for a TLS server");
-    };
-    format!("its certificate {explained}")
 }
 
 /// A text from the outside as one short line.

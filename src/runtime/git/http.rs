@@ -71,7 +71,7 @@ impl HttpTransport {
 
     /// None if `pem` has no certificates, or an invalid one.
     pub(crate) fn trust(&mut self, pem: &[u8]) -> Option<()> {
-        let tls = Some(outside_config(&Authorities::parse(pem).ok()?).ok()?);
+        let tls = Some(outside_config(Some(&Authorities::parse(pem).ok()?)).ok()?);
         self.client =
             EgressClient::new(&self.egress, EgressRules { tls, ..EgressRules::new(self.route) });
         Some(())

@@ -23,6 +23,7 @@ mod secrets;
 mod teams;
 mod tokens;
 mod topics;
+mod trust;
 mod verbs;
 mod web;
 

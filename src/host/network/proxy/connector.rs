@@ -1,15 +1,12 @@
 //! Opens connections to replicas: TCP, then the PROXY protocol and TLS if the route has them.
 
 use std::io;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 use std::time::Duration;
 
-use rustls::client::WebPkiServerVerifier;
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{self, CryptoProvider};
+use rustls::ClientConfig;
 use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
+use rustls::pki_types::{CertificateDer, ServerName};
 use tokio::io::AsyncWriteExt as _;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
@@ -18,15 +15,13 @@ use super::backend::Backend;
 use super::proxy_protocol::{self, AddressPair};
 use super::replica::Replica;
 use super::replica_stream::ReplicaStream;
+use crate::env::tls::{CertificateRefusal, ServerTrust, TrustedCertificates, client_config};
 use crate::model::agent::DOMAIN;
 use crate::model::route_rules::Upstream;
 use crate::net::Connection;
 
 /// Timeout for the TLS handshake, with a client or a replica.
 pub(super) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-
-static PROVIDER: LazyLock<Arc<CryptoProvider>> =
-    LazyLock::new(|| crypto::ring::default_provider().into());
 
 /// Connects for one client.
 pub(super) struct Connector<'a> {
@@ -72,13 +67,12 @@ impl Connector<'_> {
 
 /// A failed handshake, with its remedy.
 fn explain(error: &io::Error) -> String {
-    use rustls::CertificateError::{Other, UnknownIssuer};
-    match error.get_ref().and_then(|inner| inner.downcast_ref()) {
-        Some(rustls::Error::InvalidCertificate(Other(_) | UnknownIssuer)) => {
-            format!("its certificate is self-signed or not trusted ({error}); check ca")
+    match CertificateRefusal::find(error) {
+        Some(CertificateRefusal::Untrusted) => {
+            "its certificate is self-signed or not trusted; check ca".to_owned()
         }
-        Some(rustls::Error::InvalidCertificate(_)) => format!("{error}; check ca and server_name"),
-        _ => format!("{error}; if the replica has no TLS, remove upstream: https"),
+        Some(refusal) => format!("its certificate {refusal}; check ca and server_name"),
+        None => format!("{error}; if the replica has no TLS, remove upstream: https"),
     }
 }
 
@@ -102,94 +96,20 @@ impl UpstreamTls {
             || format!("{}.{}.{DOMAIN}", backend.job, backend.project),
             ToString::to_string,
         );
-        let pem = rules.ca.as_deref().unwrap_or_default().as_bytes();
-        let pinned = CertificateDer::pem_slice_iter(pem).collect::<Result<Vec<_>, _>>()?;
-        let authorities: Option<Arc<dyn ServerCertVerifier>> = if rules.insecure {
-            None
-        } else if rules.ca.is_some() {
-            let mut roots = RootCertStore::empty();
-            pinned.iter().try_for_each(|one| roots.add(one.clone()))?;
-            Some(
-                WebPkiServerVerifier::builder_with_provider(roots.into(), PROVIDER.clone())
-                    .build()?,
-            )
-        } else {
-            Some(Arc::new(rustls_platform_verifier::Verifier::new(PROVIDER.clone())?))
-        };
-        let config = ClientConfig::builder_with_provider(PROVIDER.clone())
-            .with_safe_default_protocol_versions()?
-            .dangerous()
-            .with_custom_certificate_verifier(Arc::new(ReplicaVerifier { pinned, authorities }))
-            .with_no_client_auth();
+        let config = client_config(match &rules.ca {
+            _ if rules.insecure => ServerTrust::Any,
+            Some(pem) => {
+                let given: Result<Vec<_>, _> =
+                    CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
+                ServerTrust::Pinned(TrustedCertificates::new(given?)?)
+            }
+            None => ServerTrust::Host,
+        })?;
         let configs = ["http/1.1", "h2"].map(|protocol| {
             let mut config = config.clone();
             config.alpn_protocols = vec![protocol.into()];
             Arc::new(config)
         });
         Ok(Self { name: name.try_into()?, configs })
-    }
-}
-
-#[derive(Debug)]
-struct ReplicaVerifier {
-    /// Accepted as they are: webpki refuses the self-signed certificates that `openssl req` makes.
-    pinned: Vec<CertificateDer<'static>>,
-    /// None: any certificate is accepted.
-    authorities: Option<Arc<dyn ServerCertVerifier>>,
-}
-
-impl ServerCertVerifier for ReplicaVerifier {
-    fn verify_server_cert(
-        &self,
-        own: &CertificateDer<'_>,
-        chain: &[CertificateDer<'_>],
-        name: &ServerName<'_>,
-        ocsp: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        match &self.authorities {
-            Some(authorities) if !self.pinned.contains(own) => {
-                authorities.verify_server_cert(own, chain, name, ocsp, now)
-            }
-            _ => Ok(ServerCertVerified::assertion()),
-        }
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        own: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        match self.authorities {
-            Some(_) => crypto::verify_tls12_signature(
-                message,
-                own,
-                signature,
-                &PROVIDER.signature_verification_algorithms,
-            ),
-            None => Ok(HandshakeSignatureValid::assertion()),
-        }
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        own: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        match self.authorities {
-            Some(_) => crypto::verify_tls13_signature(
-                message,
-                own,
-                signature,
-                &PROVIDER.signature_verification_algorithms,
-            ),
-            None => Ok(HandshakeSignatureValid::assertion()),
-        }
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        PROVIDER.signature_verification_algorithms.supported_schemes()
     }
 }

@@ -4,14 +4,15 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use rustls::ClientConnection;
 use rustls::pki_types::ServerName;
-use rustls::{ClientConfig, ClientConnection, RootCertStore, crypto};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
 
 use super::backend::Backend;
 use super::connector::Connector;
 use super::replica::Replica;
+use crate::env::tls::{ServerTrust, client_config};
 use crate::model::expose::Mode;
 use crate::net::Connection;
 
@@ -86,11 +87,8 @@ async fn greets_or_closes(connected: io::Result<Connection>) -> io::Result<()> {
 
 /// The first message of a TLS handshake.
 fn client_hello(host: &str) -> Option<Vec<u8>> {
-    let config = ClientConfig::builder_with_provider(Arc::new(crypto::ring::default_provider()))
-        .with_safe_default_protocol_versions()
-        .ok()?
-        .with_root_certificates(RootCertStore::empty())
-        .with_no_client_auth();
+    let mut config = client_config(ServerTrust::Any).ok()?;
+    config.alpn_protocols.clear();
     let name = ServerName::try_from(host.to_owned()).ok()?;
     let mut hello = Vec::new();
     ClientConnection::new(Arc::new(config), name).ok()?.write_tls(&mut hello).ok()?;

@@ -10,7 +10,7 @@ use super::error::SourceError;
 use super::instances;
 use super::saved::from_json;
 use super::storage::MarathonState;
-use crate::env::root_cause;
+use crate::env::tls::explain;
 use crate::limits::MARATHON_SOURCE_BYTES_MAX;
 
 /// Timeout for a complete response; a large Marathon needs long to list all groups.
@@ -93,7 +93,7 @@ async fn body(response: Response, place: &str) -> Result<Vec<u8>, SourceError> {
 /// The innermost cause. Outer messages repeat the URL, which may contain a password.
 fn cause(error: &reqwest::Error) -> String {
     match std::error::Error::source(error) {
-        Some(source) => root_cause(source),
+        Some(source) => explain(source),
         None if error.is_timeout() => "timed out".into(),
         None => "no response".into(),
     }

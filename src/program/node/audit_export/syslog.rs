@@ -15,6 +15,7 @@ use tokio_rustls::TlsConnector;
 use super::AuditReceiver;
 use super::certificate::ClientCertificate;
 use crate::env::egress::Url;
+use crate::env::tls::explain;
 use crate::view::audit::AuditRow;
 
 /// How long a receiver may take to close its end.
@@ -97,7 +98,8 @@ async fn send(
         "tls" => {
             let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
             let stream = TcpStream::connect(address).await?;
-            let mut stream = TlsConnector::from(tls.clone()).connect(name, stream).await?;
+            let connected = TlsConnector::from(tls.clone()).connect(name, stream).await;
+            let mut stream = connected.map_err(|error| io::Error::other(explain(&error)))?;
             // With TLS 1.3, the receiver checks the client after the handshake; and it may refuse
             // with an orderly close, which after the rows would look like their acceptance.
             if certificate.was_requested()

@@ -1,22 +1,19 @@
 //! Sends mail by SMTP, to the same addresses that restricted HTTP clients reach.
 
 use std::fmt;
-use std::time::Duration;
 
 use lettre::Message;
 use lettre::message::Mailbox;
 use lettre::message::header::ContentType;
 use lettre::transport::smtp;
 use lettre::transport::smtp::authentication::{Credentials, Mechanism};
-use lettre::transport::smtp::client::{AsyncSmtpConnection, TlsParameters};
 use lettre::transport::smtp::commands;
-use lettre::transport::smtp::extension::{ClientId, MailBodyParameter, MailParameter};
+use lettre::transport::smtp::extension::{MailBodyParameter, MailParameter};
 
+use super::smtp_connection::connect;
 use super::{EgressError, Loopback};
 use crate::root_cause;
-
-/// For each address of the server.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+use crate::tls::ServerTrust;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MailEncryption {
@@ -75,36 +72,20 @@ fn format_message(mail: &Mail) -> Option<Message> {
 pub(super) async fn send(mail: Mail, loopback: Loopback) -> Result<Vec<String>, EgressError> {
     let message =
         format_message(&mail).ok_or_else(|| EgressError::Setup("invalid mail address".into()))?;
-    let found = tokio::net::lookup_host((mail.host.clone(), mail.port)).await;
-    let found = found.map_err(|error| EgressError::Failed(error.to_string()))?;
+    let found = tokio::net::lookup_host((mail.host.clone(), mail.port)).await?;
     let allowed: Vec<_> = found.filter(|address| loopback.may_reach(address.ip())).collect();
-    if allowed.is_empty() {
-        return Err(EgressError::Forbidden);
-    }
-    let (implicit, upgrade) = match mail.encryption {
-        MailEncryption::None => (None, None),
-        MailEncryption::StartTls => (None, Some(TlsParameters::new(mail.host)?)),
-        MailEncryption::Tls => (Some(TlsParameters::new(mail.host)?), None),
-    };
-    let hello = ClientId::Domain(crate::net::host_name());
     let mut connected = Err(EgressError::Forbidden);
     for address in allowed {
-        let attempt = AsyncSmtpConnection::connect_tokio1(
-            address,
-            Some(CONNECT_TIMEOUT),
-            &hello,
-            implicit.clone(),
-            None,
-        );
-        connected = attempt.await.map_err(EgressError::from);
+        let attempt = connect(address, &mail.host, mail.encryption, ServerTrust::Host).await;
+        // A refused certificate says more than a later address that can't be reached.
+        if attempt.is_ok() || !matches!(connected, Err(EgressError::Certificate(_))) {
+            connected = attempt;
+        }
         if connected.is_ok() {
             break;
         }
     }
     let mut connection = connected?;
-    if let Some(tls) = upgrade {
-        connection.starttls(tls, &hello).await?;
-    }
     if let Some((user, password)) = mail.login {
         let credentials = Credentials::new(user, password);
         connection.auth(&[Mechanism::Plain, Mechanism::Login], &credentials).await?;

@@ -1,12 +1,13 @@
 //! Requests to the outside, their responses and their errors.
 
-use std::fmt;
 use std::time::Duration;
+use std::{fmt, io};
 
 use bytes::Bytes;
 use reqwest::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use reqwest::{Method, StatusCode};
 
+use crate::tls::CertificateRefusal;
 use crate::{root_cause, root_source};
 
 /// Why an address is not called.
@@ -16,7 +17,7 @@ const FORBIDDEN: &str = "its address is one that only this host can reach; use a
 /// Why a request has failed. It never has the URL.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum EgressError {
-    /// No request can be sent, for example because the host has no authorities.
+    /// No request can be sent, for example because a mail address is invalid.
     #[error("{0}")]
     Setup(String),
     /// The URL has a literal address that the client must not reach.
@@ -33,6 +34,8 @@ pub enum EgressError {
     OtherProject,
     #[error("the answer has more than {0} bytes")]
     TooLarge(usize),
+    #[error("the server's certificate {0}")]
+    Certificate(CertificateRefusal),
     /// A retry may work.
     #[error("{0}")]
     Failed(String),
@@ -44,7 +47,15 @@ impl From<reqwest::Error> for EgressError {
         if let Some(own) = root_source(&error).downcast_ref::<Self>() {
             return own.clone();
         }
-        Self::Failed(root_cause(&error.without_url()))
+        let refusal = CertificateRefusal::find(&error);
+        refusal.map_or_else(|| Self::Failed(root_cause(&error.without_url())), Self::Certificate)
+    }
+}
+
+impl From<io::Error> for EgressError {
+    fn from(error: io::Error) -> Self {
+        let refusal = CertificateRefusal::find(&error);
+        refusal.map_or_else(|| Self::Failed(error.to_string()), Self::Certificate)
     }
 }
 

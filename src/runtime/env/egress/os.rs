@@ -13,6 +13,7 @@ use super::{
     Loopback, Mail,
 };
 use crate::root_cause;
+use crate::tls::{ServerTrust, client_config};
 
 #[derive(Debug)]
 pub(crate) struct OsEgress;
@@ -59,9 +60,9 @@ fn connection_pool(rules: &EgressRules) -> Result<Client, EgressError> {
         EgressRoute::Direct => builder.no_proxy(),
         EgressRoute::SystemProxy => builder,
     };
-    if let Some(tls) = rules.tls.clone() {
-        builder = builder.tls_backend_preconfigured(tls);
-    }
+    let tls = rules.tls.clone().map_or_else(|| client_config(ServerTrust::Host), Ok);
+    let tls = tls.map_err(|error| EgressError::Setup(error.to_string()))?;
+    builder = builder.tls_backend_preconfigured(tls);
     if rules.sends_user_agent {
         builder = builder.user_agent(concat!("orch/", env!("CARGO_PKG_VERSION")));
     }

@@ -11,8 +11,9 @@ use crate::auth::oauth::OauthError;
 use crate::env::egress::header::{ACCEPT, WWW_AUTHENTICATE};
 use crate::env::egress::{
     EgressClient, EgressError, EgressRequest, EgressRoute, EgressRules, SharedEgress, StatusCode,
-    Url, causes,
+    Url,
 };
+use crate::env::tls::CertificateRefusal;
 use crate::limits::{ISSUER_ANSWER_BYTES_MAX, ISSUER_REDIRECTS_MAX};
 use crate::model::issuer::OidcProvider;
 
@@ -34,7 +35,7 @@ fn check_redirect(to: &Url, previous: &[Url]) -> Result<(), String> {
 fn rules(provider: &OidcProvider, request: &EgressRequest) -> Result<EgressRules, IssuerError> {
     let own = provider.authorities.as_ref().map(|text| Authorities::parse(text.as_bytes()));
     let own = own.transpose()?;
-    let tls = client::config(own.as_ref())?;
+    let tls = client::outside_config(own.as_ref())?;
     let has_tls = provider.url.starts_with("https:");
     Ok(EgressRules {
         // A body has secrets.
@@ -48,15 +49,12 @@ fn rules(provider: &OidcProvider, request: &EgressRequest) -> Result<EgressRules
 
 /// The cause of a failed request, with the remedy for a certificate that is refused.
 fn cause(error: &EgressError) -> String {
-    let cause = error.to_string();
-    if causes::is_untrusted(&cause) {
+    if *error == EgressError::Certificate(CertificateRefusal::Untrusted) {
         "its certificate is not trusted; set --ca to a file with the certificate of its authority, \
          or with its own if that is self-signed"
             .to_owned()
-    } else if causes::is_for_other_host(&cause) {
-        format!("{cause}; use a name of the certificate, or add this one to its subjectAltName")
     } else {
-        cause
+        error.to_string()
     }
 }
 

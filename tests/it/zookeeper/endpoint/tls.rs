@@ -245,6 +245,28 @@ fn who_has_no_certificate_or_another_authority_s_is_not_let_in() {
 }
 
 #[test]
+fn a_self_signed_client_certificate_is_accepted_if_it_is_in_the_file() {
+    let self_signed = || {
+        let mut params = CertificateParams::default();
+        params.distinguished_name.push(DnType::CommonName, "alice");
+        // As `openssl req -x509` makes it.
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        let key = KeyPair::generate().unwrap();
+        let certificate = params.self_signed(&key).unwrap();
+        Identity { certificate: certificate.der().clone(), pem: certificate.pem(), key }
+    };
+    let alice = self_signed();
+    let mut clients = Authority::new("clients");
+    clients.pem.push_str(&alice.pem);
+    let (_cluster, tls, _, servers) = encrypted(Some(&clients));
+    run(async {
+        let mut client = Secure::open(&tls, &servers, Some(&alice)).await.unwrap();
+        assert!(client.who().await.contains(&x509("CN=alice")));
+        assert!(Secure::open(&tls, &servers, Some(&self_signed())).await.is_err());
+    });
+}
+
+#[test]
 fn without_an_authority_for_clients_none_needs_a_certificate() {
     let (_cluster, tls, _, servers) = encrypted(None);
     run(async {

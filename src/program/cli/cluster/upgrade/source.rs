@@ -11,8 +11,8 @@ use tempfile::TempDir;
 
 use crate::auth::client::is_loopback;
 use crate::client::{ApiClient, redacted};
-use crate::env::root_cause;
 use crate::env::staged_binaries::sha256;
+use crate::env::tls::explain;
 use crate::failure::Failure;
 use crate::limits::PROGRAM_BYTES_MAX;
 use crate::model::access::Digest;
@@ -90,7 +90,7 @@ fn check_protected(url: &Url, is_checked: bool) -> io::Result<()> {
 }
 
 async fn download(url: Url, to: &Path, is_checked: bool, http: reqwest::Client) -> io::Result<()> {
-    let failed = |error: reqwest::Error| io::Error::other(root_cause(&error.without_url()));
+    let failed = |error: reqwest::Error| io::Error::other(explain(&error.without_url()));
     check_protected(&url, is_checked)?;
     let response = tokio::time::timeout(STALL_TIMEOUT, http.get(url).send()).await?;
     let mut response = response.and_then(reqwest::Response::error_for_status).map_err(failed)?;

@@ -51,7 +51,7 @@ impl AcmeTransport {
         let mut rules = EgressRules::new(EgressRoute::Direct);
         rules.sends_user_agent = true;
         if let Some(path) = root {
-            rules.tls = Some(outside_config(&Authorities::parse(&std::fs::read(path)?)?)?);
+            rules.tls = Some(outside_config(Some(&Authorities::parse(&std::fs::read(path)?)?))?);
         }
         let client = Arc::new(EgressClient::new(&env.egress, rules));
         Ok(Self { client, clock: env.clock.clone(), last: Arc::default() })
