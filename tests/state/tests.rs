@@ -3,6 +3,7 @@
 mod access;
 mod acme;
 mod anomalies;
+mod authors;
 mod autoscale;
 mod alerts;
 mod bounds;

@@ -493,6 +493,7 @@ impl ApplyContext<'_> {
                 Ok(Reply::Done)
             }
             AccessChange::RevokeToken { name } => {
+                self.record_revocation(name);
                 if !self.state.access.drop_token(name) {
                     return Err(Rejected::not_found("token", name));
                 }

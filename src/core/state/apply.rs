@@ -121,6 +121,7 @@ impl State {
             let mut change = ApplyContext::new(self, stamp);
             change.cells = cells;
             change.trace = if change.state.has(Rule::Traces) { request.trace } else { None };
+            let orders = change.state.authored_orders(request);
             let mut reply = change.execute(&request.command);
             if !change.state.has(Rule::RefusalReasons) {
                 reply = reply.map_err(|rejected| Rejected::new(rejected.code, rejected.message));
@@ -130,6 +131,7 @@ impl State {
                 change.follow_up();
                 change.update_plans();
                 change.note_drift(request, direct);
+                change.record_authors(request, orders);
             }
             if let (Some(again), Some(before)) = (change.cells.next_mode(), &before) {
                 (cells, *self) = (again, before.clone());

@@ -65,6 +65,9 @@ pub struct Request {
     /// The caller, if the cluster has sources and the command may cause drift.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by: Option<String>,
+    /// The caller, if the command writes a standing order; ignored below format 5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub author: Option<Arc<super::authors::RequestAuthor>>,
     pub command: Command,
 }
 
@@ -81,6 +84,7 @@ impl From<Command> for Request {
             key_owner: None,
             trace: None,
             by: None,
+            author: None,
             command,
         }
     }

@@ -13,6 +13,7 @@ mod allocations;
 pub mod anomalies;
 mod anonymous_volumes;
 mod apply;
+pub mod authors;
 pub mod autoscale;
 mod backlog;
 pub mod backups;
@@ -124,6 +125,7 @@ macro_rules! with_tables {
             time_gaps: crate::time_gaps::TimeGapTable => TimeGap,
             recovery: crate::recovery::RecoveryTable => Recovery,
             dropped_volumes: crate::volumes::DroppedVolumeTable => DroppedVolume,
+            authors: crate::authors::AuthorTable => Author,
         }
     };
 }

@@ -67,6 +67,9 @@ pub struct BackupRow {
     pub project: String,
     /// The backup's settings, with all defaults.
     pub settings: BackupSettings,
+    /// The caller that has last put the backup with its password; none if that is not known.
+    #[serde(default)]
+    pub author: Option<String>,
     /// What the backup saves, in words.
     pub saves: String,
     /// The backup's schedule, in words.
@@ -114,6 +117,8 @@ open_enum! {
         Pending = "pending",
         Running = "running",
         Paused = "paused",
+        /// Its author has lost the token or a permission.
+        Suspended = "suspended",
         Failed = "failed",
         /// A run is overdue.
         Late = "late",

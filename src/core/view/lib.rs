@@ -60,6 +60,7 @@ pub mod secret;
 pub mod server;
 pub mod snapshot;
 pub mod source;
+pub mod standing_order;
 pub mod time;
 pub mod topic;
 pub mod usage;

@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::repository::Repository;
 use super::settings::{self, commit_prefix, duration};
-use super::{find, identity, source_id};
+use super::{find, source_id};
 use crate::control::admission::check_exists;
 use crate::control::{Caller, Context, Problem};
 use crate::http::extract::{IdempotencyKey, JsonBody, OptionalJsonBody, Params, PathParam};
@@ -130,7 +130,7 @@ pub(super) async fn rollback_source(
     let id = source_id(query.project.as_deref(), name)?;
     let state = context.newest().await?.state;
     if let Some(source) = state.sources().get(&id) {
-        let mut rules = Vec::from_iter(identity::rules(&state, &id, &source.spec));
+        let mut rules = Vec::from_iter(state.source_rules(&id, &source.spec));
         rules.retain(|rule| !Role::Developer.allows(rule.permission));
         let what = format!("an earlier commit may use all permissions of source {id}");
         caller.needs_rules(&rules, Some(&id.project), &what)?;

@@ -3,15 +3,15 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::control::caller::{CallerIdentity, UNSPECIFIED_ADDR};
 use crate::control::{Caller, Problem};
-use crate::model::access::{ANONYMOUS_TOKEN, ApiToken, Kind, Permission, Verb};
+use crate::model::access::{ApiToken, Kind, Permission, Verb};
 use crate::model::issuer::TokenHolder;
 use crate::model::name::{ProjectName, RoleName};
 use crate::model::role::{CustomRole, RoleBinding, RoleRule, Subject};
 use crate::model::source::{SourceId, SourceSpec};
 use crate::model::time::Timestamp;
 use crate::state::State;
+use crate::state::authors::AuthorLoss;
 use crate::state::format::Rule;
 use crate::state::roles::{GrantedRole, RoleDefinition};
 
@@ -28,58 +28,27 @@ pub(super) fn ceiling(caller: &Caller, project: &ProjectName) -> BTreeSet<RoleRu
     Permission::all().map(RoleRule::from).chain(bound).filter(has).collect()
 }
 
-/// The rules that both its roles and its ceiling have.
-pub(super) fn rules(state: &State, id: &SourceId, spec: &SourceSpec) -> BTreeSet<RoleRule> {
-    let mut roles = state.roles().of_subject(&Subject::Source(id.clone()));
-    roles.retain(|role| role.binding.project.as_ref().is_none_or(|own| *own == id.project));
-    let bound: BTreeSet<_> = roles.iter().flat_map(GrantedRole::rules).collect();
-    let is_in_both = |rule: &&RoleRule| {
-        let covers = |other: &RoleRule| other.allows(rule.permission, rule.names.as_deref());
-        bound.iter().any(covers) && spec.ceiling.iter().any(covers)
-    };
-    bound.union(&spec.ceiling).filter(is_in_both).cloned().collect()
-}
-
 /// What a source keeps of its caller's token, to notice a revocation.
 pub(super) fn maker(state: &State, caller: &Caller) -> Option<Arc<ApiToken>> {
-    let CallerIdentity::Token(token) = &caller.identity else { return None };
-    let kept = ApiToken { digest: Default::default(), ..(**token).clone() };
-    state.has(Rule::SourceMakers).then(|| Arc::new(kept))
+    if state.has(Rule::SourceMakers) { caller.author() } else { None }
 }
 
-/// What the maker of a source has lost since. An expiry is no loss, and neither is the end of a
-/// login. Of a source from before format 4, only the name of a token is known.
+/// What the maker of a source has lost since, with the remedy.
 pub(super) fn maker_loss(
     state: &State,
     id: &SourceId,
     spec: &SourceSpec,
     now: Timestamp,
 ) -> Option<String> {
-    if spec.preview_of.is_some() {
-        return None;
-    }
     let by = &spec.put_by;
-    let remedy = "somebody who answers for the source has to put it again";
-    let token = match &spec.maker {
-        Some(maker) if maker.holder.is_some() => maker,
-        Some(maker) => match state.access().token(&maker.name) {
-            Some(token) => token,
-            None if maker.has_expired(now) => maker,
-            None => return Some(format!("token {by}, which has put it, was revoked; {remedy}")),
-        },
-        None if by == ANONYMOUS_TOKEN => return None,
-        None => match state.access().token(&by.parse().ok()?) {
-            Some(token) => token,
-            None => {
-                return Some(format!("token {by}, which has put it, no longer exists; {remedy}"));
-            }
-        },
+    let why = match state.source_loss(id, spec, now)? {
+        // The token may also have expired, since only its name is known.
+        AuthorLoss::Revoked if spec.maker.is_none() => {
+            format!("token {by}, which has put it, no longer exists")
+        }
+        loss => loss.describe(by),
     };
-    let caller = Caller::new(UNSPECIFIED_ADDR, CallerIdentity::Token(token.clone()), state);
-    let has =
-        |rule: &RoleRule| caller.may_on(rule.permission, Some(&id.project), rule.names.as_deref());
-    let lost = rules(state, id, spec).into_iter().find(|rule| !has(rule))?;
-    Some(format!("{by}, who has put it, no longer has {}; {remedy}", lost.permission))
+    Some(format!("{why}; somebody who answers for the source has to put it again"))
 }
 
 /// A source as a caller of a secure cluster.
@@ -97,7 +66,7 @@ pub(super) fn caller(state: &State, id: &SourceId, spec: &SourceSpec) -> Result<
         })),
     };
     let (own, others): (BTreeSet<_>, _) =
-        rules(state, id, spec).into_iter().partition(|rule| rule.permission.is_in_project());
+        state.source_rules(id, spec).into_iter().partition(|rule| rule.permission.is_in_project());
     let token =
         ApiToken { holder: Some(TokenHolder::Source(id.clone())), ..ApiToken::named(token) };
     Ok(Caller::internal(
@@ -109,6 +78,7 @@ pub(super) fn caller(state: &State, id: &SourceId, spec: &SourceSpec) -> Result<
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::control::caller::{CallerIdentity, UNSPECIFIED_ADDR};
     use crate::state::Command;
     use crate::state::Stamp;
     use crate::state::access::AccessChange;

@@ -10,10 +10,11 @@ use crate::auth::client_certs::Chain;
 use crate::control::Problem;
 use crate::control::audit::AuditRecord;
 use crate::control::trace::RequestTrace;
-use crate::model::access::{ANONYMOUS_TOKEN, ApiToken, Kind, Permission, Role, Verb};
+use crate::model::access::{ANONYMOUS_TOKEN, ApiToken, Kind, Permission, Role};
 use crate::model::name::ProjectName;
 use crate::model::role::RoleRule;
 use crate::state::State;
+use crate::state::authors::TokenAccess;
 use crate::state::format::Rule;
 use crate::state::projects::Memberships;
 use crate::state::roles::GrantedRole;
@@ -22,8 +23,6 @@ use crate::view::time::Time;
 /// The address of a request that has not come over a connection.
 pub const UNSPECIFIED_ADDR: SocketAddr =
     SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
-
-const PRIVILEGED: Permission = Permission::new(Verb::Privileged, Kind::Job);
 
 /// The sender of a request.
 #[derive(Debug, Clone)]
@@ -161,6 +160,12 @@ impl Caller {
         }
     }
 
+    /// What a standing order keeps of its token, to notice a revocation.
+    pub fn author(&self) -> Option<Arc<ApiToken>> {
+        let CallerIdentity::Token(token) = &self.identity else { return None };
+        Some(Arc::new(ApiToken { digest: Default::default(), ..(**token).clone() }))
+    }
+
     /// Whether a newer state may give it other permissions.
     pub fn depends_on_state(&self) -> bool {
         !matches!(self.source, IdentitySource::Fixed)
@@ -199,13 +204,8 @@ impl Caller {
         match &self.identity {
             CallerIdentity::Unchecked => true,
             CallerIdentity::Token(token) | CallerIdentity::Anonymous(token) => {
-                let role = self.roles.as_ref().zip(project).and_then(|(all, one)| all.get(one));
-                token.allows(permission, project)
-                    || role
-                        .is_some_and(|role| permission.is_in_project() && role.allows(permission))
-                    || self.granted.iter().any(|one| one.allows(permission, project, name))
-                    || (permission.is_part_of_privileged()
-                        && self.may_on(PRIVILEGED, project, name))
+                TokenAccess { token, memberships: self.roles.as_ref(), granted: &self.granted }
+                    .allows(permission, project, name)
             }
             CallerIdentity::Unknown(_) => false,
         }

@@ -39,6 +39,7 @@ use crate::server::{
     ArtifactStore, MetricsStore, OfferExchange, ProxyReports, Tracer, UploadError, relay_upload,
 };
 use crate::state::access::AccessChange;
+use crate::state::authors::RequestAuthor;
 use crate::state::{Command, Rejected, RejectedCode, Request};
 use crate::view::query::ConsistencyChoice;
 
@@ -209,6 +210,18 @@ impl Context {
         command: Command,
         admitted: &[AdmittedJob],
     ) -> Result<CommittedReply, Problem> {
+        self.propose_authored(caller, idempotency_key, command, admitted, false).await
+    }
+
+    /// Like [`Self::propose_jobs`]; with `takes_over`, the caller becomes the author of a backup.
+    pub async fn propose_authored(
+        &self,
+        caller: &Caller,
+        idempotency_key: Option<String>,
+        command: Command,
+        admitted: &[AdmittedJob],
+        takes_over: bool,
+    ) -> Result<CommittedReply, Problem> {
         admission::require_admitted(&command, admitted)?;
         let jobs = {
             let state = self.consensus.views().borrow().state.clone();
@@ -239,6 +252,9 @@ impl Context {
         };
         if !state.sources().is_empty() && request.command.may_cause_drift() {
             request.by = Some(caller.name().to_owned());
+        }
+        if !request.command.standing_orders().is_empty() {
+            request.author = Some(Arc::new(RequestAuthor { token: caller.author(), takes_over }));
         }
         let span = caller
             .trace

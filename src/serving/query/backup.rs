@@ -10,7 +10,9 @@ use crate::model::job::{JobKind, MountOptions, VolumeSource};
 use crate::model::schedule::Recurrence;
 use crate::model::time::Timestamp;
 use crate::model::volume::VolumeId;
+use crate::query::standing_order::backup_warnings;
 use crate::query::volumes::records::copy_state;
+use crate::state::authors::StandingOrder;
 use crate::state::backups::BackupSource;
 use crate::state::{Job, State};
 use crate::view::backup::{
@@ -151,7 +153,10 @@ fn warnings(state: &State, plan: &BackupPlan, sources: &[BackupSource]) -> Vec<S
 pub fn row(state: &State, plan: &BackupPlan, now: Timestamp) -> BackupRow {
     let spec = &plan.spec;
     let sources = state.backup_sources(plan);
+    let suspension = state.backup_suspension(plan, now);
+    let is_suspended = suspension.is_some();
     let (status, message) = match (plan.failure(), plan.late_since(now)) {
+        _ if is_suspended => (BackupState::Suspended, suspension.unwrap_or_default()),
         _ if plan.is_paused => {
             let run = plan.id.command("run");
             (
@@ -189,6 +194,7 @@ pub fn row(state: &State, plan: &BackupPlan, now: Timestamp) -> BackupRow {
         name: plan.id.name.to_string(),
         project: plan.id.project.to_string(),
         settings: settings(spec),
+        author: state.order_author(&StandingOrder::Backup(plan.id.clone())),
         saves: match spec.scope {
             _ if !spec.volumes.is_empty() => {
                 Vec::from_iter(spec.volumes.iter().cloned()).join(", ")
@@ -201,10 +207,10 @@ pub fn row(state: &State, plan: &BackupPlan, now: Timestamp) -> BackupRow {
         status: plan.running().map_or(status, |_| BackupState::Running),
         message,
         last_success_at: plan.last_success.map(|(at, _)| Time(at)),
-        next_run_at: plan.next_run().map(|(at, _)| Time(at)),
+        next_run_at: if is_suspended { None } else { plan.next_run().map(|(at, _)| Time(at)) },
         runs: plan.runs.iter().map(run_row).collect(),
         volumes,
-        warnings: warnings(state, plan, &sources),
+        warnings: [backup_warnings(state, plan, now), warnings(state, plan, &sources)].concat(),
         losses: plan.losses.open.iter().map(loss_row).collect(),
     }
 }

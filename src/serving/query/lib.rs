@@ -45,6 +45,7 @@ pub mod project;
 pub mod restore;
 pub mod run;
 pub mod source;
+pub mod standing_order;
 pub mod workflow_warnings;
 mod sentence;
 mod unplaced;

@@ -1,5 +1,6 @@
 //! `orch backup`, with Debian's restic as the judge of what it writes.
 
+mod authors;
 mod bucket;
 mod containers;
 mod disaster;

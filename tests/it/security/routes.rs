@@ -111,6 +111,7 @@ const EXPECTED: &[(&str, &[&str])] = &[
             "GET /v1/backups/{name}",
             "GET /v1/backups/{name}/snapshots",
             "GET /v1/operations",
+            "GET /v1/standing-orders",
             "GET /v1/volume-moves",
             "GET /v1/volume-operations",
             "GET /v1/volume-operations/{id}",

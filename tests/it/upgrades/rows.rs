@@ -28,7 +28,8 @@ const NESTED: [(&str, &str); 20] = [
 ];
 
 /// The tables whose rows are all of one kind.
-const PLAIN: [&str; 6] = ["Anomaly", "Backup", "BackupPlan", "DroppedVolume", "Pool", "Proxy"];
+const PLAIN: [&str; 7] =
+    ["Anomaly", "Author", "Backup", "BackupPlan", "DroppedVolume", "Pool", "Proxy"];
 
 /// The row that contains that of a table.
 const SAME_ALERT: &str = "SameAlert";

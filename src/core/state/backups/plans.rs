@@ -63,6 +63,8 @@ pub enum BackupAction {
     },
     /// Like `Run`, after it has accepted the losses of the volume with this name.
     AcceptLoss(String),
+    /// Records that an author has lost its access, if that is so, and ends the run.
+    Suspend,
 }
 
 /// A copy of a volume that is in the repository now.
@@ -90,6 +92,7 @@ impl Change for BackupChange {
             BackupAction::Compared { .. } | BackupAction::AcceptLoss(_) => {
                 Rule::BackupLosses.format()
             }
+            BackupAction::Suspend => Rule::OrderAuthors.format(),
             _ => Rule::VolumeBackups.format(),
         }
     }
@@ -114,6 +117,9 @@ impl Change for BackupChange {
             }
             _ => known.ok_or_else(|| Rejected::not_found("backup", id))?,
         };
+        if matches!(self.action, BackupAction::Run | BackupAction::AcceptLoss(_)) {
+            context.state.check_not_suspended(&plan, context.stamp.at)?;
+        }
         let running = plan.running().map(|run| run.id);
         let conflict =
             |why| Err(Rejected::new(RejectedCode::Conflict, format!("backup {id} {why}")));
@@ -160,6 +166,12 @@ impl Change for BackupChange {
                 saved.iter().for_each(|one| context.state.volumes.record_backup(one));
                 plan.runs[0].report = report.clone();
                 if *has_ended {
+                    context.end_backup(&mut plan);
+                }
+            }
+            BackupAction::Suspend => {
+                if context.record_suspension(&plan) && running.is_some() {
+                    plan.runs[0].report.errors.insert(0, "suspended".to_owned());
                     context.end_backup(&mut plan);
                 }
             }

@@ -373,5 +373,8 @@ rules! {
         /// Restores, uploads, removals and recoveries of volumes are records, which keep everything
         /// else off their volumes.
         VolumeOperations,
+        /// The state records the authors of standing orders, and a project's backup is suspended
+        /// when its author has lost the token or a permission.
+        OrderAuthors,
     }
 }

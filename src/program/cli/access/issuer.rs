@@ -115,6 +115,7 @@ pub(crate) async fn run(args: IssuerArgs, context: &Context) -> Outcome {
                 ApiCall::new(Method::DELETE, ["issuers", name.as_str()]).hint("orch issuer ls");
             context.client.send(call).await?;
             context.output.value(&json!({ "removed": name }), || format!("{name} removed"))?;
+            super::standing_orders::warn_after_revocation(context).await;
         }
     }
     Ok(Exit::DONE)

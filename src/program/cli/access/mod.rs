@@ -12,5 +12,6 @@ pub(crate) mod policy;
 pub(crate) mod project;
 pub(crate) mod role;
 pub(crate) mod secret;
+pub(crate) mod standing_orders;
 pub(crate) mod token;
 pub(crate) mod variable;

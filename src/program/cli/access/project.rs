@@ -173,6 +173,7 @@ pub(crate) async fn run(args: ProjectArgs, context: &Context) -> Outcome {
         ProjectVerb::Put { named: ProjectNameArg { name }, settings } => {
             let path = ["projects", name.as_str()];
             let ask = settings.request();
+            let changes_members = !ask.members.is_empty();
             let call = if is_found(ApiCall::get(path), context).await? {
                 ApiCall::new(Method::PATCH, path).json(&ask)?
             } else {
@@ -180,6 +181,9 @@ pub(crate) async fn run(args: ProjectArgs, context: &Context) -> Outcome {
                     .json(&ProjectRequest { name: Some(name.to_string()), ..ask })?
             };
             changed(&client.json(call).await?, context, format!("project {name} written"))?;
+            if changes_members {
+                super::standing_orders::warn_after_revocation(context).await;
+            }
         }
         ProjectVerb::Ls => {
             let query = List { consistency: context.consistency, ..List::default() };
@@ -211,6 +215,9 @@ pub(crate) async fn run(args: ProjectArgs, context: &Context) -> Outcome {
                 context,
                 format!("changed project {name}"),
             )?;
+            if !ask.members.is_empty() {
+                super::standing_orders::warn_after_revocation(context).await;
+            }
         }
         ProjectVerb::Start(ProjectNameArg { name }) => {
             let row = client.json(verb(&name, "start").hint(HINT)).await?;

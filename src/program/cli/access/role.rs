@@ -82,6 +82,7 @@ pub(crate) async fn run(args: RoleArgs, context: &Context) -> Outcome {
             context.client.send(call).await?;
             let rules = request.rules.join(" ");
             output.value(&json!({ "written": role }), || format!("{role} allows {rules}"))?;
+            super::standing_orders::warn_after_revocation(context).await;
         }
         RoleVerb::Ls => list(context).await?,
         RoleVerb::Rm { role } => {
@@ -92,7 +93,10 @@ pub(crate) async fn run(args: RoleArgs, context: &Context) -> Outcome {
             output.value(&json!({ "removed": role }), || format!("{role} removed"))?;
         }
         RoleVerb::Bind(args) => bind(args, ("bind", "is"), context).await?,
-        RoleVerb::Unbind(args) => bind(args, ("unbind", "is no longer"), context).await?,
+        RoleVerb::Unbind(args) => {
+            bind(args, ("unbind", "is no longer"), context).await?;
+            super::standing_orders::warn_after_revocation(context).await;
+        }
     }
     Ok(Exit::DONE)
 }

@@ -153,6 +153,7 @@ async fn revoke(token: &TokenName, context: &Context) -> Result<(), Failure> {
         revoked["bindings"] = json!(row.bindings);
     }
     context.output.value(&revoked, || format!("{token} revoked"))?;
+    super::standing_orders::warn_after_revocation(context).await;
     if context.output.is_text() {
         match kept.map(commands_to_remove) {
             Some(commands) if !commands.is_empty() => note(&format!(

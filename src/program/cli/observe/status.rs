@@ -112,6 +112,7 @@ async fn list(args: &StatusArgs, context: &Context) -> Result<(), Failure> {
             + &crate::cluster::pool::warnings(context).await
             + &crate::jobs::topic::warnings(context, args.project.name()).await
             + &crate::cluster::network_warnings::warnings(context, args.project.name()).await
+            + &crate::access::standing_orders::warnings(context, args.project.name()).await
             + &controller_errors(context).await;
         if !text.is_empty() {
             output.text(&text)?;

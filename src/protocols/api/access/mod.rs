@@ -7,6 +7,7 @@ pub(super) mod join_tokens;
 pub(super) mod login;
 pub(super) mod roles;
 pub(super) mod session;
+pub(super) mod standing_orders;
 pub(super) mod tokens;
 pub(super) mod whoami;
 
@@ -18,6 +19,7 @@ pub(crate) const RESOURCES: crate::http::routes::Resources = &[
     login::ROUTES,
     roles::ROUTES,
     session::ROUTES,
+    standing_orders::ROUTES,
     tokens::ROUTES,
     whoami::ROUTES,
 ];

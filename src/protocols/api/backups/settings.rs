@@ -152,7 +152,8 @@ fn spec_of(
 
 /// Adds or replaces a backup, after opening or creating its repository. A new one runs at once, or is
 /// paused if the repository has snapshots of its name. Needs `exec:job` too, `host-path:job` for a
-/// directory, and all permissions for the cluster or all projects.
+/// directory, and all permissions for the cluster or all projects. With `password`, the caller
+/// becomes its author, which ends a suspension.
 #[utoipa::path(
     put, path = "/v1/backups/{name}", tag = "backups",
     params(("name" = String, Path, description = "The backup's name"), BackupProject),
@@ -178,6 +179,11 @@ pub(crate) async fn put_backup(
         return Err(Problem::conflict(detail).into());
     }
     state.check_backup(&id, &spec).map_err(Problem::from)?;
+    // A caller that has the password knows whose repository it is.
+    let takes_over = request.password.is_some();
+    if !takes_over && let Some(plan) = state.backup_plans().get(&id) {
+        state.check_not_suspended(plan, context.consensus.state_time()).map_err(Problem::from)?;
+    }
     require(
         state
             .backup_plans()
@@ -217,7 +223,8 @@ pub(crate) async fn put_backup(
     let is_new = opened.snapshots.iter().all(|one| one.backup != id.to_string());
     let start = !is_paused && (is_new || known.is_some());
     let command = BackupAction::Put { spec: spec.into(), sealed: RawBytes(sealed), start }.on(&id);
-    Ok(Json(written(&context.propose(&caller, None, command).await?.reply)))
+    let committed = context.propose_authored(&caller, None, command, &[], takes_over).await?;
+    Ok(Json(written(&committed.reply)))
 }
 
 /// Returns the task that opens the repository. One that has gone is not created again, since its

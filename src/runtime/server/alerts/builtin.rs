@@ -147,6 +147,12 @@ pub const RULES: &[BuiltinRule] = {
             "a backup has had no successful run since its time",
         ),
         warning(
+            "BackupSuspended",
+            0,
+            State(backups::suspended),
+            "the author of a project's backup has lost the token or a permission",
+        ),
+        warning(
             "BackupDataLost",
             0,
             State(backups::data_lost),

@@ -46,8 +46,10 @@ impl Operation for BackupController {
     /// A backup, and the ID of its run.
     type Key = (BackupId, u64);
 
-    fn pending(state: &State, _: Timestamp) -> BTreeSet<Self::Key> {
+    fn pending(state: &State, now: Timestamp) -> BTreeSet<Self::Key> {
         let plans = state.backup_plans().all();
+        let plans =
+            plans.filter(|plan| plan.running().is_some() && !state.is_suspension_due(plan, now));
         plans.filter_map(|plan| plan.running().map(|run| (plan.id.clone(), run.id))).collect()
     }
 
@@ -79,11 +81,15 @@ impl Operation for BackupController {
     fn plan(&self, state: &State, now: Timestamp, is_periodic: bool) -> Vec<Command> {
         // A snapshot with a wrong time would later be taken for the newest.
         let is_held = self.vault.consensus().clock_doubt().is_some();
-        if is_held || !is_periodic {
+        if !is_periodic {
             return Vec::new();
         }
         Vec::from_iter(state.backup_plans().all().filter_map(|plan| {
-            let (_, retry) = plan.next_run().filter(|(at, _)| *at <= now)?;
+            if state.backup_suspension(plan, now).is_some() {
+                let is_due = state.is_suspension_due(plan, now);
+                return is_due.then(|| BackupAction::Suspend.on(&plan.id));
+            }
+            let (_, retry) = plan.next_run().filter(|(at, _)| *at <= now && !is_held)?;
             let after = plan.runs.first().map(|run| run.id);
             Some(BackupAction::Due { after, retry }.on(&plan.id))
         }))

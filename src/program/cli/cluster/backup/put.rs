@@ -28,7 +28,7 @@ pub(super) struct PutBackupArgs {
     /// The repository: s3:https://HOST/BUCKET/PATH, or NODE:/DIRECTORY
     #[arg(long, value_name = "TARGET")]
     to: Option<String>,
-    /// File with the repository's password
+    /// File with the repository's password; makes you the backup's author
     #[arg(long, value_name = "FILE")]
     password_file: Option<PathBuf>,
     /// S3's region [default: the one in a host name of Amazon, or us-east-1]

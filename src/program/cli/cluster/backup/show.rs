@@ -109,6 +109,7 @@ pub(super) fn status(row: &BackupRow, context: &Context) -> Result<(), Failure> 
     let mut lines = vec![
         format!("  saves: {}{}", row.saves, if settings.live { ", live" } else { "" }),
         format!("  target: {}", settings.to),
+        format!("  author: {}", row.author.as_deref().unwrap_or("unknown")),
         format!("  schedule: {}{next}", row.schedule),
         format!("  keeps: {keep}, and the last {}", settings.keep_last.unwrap_or_default()),
     ];

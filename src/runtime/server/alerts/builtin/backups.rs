@@ -14,6 +14,18 @@ pub(super) fn late(input: &RuleInput) -> Vec<Condition> {
     })
 }
 
+pub(super) fn suspended(input: &RuleInput) -> Vec<Condition> {
+    let each = input.state.backup_plans().all().filter_map(|plan| {
+        let why = input.state.backup_suspension(plan, input.now)?;
+        Some(of_backup(plan).describe(
+            &format!("backup {} is suspended: {why}", plan.id),
+            "Take the backup over, or remove it",
+            &plan.id.command("status"),
+        ))
+    });
+    each.collect()
+}
+
 pub(super) fn data_lost(input: &RuleInput) -> Vec<Condition> {
     let mut all = Vec::new();
     for plan in input.state.backup_plans().all() {
