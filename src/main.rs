@@ -31,6 +31,11 @@ fn main() -> ExitCode {
         let code = orch::agent::process::copy(action, Path::new(root), Path::new(path));
         return ExitCode::from(code);
     }
+    if let [_, command, request] = &words[..]
+        && command == orch::agent::pause_guard::COMMAND
+    {
+        return ExitCode::from(u8::from(orch::agent::pause_guard::run(request).is_none()));
+    }
     if std::process::id() == 1
         && words.get(1).is_some_and(|command| command == "agent")
         && let Some(code) = orch::agent::process::init(&words)

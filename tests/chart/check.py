@@ -110,6 +110,17 @@ class Chart(unittest.TestCase):
                 self.assertTrue(spec["securityContext"]["runAsNonRoot"])
                 self.assertTrue(spec["containers"][0]["securityContext"]["readOnlyRootFilesystem"])
 
+    def test_agents_have_what_backups_and_moves_need(self):
+        spec = pods(render("agents: {enabled: true, dockerRoot: /srv/docker}"))["agent"]["spec"]
+        (container,) = spec["containers"]
+        hosts = {one["name"]: one["hostPath"]["path"] for one in spec["volumes"] if "hostPath" in one}
+        mounts = {one["mountPath"]: one for one in container["volumeMounts"]}
+        for path in ("/srv/docker", "/var/lib/orch/ops.orch", "/sys/fs/cgroup"):
+            self.assertEqual(hosts[mounts[path]["name"]], path)
+            self.assertNotIn("readOnly", mounts[path])
+        self.assertTrue(spec["hostPID"] and container["securityContext"]["privileged"])
+        self.assertIn("COPY ca-certificates.crt /etc/ssl/certs/", Path("Dockerfile").read_text())
+
     def test_rendering_again_changes_nothing_and_has_no_secret(self):
         self.assertEqual(render(ALL_VALUES, samples=["production"]), ALL)
         self.assertNotIn("Secret", [item["kind"] for item in ALL.values()])

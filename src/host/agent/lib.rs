@@ -51,6 +51,7 @@ mod service_dns;
 mod launch_spec;
 mod outbox;
 mod overlay;
+pub mod pause_guard;
 mod probe;
 pub mod process;
 pub mod runtime;

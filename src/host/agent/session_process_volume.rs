@@ -22,6 +22,7 @@ use super::probe::Suspension;
 use super::process::ProcessRuntime;
 use super::session_permit::ContainerPermit;
 use super::sessions::{AgentSession, SessionFailure, disconnected};
+use super::volume_store::blocking;
 use crate::archive::volume::VolumeOrigin;
 use crate::archive::volume_directory;
 use crate::limits::{SESSION_CHUNK_BYTES, VOLUME_STALL_MS};
@@ -131,21 +132,33 @@ impl AgentSession {
         let suspensions: Vec<_> = tasks.iter().map(|key| Suspension::begin(key.alloc)).collect();
         let origin = VolumeOrigin { project: request.project.clone(), name: name.clone() };
         let (sink, mut chunks) = mpsc::channel(1);
-        let work = spawn_blocking(move || {
-            let _held = (locks, suspensions);
-            let _paused =
-                tasks.iter().map(|key| runtime.pause(key, None)).collect::<io::Result<Vec<_>>>()?;
+        let path = runtime.volumes.path(name);
+        let write = move || {
             let to = BufWriter::with_capacity(SESSION_CHUNK_BYTES, ChannelWriter(sink));
-            volume_directory::write(&origin, &runtime.volumes.path(&origin.name), to)
+            volume_directory::write(&origin, &path, to)
+        };
+        let work = tokio::spawn(async move {
+            let _held = (locks, suspensions);
+            let mut pause = runtime.prepare_pause(&tasks, None).await.map_err(io::Error::other)?;
+            let written = match pause.begin().await {
+                Ok(()) => blocking(write).await,
+                Err(error) => Err(error),
+            };
+            written.and(pause.end().await).map_err(io::Error::other)
         });
         let limit = Duration::from_millis(VOLUME_STALL_MS);
+        let stalled = || SessionFailure::failed(format!("the transfer stalled for {limit:?}"));
+        // The file is only complete with its last chunk, which waits for the end of the pause.
+        let mut last = None;
         while let Some(chunk) = chunks.recv().await {
-            let stalled = |_| SessionFailure::failed(format!("the transfer stalled for {limit:?}"));
-            timeout(limit, self.send(Frame::Stdout(chunk))).await.map_err(stalled)??;
+            if let Some(before) = last.replace(chunk) {
+                timeout(limit, self.send(Frame::Stdout(before))).await.map_err(|_| stalled())??;
+            }
         }
         outcome("save", name, work).await.inspect_err(|SessionFailure(_, error)| {
             // A response that has begun can't carry the reason.
             tracing::warn!(error, "can't save a volume");
-        })
+        })?;
+        self.send(Frame::Stdout(last.unwrap_or_default())).await
     }
 }

@@ -3,6 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::time::Duration;
 
 use bytes::Bytes;
 
@@ -40,6 +41,11 @@ impl LocalCopy {
     /// The index is kept in the parent of `to`.
     pub fn new(from: PathBuf, to: PathBuf) -> Self {
         Self { from, to, sender: TreeSender::default(), receiver: TreeReceiver::default() }
+    }
+
+    /// How long the previous pass has needed the source, without the syncs that a last pass skips.
+    pub fn scan_time(&self) -> Duration {
+        self.sender.scan_time
     }
 
     /// Runs and verifies a pass. With `last` it is the last one, and drops that as soon as the source

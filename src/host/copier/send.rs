@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
 
@@ -23,11 +23,18 @@ pub struct TreeSender {
     /// Stays open, so that no other directory gets its inode.
     root: Option<File>,
     pub(crate) settle_time: Duration,
+    /// How long the previous pass has read and sent, without its syncs.
+    pub(crate) scan_time: Duration,
 }
 
 impl Default for TreeSender {
     fn default() -> Self {
-        Self { settled: Vec::new(), root: None, settle_time: SETTLE_TIME }
+        Self {
+            settled: Vec::new(),
+            root: None,
+            settle_time: SETTLE_TIME,
+            scan_time: Duration::ZERO,
+        }
     }
 }
 
@@ -52,7 +59,9 @@ impl TreeSender {
         for _ in 0..INDEX_WINDOW {
             changes.write(TreeRecord::ReadIndex(()))?;
         }
+        let since = Instant::now();
         let digest = scan(&root, &mut self.settled, settled_before, &mut changes)?;
+        self.scan_time = since.elapsed();
         changes.write(TreeRecord::End(()))?;
         changes.flush()?;
         for _ in 0..INDEX_WINDOW {

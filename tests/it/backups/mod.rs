@@ -8,6 +8,7 @@ mod faults;
 mod lifecycle;
 mod losses;
 mod operations;
+mod pauses;
 mod recovery;
 mod rules;
 

@@ -137,8 +137,8 @@ fn a_pause_ends_with_its_client_or_agent_and_restarts_nothing() {
     assert!(!second.0.wait().unwrap().success());
     assert_eq!(shell.run("ls; cat db.tgz").stdout, "db.tgz\nyesterday");
     shell.run("orch volume ls").code(1).says(&["n1 did not answer"]);
-    cluster.start_member("n1");
     wait_for("running");
+    cluster.start_member("n1");
     shell.wait(&format!("test $(docker ps -aq --no-trunc -f volume=shop_{key}) = {id}"));
     shell.wait("orch exec shop/db true");
     assert_eq!(cluster.wait_healthy("shop/db", 1)[0]["restarts"], 0);

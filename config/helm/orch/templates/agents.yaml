@@ -11,7 +11,8 @@ health_addr: $(HOST_IP):{{ .Values.agents.healthPort }}
 {{- define "orch.agents.spec" -}}
 {{- $settings := include "orch.agents.settings" . | fromYaml -}}
 {{- $docker := .Values.agents.dockerRoot | default "/var/lib/docker" -}}
-# The agent checks published ports, and measures the processes of containers.
+# The agent checks published ports, and measures the processes of containers. With the host's PIDs
+# and control groups, the guard of a backup's pause also outlives the pod.
 hostNetwork: true
 hostPID: true
 dnsPolicy: ClusterFirstWithHostNet

@@ -9,14 +9,19 @@ use orch_copier::{LocalCopy, measure, usable_bytes};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
+use crate::agent::pause_guard::LONG_PASS_REMEDY;
 use crate::agent::process::remove_tree;
 use crate::agent::runtime::RuntimeError;
 use crate::agent::sandbox::create_dir;
 use crate::agent::volume_store::blocking;
 use crate::model::resources::ByteSize;
+use crate::model::time::Millis;
 
 const DIRECTORY: &str = "backups";
 const PREFIX: &str = "local-copy-";
+/// A last pass is tried unless the one before took this many times the longest pause: that one has
+/// shared disk and CPU with the job.
+const ESTIMATE_MARGIN: u32 = 2;
 
 /// Removes those of an agent that was killed.
 #[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
@@ -70,6 +75,32 @@ pub(super) fn prepare(top: &Path, sources: &[PathBuf]) -> io::Result<Vec<PathBuf
         paths.map(|path| fs::create_dir(&path).map(|()| path)).collect()
     };
     create().map_err(|error| explained(top, error))
+}
+
+/// The passes before the pause. Fails if they show that the last one can't fit into `max`.
+///
+/// The second pass catches up with the first, which may take hours, so its time proves nothing. If
+/// it is too slow, a third one reads just what the last pass would have read in its place.
+pub(super) async fn early_passes(
+    top: &Path,
+    copies: Vec<LocalCopy>,
+    max: Millis,
+    cancel: &CancellationToken,
+) -> Result<Vec<LocalCopy>, RuntimeError> {
+    let slowest =
+        |copies: &[LocalCopy]| copies.iter().map(LocalCopy::scan_time).max().unwrap_or_default();
+    let mut copies = pass(top, copies, None, cancel).await?;
+    for _ in 0..2 {
+        copies = pass(top, copies, None, cancel).await?;
+        if slowest(&copies) / ESTIMATE_MARGIN <= max.as_duration() {
+            return Ok(copies);
+        }
+    }
+    let needed = Millis(slowest(&copies).as_millis() as u64);
+    Err(RuntimeError::Failed(format!(
+        "the last pass of its copy would take more than {max} (about {needed}, since it reads each \
+         changed file whole), so its jobs were not paused; {LONG_PASS_REMEDY}"
+    )))
 }
 
 /// A pass of each copy. With `last`, that is closed when all sources have been read.

@@ -3,6 +3,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use orch_copier::LocalCopy;
 use tokio::sync::{mpsc, oneshot};
@@ -12,18 +13,17 @@ use tokio_util::sync::CancellationToken;
 use super::{PendingWorker, failed, local_copy};
 use crate::agent::docker::ContainerPause;
 use crate::agent::locks::{self, LockKey};
+use crate::agent::pause_guard::pause_timeout;
 use crate::agent::probe::Suspension;
 use crate::agent::sessions::{AgentSession, SessionFailure};
 use crate::agent::simulated_volumes::SimulatedVolumes;
 use crate::agent::volume_staging::exchanged_volume;
 use crate::agent::volume_store::blocking;
+use crate::env::fault;
 use crate::model::backup::BackupItemKind;
 use crate::model::time::Millis;
 use crate::model::volume::VolumeIdentity;
 use crate::rpc::backup::{WorkerReply, WorkerTask};
-
-/// Passes before the pause. The second one catches up with the first, which may take hours.
-const EARLY_PASSES: usize = 2;
 
 struct VolumeGroup<'g> {
     session: &'g AgentSession,
@@ -94,6 +94,10 @@ impl VolumeGroup<'_> {
             both.ok_or_else(|| failed(format!("its {kind} runtime is not available")))?;
         let mut directories = Vec::new();
         for (name, expected) in self.names.iter().zip(&self.identities) {
+            if !self.is_process && self.simulated.is_none() {
+                let operation = self.session.volume_operation(name.clone(), String::new()).await?;
+                operation.check_engine().await?;
+            }
             let found = exchanged_volume(&**runtime, &access.owner, name).await?;
             if found.is_none_or(|it| {
                 it.has_driver || expected.differs_from(&VolumeIdentity(it.identity))
@@ -112,16 +116,14 @@ impl VolumeGroup<'_> {
         &self,
         top: &Path,
         directories: &mut Vec<PathBuf>,
+        max: Millis,
     ) -> Result<Vec<LocalCopy>, SessionFailure> {
         let path = top.to_owned();
         let sources = directories.clone();
         let targets = blocking(move || local_copy::prepare(&path, &sources)).await?;
         let pairs = std::mem::replace(directories, targets.clone()).into_iter().zip(targets);
-        let mut copies = pairs.map(|(from, to)| LocalCopy::new(from, to)).collect();
-        for _ in 0..EARLY_PASSES {
-            copies = local_copy::pass(top, copies, None, &self.cancel).await?;
-        }
-        Ok(copies)
+        let copies = pairs.map(|(from, to)| LocalCopy::new(from, to)).collect();
+        Ok(local_copy::early_passes(top, copies, max, &self.cancel).await?)
     }
 
     /// Replaces the directories with their copies, and returns the pause.
@@ -133,7 +135,7 @@ impl VolumeGroup<'_> {
     ) -> Result<Millis, SessionFailure> {
         let copies = match self.simulated {
             Some(_) => Vec::new(),
-            None => self.early_passes(top, directories).await?,
+            None => self.early_passes(top, directories, max).await?,
         };
         let (begin, begun) = oneshot::channel::<mpsc::Sender<()>>();
         let last_pass = async {
@@ -145,6 +147,9 @@ impl VolumeGroup<'_> {
                 drop(last);
                 return Ok(copies);
             }
+            if let delay @ 1.. = fault::number("LAST_PASS_DELAY_MS", 0) {
+                tokio::time::sleep(Duration::from_millis(delay)).await;
+            }
             Ok::<_, SessionFailure>(local_copy::pass(top, copies, Some(last), &self.cancel).await?)
         };
         let until_read = async |since: Instant| {
@@ -152,10 +157,7 @@ impl VolumeGroup<'_> {
             let _ = begin.send(last);
             timeout_at(since + max.as_duration(), read.recv()).await.map(drop).map_err(|_| {
                 self.cancel.cancel();
-                failed(format!(
-                    "the last pass of its copy took more than {max}, so its jobs were resumed; raise \
-                     --max-pause, or save a dump: --before with --live"
-                ))
+                SessionFailure::from(pause_timeout(max))
             })
         };
         let (pause, copied) = tokio::join!(self.while_paused(max, until_read), last_pass);
@@ -186,27 +188,28 @@ impl VolumeGroup<'_> {
             for name in &self.names {
                 operations.push(self.session.volume_operation(name.clone(), String::new()).await?);
             }
-            let mut pause = ContainerPause::prepare(&operations, true).await?;
+            let mut pause = ContainerPause::prepare(&operations, true, Some(max)).await?;
             let since = Instant::now();
             let done = async {
                 pause.begin().await?;
-                work(since).await?;
-                pause.verify().await?;
-                Ok(elapsed(since))
+                work(since).await.map(|()| elapsed(since))
             };
             let done = done.await;
-            pause.end().await?;
-            return done;
+            let ended = pause.end().await;
+            return done.and_then(|time| Ok(ended.map(|()| time)?));
         }
         let access = self.session.volume_access().await?;
         let runtime = access.process_runtime()?;
         let tasks = access.lock_tasks(&self.names, &mut guards).await;
         let _suspensions = Vec::from_iter(tasks.iter().map(|key| Suspension::begin(key.alloc)));
+        let mut pause = runtime.prepare_pause(&tasks, Some(max)).await?;
         let since = Instant::now();
-        let deadline = Some((since + max.as_duration()).into_std());
-        let _paused: Vec<_> =
-            blocking(move || tasks.iter().map(|key| runtime.pause(key, deadline)).collect())
-                .await?;
-        work(since).await.map(|()| elapsed(since))
+        let done = async {
+            pause.begin().await?;
+            work(since).await.map(|()| elapsed(since))
+        };
+        let done = done.await;
+        let ended = pause.end().await;
+        done.and_then(|time| Ok(ended.map(|()| time)?))
     }
 }

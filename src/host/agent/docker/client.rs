@@ -39,7 +39,7 @@ const AUTH: &str = "X-Registry-Auth";
 #[derive(Debug, Clone)]
 pub(super) struct Client {
     bollard: bollard::Docker,
-    socket: PathBuf,
+    pub(super) socket: PathBuf,
     /// The negotiated API version, which prefixes paths: `/v1.43`. Without it, an engine answers in
     /// its newest version.
     version: Arc<OnceLock<String>>,

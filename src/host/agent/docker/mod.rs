@@ -23,6 +23,7 @@ mod credentials;
 mod engine;
 mod exec;
 mod files;
+mod guard;
 mod logs;
 mod messages;
 mod networks;
@@ -40,5 +41,6 @@ mod writers;
 
 pub(super) use credentials::credentials_in;
 pub(super) use engine::{Docker, DockerSettings, EngineFacts};
+pub(super) use guard::GuardedContainers;
 pub(super) use messages::is_network_fault;
 pub(super) use volumes::{ChannelWriter, ContainerPause, VolumeOperation};

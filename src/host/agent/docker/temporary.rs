@@ -40,16 +40,11 @@ pub(super) struct CleanupActions {
 }
 
 impl CleanupActions {
-    async fn run(&self, engine: &Engine, container: &str) -> Result<(), RuntimeError> {
-        let mut unpaused = Ok(());
-        for id in &self.paused {
-            if let Err(failed) = engine.unpause_container(id).await
-                && is_paused(engine, id).await?
-            {
-                unpaused = Err(error(failed));
-            }
+    pub(super) async fn run(&self, engine: &Engine, container: &str) -> Result<(), RuntimeError> {
+        if !self.paused.is_empty() {
+            super::guard::kill(engine, container).await;
+            unpause(engine, &self.paused).await?;
         }
-        unpaused?;
         match create::remove(engine, container, true).await {
             Ok(()) | Err(RuntimeError::NotFound(_)) => {}
             Err(error) => return Err(error),
@@ -62,6 +57,19 @@ impl CleanupActions {
         }
         Ok(())
     }
+}
+
+/// A container that is not paused is no error.
+pub(super) async fn unpause(engine: &Engine, ids: &[String]) -> Result<(), RuntimeError> {
+    let mut unpaused = Ok(());
+    for id in ids {
+        if let Err(failed) = engine.unpause_container(id).await
+            && is_paused(engine, id).await?
+        {
+            unpaused = Err(error(failed));
+        }
+    }
+    unpaused
 }
 
 pub(super) async fn is_paused(engine: &Engine, id: &str) -> Result<bool, RuntimeError> {

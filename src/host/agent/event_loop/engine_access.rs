@@ -1,4 +1,4 @@
-//! Gives sessions access to the engine, and ends their containers when the agent stops.
+//! Gives sessions access to the engine, and ends their pauses and containers when the agent stops.
 
 use std::any::Any;
 use std::time::Duration;
@@ -47,6 +47,10 @@ impl EventLoop {
     }
 
     pub(super) async fn abort_sessions(&mut self) {
+        let processes = self.volume_access().and_then(|access| access.process_runtime().ok());
+        if let Some(Err(error)) = processes.map(|runtime| runtime.end_pauses()) {
+            tracing::warn!(%error, "can't resume paused tasks");
+        }
         if let Some(EngineAccess { docker, owner, .. }) = self.engine_access() {
             let _ = tokio::time::timeout(ABORT_TIMEOUT, docker.abort_sessions(&owner)).await;
         }

@@ -5,24 +5,23 @@ use std::collections::BTreeMap;
 use tokio::sync::OwnedRwLockWriteGuard;
 
 use super::VolumeOperation;
-use crate::agent::docker::engine::{LABEL_ALLOC, LABEL_CLUSTER, LABEL_NODE, error};
-use crate::agent::docker::messages::is_freeze_failure;
+use crate::agent::docker::engine::{LABEL_ALLOC, LABEL_CLUSTER, LABEL_NODE};
+use crate::agent::docker::guard;
 use crate::agent::docker::temporary::{CleanupActions, TemporaryContainer, is_paused, name_of};
 use crate::agent::locks::{self, LockKey};
+use crate::agent::pause_guard::PauseGuard;
 use crate::agent::probe::Suspension;
 use crate::agent::runtime::RuntimeError;
 use crate::model::name::AllocId;
-
-/// On a busy host with cgroup v1, runc sometimes gives up, and resumes the container.
-const FREEZE_ATTEMPTS: u32 = 5;
+use crate::model::time::Millis;
 
 /// Has to be ended. The caller has the locks of the volumes.
 pub(crate) struct ContainerPause<'p> {
     first: &'p VolumeOperation,
-    volumes: &'p [VolumeOperation],
-    /// Mounts the first volume, and has the next agent resume the others if this one is killed.
+    /// Mounts the first volume, and is the record of the pause.
     pub(super) container: TemporaryContainer,
-    paused: Vec<String>,
+    /// None if there is nothing to pause.
+    guard: Option<PauseGuard>,
     _held: (Vec<Suspension>, Vec<OwnedRwLockWriteGuard<()>>),
 }
 
@@ -30,6 +29,7 @@ impl<'p> ContainerPause<'p> {
     pub(crate) async fn prepare(
         volumes: &'p [VolumeOperation],
         pauses: bool,
+        max: Option<Millis>,
     ) -> Result<Self, RuntimeError> {
         let first = volumes.first().ok_or(RuntimeError::Cancelled)?;
         let mut guards = Vec::new();
@@ -49,45 +49,36 @@ impl<'p> ContainerPause<'p> {
         }
         let cleanup = CleanupActions { paused, ..CleanupActions::default() };
         let container = first.mount(Some(&first.name), cleanup).await?;
-        Ok(Self { first, volumes, container, paused: Vec::new(), _held: (suspensions, guards) })
+        let ids = &container.cleanup.paused;
+        let mut guard = None;
+        if !ids.is_empty() {
+            match guard::start(first.engine(), &container.name, ids, max).await {
+                Ok(started) => guard = Some(started),
+                Err(error) => {
+                    let _ = container.remove(first.engine()).await;
+                    return Err(error);
+                }
+            }
+        }
+        Ok(Self { first, container, guard, _held: (suspensions, guards) })
     }
 
     pub(crate) async fn begin(&mut self) -> Result<(), RuntimeError> {
-        for id in &self.container.cleanup.paused {
-            let mut paused = Ok(());
-            for _ in 0..FREEZE_ATTEMPTS {
-                paused = self.first.engine().pause_container(id).await;
-                if !paused.as_ref().is_err_and(|why| is_freeze_failure(&why.to_string())) {
-                    break;
-                }
-            }
-            match paused {
-                Ok(()) => self.paused.push(id.clone()),
-                // It has exited meanwhile.
-                Err(_) if !running(self.volumes).await?.contains_key(id) => {}
-                Err(failed) => {
-                    return Err(RuntimeError::Failed(format!(
-                        "can't pause a container: {}; stop its job, or save without a pause: --live",
-                        error(failed)
-                    )));
-                }
-            }
-        }
-        Ok(())
+        let Some(guard) = &mut self.guard else { return Ok(()) };
+        guard.pause().await
     }
 
-    pub(crate) async fn verify(&self) -> Result<(), RuntimeError> {
-        for id in &self.paused {
-            if !is_paused(self.first.engine(), id).await? {
-                let why = "a container was stopped or unpaused during the save; try again";
-                return Err(RuntimeError::Failed(why.to_owned()));
+    /// Fails unless the containers were paused until now.
+    pub(crate) async fn end(mut self) -> Result<(), RuntimeError> {
+        let mut resumed = Ok(());
+        if let Some(guard) = &mut self.guard {
+            resumed = guard.resume().await;
+            if guard.has_resumed {
+                // An operator may have paused them since.
+                self.container.cleanup.paused.clear();
             }
         }
-        Ok(())
-    }
-
-    pub(crate) async fn end(self) -> Result<(), RuntimeError> {
-        self.container.remove(self.first.engine()).await
+        resumed.and(self.container.remove(self.first.engine()).await)
     }
 }
 

@@ -20,14 +20,13 @@ impl VolumeOperation {
         output: mpsc::Sender<Bytes>,
     ) -> Result<(), RuntimeError> {
         let guards = if live { Vec::new() } else { self.lock().await? };
-        let mut pause = ContainerPause::prepare(std::slice::from_ref(self), !live).await?;
+        let mut pause = ContainerPause::prepare(std::slice::from_ref(self), !live, None).await?;
         let copy = async {
             pause.begin().await?;
-            let last = tokio::select! {
-                last = self.copy(&pause.container.name, &output) => last?,
-                () = output.closed() => return Err(RuntimeError::Cancelled),
-            };
-            pause.verify().await.map(|()| last)
+            tokio::select! {
+                last = self.copy(&pause.container.name, &output) => last,
+                () = output.closed() => Err(RuntimeError::Cancelled),
+            }
         };
         let last = copy.await;
         let ended = pause.end().await;
