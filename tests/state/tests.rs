@@ -27,6 +27,7 @@ mod projects;
 mod reasons;
 pub(crate) mod recovery;
 mod releases;
+mod restore_pause;
 mod scale;
 mod secrets;
 mod previews;
@@ -482,6 +483,7 @@ fn arb_command() -> impl Strategy<Value = Command> {
             Command::SubmitJob { spec: spec(&name, kind, "serve"), if_version: None }
         }),
         Just(Command::MarkTime { confirms: None, started_at: None }),
+        Just(Command::ResumeRestore),
         (job(), any::<bool>()).prop_map(|(name, purge)| Command::StopJob { job: id(&name), purge }),
         (job(), 0..4_u32)
             .prop_map(|(name, replicas)| Command::ScaleJob { job: id(&name), replicas }),

@@ -13,6 +13,7 @@
   import Login from './parts/Login.svelte';
   import Menu from './parts/Menu.svelte';
   import Palette from './parts/Palette.svelte';
+  import RestorePause from './parts/RestorePause.svelte';
   import Switcher from './parts/Switcher.svelte';
 
   let searching = $state(false);
@@ -105,6 +106,7 @@
           ▲ The connection to {location.host} is lost; trying again. What you see is from before.
         </p>
       {/if}
+      <RestorePause />
       {#if found}
         {#key `${place.path} ${found[0].scoped && session.project}`}
           {#await view then Found}

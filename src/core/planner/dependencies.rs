@@ -8,11 +8,16 @@ use crate::model::deployment::DeploymentStatus;
 use crate::model::job::{JobKind, JobSpec, UpdateStrategy};
 use crate::model::name::JobId;
 use crate::model::time::Timestamp;
+use crate::state::restore_pause::REHEARSAL_WAIT;
 use crate::state::{Job, JobOutcome, State};
 
 /// Why a job has to wait for another one, as a clause: `db is not healthy yet (1 of 3 replicas
 /// ready)`. None if it may start, or has started: then it continues whatever happens to the others.
+/// A batch job also waits for the end of a rehearsal.
 pub fn waits_for(state: &State, job: &Job) -> Option<String> {
+    if state.is_batch_paused(job) {
+        return Some(REHEARSAL_WAIT.to_owned());
+    }
     pending(state, job).next().map(|(_, why)| why)
 }
 

@@ -49,11 +49,14 @@ pub(super) fn plan_timers(pass: &mut Pass<'_>) {
 }
 
 pub(super) fn plan<'s>(pass: &mut Pass<'s>, id: &'s JobId, job: &'s Job) {
-    plan_schedules(pass, id, job);
     // The job had another type before.
     let replicas = pass.state.allocs_of(id).filter(|alloc| alloc.grant.attempt.is_none());
     let replicas = replicas.filter(|alloc| alloc.is_active());
     pass.stops.extend(replicas.map(|alloc| (alloc.id, StopReason::Updated)));
+    if pass.state.is_rehearsal() {
+        return;
+    }
+    plan_schedules(pass, id, job);
     let runs = pass.state.runs();
     for (version, step, cells) in runs.ready(id) {
         let mut cells = cells.peekable();

@@ -317,6 +317,7 @@ impl ApplyContext<'_> {
 
     pub(super) fn execute(&mut self, command: &Command) -> Result<Reply, Rejected> {
         self.state.check_project_of(command)?;
+        self.state.check_not_paused(command)?;
         self.work.add(self.state.base_work(command));
         match_command!(command, |change| change.apply(self), {
             Command::FoundCluster { cluster_id } => {
@@ -394,6 +395,7 @@ impl ApplyContext<'_> {
             Command::ReleaseLayer { id } => self.release_layer(*id),
             Command::SetTime { from, to } => self.set_time(*from, *to),
             Command::MarkTime { confirms, started_at } => Ok(self.mark_time(*confirms, *started_at)),
+            Command::ResumeRestore => Ok(self.resume_restore()),
             Command::RecordBackup => Ok(self.record_backup()),
             Command::RetireServer { id, name } => {
                 self.state.retired_servers.insert(*id, name.clone());

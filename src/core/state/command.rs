@@ -430,6 +430,8 @@ pub enum Command {
         /// When the leader began with its own clock, if all servers were down before.
         started_at: Option<Timestamp>,
     },
+    /// Resumes all that restores have paused, and ends a rehearsal.
+    ResumeRestore,
 }
 
 /// A `match` on a command, with one expression for all commands whose contents implement `Change`,
@@ -519,6 +521,7 @@ impl Command {
             Self::ReserveLayer { .. } => "reserve_layer",
             Self::ReleaseLayer { .. } => "release_layer",
             Self::SetTime { .. } => "set_time",
+            Self::ResumeRestore => "resume_restore",
             Self::RecordBackup => "record_backup",
             Self::SetNodeFault { .. } => "set_node_fault",
             Self::SetNodeCapabilities { .. } => "set_node_capabilities",

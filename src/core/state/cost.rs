@@ -36,6 +36,7 @@ impl State {
             // Nothing follows them in the same entry.
             Command::RestoreCommit { .. } | Command::ImportZk { .. } => ENTRY_WORK_MAX,
             Command::Restore { .. } | Command::SetTime { .. } => ENTRY_WORK_MAX,
+            Command::ResumeRestore => ENTRY_WORK_MAX,
             Command::ChangeProject { change, .. } => {
                 work::of(change) + rows(self.nodes.len(), SCAN)
             }

@@ -96,6 +96,8 @@ impl Command {
         match_command!(self, |change| change.format(), {
             Self::RegisterNode { spec } if spec.capabilities.is_some() => Rule::Capabilities.format(),
             Self::SetNodeCapabilities { .. } => Rule::Capabilities.format(),
+            Self::Restore { options, .. } if options.rehearsal => Rule::RestorePauses.format(),
+            Self::ResumeRestore => Rule::RestorePauses.format(),
             Self::MarkTime { .. } => Rule::TimeGaps.format(),
             Self::SubmitJob { spec, .. } | Self::AdoptJob { spec, .. } | Self::ResizeJob { spec, .. }
                 if spec.needs_format_5() =>

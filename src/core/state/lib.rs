@@ -57,6 +57,7 @@ pub mod recovery;
 pub mod rejected;
 mod replies;
 mod restore;
+pub mod restore_pause;
 pub mod roles;
 pub mod policies;
 pub mod pools;
@@ -126,6 +127,7 @@ macro_rules! with_tables {
             recovery: crate::recovery::RecoveryTable => Recovery,
             dropped_volumes: crate::volumes::DroppedVolumeTable => DroppedVolume,
             authors: crate::authors::AuthorTable => Author,
+            restore_pause: crate::restore_pause::RestorePauseTable => RestorePause,
         }
     };
 }

@@ -107,6 +107,7 @@ impl ApplyContext<'_> {
                 _ => at,
             },
         };
+        self.state.restore_pause.on_agent_registered(spec.agent_id);
         self.put_node(node, change);
         if another || known.is_none() {
             self.await_former_copies(name);

@@ -113,6 +113,7 @@ impl State {
             || !self.zk_imports.ptr_eq(&earlier.zk_imports)
             || !self.notifications.queues.ptr_eq(&earlier.notifications.queues)
             || !self.sources.is_same(&earlier.sources)
+            || self.restore_pause != earlier.restore_pause
             || self.topics.revision() != earlier.topics.revision()
             || self.backlog.len() != earlier.backlog.len()
     }

@@ -31,6 +31,9 @@ pub struct RestoreOptions {
     pub without_keys: bool,
     /// Also the topics that exist, as always below format 4.
     pub replace_topics: bool,
+    /// Pause all that acts on the outside; see [`restore_pause`](super::restore_pause).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub rehearsal: bool,
 }
 
 /// The chunks received so far.
@@ -163,8 +166,20 @@ impl ApplyContext<'_> {
         Ok(())
     }
 
+    fn restore(&mut self, saved: State, options: &RestoreOptions) -> Result<Reply, Rejected> {
+        if options.rehearsal {
+            self.state
+                .check_rehearsal(&saved, options.project.as_ref().or(saved.only_project()))?;
+        }
+        let reply = self.replace_state(saved, options)?;
+        if options.rehearsal {
+            self.begin_rehearsal();
+        }
+        Ok(reply)
+    }
+
     /// Replaces the state, or one project.
-    fn restore(
+    fn replace_state(
         &mut self,
         mut restored: State,
         options: &RestoreOptions,
@@ -178,6 +193,7 @@ impl ApplyContext<'_> {
                 .restore_project(project, &restored, options.replace_topics)
                 .map(|()| Reply::Done);
         }
+        let saved = restored.clone();
         let now: &State = self.state;
         if options.keep_zk {
             restored.keep_zk_of(now);
@@ -235,6 +251,7 @@ impl ApplyContext<'_> {
         }
         restored.renew_orders(self.stamp.index);
         let before = std::mem::replace(self.state, restored);
+        self.record_restore_pause(&before, &saved);
         self.keep_node_specs(&before);
         self.restore_volumes(&before, saved_format, saved_cluster);
         self.begin_separation();

@@ -58,6 +58,7 @@ pub mod run;
 pub mod salvage;
 pub mod secret;
 pub mod server;
+pub mod restore_pause;
 pub mod snapshot;
 pub mod source;
 pub mod standing_order;

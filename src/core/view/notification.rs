@@ -159,6 +159,8 @@ open_enum! {
         Unused = "unused",
         Healthy = "healthy",
         Failing = "failing",
+        /// A restore has paused it.
+        Paused = "paused",
     }
 }
 

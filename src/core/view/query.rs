@@ -493,6 +493,9 @@ pub struct RestoreSnapshot {
     /// snapshot.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub replace_topics: bool,
+    /// Whether to pause all that acts on the outside, until `POST /v1/snapshot/resume`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub rehearsal: bool,
 }
 
 /// Parameters of a list or stream of events.

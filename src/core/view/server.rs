@@ -5,6 +5,7 @@ use utoipa::ToSchema;
 
 use super::next_step::NextStep;
 use super::open_enum::open_enum;
+use super::restore_pause::RestorePauseStatus;
 use super::time::Time;
 
 /// The header in which `PUT /v1/snapshot` takes the keyring's file of another cluster, in base64.
@@ -162,6 +163,9 @@ pub struct RestoreReply {
     /// Warnings about topics that the restore has left as they are, although the snapshot differs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
+    /// What is paused after the restore.
+    #[serde(default, skip_serializing_if = "RestorePauseStatus::is_empty")]
+    pub paused: RestorePauseStatus,
 }
 
 /// The program of a server.

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::restore_pause::RestorePauseStatus;
 use super::time::Time;
 
 /// Summary of a saved snapshot.
@@ -66,6 +67,9 @@ pub struct RestorePlan {
     pub warnings: Vec<String>,
     /// The number of topics that stay as they are now.
     pub topics_kept: u64,
+    /// What is paused after the restore.
+    #[serde(default, skip_serializing_if = "RestorePauseStatus::is_empty")]
+    pub paused: RestorePauseStatus,
 }
 
 /// A snapshot whose checksum is right.

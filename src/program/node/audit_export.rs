@@ -126,6 +126,7 @@ struct AuditExporter<R> {
 impl<R: AuditReceiver> Controller for AuditExporter<R> {
     const NAME: &'static str = R::CONTROLLER;
     const SCOPE: Scope = Scope::EveryServer;
+    const ACTS_OUTSIDE: bool = true;
 
     fn run<'a>(&'a mut self, context: &'a RunContext) -> BoxFuture<'a, ControllerResult> {
         Box::pin(async move {

@@ -117,6 +117,7 @@ const RESOURCES: &[Resources] = &[
         secrets::ROUTES,
         servers::ROUTES,
         snapshot::ROUTES,
+        snapshot::pause::ROUTES,
         submit::ROUTES,
         system::ROUTES,
         time::ROUTES,

@@ -1,6 +1,7 @@
 //! `/v1/snapshot`: saves and restores the whole state.
 
 mod older_callers;
+pub(crate) mod pause;
 
 use std::io;
 
@@ -104,7 +105,7 @@ pub(super) async fn restore_snapshot(
 ) -> Result<Json<RestoreReply>, ProblemResponse> {
     let options = options_of(&query)?;
     check_upload(&context, &caller, &headers)?;
-    if let Err(problem) = add_keys(&context, &headers).await {
+    if let Err(problem) = prepare(&context, &headers, &options).await {
         // A client that is still sending would only see that its connection broke.
         let _ = to_bytes(body, API_BODY_BYTES_MAX).await;
         return Err(problem.into());
@@ -177,6 +178,7 @@ fn options_of(query: &RestoreSnapshot) -> Result<RestoreOptions, Problem> {
         keep_zk: query.keep_zk,
         without_keys: query.without_keyring,
         replace_topics: query.replace_topics,
+        rehearsal: query.rehearsal,
     })
 }
 
@@ -194,6 +196,18 @@ fn check_topics_stay(
     let detail = "topics would lose their messages since the snapshot, as not all servers run this \
                   release yet; upgrade every server, or add --replace-topics";
     Err(Problem::new(StatusCode::CONFLICT, "conflict", detail))
+}
+
+/// What precedes the upload.
+async fn prepare(
+    context: &Context,
+    headers: &HeaderMap,
+    options: &RestoreOptions,
+) -> Result<(), Problem> {
+    if options.rehearsal {
+        context.newest().await?.state.check_rehearsal_format()?;
+    }
+    add_keys(context, headers).await
 }
 
 /// Gives all servers the keys that a snapshot of another cluster needs.
@@ -341,7 +355,9 @@ impl SnapshotUpload {
         };
         let keep_zk = options.keep_zk;
         let command = match options.project {
-            _ if options.replace_topics && before.has(Rule::RestoresKeepTopics) => {
+            _ if options.rehearsal
+                || (options.replace_topics && before.has(Rule::RestoresKeepTopics)) =>
+            {
                 Command::Restore { length, checksum, options }
             }
             Some(project) => Command::ChangeProject {
@@ -361,6 +377,11 @@ impl SnapshotUpload {
         // Another tree begins another epoch.
         let is_newer = |after: &View| epoch_start(after.state.zk().zxid()) > before.zk().zxid();
         let newest = self.context.newest().await.ok();
+        let state = match &newest {
+            Some(view) => view.state.clone(),
+            None => self.context.consensus.views().borrow().state.clone(),
+        };
+        let paused = crate::query::restore_pause::status(&state, &|_| true);
         let after = if is_whole { newest } else { None };
         let is_unchanged = after.as_ref().is_some_and(|after| !is_newer(after));
         let replaced = after.filter(is_newer);
@@ -373,6 +394,7 @@ impl SnapshotUpload {
             zk_sessions_kept: (is_unchanged && sessions > 0).then_some(sessions),
             zk_sessions_revoked: replaced.as_ref().map(revoked),
             warnings,
+            paused,
         })
     }
 }

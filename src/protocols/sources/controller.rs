@@ -25,6 +25,7 @@ pub(super) struct SourceController(pub(super) Context);
 impl Controller for SourceController {
     const NAME: &'static str = "sources";
     const SCOPE: Scope = Scope::Leader;
+    const ACTS_OUTSIDE: bool = true;
 
     fn run<'a>(&'a mut self, context: &'a RunContext) -> BoxFuture<'a, ControllerResult> {
         Box::pin(async move {

@@ -18,7 +18,7 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::handle::Leadership;
+use super::handle::{Leadership, View};
 use crate::clock::SharedClock;
 use crate::env::retry::Backoff;
 use crate::limits::MESSAGE_BYTES_MAX;
@@ -50,6 +50,8 @@ pub trait Controller: Send + 'static {
     /// Its name in logs, metrics and `orch status`.
     const NAME: &'static str;
     const SCOPE: Scope;
+    /// Whether it changes something outside the cluster, and so does not run in a rehearsal.
+    const ACTS_OUTSIDE: bool = false;
 
     /// Works until the future is dropped, which may happen at any `await`. After an error it is
     /// called again, with backoff. `Ok` ends the controller for good: it is done, or Raft has
@@ -76,6 +78,37 @@ impl<C: Controller> DynController for C {
     fn dyn_on_leadership_lost(&mut self, term: u64, now: &Leadership) {
         self.on_leadership_lost(term, now);
     }
+}
+
+/// A controller that is dropped when a rehearsal begins, and runs again when that has ended.
+struct OutsideController {
+    inner: Box<dyn DynController>,
+    views: watch::Receiver<View>,
+}
+
+impl DynController for OutsideController {
+    fn dyn_run<'a>(&'a mut self, context: &'a RunContext) -> BoxFuture<'a, ControllerResult> {
+        let Self { inner, views } = self;
+        Box::pin(async move {
+            while wait_for_rehearsal(views, false).await {
+                tokio::select! {
+                    biased;
+                    true = wait_for_rehearsal(views, true) => context.recovered(),
+                    ended = inner.dyn_run(context) => return ended,
+                }
+            }
+            Ok(())
+        })
+    }
+
+    fn dyn_on_leadership_lost(&mut self, term: u64, now: &Leadership) {
+        self.inner.dyn_on_leadership_lost(term, now);
+    }
+}
+
+/// Waits until the cluster is a rehearsal, or is none. Returns false if Raft stops before.
+async fn wait_for_rehearsal(views: &mut watch::Receiver<View>, wanted: bool) -> bool {
+    views.wait_for(|view| view.state.is_rehearsal() == wanted).await.is_ok()
 }
 
 /// What a running controller knows of its supervisor.
@@ -154,6 +187,7 @@ pub struct Supervisor {
     /// Without a leader that has lost contact with the majority.
     pub(super) leadership: watch::Receiver<Leadership>,
     pub(super) raft_leadership: watch::Receiver<Leadership>,
+    pub(super) views: watch::Receiver<View>,
     pub(super) errors: ControllerErrors,
     pub(super) stop: CancellationToken,
 }
@@ -161,7 +195,11 @@ pub struct Supervisor {
 impl Supervisor {
     /// Runs `controller` until the server stops.
     pub fn spawn<C: Controller>(&self, controller: C) -> JoinHandle<()> {
-        self.spawn_boxed(C::NAME, C::SCOPE, Box::new(controller))
+        let mut inner: Box<dyn DynController> = Box::new(controller);
+        if C::ACTS_OUTSIDE {
+            inner = Box::new(OutsideController { inner, views: self.views.clone() });
+        }
+        self.spawn_boxed(C::NAME, C::SCOPE, inner)
     }
 
     fn spawn_boxed(
@@ -273,6 +311,7 @@ mod tests {
             let supervisor = Supervisor {
                 raft_leadership: leadership.clone(),
                 leadership,
+                views: watch::channel(View { state: Arc::default(), applied_index: 0 }).1,
                 errors: errors.clone(),
                 stop: CancellationToken::new(),
             };

@@ -365,7 +365,8 @@ impl Consensus {
         stop: CancellationToken,
     ) -> Supervisor {
         let errors = self.core.controller_errors.clone();
-        Supervisor { leadership, raft_leadership: self.leadership(), errors, stop }
+        let views = self.event_views();
+        Supervisor { leadership, raft_leadership: self.leadership(), views, errors, stop }
     }
 
     /// Requests the status of all members.

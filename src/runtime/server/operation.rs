@@ -31,6 +31,8 @@ pub(crate) trait Operation: Clone + Send + Sync + 'static {
     const NAME: &'static str;
     /// Records that are worked on at a time; projects with few of them get further turns.
     const TURNS: usize = usize::MAX;
+    /// See [`Controller::ACTS_OUTSIDE`].
+    const ACTS_OUTSIDE: bool = false;
     /// Identifies a record. Lower keys get their turn first.
     type Key: Ord + Clone + Send + Sync + 'static;
 
@@ -75,6 +77,7 @@ pub(crate) struct OperationDriver<O>(pub(crate) O, pub(crate) Consensus);
 impl<O: Operation> Controller for OperationDriver<O> {
     const NAME: &'static str = O::NAME;
     const SCOPE: Scope = Scope::Leader;
+    const ACTS_OUTSIDE: bool = O::ACTS_OUTSIDE;
 
     fn run<'a>(&'a mut self, context: &'a RunContext) -> BoxFuture<'a, ControllerResult> {
         Box::pin(drive(&self.0, &self.1, context))

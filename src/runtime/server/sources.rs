@@ -30,6 +30,7 @@ pub struct SourceReports(pub Vault);
 impl Controller for SourceReports {
     const NAME: &'static str = "source-reports";
     const SCOPE: Scope = Scope::Leader;
+    const ACTS_OUTSIDE: bool = true;
 
     fn run<'a>(&'a mut self, context: &'a RunContext) -> BoxFuture<'a, ControllerResult> {
         Box::pin(async move {

@@ -162,6 +162,7 @@ fn project_of(command: &Command) -> Option<&ProjectName> {
         | Command::SetTime { .. }
         | Command::ChangeAnomalies(..)
         | Command::RecordBackup
+        | Command::ResumeRestore
         | Command::MarkTime { .. }
         | Command::ChangeStep(..)
         | Command::ChangePools(..)

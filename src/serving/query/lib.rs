@@ -43,6 +43,7 @@ pub mod ownership;
 pub mod preview;
 pub mod project;
 pub mod restore;
+pub mod restore_pause;
 pub mod run;
 pub mod source;
 pub mod standing_order;

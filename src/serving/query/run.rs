@@ -12,6 +12,7 @@ use crate::model::run::{RunStatus as Status, StepStatus};
 use crate::model::time::{Millis, Timestamp};
 use crate::model::workflow::{Gate, GateCondition, Step, StepAction, TimeoutAction};
 use crate::query::unplaced::no_node_reason;
+use crate::state::restore_pause::REHEARSAL_WAIT;
 use crate::state::runs::{Cell, Run, StepState, chain_hash};
 use crate::state::{Job, State};
 use crate::view::backfill::{BackfillState, BackfillStatus};
@@ -135,6 +136,9 @@ fn cell_message(state: &State, now: Timestamp, run: &Run, index: u16, cell: &Cel
     }
     let project = &run.id.job.project;
     match (cell.status, &step.action) {
+        (StepStatus::Queued, StepAction::Task(_)) if state.is_rehearsal() => {
+            Message::plain(REHEARSAL_WAIT.to_owned())
+        }
         (StepStatus::Queued, _) if run.paused => {
             let command = format!("orch runs resume {}", run.id);
             Message::with_command("the run is paused".to_owned(), "continue it with: ", command)
@@ -433,6 +437,7 @@ pub fn schedules(state: &State, now: Timestamp, id: &JobId, job: &Job) -> Vec<Sc
             schedule: schedule.describe(),
             next: next.map(Into::into),
             paused: of_job.is_some_and(|of_job| of_job.paused)
+                || state.is_rehearsal()
                 || state.trigger_pause(id, trigger).is_some(),
             backfill: backfill(state, id),
             last: last.map(|run| row(state, now, run)),

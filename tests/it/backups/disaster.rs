@@ -96,7 +96,7 @@ fn all_hosts_are_lost_and_every_saved_row_returns() {
     let lost =
         shell.run(&format!("grep -qx 999 {shared}/before; ! grep -vxFf rows {shared}/before"));
     lost.ok();
-    shell.run(&block("orch backup run cluster")).ok();
+    shell.run(&block("orch snapshot resume")).ok();
     shell.run("orch secret get token").ok().says(&["hunter2"]);
 }
 
@@ -179,5 +179,5 @@ fn a_compose_application_is_recovered_after_the_loss_of_its_host_and_of_all_host
     let _third = add_host(&mut new, "n3");
     shell.run(&block("orch volume recover")).ok();
     check(&shell, 2);
-    shell.run(&block("orch backup run cluster")).ok();
+    shell.run(&block("orch snapshot resume")).ok();
 }

@@ -10,6 +10,7 @@ mod losses;
 mod operations;
 mod pauses;
 mod recovery;
+mod rehearsal;
 mod rules;
 
 use serde_json::Value;

@@ -55,12 +55,14 @@ pub const REPOSITORIES: &str = "/tmp/orch-fixture-repositories";
 /// The content of the file in volume `rows`.
 pub const SAVED_LINE: &str = "a line that is saved";
 
-/// Fields of replies that a restore from another cluster changes: it pauses pools and backups,
-/// measures the health of sources again, and brings no keys of nodes, proxies or moves back.
-const RESET_BY_RESTORE: [(&str, &[&str]); 6] = [
+/// Fields of replies that a restore from another cluster changes: it pauses pools, backups and
+/// receivers, measures the health of sources again, and brings no keys of nodes, proxies or moves
+/// back.
+const RESET_BY_RESTORE: [(&str, &[&str]); 7] = [
     ("/v1/backups/nightly", &["status", "next_run_at"]),
     ("/v1/pools", &["state", "warnings"]),
     ("/v1/proxies", &["lost"]),
+    ("/v1/receivers", &["state"]),
     ("/v1/sources/shop?project=shop", &["healthy_since"]),
     ("/v1/tunnels", &["port", "public_key"]),
     ("/v1/volume-moves", &["items"]),

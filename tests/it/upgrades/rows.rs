@@ -28,14 +28,15 @@ const NESTED: [(&str, &str); 20] = [
 ];
 
 /// The tables whose rows are all of one kind.
-const PLAIN: [&str; 7] =
-    ["Anomaly", "Author", "Backup", "BackupPlan", "DroppedVolume", "Pool", "Proxy"];
+const PLAIN: [&str; 8] =
+    ["Anomaly", "Author", "Backup", "BackupPlan", "DroppedVolume", "Pool", "Proxy", "RestorePause"];
+
 
 /// The row that contains that of a table.
 const SAME_ALERT: &str = "SameAlert";
 
 /// Rows that no client can leave in the snapshot of one small cluster.
-const EXEMPT: [&str; 8] = [
+const EXEMPT: [&str; 9] = [
     // Exist only after 20,000 events; `tests/state` pins them.
     "History::Event",
     "History::Expired",
@@ -48,6 +49,8 @@ const EXEMPT: [&str; 8] = [
     // Need an upgrade, or the snapshot of another cluster; `tests/golden` has them.
     "Volume::Awaited",
     "Volume::FormerCluster",
+    // Needs the snapshot of another cluster; `tests/state` has it.
+    "RestorePause",
     // Is written into checksums only.
     "Zk::Digest",
 ];

@@ -146,6 +146,7 @@ pub(super) fn later_commands() -> Vec<Command> {
             issue: 1,
             certificate: IssuedCertificate { key: Digest([1; 32]), expires_at: Timestamp(1) },
         })),
+        Command::ResumeRestore,
         VolumeChange::NodesConfirmed.into(),
         VolumeChange::Chosen(crate::state::volumes::CopyChoice {
             project: Default::default(),

@@ -27,7 +27,7 @@ fn shop() -> ProjectName {
     "shop".parse().unwrap()
 }
 
-fn receiver(project: Option<ProjectName>, name: &str) -> Arc<Receiver> {
+pub(super) fn receiver(project: Option<ProjectName>, name: &str) -> Arc<Receiver> {
     Arc::new(Receiver {
         id: ReceiverId { project, name: name.parse().unwrap() },
         kind: ReceiverKind::Webhook,

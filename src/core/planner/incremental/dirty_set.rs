@@ -35,6 +35,8 @@ pub(super) struct DirtySet {
     pub(super) freed: bool,
     /// Nodes have changed since the system jobs were planned.
     pub(super) nodes_changed: bool,
+    /// The end of a rehearsal has no event.
+    is_rehearsal: bool,
     timers: BTreeSet<(Timestamp, JobId)>,
     timer_of: BTreeMap<JobId, Timestamp>,
 }
@@ -62,11 +64,14 @@ pub(super) fn timer_delay(state: &State, id: &JobId) -> Millis {
 impl DirtySet {
     /// Processes the events since the last call.
     pub(super) fn follow(&mut self, state: &State, now: Timestamp, backlog: &mut Backlog) {
-        if self.read_events(state, now, backlog).is_none() {
+        if self.read_events(state, now, backlog).is_none()
+            || self.is_rehearsal != state.is_rehearsal()
+        {
             *self = Self { sweep_at: AT_ONCE, ..Self::default() };
             *backlog = Backlog::default();
         }
         self.cursor = Some(state.last_event());
+        self.is_rehearsal = state.is_rehearsal();
     }
 
     /// None if anything may have changed.

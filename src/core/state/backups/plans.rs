@@ -17,6 +17,7 @@ use crate::model::volume::{VolumeId, VolumeIdentity};
 use crate::model::work;
 use crate::state::format::Rule;
 use crate::state::projects::format_list;
+use crate::state::restore_pause::PausedObject;
 use crate::state::table::{Change, Table};
 use crate::state::volumes::CopyId;
 use crate::state::{ApplyContext, Command, Event, Rejected, RejectedCode, Reply, State, cost};
@@ -126,6 +127,7 @@ impl Change for BackupChange {
         match &self.action {
             BackupAction::Remove => {
                 context.state.backup_plans.remove(id);
+                context.state.restore_pause.forget(&PausedObject::Backup(id.clone()));
                 context.emit_backup(id, BackupEvent::Removed, "");
                 return Ok(Reply::Done);
             }

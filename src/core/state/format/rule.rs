@@ -376,5 +376,7 @@ rules! {
         /// The state records the authors of standing orders, and a project's backup is suspended
         /// when its author has lost the token or a permission.
         OrderAuthors,
+        /// The state records what restores have paused, and whether the cluster is a rehearsal.
+        RestorePauses,
     }
 }

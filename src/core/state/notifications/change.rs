@@ -15,6 +15,7 @@ use crate::model::name::{NodeName, ProjectName};
 use crate::model::notification::{Receiver, ReceiverId, ReceiverKind, Silence};
 use crate::model::time::Millis;
 use crate::model::work;
+use crate::restore_pause::PausedObject;
 use crate::table::Change;
 use crate::time::change_each;
 use crate::{ApplyContext, Command, Rejected, RejectedCode, Reply, State, cost};
@@ -213,6 +214,7 @@ impl ApplyContext<'_> {
             }
         };
         self.ensure_notified_project(project)?;
+        self.state.restore_pause.forget(&PausedObject::Receiver(receiver.id.clone()));
         if queue.receiver.sealed != receiver.sealed {
             // The new destination gets what fires, and what the old one has missed.
             queue.status = DeliveryStatus { serial: queue.status.serial, ..fresh };

@@ -288,6 +288,9 @@ impl State {
         alert: &Alert,
         now: Timestamp,
     ) -> bool {
+        if self.is_receiver_paused(&queue.receiver.id) {
+            return true;
+        }
         if self.has(Rule::InhibitionByReceiver) {
             return self.is_suppressed(queue, alert, now);
         }

@@ -67,7 +67,10 @@ impl ApplyContext<'_> {
             let message = format!("the snapshot has no project {name}");
             return Err(Rejected::new(RejectedCode::NotFound, message));
         };
-        self.atomically(|change| change.replace(project, part, saved_format, replaces_topics))
+        let before = self.state.clone();
+        self.atomically(|change| change.replace(project, part, saved_format, replaces_topics))?;
+        self.record_restore_pause(&before, part);
+        Ok(())
     }
 
     fn replace(

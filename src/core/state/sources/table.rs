@@ -20,6 +20,9 @@ use crate::time::TimeShift;
 use crate::time::change_each;
 use crate::{State, cost};
 
+/// Who has suspended a source that a restore has brought back.
+const BY_RESTORE: &str = "a restore";
+
 /// A source.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Source {
@@ -90,6 +93,10 @@ impl Source {
             || self.suspension.as_ref().is_some_and(|one| one.until.is_none_or(|until| now < until))
     }
 
+    pub(crate) fn is_suspended_by_restore(&self) -> bool {
+        self.suspension.as_ref().is_some_and(|one| one.by == BY_RESTORE)
+    }
+
     /// Whether it syncs without a request.
     pub fn is_automatic(&self, now: Timestamp) -> bool {
         !self.spec.manual && !self.is_suspended(now)
@@ -136,7 +143,7 @@ impl Source {
         self.waiting = None;
         self.applied.iter_mut().for_each(|one| one.healthy_since = None);
         if suspends {
-            self.suspension = Some(SourceSuspension { by: "a restore".to_owned(), until: None });
+            self.suspension = Some(SourceSuspension { by: BY_RESTORE.to_owned(), until: None });
         }
     }
 }
@@ -187,6 +194,10 @@ impl SourceTable {
         if let Some(source) = self.all.get_mut(id) {
             edit(Arc::make_mut(source));
         }
+    }
+
+    pub(crate) fn end_suspension(&mut self, id: &SourceId) {
+        self.edit(id, |source| source.suspension = None);
     }
 }
 

@@ -13,6 +13,7 @@ pub(crate) mod pool;
 pub(crate) mod proxy;
 pub(crate) mod rebalance;
 pub(crate) mod recover;
+pub(crate) mod restore_pause;
 mod salvage;
 pub(crate) mod server;
 pub(crate) mod settings;

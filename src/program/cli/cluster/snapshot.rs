@@ -11,6 +11,7 @@ use clap::{Args, Subcommand};
 use futures::StreamExt;
 use reqwest::Method;
 
+use super::restore_pause;
 use crate::access::secret::warn_of_lost;
 use crate::auth::keys;
 use crate::backends::Backends;
@@ -31,6 +32,8 @@ use zeroize::Zeroizing;
 
 /// The format of `Rule::RestoresKeepTopics`. The command line does not build on `state`.
 const KEEPS_TOPICS_FORMAT: u32 = 4;
+/// The format of `Rule::RestorePauses`.
+const REHEARSAL_FORMAT: u32 = 5;
 
 /// Verbs of `orch snapshot`.
 #[derive(Debug, Args)]
@@ -41,7 +44,10 @@ const KEEPS_TOPICS_FORMAT: u32 = 4;
   orch snapshot restore cluster.snap --yes    replace the cluster's state, except for live data
   orch snapshot restore cluster.snap --keep-zk
                                               the same, except for ZooKeeper's tree and sessions
-  orch snapshot restore shop.snap --yes       replace that project, and nothing else")]
+  orch snapshot restore shop.snap --yes       replace that project, and nothing else
+  orch snapshot restore cluster.snap --rehearsal
+                                              in a new cluster: pause all that acts on the outside
+  orch snapshot resume                        resume all that a restore has paused")]
 pub(crate) struct SnapshotArgs {
     #[command(subcommand)]
     verb: SnapshotVerb,
@@ -109,10 +115,16 @@ enum SnapshotVerb {
         /// ones are delivered again [default: only missing topics are restored]
         #[arg(long)]
         replace_topics: bool,
-        /// Only show what the restore would lose or repeat
+        /// Try another cluster's snapshot: notifications, backups, pools, sources, workflows and
+        /// all other work on the outside stay paused, also when agents join; services do start
+        #[arg(long)]
+        rehearsal: bool,
+        /// Only show what the restore would lose, repeat or pause
         #[arg(long)]
         dry_run: bool,
     },
+    /// Resume all that a restore has paused, and end a rehearsal
+    Resume,
     /// Verify a snapshot and show a summary of it
     Inspect {
         /// The snapshot
@@ -139,12 +151,23 @@ pub(crate) async fn run(args: SnapshotArgs, context: &Context, backends: &Backen
                 format!("saved {} ({}, checksum {checksum})", file.display(), bytes(size))
             })?;
         }
-        SnapshotVerb::Restore { file, yes, keyring, project, keep_zk, replace_topics, dry_run } => {
+        SnapshotVerb::Restore {
+            file,
+            yes,
+            keyring,
+            project,
+            keep_zk,
+            replace_topics,
+            rehearsal,
+            dry_run,
+        } => {
             let project = project.map(String::from);
             let without_keyring = keyring.without_keyring;
-            let query = RestoreSnapshot { project, without_keyring, keep_zk, replace_topics };
+            let query =
+                RestoreSnapshot { project, without_keyring, keep_zk, replace_topics, rehearsal };
             restore(file, yes, dry_run, keyring, query, context, backends).await?;
         }
+        SnapshotVerb::Resume => restore_pause::resume(context).await?,
         SnapshotVerb::Inspect { file } => {
             let summary = read(&file, backends.inspect_snapshot)?;
             context.output.value(&summary, || describe(&summary, context))?;
@@ -260,6 +283,10 @@ async fn restore(
         VerifiedSnapshot::Known(summary) => Some(*summary),
         VerifiedSnapshot::Newer { .. } => None,
     };
+    if query.rehearsal && has_servers_below(REHEARSAL_FORMAT, context).await {
+        let message = "--rehearsal needs servers of 0.5.0 or later; upgrade every server";
+        return Err(Failure::new(Exit::REFUSED, message).hint("orch server ls -o wide"));
+    }
     let keyring = keyring.text()?;
     let project = query.project.as_ref().or(summary.as_ref().and_then(|all| all.project.as_ref()));
     let only = project.map(|name| format!("project {name}"));
@@ -271,7 +298,10 @@ async fn restore(
     let plan = match context.client.json::<RestorePlan>(call.without_key()).await {
         // They lack the route, and may close the connection during the upload.
         Err(failure)
-            if !dry_run && failure.exit != Exit::REFUSED && has_older_servers(context).await =>
+            if !dry_run
+                && !query.rehearsal
+                && failure.exit != Exit::REFUSED
+                && has_servers_below(KEEPS_TOPICS_FORMAT, context).await =>
         {
             warn(
                 "servers before 0.4.0 can't tell what the restore would lose, and also replace topics",
@@ -287,6 +317,9 @@ async fn restore(
             "note: the restore leaves {topics} with messages and subscriptions unchanged; \
              --replace-topics returns them to the snapshot"
         ));
+    }
+    if (dry_run || !yes) && !plan.paused.is_empty() {
+        note(&format!("note: paused after the restore:{}", restore_pause::lines(&plan.paused)));
     }
     if dry_run {
         return context.output.value(&plan, || "dry run: nothing was changed".to_owned());
@@ -322,13 +355,13 @@ async fn restore(
         );
     }
     warn_of_lost(&reply.lost_secrets);
+    restore_pause::warn_of(&reply.paused);
     Ok(())
 }
 
-async fn has_older_servers(context: &Context) -> bool {
+async fn has_servers_below(format: u32, context: &Context) -> bool {
     let servers = context.client.json::<Page<ServerRow>>(ApiCall::get(["servers"])).await;
-    let is_older =
-        |one: &ServerRow| one.version.is_some() && one.format < Some(KEEPS_TOPICS_FORMAT);
+    let is_older = |one: &ServerRow| one.version.is_some() && one.format < Some(format);
     servers.is_ok_and(|all| all.items.iter().any(is_older))
 }
 

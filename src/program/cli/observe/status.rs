@@ -62,6 +62,7 @@ pub(crate) async fn run(args: StatusArgs, context: &Context) -> Outcome {
         None => list(&args, context).await?,
     }
     crate::cluster::server::warn_of_clocks(context).await;
+    crate::cluster::restore_pause::warn_of_pause(context).await;
     if args.job.is_none() {
         crate::migration::zk::warn_of_clients(context).await;
     }

@@ -24,6 +24,7 @@ use crate::rpc::backup::{LossQuery, UnreadPaths, WorkerReply, WorkerTask};
 use crate::server::backups::{BackupRepository, BackupRepositoryError, SnapshotRestore};
 use crate::state::State as ClusterState;
 use crate::state::backups::BackupAction;
+use crate::state::restore_pause::REHEARSAL_WAIT;
 use crate::state::volumes::{OperationKind, OperationSnapshot, OperationSource, OperationVolume};
 use crate::view::backup::{
     BackupProject, BackupRestoreStarted, BackupRestored, BackupSnapshots, RemoveBackupSnapshot,
@@ -98,6 +99,9 @@ pub(crate) async fn remove_backup_snapshot(
             "snapshot {id} is the last full one of {volume}; first: {run} --accept-loss {volume}"
         ))
         .into());
+    }
+    if context.newest().await?.state.is_rehearsal() {
+        return Err(Problem::conflict(format!("backups are {REHEARSAL_WAIT}")).into());
     }
     let current = context.newest().await?.state.current_series();
     let now = context.consensus.state_time();

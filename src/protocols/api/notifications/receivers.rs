@@ -50,6 +50,7 @@ fn row(state: &ClusterState, queue: &ReceiverQueue) -> ReceiverRow {
         Some("its destination is lost with the keyring; put the receiver again".to_owned())
     };
     let delivery = match (&error, status.delivered_at) {
+        _ if state.is_receiver_paused(&receiver.id) => ReceiverState::Paused,
         (Some(_), _) => ReceiverState::Failing,
         (None, Some(_)) => ReceiverState::Healthy,
         (None, None) => ReceiverState::Unused,

@@ -52,6 +52,7 @@ pub struct LiveMigration(pub Consensus);
 impl Controller for LiveMigration {
     const NAME: &'static str = "zookeeper-migration";
     const SCOPE: Scope = Scope::RaftLeader;
+    const ACTS_OUTSIDE: bool = true;
 
     fn run<'a>(&'a mut self, context: &'a RunContext) -> BoxFuture<'a, ControllerResult> {
         Box::pin(async move {

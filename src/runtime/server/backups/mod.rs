@@ -43,6 +43,7 @@ impl BackupController {
 impl Operation for BackupController {
     const NAME: &'static str = "backups";
     const TURNS: usize = crate::limits::BACKUP_RUNS_IN_FLIGHT;
+    const ACTS_OUTSIDE: bool = true;
     /// A backup, and the ID of its run.
     type Key = (BackupId, u64);
 

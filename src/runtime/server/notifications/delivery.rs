@@ -166,6 +166,10 @@ fn alerts_url(base: String) -> String {
     url.into()
 }
 
+fn is_pending(state: &State, queue: &ReceiverQueue) -> bool {
+    !queue.is_idle() && !state.is_receiver_paused(&queue.receiver.id)
+}
+
 /// See [`ReceiverQueue::due`].
 fn due(state: &State, queue: &ReceiverQueue, now: Timestamp) -> Result<Notification, Timestamp> {
     if queue.receiver.kind == ReceiverKind::Heartbeat && has_unreported_failure(state, queue, now) {
@@ -200,7 +204,7 @@ impl Outbox for NotificationCalls {
     type Input = ();
 
     fn pending(state: &State) -> impl Iterator<Item = (&ReceiverId, ())> {
-        let busy = state.notifications().queues().filter(|queue| !queue.is_idle());
+        let busy = state.notifications().queues().filter(move |queue| is_pending(state, queue));
         busy.map(|queue| (&queue.receiver.id, ()))
     }
 
@@ -212,7 +216,8 @@ impl Outbox for NotificationCalls {
         let consensus = self.vault.consensus();
         let (queue, mut notification) = loop {
             let state = self.state();
-            let queue = state.notifications().queue(id).filter(|queue| !queue.is_idle())?.clone();
+            let queue =
+                state.notifications().queue(id).filter(|queue| is_pending(&state, queue))?.clone();
             let due_at = match due(&state, &queue, consensus.state_time()) {
                 // It waits here, so that it sends what is current afterwards.
                 Ok(notification) => match self.paused_for(&queue.receiver).await {

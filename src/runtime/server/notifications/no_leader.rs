@@ -123,7 +123,7 @@ async fn send(
 /// Leaves one queue for each receiver that matches the alert.
 fn update_receivers(queues: &mut Vec<LocalQueue>, state: &State, alert: &Alert) {
     let mut receivers = state.notifications().receivers_of(None);
-    receivers.retain(|receiver| receiver.matches(alert));
+    receivers.retain(|receiver| receiver.matches(alert) && !state.is_receiver_paused(&receiver.id));
     queues.retain(|one| receivers.iter().any(|receiver| receiver.id == one.queue.receiver.id));
     for receiver in receivers {
         match queues.iter().position(|one| one.queue.receiver.id == receiver.id) {

@@ -25,6 +25,7 @@ pub struct PoolController(pub Vault);
 impl Controller for PoolController {
     const NAME: &'static str = "pools";
     const SCOPE: Scope = Scope::Leader;
+    const ACTS_OUTSIDE: bool = true;
 
     fn run<'a>(&'a mut self, context: &'a RunContext) -> BoxFuture<'a, ControllerResult> {
         Box::pin(async move {

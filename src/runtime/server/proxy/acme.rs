@@ -52,6 +52,7 @@ pub struct AcmeClient {
 impl Controller for AcmeClient {
     const NAME: &'static str = "acme";
     const SCOPE: Scope = Scope::Leader;
+    const ACTS_OUTSIDE: bool = true;
 
     fn run<'a>(&'a mut self, context: &'a RunContext) -> BoxFuture<'a, ControllerResult> {
         Box::pin(async move {

@@ -32,6 +32,7 @@ pub struct Webhooks(pub Vault);
 impl Controller for Webhooks {
     const NAME: &'static str = "webhooks";
     const SCOPE: Scope = Scope::Leader;
+    const ACTS_OUTSIDE: bool = true;
 
     fn run<'a>(&'a mut self, context: &'a RunContext) -> BoxFuture<'a, ControllerResult> {
         Box::pin(async move {

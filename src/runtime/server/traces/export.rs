@@ -88,6 +88,7 @@ struct SpanExporter {
 impl Controller for SpanExporter {
     const NAME: &'static str = "trace-export";
     const SCOPE: Scope = Scope::EveryServer;
+    const ACTS_OUTSIDE: bool = true;
 
     fn run<'a>(&'a mut self, context: &'a RunContext) -> BoxFuture<'a, ControllerResult> {
         Box::pin(async move {

@@ -222,6 +222,7 @@ fn new_jobs(command: &Command) -> Vec<&Arc<JobSpec>> {
         | Command::SetTime { .. }
         | Command::ChangeAnomalies(..)
         | Command::RecordBackup
+        | Command::ResumeRestore
         | Command::MarkTime { .. }
         | Command::ChangeNotifications(..)
         | Command::ChangeAlerts(..)

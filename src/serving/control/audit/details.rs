@@ -60,6 +60,7 @@ pub fn of(command: &Command) -> Value {
             "keep_zk": flag(options.keep_zk),
             "without_keyring": flag(options.without_keys),
             "replace_topics": flag(options.replace_topics),
+            "rehearsal": flag(options.rehearsal),
         })),
         Command::SetTime { from, to } => json!({ "from": Time(*from), "to": Time(*to) }),
         Command::ImportZk { step, .. } => import(step),
@@ -92,6 +93,7 @@ pub fn of(command: &Command) -> Value {
         | Command::DropParts { .. }
         | Command::Continue
         | Command::RecordBackup
+        | Command::ResumeRestore
         | Command::MarkTime { .. }
         | Command::SetNodeFault { .. }
         | Command::SetNodeCapabilities { .. }
@@ -166,6 +168,7 @@ pub(super) fn job_versions(command: &Command, state: &State) -> JobVersions {
         | Command::SetTime { .. }
         | Command::ChangeAnomalies(..)
         | Command::RecordBackup
+        | Command::ResumeRestore
         | Command::MarkTime { .. }
         | Command::ChangeNotifications(..)
         | Command::ChangeAlerts(..)

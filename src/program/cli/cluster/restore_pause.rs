@@ -1,0 +1,42 @@
+//! `orch snapshot resume`, and the list of what restores have paused.
+
+use reqwest::Method;
+
+use crate::client::ApiCall;
+use crate::context::Context;
+use crate::failure::Failure;
+use crate::output::format::printable;
+use crate::output::note;
+use crate::view::restore_pause::RestorePauseStatus;
+
+const RESUME_HINT: &str = "  when no other cluster does this work: orch snapshot resume";
+
+/// One indented line for each kind, each after a line break.
+pub(super) fn lines(status: &RestorePauseStatus) -> String {
+    status.items.iter().map(|item| "\n  ".to_owned() + &printable(&item.message)).collect()
+}
+
+/// Prints what is paused to stderr, if anything is.
+pub(super) fn warn_of(status: &RestorePauseStatus) {
+    if !status.is_empty() {
+        note(&format!("warning: {}:{}\n{RESUME_HINT}", printable(&status.message), lines(status)));
+    }
+}
+
+pub(crate) async fn warn_of_pause(context: &Context) {
+    // Servers of older releases don't have the route.
+    let status = context.client.json::<RestorePauseStatus>(ApiCall::get(["snapshot", "pause"]));
+    warn_of(&status.await.unwrap_or_default());
+}
+
+pub(super) async fn resume(context: &Context) -> Result<(), Failure> {
+    let call = ApiCall::new(Method::POST, ["snapshot", "resume"]);
+    let resumed: RestorePauseStatus = context.client.json(call).await?;
+    context.output.value(&resumed, || {
+        if resumed.is_empty() {
+            "nothing is paused by a restore".to_owned()
+        } else {
+            format!("resumed:{}", lines(&resumed))
+        }
+    })
+}

@@ -1,0 +1,159 @@
+//! What a restore pauses, and what resumes it.
+
+use std::sync::Arc;
+
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::monitoring::receiver;
+use super::{bytes_of, codes, id, pools, register, run, service, spec};
+use crate::alerts::AlertChange;
+use crate::backups::BackupAction;
+use crate::model::alert::{Alert, AlertId};
+use crate::model::backup::{BackupId, BackupSpec};
+use crate::model::certificate::RawBytes;
+use crate::model::job::JobKind;
+use crate::model::node::{Node, NodeSpec};
+use crate::model::source::{SourceId, SourceSpec};
+use crate::model::time::Timestamp;
+use crate::notifications::NotificationChange;
+use crate::restore_pause::PausedObject;
+use crate::sources::SourceAction;
+use crate::{Command, RejectedCode, RestoreOptions, State, snapshot};
+
+fn apply(state: &mut State, commands: impl IntoIterator<Item = Command>) {
+    for outcome in run(state, commands) {
+        outcome.reply.unwrap();
+    }
+}
+
+fn cluster(cluster_id: u64, format: u32) -> State {
+    let mut state = State::default();
+    apply(&mut state, [Command::FoundCluster { cluster_id }, Command::RaiseFormat { format }]);
+    state
+}
+
+fn backup(name: &str) -> BackupId {
+    BackupId { project: Default::default(), name: name.parse().unwrap() }
+}
+
+fn source(name: &str) -> SourceId {
+    SourceId::parse_relative(&Default::default(), name).unwrap()
+}
+
+/// An operator has paused the backup and the source `off`.
+fn production() -> State {
+    let put = |start| BackupAction::Put {
+        spec: BackupSpec::example().into(),
+        sealed: RawBytes(vec![1]),
+        start,
+    };
+    let mut state = cluster(1, 5);
+    let commands = [
+        register("n1"),
+        Command::SubmitJob { spec: spec("once", JobKind::once(None), "bill"), if_version: None },
+        NotificationChange::PutReceiver(receiver(Some(Default::default()), "ops")).into(),
+        put(true).on(&backup("on")),
+        put(false).on(&backup("off")),
+        pools::changes(0).remove(0),
+        SourceAction::Put(SourceSpec::default().into()).on(&source("on")),
+        SourceAction::Put(SourceSpec::default().into()).on(&source("off")),
+        SourceAction::Suspend { by: "ann".into(), duration: None }.on(&source("off")),
+    ];
+    apply(&mut state, commands);
+    state
+}
+
+fn restore(state: &mut State, saved: &State, rehearsal: bool) -> Option<RejectedCode> {
+    let bytes = bytes_of(saved);
+    let options = RestoreOptions { rehearsal, ..RestoreOptions::default() };
+    let commit =
+        Command::Restore { length: bytes.len() as u64, checksum: xxh3_64(&bytes), options };
+    codes(&run(state, [Command::RestoreChunk { offset: 0, bytes }, commit]))[1]
+}
+
+fn join(name: &str, agent_id: u64) -> Command {
+    Command::RegisterNode { spec: NodeSpec { agent_id, ..Node::example(name).spec } }
+}
+
+fn paused(state: &State) -> String {
+    let names = state.paused_by_restore().into_iter().map(|object| match object {
+        PausedObject::Receiver(id) => format!("receiver {}", id.name),
+        PausedObject::Backup(id) => format!("backup {}", id.name),
+        PausedObject::Pool(name) => format!("pool {name}"),
+        PausedObject::Source(id) => format!("source {}", id.name),
+    });
+    names.collect::<Vec<_>>().join(", ")
+}
+
+const ALL: &str = "receiver ops, backup on, pool w, source on";
+
+#[test]
+fn receivers_wait_for_a_new_agent_and_then_get_what_still_fires() {
+    let mut state = cluster(2, 5);
+    apply(&mut state, [join("dev", 70)]);
+    assert_eq!(restore(&mut state, &production(), false), None);
+    let alert = |fingerprint| {
+        let id = AlertId { project: Some(Default::default()), fingerprint };
+        Arc::new(Alert { id, firing_since: Some(Timestamp(1)), ..Alert::default() })
+    };
+    let fire = AlertChange::Activate(vec![alert(1), alert(2)]).into();
+    let resolve = AlertChange::Resolve(vec![alert(1).id.clone()]).into();
+    apply(&mut state, [fire, resolve, join("dev", 70)]);
+    assert_eq!(paused(&state), ALL);
+
+    apply(&mut state, [join("n2", 71)]);
+    assert_eq!(paused(&state), "backup on, pool w, source on");
+    assert_eq!(state.notifications().queues().next().unwrap().undelivered(), 1);
+    // The receiver is this cluster's own by now.
+    assert_eq!(restore(&mut state, &production(), false), None);
+    assert_eq!(paused(&state), "backup on, pool w, source on");
+}
+
+#[test]
+fn a_rehearsal_lasts_until_it_is_resumed_which_leaves_an_operators_pauses() {
+    let mut state = cluster(2, 5);
+    assert_eq!(restore(&mut state, &production(), true), None);
+    assert_eq!(restore(&mut state, &production(), false), None);
+    let own = Command::SubmitJob { spec: spec("own", JobKind::once(None), "ls"), if_version: None };
+    apply(&mut state, [join("n2", 71), own]);
+    let mut state = snapshot::read(&mut bytes_of(&state).as_slice()).unwrap();
+    assert!(state.is_rehearsal());
+    assert_eq!(paused(&state), ALL);
+    let waits = ["once", "own"].map(|name| state.is_batch_paused(state.job(&id(name)).unwrap()));
+    assert_eq!(waits, [true, false]);
+    let by_hand = [BackupAction::Run.on(&backup("on")), SourceAction::Resume.on(&source("on"))];
+    assert_eq!(codes(&run(&mut state, by_hand)), [Some(RejectedCode::Conflict); 2]);
+
+    apply(&mut state, [Command::ResumeRestore]);
+    assert!(!state.is_rehearsal());
+    assert_eq!(paused(&state), "");
+    assert!(state.pools().all().all(|pool| !pool.paused));
+    for (name, stays) in [("on", false), ("off", true)] {
+        assert_eq!(state.backup_plans().get(&backup(name)).unwrap().is_paused, stays);
+        assert_eq!(state.sources().get(&source(name)).unwrap().suspension.is_some(), stays);
+    }
+}
+
+#[test]
+fn a_project_of_another_cluster_pauses_only_its_own_receivers() {
+    let saved = production().of_project(&Default::default()).unwrap();
+    let mut state = cluster(2, 5);
+    apply(&mut state, [NotificationChange::PutReceiver(receiver(None, "own")).into()]);
+    assert_eq!(restore(&mut state, &saved, false), None);
+    assert_eq!(paused(&state), "receiver ops, source on");
+}
+
+#[test]
+fn a_rehearsal_is_refused_in_a_cluster_that_is_in_use_or_too_old() {
+    let saved = production();
+    let project = saved.of_project(&Default::default()).unwrap();
+    let mut other = cluster(2, 5);
+    let mut job = service("web", 1);
+    Arc::make_mut(&mut job).project = "shop".parse().unwrap();
+    apply(&mut other, [Command::SubmitJob { spec: job, if_version: None }]);
+    let old = cluster(1, 4);
+    for (mut state, saved) in [(saved.clone(), &saved), (other, &project), (cluster(2, 4), &old)] {
+        assert_eq!(restore(&mut state, saved, true), Some(RejectedCode::Conflict));
+        assert!(!state.is_rehearsal());
+    }
+}
