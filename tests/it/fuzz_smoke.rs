@@ -228,6 +228,15 @@ fn targets_and_tags_of_backups() {
 }
 
 #[test]
+fn answers_of_s3() {
+    let listing = "<?xml version='1.0'?><ListBucketResult xmlns='a'><IsTruncated>true</IsTruncated>\
+                   <Contents><Key>b/k&#x41;</Key><Size>7</Size></Contents></ListBucketResult>";
+    let error = "<Error><Code>A</Code><Message>b &amp;&#10;<![CDATA[c]]></Message></Error>";
+    assert_eq!(orch::restic::read_s3_answer(listing.as_bytes()), (Some(1), None));
+    feed(&[listing, error].map(Vec::from), readers::s3::feed);
+}
+
+#[test]
 fn headers_of_packs() {
     let id = [7_u8; 32];
     let header = [&[0_u8, 40, 0, 0, 0][..], &id[..], &[3, 50, 0, 0, 0, 99, 0, 0, 0][..], &id[..]];

@@ -131,7 +131,7 @@ impl SimRepository {
                 reply.key = "simulated".to_owned();
                 reply.snapshots = self.listed();
             }
-            WorkerTask::Check { .. } | WorkerTask::FindLosses(_) => {}
+            WorkerTask::Check { .. } | WorkerTask::Verify | WorkerTask::FindLosses(_) => {}
             WorkerTask::SaveVolumes(snapshot, directories) => {
                 reply.snapshots.push(self.save(snapshot, &directories));
             }

@@ -56,6 +56,9 @@ pub struct PutBackup {
     pub access_key_id: Option<String>,
     /// S3's secret access key.
     pub secret_access_key: Option<String>,
+    /// The session token of a temporary access key. Runs fail once it has expired.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub session_token: Option<String>,
 }
 
 /// A backup.

@@ -25,6 +25,7 @@ use std::time::Duration;
 use orch_rpc::backup::{RepositoryLocation, WorkerJob, WorkerMessage, WorkerReply, WorkerTask};
 
 pub use crate::restore::pack_header_ranges;
+pub use crate::store::read_s3_answer;
 
 /// Time for the removal of its lock.
 const UNLOCK_TIMEOUT: Duration = Duration::from_secs(10);
@@ -52,7 +53,7 @@ fn run() -> io::Result<WorkerReply> {
         return Ok(store::relay::serve(path));
     }
     outcome::supervise(move || {
-        let store = store::open(location, credentials.s3, &task)?;
+        let store = store::open(location, &credentials, &task)?;
         tasks::run(&store, &credentials.key, task)
     })
 }

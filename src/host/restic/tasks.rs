@@ -53,6 +53,10 @@ pub(crate) fn run(store: &SharedStore, key: &str, task: WorkerTask) -> io::Resul
             lock(false, LOCK_TIMEOUT)?;
             check(store, &repository, read_data)?;
         }
+        WorkerTask::Verify => {
+            lock(false, SAVE_LOCK_TIMEOUT)?;
+            check(store, &repository, false)?;
+        }
         WorkerTask::SaveVolumes(snapshot, directories) => {
             lock(false, SAVE_LOCK_TIMEOUT)?;
             reply = save::run(repository, snapshot, SaveSource::Directories(directories))?;

@@ -10,6 +10,7 @@ mod mail;
 mod message;
 mod os;
 mod smtp_connection;
+mod proxy;
 
 use std::fmt::Debug;
 use std::sync::{Arc, OnceLock};
@@ -23,6 +24,7 @@ pub use self::filter::AddressFilter;
 pub use self::mail::{Mail, MailEncryption, is_mail_address};
 pub use self::message::{EgressError, EgressRequest, EgressResponse};
 pub(crate) use self::os::OsEgress;
+pub use self::proxy::may_use_proxy;
 
 /// Carries requests to the outside: the machine's network, or a simulated one.
 pub trait Egress: Send + Sync + Debug {

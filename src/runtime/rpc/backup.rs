@@ -37,6 +37,9 @@ pub struct RepositoryCredentials {
     pub key: String,
     /// S3's access key ID and secret access key.
     pub s3: Option<(String, String)>,
+    /// The token of a temporary access key. An agent without `KeepsSnapshots` ignores it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub session_token: Option<String>,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -64,6 +67,8 @@ pub enum WorkerTask {
     List,
     /// Checks that a snapshot can be written.
     Check { read_data: bool },
+    /// Checks after a run that all packs exist, and waits as a save does. Only servers run it.
+    Verify,
     /// Saves a directory for each item.
     SaveVolumes(BackupSnapshot, Vec<PathBuf>),
     /// Saves the [`CLUSTER_FILES`].

@@ -26,6 +26,7 @@ pub mod policy;
 pub mod promql;
 pub mod proxy;
 pub mod replica_response;
+pub mod s3;
 pub mod session;
 pub mod snapshot;
 pub mod step_outputs;
@@ -65,6 +66,7 @@ pub const ALL: &[(&str, Reader)] = &[
     ("promql", promql::feed),
     ("proxy", proxy::feed),
     ("replica_response", replica_response::feed),
+    ("s3", s3::feed),
     ("session", session::feed),
     ("snapshot", snapshot::feed),
     ("step_outputs", step_outputs::feed),

@@ -1,14 +1,18 @@
-//! A stand-in for S3 on loopback. Its objects are files, which restic can read, and it checks no
-//! signature.
+//! A stand-in for S3 on loopback, which also answers as an HTTP proxy. Its objects are files, which
+//! restic can read, and it checks no signature.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::fs;
+use std::hash::{DefaultHasher, Hasher as _};
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
-const NAMESPACE: &str = "http://s3.amazonaws.com/doc/2006-03-01/";
+use reqwest::Url;
+
+const REGION: &str = "eu-west-1";
 
 /// How a read of a pack fails.
 #[derive(Clone, Copy)]
@@ -19,37 +23,90 @@ pub(super) enum BucketFault {
     HalfBody,
 }
 
+/// How the server differs from Amazon's.
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
+pub(super) enum BucketDialect {
+    #[default]
+    Amazon,
+    /// Google's namespace, and one object on each page.
+    Google,
+    /// No namespace, no `ListObjectsV2`, and one object on each page.
+    OnlyVersion1,
+    /// Each listing is its first page.
+    EndlessListing,
+    /// As Alibaba.
+    OnlyVirtualHost,
+    /// The body of a 400 names the region.
+    WrongRegion,
+    /// A redirect with this status names the region and this host.
+    Moved(u16, &'static str),
+    /// All other session tokens have expired.
+    OnlyToken(&'static str),
+    /// As Backblaze at a cap.
+    Capped,
+    /// For this method, if the URL has this part.
+    ErrorIn200(&'static str, &'static str),
+    /// Uploads of packs succeed without an effect.
+    DropsPacks,
+    /// The packs disappear when a snapshot is written.
+    LosesPacks,
+}
+
 /// The bucket `bucket`.
 #[derive(Clone)]
 pub(super) struct TestBucket {
     pub(super) address: SocketAddr,
     directory: PathBuf,
     faults: Arc<Mutex<VecDeque<BucketFault>>>,
+    dialect: Arc<Mutex<BucketDialect>>,
+    reads: Arc<AtomicUsize>,
 }
 
-fn list(directory: &Path) -> String {
-    let mut objects = String::new();
+/// The status, headers and body of an error.
+type ErrorAnswer = (u16, String, String);
+
+fn error(status: u16, code: &str, message: &str, fields: &str) -> ErrorAnswer {
+    let body = format!(
+        "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n\
+         <Error><Code>{code}</Code><Message>{message}</Message>{fields}</Error>"
+    );
+    (status, String::new(), body)
+}
+
+fn parameter(url: &Url, name: &str) -> Option<String> {
+    url.query_pairs().find(|(key, _)| key == name).map(|(_, value)| value.into_owned())
+}
+
+/// Adds the `Contents` of each object below a directory, by its key.
+fn add_objects(directory: &Path, prefix: &str, objects: &mut BTreeMap<String, String>) {
     for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
-        let Ok(found) = entry.metadata() else { continue };
-        objects += &if found.is_dir() {
-            list(&entry.path())
-        } else {
-            format!(
-                "<Contents><Key>{}</Key><Size>{}</Size><ETag>0</ETag>\
-                 <LastModified>2020-01-01T00:00:00Z</LastModified></Contents>",
-                entry.file_name().display(),
-                found.len()
-            )
+        let key = format!("{prefix}{}", entry.file_name().display());
+        let Ok(bytes) = fs::read(entry.path()) else {
+            add_objects(&entry.path(), &format!("{key}/"), objects);
+            continue;
         };
+        let mut hasher = DefaultHasher::new();
+        hasher.write(&bytes);
+        let contents = format!(
+            "<Contents><Key>{key}</Key><Size>{}</Size><ETag>&#34;{:x}&#34;</ETag>\
+             <LastModified>2020-01-01T00:00:00Z</LastModified></Contents>",
+            bytes.len(),
+            hasher.finish()
+        );
+        objects.insert(key, contents);
     }
-    objects
 }
 
 impl TestBucket {
     pub(super) fn start(directory: PathBuf) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let address = listener.local_addr().unwrap();
-        let bucket = Self { address, directory, faults: Arc::default() };
+        let bucket = Self {
+            address: listener.local_addr().unwrap(),
+            directory,
+            faults: Arc::default(),
+            dialect: Arc::default(),
+            reads: Arc::default(),
+        };
         let own = bucket.clone();
         std::thread::spawn(move || {
             for stream in listener.incoming().flatten() {
@@ -65,31 +122,121 @@ impl TestBucket {
         *self.faults.lock().unwrap() = faults.iter().copied().collect();
     }
 
+    pub(super) fn set_dialect(&self, dialect: BucketDialect) {
+        *self.dialect.lock().unwrap() = dialect;
+    }
+
+    /// The number of requests for objects so far.
+    pub(super) fn reads(&self) -> usize {
+        self.reads.load(Ordering::Relaxed)
+    }
+
+    fn refusal(&self, dialect: BucketDialect, method: &str, url: &Url) -> Option<ErrorAnswer> {
+        let host = url.host_str().unwrap();
+        let has_region = parameter(url, "X-Amz-Credential").is_some_and(|it| it.contains(REGION));
+        let token = parameter(url, "X-Amz-Security-Token");
+        Some(match dialect {
+            BucketDialect::OnlyVersion1 if parameter(url, "list-type").is_some() => {
+                error(501, "NotImplemented", "Not implemented.", "")
+            }
+            BucketDialect::OnlyVirtualHost if !host.starts_with("bucket.") => {
+                error(403, "SecondLevelDomainForbidden", "Use virtual hosted style.", "")
+            }
+            BucketDialect::WrongRegion if !has_region => {
+                let region = format!("<Region>{REGION}</Region>");
+                error(400, "AuthorizationQueryParametersError", "The region is wrong.", &region)
+            }
+            BucketDialect::Moved(status, to) if host != to || !has_region => {
+                let to = format!("{to}:{}", self.address.port());
+                let mut answer = if status == 301 {
+                    error(301, "PermanentRedirect", "", &format!("<Endpoint>{to}</Endpoint>"))
+                } else {
+                    (status, format!("location: http://{to}{}\r\n", url.path()), String::new())
+                };
+                answer.1 += &format!("x-amz-bucket-region: {REGION}\r\n");
+                answer
+            }
+            BucketDialect::OnlyToken(valid) if token.as_deref() != Some(valid) => {
+                error(400, "ExpiredToken", "The provided token has expired.", "")
+            }
+            BucketDialect::Capped => error(403, "AccessDenied", "Download cap exceeded.", ""),
+            BucketDialect::ErrorIn200(verb, part)
+                if verb == method && url.as_str().contains(part) =>
+            {
+                error(200, "QuotaExceeded", "The bucket is full.", "")
+            }
+            _ => return None,
+        })
+    }
+
+    fn page(&self, dialect: BucketDialect, url: &Url, prefix: &str) -> String {
+        let mut objects = BTreeMap::new();
+        add_objects(&self.directory.join(prefix), prefix, &mut objects);
+        let after = parameter(url, "continuation-token").or_else(|| parameter(url, "marker"));
+        if let Some(after) = after
+            && dialect != BucketDialect::EndlessListing
+        {
+            objects.retain(|key, _| *key > after);
+        }
+        let (namespace, size) = match dialect {
+            BucketDialect::Google => (" xmlns='http://doc.s3.amazonaws.com/2006-03-01'", 1),
+            BucketDialect::OnlyVersion1 | BucketDialect::EndlessListing => ("", 1),
+            _ => (" xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\"", 1000),
+        };
+        let is_truncated = objects.len() > size;
+        let mut fields = format!("<IsTruncated>{is_truncated}</IsTruncated>");
+        if is_truncated && dialect != BucketDialect::OnlyVersion1 {
+            let last = objects.keys().nth(size - 1).unwrap();
+            fields += &format!("<NextContinuationToken>{last}</NextContinuationToken>");
+        }
+        fields.extend(objects.into_values().take(size));
+        format!("<ListBucketResult{namespace}>{fields}</ListBucketResult>")
+    }
+
     fn answer(&self, mut stream: &TcpStream) -> io::Result<()> {
         let mut reader = BufReader::new(stream);
         let mut head = String::new();
         while reader.read_line(&mut head)? > 2 {}
-        let header = |name: &str| head.lines().find_map(|line| line.strip_prefix(name));
+        let lower = head.to_ascii_lowercase();
+        let header = |name: &str| lower.lines().find_map(|line| line.strip_prefix(name));
         let mut body = vec![0; header("content-length: ").map_or(0, |it| it.parse().unwrap())];
         reader.read_exact(&mut body)?;
-        let Some((method, rest)) = head.split_once(" /bucket/") else { return Ok(()) };
-        let (key, query) = rest.split_once(' ').unwrap().0.split_once('?').unwrap();
+        let Some(host) = header("host: ") else { return Ok(()) };
+        let mut words = head.split(' ');
+        let method = words.next().unwrap();
+        let url = Url::parse(&format!("http://{host}")).unwrap();
+        let url = url.join(words.next().unwrap()).unwrap();
+        let top = if host.starts_with("bucket.") { "/" } else { "/bucket/" };
+        let Some(key) = url.path().strip_prefix(top) else { return Ok(()) };
         let path = self.directory.join(key);
         let mut send = |status: u16, headers: &str, body: &[u8]| {
-            write!(stream, "HTTP/1.1 {status} X\r\nconnection: close\r\n{headers}\r\n")?;
-            stream.write_all(body)
+            write!(stream, "HTTP/1.1 {status} X\r\nconnection: close\r\n{headers}")?;
+            stream.write_all(b"last-modified: Wed, 01 Jan 2020 00:00:00 GMT\r\n\r\n")?;
+            if method == "HEAD" { Ok(()) } else { stream.write_all(body) }
         };
-        if let Some(prefix) = query.split('&').find_map(|it| it.strip_prefix("prefix=")) {
-            let objects = list(&self.directory.join(prefix.replace("%2F", "/")));
-            let page =
-                format!("<ListBucketResult xmlns=\"{NAMESPACE}\">{objects}</ListBucketResult>");
-            return send(200, "", page.as_bytes());
+        let dialect = *self.dialect.lock().unwrap();
+        if let Some((status, headers, body)) = self.refusal(dialect, method, &url) {
+            return send(status, &headers, body.as_bytes());
+        }
+        if let Some(prefix) = parameter(&url, "prefix") {
+            return send(200, "", self.page(dialect, &url, &prefix).as_bytes());
         }
         if method == "PUT" {
+            if dialect == BucketDialect::DropsPacks && key.contains("/data/") {
+                return send(200, "", b"");
+            }
+            if dialect == BucketDialect::LosesPacks
+                && let Some((repository, _)) = key.split_once("/snapshots/")
+            {
+                fs::remove_dir_all(self.directory.join(repository).join("data"))?;
+            }
             fs::create_dir_all(path.parent().unwrap())?;
             return fs::write(path, body).and_then(|()| send(200, "", b""));
         }
-        let Ok(object) = fs::read(&path) else { return send(404, "", b"<Code>NoSuchKey</Code>") };
+        self.reads.fetch_add(usize::from(method == "GET"), Ordering::Relaxed);
+        let Ok(object) = fs::read(&path) else {
+            return send(404, "", error(404, "NoSuchKey", "", "").2.as_bytes());
+        };
         if method == "DELETE" {
             return fs::remove_file(path).and_then(|()| send(204, "", b""));
         }

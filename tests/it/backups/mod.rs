@@ -9,6 +9,7 @@ mod lifecycle;
 mod losses;
 mod operations;
 mod pauses;
+mod providers;
 mod recovery;
 mod rehearsal;
 mod rules;

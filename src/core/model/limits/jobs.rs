@@ -51,6 +51,8 @@ pub const PROJECT_BACKUPS_MAX: usize = 16;
 pub const BACKUP_LIST_MAX: usize = 64;
 /// A backup's target, password or command, and each of its errors.
 pub const BACKUP_TEXT_BYTES_MAX: usize = 1024;
+/// The session token of a backup's access key for S3.
+pub const BACKUP_TOKEN_BYTES_MAX: usize = 8 << 10;
 /// Runs that are kept of a backup.
 pub const BACKUP_RUNS_KEPT: usize = 10;
 /// Errors that are kept of a backup's run.

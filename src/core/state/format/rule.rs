@@ -327,6 +327,8 @@ rules! {
         LogDigest,
         /// A backup records the volumes that have lost most of their data, and the accepted losses.
         BackupLosses,
+        /// The sealed credentials of a backup can have a session token.
+        BackupSessionTokens,
         /// A long time without a log entry is recorded, and ends no deadline until it is confirmed.
         TimeGaps,
         /// The state stores the last certificate of each agent and proxy.

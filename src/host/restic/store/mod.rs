@@ -4,13 +4,15 @@ mod directory;
 pub(crate) mod relay;
 mod s3;
 
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use orch_rpc::backup::{RepositoryLocation, WorkerTask};
+use orch_rpc::backup::{RepositoryCredentials, RepositoryLocation, WorkerTask};
 use serde::{Deserialize, Serialize};
 
+pub use self::s3::read_s3_answer;
 use crate::progress;
 
 /// A file that is read or relayed at once. Internal.
@@ -30,7 +32,10 @@ pub(crate) enum StoreRequest {
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct StoreReply {
     /// Names without directories, and sizes.
-    files: Vec<(String, u64)>,
+    pub(crate) files: Vec<(String, u64)>,
+    /// The ETags of a bucket's files, by name.
+    #[serde(skip)]
+    pub(crate) etags: BTreeMap<String, String>,
     /// None if the file does not exist.
     contents: Option<Bytes>,
 }
@@ -82,13 +87,15 @@ pub(crate) fn in_directory(path: &std::path::Path) -> SharedStore {
 
 pub(crate) fn open(
     location: RepositoryLocation,
-    s3: Option<(String, String)>,
+    credentials: &RepositoryCredentials,
     task: &WorkerTask,
 ) -> io::Result<SharedStore> {
     // Also notices the end of the parent.
     let relayed = relay::RelayedStore::start();
     Ok(match location {
-        RepositoryLocation::S3(location) => Arc::new(s3::S3Store::new(location, s3, task)?),
+        RepositoryLocation::S3(location) => {
+            Arc::new(s3::S3Store::new(location, credentials, task)?)
+        }
         RepositoryLocation::Directory(path) => Arc::new(directory::DirectoryStore(path)),
         RepositoryLocation::Relayed => Arc::new(relayed),
     })

@@ -13,7 +13,9 @@ use crate::control::{Caller, Context, Problem};
 use crate::http::extract::{JsonBody, NoIdempotencyKey, Params, PathParam};
 use crate::http::reply::ProblemResponse;
 use crate::http::routes::{Route, route};
-use crate::limits::{BACKUP_LIST_MAX, BACKUP_TEXT_BYTES_MAX, PERIOD_MS_MIN};
+use crate::limits::{
+    BACKUP_LIST_MAX, BACKUP_TEXT_BYTES_MAX, BACKUP_TOKEN_BYTES_MAX, PERIOD_MS_MIN,
+};
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::backup::{BackupId, BackupRetention, BackupScope, BackupSpec, BackupTarget};
 use crate::model::certificate::RawBytes;
@@ -178,6 +180,13 @@ pub(crate) async fn put_backup(
             format!("backups need format {format}; upgrade all servers, see: orch help upgrade");
         return Err(Problem::conflict(detail).into());
     }
+    if request.session_token.is_some() && !state.has(Rule::BackupSessionTokens) {
+        let format = Rule::BackupSessionTokens.format();
+        let detail = format!(
+            "session_token: needs format {format}; upgrade all servers, or unset AWS_SESSION_TOKEN"
+        );
+        return Err(Problem::conflict(detail).into());
+    }
     state.check_backup(&id, &spec).map_err(Problem::from)?;
     // A caller that has the password knows whose repository it is.
     let takes_over = request.password.is_some();
@@ -240,9 +249,15 @@ fn add_secrets(
             (Some(id), Some(secret)) => {
                 credentials.s3 =
                     Some((parse("access_key_id", &id)?, parse("secret_access_key", &secret)?));
+                let fits = |token: &String| (1..=BACKUP_TOKEN_BYTES_MAX).contains(&token.len());
+                require(
+                    request.session_token.as_ref().is_none_or(fits),
+                    format!("session_token: must have 1 to {BACKUP_TOKEN_BYTES_MAX} bytes"),
+                )?;
+                credentials.session_token = request.session_token;
             }
             (id, secret) => require(
-                id.or(secret).is_none() && credentials.s3.is_some(),
+                id.or(secret).or(request.session_token).is_none() && credentials.s3.is_some(),
                 "access_key_id, secret_access_key: S3 needs both; the command line takes them from \
                  AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
             )?,

@@ -150,6 +150,12 @@ impl<'r> BackupRepository<'r> {
             None => "not found",
             Some(node) if node.state == NodeState::Lost => "is lost",
             Some(node) if !node.can(Capability::ChecksVolumes) => "needs a newer agent for backups",
+            Some(node)
+                if self.credentials.session_token.is_some()
+                    && !node.can(Capability::KeepsSnapshots) =>
+            {
+                "needs a newer agent for S3's session token"
+            }
             Some(_) => return Ok(()),
         };
         Err(SessionError::Unavailable(format!("node {name} {why}; see: orch node ls")))

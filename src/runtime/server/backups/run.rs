@@ -144,6 +144,10 @@ impl BackupAttempt<'_> {
         if current.is_empty() {
             return Ok(());
         }
+        // A gateway may lose what it has accepted. Writes to a directory are synced.
+        if matches!(spec.target, BackupTarget::S3(_)) {
+            self.repository.run(WorkerTask::Verify, None).await?;
+        }
         let kept = match spec.scope {
             BackupScope::Cluster => BTreeSet::new(),
             BackupScope::Project | BackupScope::AllProjects => {

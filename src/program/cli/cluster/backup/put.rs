@@ -20,8 +20,9 @@ use crate::view::backup::{BackupSettings, PutBackup};
   orch backup put shop -p shop --to s3:https://HOST/BUCKET/shop --password-file pw
   orch backup put shop -p shop --cron '30 2 * * *' --keep 90d
   orch backup put shop -p shop --before 'db=pg_dumpall -U postgres -f /dumps/all.sql'
-Settings that are not named stay as they are. With --to, S3's key is read from AWS_ACCESS_KEY_ID
-and AWS_SECRET_ACCESS_KEY. Keep the password outside the cluster: nothing can replace it.")]
+Settings that are not named stay as they are. With --to, S3's key is read from AWS_ACCESS_KEY_ID,
+AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN. Keep the password outside the cluster: nothing can
+replace it.")]
 pub(super) struct PutBackupArgs {
     #[command(flatten)]
     backup: BackupRef,
@@ -31,7 +32,7 @@ pub(super) struct PutBackupArgs {
     /// File with the repository's password; makes you the backup's author
     #[arg(long, value_name = "FILE")]
     password_file: Option<PathBuf>,
-    /// S3's region [default: the one in a host name of Amazon, or us-east-1]
+    /// S3's region [default: the one that S3 or Amazon's host name gives, or us-east-1]
     #[arg(long, value_name = "REGION")]
     region: Option<String>,
     /// Save the cluster's state and keyring [default: the project's volumes]
@@ -84,8 +85,12 @@ pub(super) fn read_password(path: &Path) -> Result<String, Failure> {
     Ok(text.trim_start_matches('\u{feff}').trim().to_owned())
 }
 
-pub(super) fn s3_key() -> [Option<String>; 2] {
-    ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"].map(|name| std::env::var(name).ok())
+/// The access key's ID, its secret and its session token.
+pub(super) fn s3_key() -> [Option<String>; 3] {
+    let read = |name: &str| std::env::var(name).ok();
+    let id = read("AWS_ACCESS_KEY_ID");
+    let token = read("AWS_SESSION_TOKEN").filter(|token| id.is_some() && !token.is_empty());
+    [id, read("AWS_SECRET_ACCESS_KEY"), token]
 }
 
 pub(super) async fn run(args: PutBackupArgs, context: &Context) -> Result<(), Failure> {
@@ -123,7 +128,8 @@ pub(super) async fn run(args: PutBackupArgs, context: &Context) -> Result<(), Fa
         old.volumes = args.volume.into_iter().filter(|name| !name.is_empty()).collect();
     }
     let is_s3 = args.to.as_ref().is_some_and(|to| to.starts_with("s3:"));
-    let [access_key_id, secret_access_key] = if is_s3 { s3_key() } else { [None, None] };
+    let [access_key_id, secret_access_key, session_token] =
+        if is_s3 { s3_key() } else { [None, None, None] };
     let is_same_target = args.to.as_ref().is_none_or(|to| *to == old.to);
     let settings = BackupSettings {
         region: if is_same_target { args.region.or(old.region) } else { args.region },
@@ -137,9 +143,14 @@ pub(super) async fn run(args: PutBackupArgs, context: &Context) -> Result<(), Fa
         ..old
     };
     let password = args.password_file.as_deref().map(read_password).transpose()?;
-    let request = PutBackup { settings, password, access_key_id, secret_access_key };
+    let request = PutBackup { settings, password, access_key_id, secret_access_key, session_token };
     let call = args.backup.call(Method::PUT, &[]).json(&request)?;
     let written = context.client.json(call.without_key().without_timeout()).await?;
+    if request.session_token.is_some() {
+        note(
+            "note: runs and restores fail once AWS_SESSION_TOKEN expires; repeat put with --to and a new or permanent key before then",
+        );
+    }
     if request.password.is_some() {
         note(
             "note: keep the password outside the cluster; once that is lost, nothing else opens the backup",

@@ -96,8 +96,8 @@ impl DirectAccess {
             }
             Err(why) => return Err(Failure::usage(format!("--from: {why}"))),
         };
-        let [id, secret] = s3_key();
-        let credentials = RepositoryCredentials { key, s3: id.zip(secret) };
+        let [id, secret, session_token] = s3_key();
+        let credentials = RepositoryCredentials { key, s3: id.zip(secret), session_token };
         if credentials.s3.is_none() && matches!(location, RepositoryLocation::S3(_)) {
             return Err(Failure::usage("--from: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"));
         }
