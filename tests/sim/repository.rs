@@ -105,7 +105,7 @@ impl SimRepository {
     fn begin(&mut self, task: &WorkerTask) {
         match task {
             WorkerTask::SaveVolumes(..) | WorkerTask::Restore { .. } => self.transfers += 1,
-            WorkerTask::Expire { now, .. } => self.history.check_expiry(*now),
+            WorkerTask::Expire(query) => self.history.check_expiry(query),
             _ => {}
         }
     }
@@ -141,11 +141,10 @@ impl SimRepository {
                 let data = found.ok_or_else(missing)?.data.clone();
                 self.directories.insert(into.join(item.name), data);
             }
-            WorkerTask::Expire { retention, current, now, kept, .. } => {
-                let listed = self.listed();
-                let expired = retention.expired(&listed, &current, now);
-                self.snapshots
-                    .retain(|one| kept.contains(&one.listed.id) || !expired.contains(&&one.listed));
+            WorkerTask::Expire(query) => {
+                let decision = query.decide(&self.listed());
+                self.snapshots.retain(|one| !decision.ids.contains(&one.listed.id));
+                reply.expiry = decision.outcome;
             }
             _ => panic!("a worker has got a task that is not simulated"),
         }
@@ -157,6 +156,7 @@ impl SimRepository {
         let number = self.saves;
         self.saves += 1;
         self.history.note_save(snapshot.at);
+        assert!(snapshot.cluster.is_some(), "a snapshot lacks its cluster: {snapshot:?}");
         let id = format!("{number:08x}").repeat(8);
         let listed = BackupSnapshot { id, bytes: 1, ..snapshot };
         let data = self.directories.get(directory).cloned().flatten();

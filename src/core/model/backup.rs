@@ -1,5 +1,7 @@
 //! Backups: what is saved to which restic repository and when, and how the last runs have ended.
 
+mod expiry;
+mod lineage;
 mod losses;
 mod snapshots;
 mod target;
@@ -9,8 +11,14 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::expiry::{
+    ExpiryDecision, ExpiryGuard, ExpiryOutcome, ExpiryQuery, OtherWriter, RemovedSnapshots,
+};
+pub use self::lineage::SnapshotLineage;
 pub use self::losses::{BackupLosses, SavedSize, VolumeLoss};
-pub use self::snapshots::{BackupItem, BackupItemKind, BackupRetention, BackupSnapshot};
+pub use self::snapshots::{
+    BackupItem, BackupItemKind, BackupRetention, BackupSnapshot, KeptPeriods,
+};
 pub use self::target::{BackupTarget, S3Location};
 use super::access::KeyId;
 use super::certificate::RawBytes;
@@ -40,6 +48,11 @@ impl BackupId {
         let Self { project, name } = self;
         let flag = (*project != ProjectName::default()).then(|| format!(" -p {project}"));
         format!("orch backup {verb} {name}{}", flag.unwrap_or_default())
+    }
+
+    /// The command that accepts its retention, and takes its repository over.
+    pub fn accept_expiry_command(&self) -> String {
+        format!("{} --accept-expiry", self.command("run"))
     }
 }
 
@@ -83,7 +96,7 @@ impl BackupSpec {
             volumes: BTreeSet::new(),
             target: "n1:/srv/backup".parse().expect("a valid target"),
             schedule: Schedule::new(Recurrence::Every { period: day, from: Timestamp(0) }),
-            retention: BackupRetention { keep: day, keep_last: 1 },
+            retention: BackupRetention::new(day, 1),
             before: BTreeMap::new(),
             max_pause: None,
             timeout: day,
@@ -112,6 +125,9 @@ pub struct BackupPlan {
     /// The volumes that have lost most of their data; empty below format 5.
     #[serde(default, skip_serializing_if = "BackupLosses::is_empty")]
     pub losses: BackupLosses,
+    /// What may not expire yet; empty below format 5.
+    #[serde(default, skip_serializing_if = "ExpiryGuard::is_empty")]
+    pub expiry: ExpiryGuard,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -136,6 +152,9 @@ pub struct BackupReport {
     /// The run's errors; a run with any error has failed.
     pub errors: Vec<String>,
     pub warning: Option<String>,
+    /// None before the run's expiry, and below format 5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expiry: Option<Box<ExpiryOutcome>>,
 }
 
 /// The last backup of a volume's copy.
@@ -164,6 +183,8 @@ pub enum BackupEvent {
     Started,
     Succeeded,
     Failed,
+    /// A run has removed snapshots.
+    Expired,
 }
 
 impl BackupPlan {

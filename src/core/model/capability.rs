@@ -57,7 +57,7 @@ pub enum Capability {
     StagesCopies,
     /// The agent starts no second writer on a database, or on a copy with `writers: exclusive`.
     EnforcesWriters,
-    /// The agent leaves the snapshots that the leader names when it removes expired ones.
+    /// The agent marks snapshots with their cluster, and knows all that keeps them from expiring.
     KeepsSnapshots,
     /// The agent ends earlier attempts at an operation on volumes, and says what they have changed.
     FencesVolumes,

@@ -1,5 +1,6 @@
 //! When a snapshot of the whole cluster was last saved; `plans` has the scheduled backups.
 
+mod expiry;
 mod plans;
 mod selection;
 

@@ -34,6 +34,15 @@ pub struct BackupSettings {
     pub keep: Option<String>,
     /// How many of the last snapshots are kept at any age [default: 3].
     pub keep_last: Option<u32>,
+    /// For how many weeks with snapshots the last one of each is kept; needs format 5.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub keep_weekly: Option<u32>,
+    /// For how many months with snapshots the last one of each is kept; needs format 5.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub keep_monthly: Option<u32>,
+    /// For how many years with snapshots the last one of each is kept; needs format 5.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub keep_yearly: Option<u32>,
     /// A shell command for each job, which runs first in each of the job's replicas.
     pub before: BTreeMap<String, String>,
     /// Whether to read volumes while they are in use, without a local copy or a pause.
@@ -94,6 +103,9 @@ pub struct BackupRow {
     /// The volumes that have lost most of their data; each is in `warnings` too.
     #[serde(default)]
     pub losses: Vec<BackupLossRow>,
+    /// The warnings about other clusters and held snapshots; each is in `warnings` too.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub expiry_warnings: Vec<String>,
 }
 
 /// A volume that has lost most of its data. Its last full snapshot does not expire.
@@ -152,6 +164,20 @@ pub struct BackupRunRow {
     pub errors: Vec<String>,
     /// A warning about a loss of data, or about what the run has left for a later one.
     pub warning: Option<String>,
+    /// The snapshots that the run has removed, if any. Below format 5, `warning` names them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub removed: Option<BackupRemovedRow>,
+}
+
+/// The expired snapshots that a run has removed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct BackupRemovedRow {
+    /// The number of snapshots.
+    pub count: u64,
+    /// The time of the oldest one.
+    pub oldest_at: Time,
+    /// The time of the newest one.
+    pub newest_at: Time,
 }
 
 open_enum! {
@@ -179,10 +205,17 @@ pub struct BackupVolumeRow {
 }
 
 /// The outcome of a write.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BackupWritten {
     /// The ID of the run that has begun.
     pub run: Option<u64>,
+    /// After a `PUT`, the number of snapshots that a run would expire now, and that stay until
+    /// `accept_expiry`; absent if it is not known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub held_snapshots: Option<u64>,
+    /// After a `PUT`, the warnings about its retention.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// The snapshots in a backup's repository.
@@ -209,6 +242,12 @@ pub struct BackupSnapshotRow {
     pub bytes: u64,
     /// Whether the snapshot is of a copy that was reset or removed, or of another cluster.
     pub earlier: bool,
+    /// The ID of the cluster that has made the snapshot; absent if an agent before 0.5.0 has.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cluster_id: Option<String>,
+    /// In a backup's list, whether that is this cluster.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub own: bool,
 }
 
 /// A request to restore a volume from a backup.
@@ -286,6 +325,9 @@ pub struct RunBackup {
     pub project: Option<String>,
     /// A volume in `losses` whose loss is intended, so that its earlier snapshots can expire.
     pub accept_loss: Option<String>,
+    /// Whether to let all existing snapshots expire by the retention, also those of other clusters.
+    #[serde(default)]
+    pub accept_expiry: bool,
 }
 
 /// Parameters for removing a snapshot.
@@ -307,6 +349,8 @@ impl From<&BackupSnapshot> for BackupSnapshotRow {
             contents: snapshot.items.iter().map(|item| item.name.clone()).collect(),
             bytes: snapshot.bytes,
             earlier: false,
+            cluster_id: snapshot.writer().map(|id| format!("{id:016x}")),
+            own: false,
         }
     }
 }

@@ -27,6 +27,10 @@ use crate::tasks::OpenRepository;
 pub(crate) const BACKUP_TAG: &str = "orch-backup=";
 /// The tag of a snapshot with `is_unused`.
 pub(crate) const UNUSED_TAG: &str = "orch-unused";
+/// Precedes the ID of the cluster that has made a snapshot.
+pub(crate) const CLUSTER_TAG: &str = "orch-cluster-id=";
+/// The tag of a snapshot with `is_guest`.
+pub(crate) const GUEST_TAG: &str = "orch-guest";
 /// Files that are opened ahead.
 const QUEUE_CAPACITY: usize = 16;
 // restic stores modes as Go's `fs.FileMode`.
@@ -208,6 +212,12 @@ pub(crate) fn run(
     snapshot.items.iter().for_each(|item| file.tags.add(item.to_tag()));
     if snapshot.is_unused {
         file.tags.add(UNUSED_TAG.to_owned());
+    }
+    if let Some(cluster) = snapshot.cluster {
+        file.tags.add(format!("{CLUSTER_TAG}{cluster:016x}"));
+    }
+    if snapshot.is_guest {
+        file.tags.add(GUEST_TAG.to_owned());
     }
     let tops = snapshot.items.iter().map(|item| Path::new("/").join(&item.name));
     let source = SnapshotSource(source, tops.collect(), at);

@@ -17,7 +17,7 @@ use sha2::{Digest as _, Sha256};
 
 use crate::backend::StoreBackend;
 use crate::outcome::{CHECK, library_error};
-use crate::save::{BACKUP_TAG, SaveSource, UNUSED_TAG};
+use crate::save::{BACKUP_TAG, CLUSTER_TAG, GUEST_TAG, SaveSource, UNUSED_TAG};
 use crate::store::SharedStore;
 use crate::trees::SnapshotTrees;
 use crate::{lock, losses, restore, save};
@@ -71,21 +71,24 @@ pub(crate) fn run(store: &SharedStore, key: &str, task: WorkerTask) -> io::Resul
             let _ = lock(false, LOCK_TIMEOUT);
             reply.unread = restore::run(store, repository, &snapshot, &item, &into, allow_damaged)?;
         }
-        WorkerTask::Expire { backup, retention, current, now, kept } => {
-            let expired = || {
-                let snapshots = of_backup(list(store, &repository)?.reply, &backup)?;
-                let mut expired = retention.expired(&snapshots, &current, now);
-                expired.retain(|one| !kept.contains(&one.id));
-                io::Result::Ok(Vec::from_iter(expired.iter().map(|one| one.id.clone())))
-            };
-            if !expired()?.is_empty() {
+        WorkerTask::Expire(query) => {
+            let decide =
+                || io::Result::Ok(query.decide(&all_known(list(store, &repository)?.reply)?));
+            let mut decision = decide()?;
+            if !decision.ids.is_empty() {
                 match lock(true, Duration::ZERO) {
                     Err(error) if is_busy(&error) => {
                         reply.warning = Some(format!("old snapshots stay for now: {error}"));
+                        decision.outcome.removed = None;
                     }
-                    locked => locked.and_then(|()| remove(&repository, &expired()?))?,
+                    locked => {
+                        locked?;
+                        decision = decide()?;
+                        remove(&repository, &decision.ids)?;
+                    }
                 }
             }
+            reply.expiry = decision.outcome;
         }
         WorkerTask::Forget(id) => {
             lock(true, LOCK_TIMEOUT)?;
@@ -93,7 +96,8 @@ pub(crate) fn run(store: &SharedStore, key: &str, task: WorkerTask) -> io::Resul
         }
         WorkerTask::FindLosses(query) => {
             let listed = list(store, &repository)?;
-            let snapshots = of_backup(listed.reply, &query.backup)?;
+            let mut snapshots = query.lineage.history(&all_known(listed.reply)?);
+            snapshots.retain(|one| one.backup == query.backup);
             let trees = SnapshotTrees::new(repository, listed.by_id)?;
             reply.losses = losses::find(trees, &snapshots, &query)?;
         }
@@ -101,12 +105,12 @@ pub(crate) fn run(store: &SharedStore, key: &str, task: WorkerTask) -> io::Resul
     Ok(reply)
 }
 
-/// Fails unless all snapshots of the backup are known.
-fn of_backup(listed: WorkerReply, backup: &str) -> io::Result<Vec<BackupSnapshot>> {
+/// Fails unless all snapshots are known.
+fn all_known(listed: WorkerReply) -> io::Result<Vec<BackupSnapshot>> {
     if listed.damaged > 0 {
         return Err(io::Error::other(format!("a snapshot is damaged; {CHECK}")));
     }
-    Ok(listed.snapshots.into_iter().filter(|one| one.backup == backup).collect())
+    Ok(listed.snapshots)
 }
 
 fn open(
@@ -172,6 +176,11 @@ fn list(store: &SharedStore, repository: &OpenRepository) -> io::Result<Snapshot
                 id,
                 backup: backup.to_owned(),
                 is_unused: file.tags.iter().any(|tag| tag == UNUSED_TAG),
+                is_guest: file.tags.iter().any(|tag| tag == GUEST_TAG),
+                cluster: file
+                    .tags
+                    .iter()
+                    .find_map(|tag| u64::from_str_radix(tag.strip_prefix(CLUSTER_TAG)?, 16).ok()),
                 at: Timestamp(file.time.timestamp().as_millisecond().max(0) as u64),
                 host: file.hostname,
                 bytes: file.summary.map_or(0, |summary| summary.total_bytes_processed),

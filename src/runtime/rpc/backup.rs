@@ -10,7 +10,9 @@ use std::path::PathBuf;
 
 use bytes::{Bytes, BytesMut};
 use orch_env::workers::{WorkerProcess, Workers};
-use orch_model::backup::{BackupItem, BackupRetention, BackupSnapshot, S3Location, VolumeLoss};
+use orch_model::backup::{
+    BackupItem, BackupSnapshot, ExpiryOutcome, ExpiryQuery, S3Location, SnapshotLineage, VolumeLoss,
+};
 use orch_model::time::{Millis, Timestamp};
 use orch_model::volume::VolumeIdentity;
 use serde::{Deserialize, Serialize};
@@ -83,15 +85,8 @@ pub enum WorkerTask {
         allow_damaged: bool,
     },
     /// Removes the expired snapshots of a backup, and the data that only they have.
-    Expire {
-        backup: String,
-        retention: BackupRetention,
-        current: BTreeSet<String>,
-        now: Timestamp,
-        /// The IDs of snapshots that stay. An agent without `KeepsSnapshots` ignores them.
-        #[serde(default)]
-        kept: BTreeSet<String>,
-    },
+    /// An agent without `KeepsSnapshots` can't run it.
+    Expire(Box<ExpiryQuery>),
     /// The same for one snapshot.
     Forget(String),
     /// Compares the snapshots of each volume. Only servers run it, since older agents can't.
@@ -108,6 +103,8 @@ pub struct LossQuery {
     /// The time of the snapshot that a copy was just restored from, by series.
     pub restored: BTreeMap<String, Timestamp>,
     pub now: Timestamp,
+    /// Only the snapshots of its history are compared.
+    pub lineage: SnapshotLineage,
 }
 
 /// The result of comparing snapshots.
@@ -132,6 +129,8 @@ pub struct WorkerReply {
     pub warning: Option<String>,
     #[serde(default)]
     pub losses: LossFindings,
+    #[serde(default)]
+    pub expiry: ExpiryOutcome,
     #[serde(default)]
     pub unread: UnreadPaths,
 }

@@ -16,8 +16,8 @@ use crate::state::authors::StandingOrder;
 use crate::state::backups::BackupSource;
 use crate::state::{Job, State};
 use crate::view::backup::{
-    BackupLossRow, BackupRow, BackupRunRow, BackupRunState, BackupSettings, BackupSnapshotRow,
-    BackupState, BackupVolumeRow, RestoreBackup,
+    BackupLossRow, BackupRemovedRow, BackupRow, BackupRunRow, BackupRunState, BackupSettings,
+    BackupSnapshotRow, BackupState, BackupVolumeRow, RestoreBackup,
 };
 use crate::view::time::Time;
 use crate::view::volume::matches_name;
@@ -44,6 +44,9 @@ fn settings(spec: &BackupSpec) -> BackupSettings {
         zone: Some(spec.schedule.zone.to_string()),
         keep: Some(spec.retention.keep.to_string()),
         keep_last: Some(spec.retention.keep_last),
+        keep_weekly: Some(spec.retention.periods.weekly).filter(|count| *count > 0),
+        keep_monthly: Some(spec.retention.periods.monthly).filter(|count| *count > 0),
+        keep_yearly: Some(spec.retention.periods.yearly).filter(|count| *count > 0),
         before: spec
             .before
             .iter()
@@ -69,6 +72,13 @@ fn run_row(BackupRun { id, started_at, ended_at, report, .. }: &BackupRun) -> Ba
         pause_ms: report.longest_pause.0,
         errors: report.errors.clone(),
         warning: report.warning.clone(),
+        removed: report.expiry.as_ref().and_then(|found| found.removed).map(|it| {
+            BackupRemovedRow {
+                count: it.count,
+                oldest_at: Time(it.oldest),
+                newest_at: Time(it.newest),
+            }
+        }),
     }
 }
 
@@ -118,6 +128,7 @@ fn warnings(state: &State, plan: &BackupPlan, sources: &[BackupSource]) -> Vec<S
     let spec = &plan.spec;
     let losses = plan.losses.open.iter();
     let mut all = Vec::from_iter(losses.map(|loss| format!("{loss}; {}", loss.remedy(&plan.id))));
+    all.extend(plan.expiry_warnings());
     if let BackupTarget::Directory { node, path } = &spec.target
         && let Some(own) = sources.iter().find(|source| source.copy.node == *node)
     {
@@ -212,6 +223,7 @@ pub fn row(state: &State, plan: &BackupPlan, now: Timestamp) -> BackupRow {
         volumes,
         warnings: [backup_warnings(state, plan, now), warnings(state, plan, &sources)].concat(),
         losses: plan.losses.open.iter().map(loss_row).collect(),
+        expiry_warnings: plan.expiry_warnings(),
     }
 }
 
@@ -219,6 +231,7 @@ pub fn snapshot_rows(state: &State, all: &[BackupSnapshot]) -> Vec<BackupSnapsho
     let current = state.current_series();
     let row = |one: &BackupSnapshot| BackupSnapshotRow {
         earlier: one.items.iter().any(|item| !current.contains(&*item.series)),
+        own: one.writer() == Some(state.cluster_id()),
         ..one.into()
     };
     all.iter().map(row).collect()

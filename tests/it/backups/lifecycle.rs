@@ -24,7 +24,7 @@ fn restic_reads_what_was_saved_and_a_lost_node_is_replaced() {
 
     // Pruning frees space, and leaves the snapshots of others.
     site.run("restic backup pw; head -c 1K /dev/urandom > $V/data/large").ok();
-    site.run("orch backup put b --keep 0s --keep-last 1; orch backup run b").ok();
+    site.run("orch backup put b --keep 0s --keep-last 1; orch backup run b --accept-expiry").ok();
     site.run("orch backup run b --accept-loss data").ok();
     let [last] = site.snapshots().try_into().unwrap();
     site.run("[ $(ls $R/snapshots | wc -l) = 2 ]; [ $(cat $R/data/*/* | wc -c) -lt 999999 ]").ok();

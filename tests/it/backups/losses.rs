@@ -28,7 +28,7 @@ fn the_last_full_snapshot_stays_until_the_loss_is_accepted_or_repaired() {
     // The repository is the only record, and new data is not the lost data.
     site.run("orch backup rm b -y; put --keep 0s --keep-last 1").ok();
     site.run("orch backup restore b rows --as trial").ok().says(&["has lost most"]);
-    let losses = run("head -c 20K /dev/urandom > $V/rows/f; orch backup run b");
+    let losses = run("head -c 20K /dev/urandom > $V/rows/f; orch backup run b --accept-expiry");
     assert_eq!(losses.as_array().unwrap().len(), 2, "{losses}");
     let loss = losses.as_array().unwrap().iter().find(|one| one["volume"] == "rows").unwrap();
     let full = loss["snapshot"].as_str().unwrap();

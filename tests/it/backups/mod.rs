@@ -4,6 +4,7 @@ mod authors;
 mod bucket;
 mod containers;
 mod disaster;
+mod expiry;
 mod faults;
 mod lifecycle;
 mod losses;

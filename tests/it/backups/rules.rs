@@ -28,13 +28,13 @@ fn a_snapshot_stays_while_any_of_its_volumes_needs_it() {
     for (keep, keep_last, now, expected) in
         [(1, 1, 100, "246"), (4, 1, 100, "6"), (4, 3, 999, "46")]
     {
-        let retention = BackupRetention { keep: Millis(keep), keep_last };
+        let retention = BackupRetention::new(Millis(keep), keep_last);
         let expired = retention.expired(&all, &["a".to_owned()].into(), Timestamp(now));
         assert_eq!(String::from_iter(expired.iter().map(|one| &one.id[..1])), expected);
     }
     let mut all = snapshots("a a");
     all[0].at = Timestamp(1 << 40);
-    let retention = BackupRetention { keep: Millis(0), keep_last: 1 };
+    let retention = BackupRetention::new(Millis(0), 1);
     assert!(retention.expired(&all, &Default::default(), Timestamp(999)).is_empty());
 }
 
@@ -76,6 +76,8 @@ fn a_cluster_follows_an_earlier_one_unless_both_write() {
         let mut all = snapshots(saved);
         all.iter_mut().for_each(|one| one.items[0].kind = BackupItemKind::Cluster);
         assert_eq!(BackupSnapshot::earlier_cluster(&all), expected, "{saved}");
+        all[0].is_guest = true;
+        assert_eq!(BackupSnapshot::earlier_cluster(&all), None, "it may be a rehearsal");
     }
 }
 

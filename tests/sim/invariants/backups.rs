@@ -1,8 +1,10 @@
 //! An operator relies on the report of a backup. So the data of a run that is reported as good can
-//! be restored until a later snapshot replaces it, and nothing expires in a run that had an error.
+//! be restored until a later snapshot replaces it, and a run that had an error only expires
+//! snapshots of what it has saved.
 
 use std::collections::BTreeMap;
 
+use orch::model::backup::ExpiryQuery;
 use orch::model::time::Timestamp;
 use orch::state::State;
 
@@ -59,9 +61,12 @@ impl BackupHistory {
         }
     }
 
-    /// Checks the expiry of an attempt that has begun at that time.
-    pub fn check_expiry(&self, began: Timestamp) {
-        if let Some((at, what)) = self.last_error {
+    /// Checks the expiry of an attempt.
+    pub fn check_expiry(&self, query: &ExpiryQuery) {
+        let began = query.now;
+        if let Some((at, what)) = self.last_error
+            && query.only.is_none()
+        {
             assert!(at < began, "snapshots expire in a run from {began:?}, but at {at:?} {what}");
         }
     }

@@ -67,9 +67,21 @@ pub struct BackupSnapshot {
     /// don't record that.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_unused: bool,
+    /// The ID of the cluster that has made it. Agents before 0.5.0 don't record that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cluster: Option<u64>,
+    /// That cluster had found the snapshots of another, and had not taken the repository over.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_guest: bool,
 }
 
 impl BackupSnapshot {
+    /// The cluster that has made it, if that is known. The series of a cluster is its ID.
+    pub fn writer(&self) -> Option<u64> {
+        let saved = self.items.iter().find(|item| item.kind == BackupItemKind::Cluster);
+        self.cluster.or_else(|| u64::from_str_radix(&saved?.series, 16).ok())
+    }
+
     pub fn short_id(&self) -> &str {
         self.id.get(..SHORT_ID).unwrap_or(&self.id)
     }
@@ -95,7 +107,7 @@ impl BackupSnapshot {
     /// The place of the first snapshot of an earlier cluster, if the newest cluster has taken over
     /// the backup, and no other has written since. `all` is newest first.
     pub fn earlier_cluster(all: &[Self]) -> Option<usize> {
-        let newest = all.first().filter(|one| one.is_of_cluster())?;
+        let newest = all.first().filter(|one| one.is_of_cluster() && !one.is_guest)?;
         let place = all.iter().position(|one| one.items != newest.items)?;
         let is_earlier = |one: &Self| one.items != newest.items && one.backup == newest.backup;
         all[place..].iter().all(is_earlier).then_some(place)
@@ -117,7 +129,13 @@ impl BackupSnapshot {
                     let id = one.short_id();
                     let at = one.at.to_rfc3339();
                     let host = &one.host;
-                    format!("{id} ({} on {host}, {at})", item.name)
+                    let cluster = one.writer().map(|id| format!(", cluster {id:016x}"));
+                    let guest = if one.is_guest { ", which has not taken over" } else { "" };
+                    format!(
+                        "{id} ({} on {host}, {at}{}{guest})",
+                        item.name,
+                        cluster.unwrap_or_default()
+                    )
                 });
                 Err(format!(
                     "has snapshots of {} different copies; choose with --snapshot among their last \
@@ -130,15 +148,72 @@ impl BackupSnapshot {
     }
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+/// How many weeks, months and years with snapshots keep their last one, as in restic.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeptPeriods {
+    pub weekly: u32,
+    pub monthly: u32,
+    pub yearly: u32,
+}
+
+impl KeptPeriods {
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    fn counts(self) -> [u32; 3] {
+        [self.weekly, self.monthly, self.yearly]
+    }
+
+    /// The ISO week, the month and the year of a time, in UTC like the times of snapshots.
+    fn numbers(at: Timestamp) -> [i32; 3] {
+        let at = jiff::Timestamp::from_millisecond(at.0.cast_signed()).unwrap_or_default();
+        let date = at.to_zoned(jiff::tz::TimeZone::UTC).date();
+        let week = date.iso_week_date();
+        let year = i32::from(date.year());
+        [
+            i32::from(week.year()) * 100 + i32::from(week.week()),
+            year * 100 + i32::from(date.month()),
+            year,
+        ]
+    }
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupRetention {
     pub keep: Millis,
     /// The number of last snapshots that are kept at any age, so that one run after a long outage,
     /// or with a wrong clock, does not remove all others.
     pub keep_last: u32,
+    /// Empty below format 5.
+    #[serde(default, skip_serializing_if = "KeptPeriods::is_empty")]
+    pub periods: KeptPeriods,
+}
+
+/// The snapshots of a series that are newer than the one being judged.
+#[derive(Default)]
+struct NewerSnapshots {
+    count: u32,
+    /// Their weeks, months and years.
+    periods: [BTreeSet<i32>; 3],
 }
 
 impl BackupRetention {
+    /// The longest that a backup can have.
+    pub const FOREVER: Self = Self::new(Millis::from_secs(36_500 * 24 * 3600), 1);
+
+    pub const fn new(keep: Millis, keep_last: u32) -> Self {
+        Self { keep, keep_last, periods: KeptPeriods { weekly: 0, monthly: 0, yearly: 0 } }
+    }
+
+    /// Whether it keeps at least what `other` keeps, of any snapshots.
+    pub fn covers(self, other: Self) -> bool {
+        let mut counts = self.periods.counts().into_iter().zip(other.periods.counts());
+        self.keep >= other.keep
+            && self.keep_last >= other.keep_last
+            && counts.all(|(own, others)| own >= others)
+    }
+
     /// The snapshots that have expired. A series that is not `current` keeps its last snapshot
     /// forever. `all` is newest first.
     pub fn expired<'s>(
@@ -147,16 +222,25 @@ impl BackupRetention {
         current: &BTreeSet<String>,
         now: Timestamp,
     ) -> Vec<&'s BackupSnapshot> {
-        let mut counts = BTreeMap::<_, u32>::new();
-        let expired = all.iter().filter(|one| !one.is_ahead_of(now)).filter(|one| {
+        let mut by_series = BTreeMap::<&str, NewerSnapshots>::new();
+        let mut expired = Vec::new();
+        for one in all.iter().filter(|one| !one.is_ahead_of(now)) {
             let mut is_kept = now.since(one.at) <= self.keep;
+            let numbers = KeptPeriods::numbers(one.at);
             for BackupItem { series, .. } in &one.items {
-                let count = counts.entry(series).or_default();
-                *count += 1;
-                is_kept |= *count == 1 || (current.contains(series) && *count <= self.keep_last);
+                let newer = by_series.entry(series.as_str()).or_default();
+                is_kept |= newer.count == 0;
+                is_kept |= current.contains(series) && newer.count < self.keep_last;
+                newer.count += 1;
+                let limits = numbers.into_iter().zip(self.periods.counts());
+                for (seen, (number, max)) in newer.periods.iter_mut().zip(limits) {
+                    is_kept |= seen.len() < max as usize && seen.insert(number);
+                }
             }
-            !is_kept
-        });
-        expired.collect()
+            if !is_kept {
+                expired.push(one);
+            }
+        }
+        expired
     }
 }

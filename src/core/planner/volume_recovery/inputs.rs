@@ -35,6 +35,8 @@ pub struct VolumeRecoveryInputs {
     pub nodes: BTreeMap<NodeName, NodeInventory>,
     /// The names in repositories that their projects may not give to a new volume.
     pub refused_names: BTreeSet<(ProjectName, String)>,
+    /// The warnings about snapshots of other clusters, which are used or were left out.
+    pub warnings: Vec<String>,
 }
 
 /// The result of reading the repository of a backup.

@@ -197,6 +197,7 @@ impl VolumeRecoveryPlan {
         choice: &NodeChoice<'_>,
         members: &Replicas,
     ) {
+        self.warnings.extend(inputs.warnings.iter().cloned());
         for plan in state.backup_plans().all().filter(|plan| plan.is_paused) {
             if let Some(RepositoryContents::Unreadable(why)) = inputs.repositories.get(&plan.id) {
                 self.may_lack_volumes = true;

@@ -9,7 +9,7 @@ use crate::limits::{BACKUP_RETRIES_MAX, BACKUP_RUNS_KEPT, PROJECT_BACKUPS_MAX};
 use crate::model::access::KeyId;
 use crate::model::backup::{
     BackupEvent, BackupId, BackupPlan, BackupReport, BackupRun, BackupScope, BackupSpec,
-    CopyBackup, VolumeLoss,
+    CopyBackup, ExpiryGuard, VolumeLoss,
 };
 use crate::model::certificate::RawBytes;
 use crate::model::name::{BackupName, ProjectName};
@@ -66,6 +66,8 @@ pub enum BackupAction {
     AcceptLoss(String),
     /// Records that an author has lost its access, if that is so, and ends the run.
     Suspend,
+    /// Like `Run`, after it has accepted the retention, and taken the repository over.
+    AcceptExpiry,
 }
 
 /// A copy of a volume that is in the repository now.
@@ -89,7 +91,14 @@ impl Change for BackupChange {
     }
 
     fn format(&self) -> u32 {
-        match self.action {
+        match &self.action {
+            BackupAction::AcceptExpiry => Rule::GuardedExpiry.format(),
+            BackupAction::Put { spec, .. } if !spec.retention.periods.is_empty() => {
+                Rule::GuardedExpiry.format()
+            }
+            BackupAction::Report { report, .. } if report.expiry.is_some() => {
+                Rule::GuardedExpiry.format()
+            }
             BackupAction::Compared { .. } | BackupAction::AcceptLoss(_) => {
                 Rule::BackupLosses.format()
             }
@@ -131,10 +140,16 @@ impl Change for BackupChange {
                 context.emit_backup(id, BackupEvent::Removed, "");
                 return Ok(Reply::Done);
             }
-            BackupAction::Run | BackupAction::AcceptLoss(_) if running.is_some() => {
+            BackupAction::Run | BackupAction::AcceptLoss(_) | BackupAction::AcceptExpiry
+                if running.is_some() =>
+            {
                 return conflict("is running; wait for it");
             }
             BackupAction::Run => context.start_backup(&mut plan, 0),
+            BackupAction::AcceptExpiry => {
+                context.start_backup(&mut plan, 0);
+                plan.expiry = ExpiryGuard::accepted(context.stamp.at, context.stamp.index);
+            }
             BackupAction::AcceptLoss(volume) => {
                 let accepted =
                     Vec::from_iter(plan.losses.open.extract_if(.., |loss| loss.volume == *volume));
@@ -205,6 +220,11 @@ impl ApplyContext<'_> {
         self.state.check_backup(id, spec)?;
         self.state.ensure_project(&id.project, self.stamp.at);
         self.emit_backup(id, BackupEvent::Written, "");
+        let expiry = if self.state.has(Rule::GuardedExpiry) {
+            ExpiryGuard::after_put(known.as_ref(), spec, start, self.stamp.index)
+        } else {
+            ExpiryGuard::default()
+        };
         let spec = spec.clone();
         let sealed = sealed.clone();
         let damaged_at = known.as_ref().and_then(|known| known.damaged_at);
@@ -213,7 +233,7 @@ impl ApplyContext<'_> {
         let is_same =
             |it: &BackupSpec| it.target.is_same(&spec.target) && it.volumes == spec.volumes;
         if let Some(known) = known.filter(|known| is_same(&known.spec)) {
-            return Ok(BackupPlan { spec, sealed, ..known });
+            return Ok(BackupPlan { spec, sealed, expiry, ..known });
         }
         let mut plan = BackupPlan {
             id: id.clone(),
@@ -225,6 +245,7 @@ impl ApplyContext<'_> {
             runs: Vec::new(),
             last_success: None,
             losses,
+            expiry,
         };
         if start {
             self.start_backup(&mut plan, 0);
@@ -238,6 +259,10 @@ impl ApplyContext<'_> {
         let report = BackupReport::default();
         plan.runs.insert(0, BackupRun { id, retry, started_at, ended_at: None, report });
         plan.runs.truncate(BACKUP_RUNS_KEPT);
+        // It may have been paused below format 5.
+        if plan.is_paused && self.state.has(Rule::GuardedExpiry) {
+            plan.expiry = ExpiryGuard::of_guest();
+        }
         plan.is_paused = false;
         self.emit_backup(&plan.id, BackupEvent::Started, "");
     }
@@ -245,6 +270,10 @@ impl ApplyContext<'_> {
     fn end_backup(&mut self, plan: &mut BackupPlan) {
         let Some(run) = plan.runs.first_mut() else { return };
         run.ended_at = Some(self.stamp.at);
+        plan.expiry.record(run);
+        if let Some(removed) = run.report.expiry.as_ref().and_then(|found| found.removed) {
+            self.emit_backup(&plan.id, BackupEvent::Expired, &removed.to_string());
+        }
         if let Some(error) = run.report.errors.first() {
             // The event is its project's, and the error may be about another.
             let error = if plan.spec.scope == BackupScope::Project { error } else { "" };
@@ -306,6 +335,7 @@ impl Table for BackupPlanTable {
             runs.chain(last).chain([&mut plan.created_at]).for_each(|at| *at = by.apply(*at));
             // Snapshots keep their times, so a later time would also accept later losses.
             let checked = plan.losses.open.iter_mut().map(|loss| &mut loss.checked_at);
+            let checked = checked.chain(&mut plan.expiry.taken_over_at);
             for at in plan.losses.accepted.values_mut().chain(checked) {
                 *at = by.apply(*at).min(*at);
             }
@@ -320,6 +350,9 @@ impl Table for BackupPlanTable {
     fn merge_current(&mut self, now: &State, _: bool) {
         self.change_each(&|plan| {
             plan.is_paused = true;
+            if now.has(Rule::GuardedExpiry) {
+                plan.expiry = ExpiryGuard::of_guest();
+            }
             plan.runs.retain(|run| run.ended_at.is_some());
         });
         now.backup_plans.rows().for_each(|plan| self.put_row(plan));

@@ -329,6 +329,9 @@ rules! {
         BackupLosses,
         /// The sealed credentials of a backup can have a session token.
         BackupSessionTokens,
+        /// A backup keeps the snapshots of other clusters and of an earlier retention until that is
+        /// accepted, records what it removes, and can keep weekly, monthly and yearly snapshots.
+        GuardedExpiry,
         /// A long time without a log entry is recorded, and ends no deadline until it is confirmed.
         TimeGaps,
         /// The state stores the last certificate of each agent and proxy.

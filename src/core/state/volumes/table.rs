@@ -360,6 +360,11 @@ impl VolumeTable {
         &self.awaited
     }
 
+    /// The clusters whose snapshots the state comes from; after a recovery also this one.
+    pub fn former_clusters(&self) -> &[u64] {
+        &self.former_clusters
+    }
+
     /// Whether the state comes from a snapshot of that cluster.
     pub fn is_former_cluster(&self, cluster_id: u64) -> bool {
         self.former_clusters.contains(&cluster_id)

@@ -69,6 +69,9 @@ enum BackupVerb {
         /// Accept that this volume has lost its data, so that its earlier snapshots can expire
         #[arg(long, value_name = "VOLUME", conflicts_with = "cancel")]
         accept_loss: Option<String>,
+        /// Take the repository over: all snapshots expire by the retention, also other clusters'
+        #[arg(long, conflicts_with_all = ["cancel", "accept_loss"])]
+        accept_expiry: bool,
     },
     /// Restore a volume, or fetch the cluster's snapshot and keyring
     Restore(Box<restore::RestoreBackupArgs>),
@@ -115,7 +118,7 @@ impl BackupRef {
 }
 
 pub(crate) async fn run(args: BackupArgs, context: &Context) -> Outcome {
-    let done = |text: String| context.output.value(&BackupWritten { run: None }, || text);
+    let done = |text: String| context.output.value(&BackupWritten::default(), || text);
     match args.verb {
         BackupVerb::Put(args) => put::run(*args, context).await?,
         BackupVerb::Ls { direct, .. } if direct.from.is_some() => {
@@ -131,10 +134,13 @@ pub(crate) async fn run(args: BackupArgs, context: &Context) -> Outcome {
             context.client.send(backup.call(Method::POST, &["cancel"])).await?;
             done(format!("cancelled the run of backup {}", backup.name))?;
         }
-        BackupVerb::Run { backup, detach, accept_loss, .. } => {
+        BackupVerb::Run { backup, detach, accept_loss, accept_expiry, .. } => {
             let mut call = backup.call(Method::POST, &["run"]);
             if let Some(volume) = &accept_loss {
                 call = call.parameter("accept_loss", volume);
+            }
+            if accept_expiry {
+                call = call.parameter("accept_expiry", "true");
             }
             let written = context.client.json(call).await?;
             finish(&backup, written, detach, context).await?;
@@ -167,6 +173,7 @@ async fn finish(
     detach: bool,
     context: &Context,
 ) -> Result<(), Failure> {
+    written.warnings.iter().for_each(|text| warn(&printable(text)));
     let id = match written.run {
         Some(id) if !detach => id,
         _ => return show::status(&backup.fetch(context).await?, context),

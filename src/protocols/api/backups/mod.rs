@@ -2,6 +2,7 @@
 //! repository. One of the cluster or of all projects is in project `default`; seeing it needs
 //! `read:job` everywhere, and anything else all permissions.
 
+mod retention;
 mod runs;
 mod settings;
 mod snapshots;
@@ -52,5 +53,6 @@ pub(crate) fn check_change(
 }
 
 fn written(reply: &Reply) -> BackupWritten {
-    BackupWritten { run: if let Reply::Backup { run } = reply { *run } else { None } }
+    let run = if let Reply::Backup { run } = reply { *run } else { None };
+    BackupWritten { run, ..BackupWritten::default() }
 }

@@ -90,11 +90,19 @@ pub(crate) async fn run_backup(
     State(context): State<Context>,
     Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<BackupName>,
-    Params(RunBackup { project, accept_loss }): Params<RunBackup>,
+    Params(RunBackup { project, accept_loss, accept_expiry }): Params<RunBackup>,
     key: IdempotencyKey,
 ) -> Result<Json<BackupWritten>, ProblemResponse> {
     let id = id_of(name, &BackupProject { project })?;
-    let action = accept_loss.map_or(BackupAction::Run, BackupAction::AcceptLoss);
+    let action = match accept_loss {
+        Some(_) if accept_expiry => {
+            let why = "accept_expiry: can't be combined with accept_loss; begin a run for each";
+            return Err(Problem::invalid(why).into());
+        }
+        Some(volume) => BackupAction::AcceptLoss(volume),
+        None if accept_expiry => BackupAction::AcceptExpiry,
+        None => BackupAction::Run,
+    };
     Ok(Json(change(&context, &caller, key, id, action).await?))
 }
 

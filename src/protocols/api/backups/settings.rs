@@ -7,6 +7,7 @@ use axum::extract::State;
 use axum::{Extension, Json};
 use zeroize::Zeroizing;
 
+use super::retention::{retention_of, review};
 use super::{check_change, id_of, written};
 use crate::api::volumes::catalog::VolumeCatalog;
 use crate::control::{Caller, Context, Problem};
@@ -17,7 +18,7 @@ use crate::limits::{
     BACKUP_LIST_MAX, BACKUP_TEXT_BYTES_MAX, BACKUP_TOKEN_BYTES_MAX, PERIOD_MS_MIN,
 };
 use crate::model::access::{Kind, Permission, Verb};
-use crate::model::backup::{BackupId, BackupRetention, BackupScope, BackupSpec, BackupTarget};
+use crate::model::backup::{BackupId, BackupScope, BackupSpec, BackupTarget};
 use crate::model::certificate::RawBytes;
 use crate::model::name::{BackupName, JobId, ProjectName};
 use crate::model::schedule::{Recurrence, Schedule};
@@ -136,7 +137,7 @@ fn spec_of(
     });
     let volumes = volumes.collect::<Result<_, Problem>>()?;
     let target = target_of(caller, id, settings)?;
-    let keep = duration("keep", &settings.keep, "14d", 0)?;
+    let retention = retention_of(settings, duration("keep", &settings.keep, "14d", 0))?;
     let before = before.collect::<Result<_, Problem>>()?;
     let max_pause = duration("max_pause", max_pause, "30s", 1)?;
     let pauses = !live && !cluster;
@@ -145,7 +146,7 @@ fn spec_of(
         volumes,
         target,
         schedule: Schedule { zone, ..Schedule::new(times) },
-        retention: BackupRetention { keep, keep_last: settings.keep_last.unwrap_or(3) },
+        retention,
         before,
         max_pause: if pauses { Some(max_pause) } else { None },
         timeout: duration("timeout", &settings.timeout, "24h", PERIOD_MS_MIN)?,
@@ -172,7 +173,7 @@ pub(crate) async fn put_backup(
 ) -> Result<Json<BackupWritten>, ProblemResponse> {
     let id = id_of(name, &query)?;
     let catalog = VolumeCatalog::read(&context).await?;
-    let spec = spec_of(&catalog, &caller, &id, &request.settings)?;
+    let mut spec = spec_of(&catalog, &caller, &id, &request.settings)?;
     let state = &catalog.state;
     if !state.has(Rule::VolumeBackups) {
         let format = Rule::VolumeBackups.format();
@@ -224,16 +225,18 @@ pub(crate) async fn put_backup(
         known.is_some() || opened.snapshots.iter().all(|one| one.is_of_cluster() == is_cluster),
         "to: the cluster and volumes can't share a repository, since nodes get its key; use another path",
     )?;
-    repository.credentials.key = opened.key;
+    repository.credentials.key.clone_from(&opened.key);
     let plain = crate::rpc::pack(&repository.credentials).map(Zeroizing::new);
     let plain = plain.map_err(|error| Problem::internal(error.to_string()))?;
     let sealed =
         context.vault.current().await?.seal(&id.purpose(), &plain).map_err(VaultError::from)?;
     let is_new = opened.snapshots.iter().all(|one| one.backup != id.to_string());
     let start = !is_paused && (is_new || known.is_some());
+    let reply = review(state, &id, &mut spec, start, &opened, context.consensus.state_time());
     let command = BackupAction::Put { spec: spec.into(), sealed: RawBytes(sealed), start }.on(&id);
     let committed = context.propose_authored(&caller, None, command, &[], takes_over).await?;
-    Ok(Json(written(&committed.reply)))
+    let run = written(&committed.reply).run;
+    Ok(Json(BackupWritten { run, ..reply }))
 }
 
 /// Returns the task that opens the repository. One that has gone is not created again, since its

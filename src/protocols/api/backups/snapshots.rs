@@ -15,6 +15,7 @@ use crate::http::reply::ProblemResponse;
 use crate::http::routes::{Route, route};
 use crate::model::backup::{
     BackupItem, BackupItemKind, BackupPlan, BackupScope, BackupSnapshot, CopyBackup,
+    SnapshotLineage,
 };
 use crate::model::name::BackupName;
 use crate::model::project::ISOLATED_VOLUME;
@@ -100,12 +101,15 @@ pub(crate) async fn remove_backup_snapshot(
         ))
         .into());
     }
-    if context.newest().await?.state.is_rehearsal() {
+    let state = context.newest().await?.state;
+    if state.is_rehearsal() {
         return Err(Problem::conflict(format!("backups are {REHEARSAL_WAIT}")).into());
     }
-    let current = context.newest().await?.state.current_series();
+    let current = state.current_series();
     let now = context.consensus.state_time();
-    let past = Vec::from_iter(snapshots.iter().filter(|one| !one.is_ahead_of(now)).cloned());
+    let mut past = state.snapshot_lineage(&plan).history(&snapshots);
+    drop(state);
+    past.retain(|one| !one.is_ahead_of(now));
     for item in snapshot.items.iter().filter(|item| current.contains(&item.series)) {
         if BackupSnapshot::newest(&past, &|one| one.series == item.series) == Ok((snapshot, item)) {
             let name = &item.name;
@@ -202,6 +206,7 @@ async fn loss_warning(
     repository: &BackupRepository<'_>,
     plan: &BackupPlan,
     choice: &RestoreChoice<'_>,
+    lineage: SnapshotLineage,
 ) -> Option<String> {
     let mut losses = plan.losses.open.clone();
     // The records of a paused backup may be older than the repository.
@@ -210,6 +215,7 @@ async fn loss_warning(
             backup: choice.snapshot.backup.clone(),
             accepted: plan.losses.accepted.clone(),
             now: context.consensus.state_time(),
+            lineage,
             ..LossQuery::default()
         };
         match repository.read(WorkerTask::FindLosses(query)).await {
@@ -257,8 +263,16 @@ pub(crate) async fn restore_backup(
         .check_last(request.snapshot.is_some(), context.consensus.state_time())
         .map_err(refused)?;
     let state = context.newest().await?.state;
-    let choice = choose_restore(state.backup_sources(&plan), &listed.snapshots, &request)
-        .map_err(refused)?;
+    let lineage = state.snapshot_lineage(&plan);
+    let all = &listed.snapshots;
+    let offered = if request.snapshot.is_some() { all.clone() } else { lineage.history(all) };
+    let others = if offered.len() < all.len() { "; other clusters' need --snapshot" } else { "" };
+    let choice = choose_restore(state.backup_sources(&plan), &offered, &request)
+        .map_err(|why| refused(why + others))?;
+    let origin = match request.snapshot {
+        Some(_) => Vec::from_iter(lineage.stranger_warning(choice.snapshot)),
+        None => lineage.warnings(all, &|item| item.name == choice.item.name),
+    };
     let (name, node) = destination(&state, &choice, &request)?;
     if request.name.is_none() {
         check_group(&state, &plan, &choice)?;
@@ -266,7 +280,7 @@ pub(crate) async fn restore_backup(
     drop(state);
     let loss = match request.snapshot {
         Some(_) => None,
-        None => loss_warning(&context, &repository, &plan, &choice).await,
+        None => loss_warning(&context, &repository, &plan, &choice, lineage).await,
     };
     let RestoreChoice { snapshot, item, warning, .. } = choice;
     let project = item.project.to_string();
@@ -287,7 +301,7 @@ pub(crate) async fn restore_backup(
             format!("volume {name} exists on {node}; add --replace to overwrite it, or --as NAME");
         return Err(Problem::conflict(why).into());
     }
-    let warnings = loss.into_iter().chain(restore.reply.warning.take().or(warning));
+    let warnings = origin.into_iter().chain(loss).chain(restore.reply.warning.take().or(warning));
     restore.reply.warning = warnings.reduce(|first, second| format!("{first}; {second}"));
     if restore.is_operation {
         let source = OperationSnapshot {

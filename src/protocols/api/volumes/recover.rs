@@ -17,7 +17,7 @@ use crate::http::extract::{JsonBody, NoIdempotencyKey, Params};
 use crate::http::reply::ProblemResponse;
 use crate::http::routes::{Route, route};
 use crate::model::access::{Kind, Permission, Verb};
-use crate::model::backup::{BackupPlan, BackupScope};
+use crate::model::backup::{BackupItem, BackupPlan, BackupScope, SnapshotLineage};
 use crate::model::name::{JobId, NodeName, ProjectName};
 use crate::model::node::{Node, NodeState};
 use crate::model::volume::{VolumeId, VolumeIdentity};
@@ -111,6 +111,7 @@ fn scope_of(
 async fn read_repository(
     context: &Context,
     plan: &BackupPlan,
+    lineage: SnapshotLineage,
     allow_damaged: bool,
 ) -> Result<RepositoryContents, BackupRepositoryError> {
     let repository = BackupRepository::of(plan, context, &context.vault).await?;
@@ -127,13 +128,14 @@ async fn read_repository(
         return Ok(RepositoryContents::Unreadable(why));
     }
     let mut losses = plan.losses.open.clone();
+    let last = lineage.history(&snapshots).into_iter().next();
     // The records of a paused backup may be older than the repository.
-    if let Some(last) = snapshots.first()
+    if let Some(last) = last
         && plan.is_paused
     {
         let accepted = plan.losses.accepted.clone();
         let query =
-            LossQuery { backup: last.backup.clone(), accepted, now, ..LossQuery::default() };
+            LossQuery { backup: last.backup, accepted, now, lineage, ..LossQuery::default() };
         match repository.read(WorkerTask::FindLosses(query)).await {
             Ok(reply) => losses = reply.losses.open,
             Err(_) if allow_damaged => {}
@@ -196,6 +198,7 @@ async fn read_inputs(
 ) -> VolumeRecoveryInputs {
     let state: &ClusterState = &catalog.state;
     let mut repositories = BTreeMap::new();
+    let mut warnings = Vec::new();
     let mut refused_names = BTreeSet::new();
     let mut plans: Vec<Arc<BackupPlan>> = state.backup_plans().all().cloned().collect();
     plans.retain(|plan| {
@@ -209,16 +212,23 @@ async fn read_inputs(
     });
     let mut reads = Vec::new();
     for plan in &plans {
-        reads.push(read_repository(context, plan, scope.allow_damaged).boxed());
+        let lineage = state.snapshot_lineage(plan);
+        reads.push(read_repository(context, plan, lineage, scope.allow_damaged).boxed());
     }
     let read: Vec<_> =
         futures::stream::iter(reads).buffered(REPOSITORIES_IN_FLIGHT).collect().await;
     for (plan, result) in plans.iter().zip(read) {
-        let contents = match result {
+        let mut contents = match result {
             Ok(contents) => contents,
             Err(why) => RepositoryContents::Unreadable(format!("{}: {why}", plan.spec.target)),
         };
-        if let RepositoryContents::Listed { snapshots, .. } = &contents {
+        if let RepositoryContents::Listed { snapshots, .. } = &mut contents {
+            let lineage = state.snapshot_lineage(plan);
+            let is_in_scope =
+                |item: &BackupItem| scope.project.as_ref().is_none_or(|own| *own == item.project);
+            let texts = lineage.warnings(snapshots, &is_in_scope).into_iter();
+            warnings.extend(texts.map(|text| format!("backup {}: {text}", plan.id)));
+            *snapshots = lineage.history(snapshots);
             let items = snapshots.iter().flat_map(|one| &one.items);
             let refused = items.filter(|it| !may_create(catalog, caller, &it.project, &it.name));
             refused_names.extend(refused.map(|item| (item.project.clone(), item.name.clone())));
@@ -233,7 +243,7 @@ async fn read_inputs(
     }
     let answers: Vec<_> = futures::stream::iter(requests).buffered(NODES_IN_FLIGHT).collect().await;
     let nodes = answers.into_iter().flatten().collect();
-    VolumeRecoveryInputs { repositories, nodes, refused_names }
+    VolumeRecoveryInputs { repositories, nodes, refused_names, warnings }
 }
 
 /// Lets a prompt retry have the names and nodes of the recovery that has failed.

@@ -158,6 +158,18 @@ pub const RULES: &[BuiltinRule] = {
             State(backups::data_lost),
             "a backup has saved a volume that has lost most of its data",
         ),
+        warning(
+            "BackupShared",
+            0,
+            State(backups::shared),
+            "another cluster writes to the repository of a backup",
+        ),
+        warning(
+            "BackupExpiryHeld",
+            0,
+            State(backups::expiry_held),
+            "expired snapshots stay, and fill the target",
+        ),
         warning("OutOfMemory", 0, State(jobs::oom_kills), "a task was killed for memory"),
         page("JobDown", 30, State(jobs::down), "a service or system job has no ready replica"),
         warning(

@@ -2,6 +2,7 @@
 //! operation, so that the next leader repeats it. `repository` starts the workers.
 
 mod before;
+mod expiry;
 mod repository;
 mod run;
 

@@ -1,7 +1,6 @@
-//! One run of a backup. A volume that fails does not keep others from being saved, but nothing
-//! expires after a run with an error.
+//! One run of a backup. A volume that fails does not keep others from being saved.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::time::Duration;
 
@@ -9,21 +8,17 @@ use futures::StreamExt as _;
 use tokio::sync::watch;
 
 use super::before::{self, BeforeCommandError};
+use super::expiry::{BackupExpiry, BackupExpiryError};
 use super::{BackupController, BackupRepository, BackupRepositoryError};
 use crate::AgentCallError;
 use crate::consensus::ProposeError;
 use crate::limits::{BACKUP_ERRORS_KEPT, BACKUP_TEXT_BYTES_MAX};
 use crate::model::backup::{
-    BackupItem, BackupItemKind, BackupPlan, BackupReport, BackupScope, BackupSnapshot,
-    BackupTarget, CopyBackup,
+    BackupItem, BackupItemKind, BackupPlan, BackupReport, BackupScope, BackupSnapshot, CopyBackup,
 };
-use crate::model::capability::Capability;
 use crate::model::name::{JobId, NodeName, ProjectName};
 use crate::model::ownership::{ClusterName, NameKind};
-use crate::model::time::Timestamp;
-use crate::rpc::backup::{
-    LossFindings, LossQuery, VolumeStep, WorkerProgress, WorkerReply, WorkerTask,
-};
+use crate::rpc::backup::{VolumeStep, WorkerProgress, WorkerReply, WorkerTask};
 use crate::rpc::v1::VolumeRequest;
 use crate::secrets::vault::VaultError;
 use crate::state::Rejected;
@@ -33,8 +28,6 @@ use crate::volumes::{found_volume, list};
 
 /// Groups of volumes that a run saves at a time.
 const GROUPS_IN_FLIGHT: usize = 2;
-/// Losses that a run records. The snapshots of further ones stay too, and a later run records them.
-const LOSSES_RECORDED: usize = 64;
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Why a run has failed, or has not saved a group of volumes.
@@ -69,13 +62,8 @@ enum BackupRunError {
     OtherOwner(ProjectName),
     #[error("can't record its progress: {0}")]
     Record(ProposeError),
-    #[error("saved, but can't remove old snapshots: {0}")]
-    Expire(BackupRepositoryError),
-    #[error("saved, but can't compare the volumes with their earlier snapshots: {0}")]
-    Compare(BackupRepositoryError),
-    /// The backup was removed during the run.
-    #[error("cancelled")]
-    Cancelled,
+    #[error(transparent)]
+    Expiry(#[from] BackupExpiryError),
 }
 
 struct BackupAttempt<'a> {
@@ -88,7 +76,7 @@ struct BackupAttempt<'a> {
 /// The series that were saved, and a node that has reached the repository.
 type SavedSeries = (BTreeSet<String>, Option<NodeName>);
 
-fn one_line(text: &str) -> String {
+pub(super) fn one_line(text: &str) -> String {
     text[..text.floor_char_boundary(BACKUP_TEXT_BYTES_MAX)].replace(char::is_control, " ")
 }
 
@@ -130,104 +118,35 @@ pub(super) async fn run(
 impl BackupAttempt<'_> {
     async fn run(&self, report: &mut BackupReport) -> Result<(), BackupRunError> {
         let spec = &self.plan.spec;
-        let now = self.controller.vault.consensus().state_time();
         // No job is paused for a target that does not work.
         self.repository
             .run(WorkerTask::Check { read_data: self.plan.damaged_at.is_some() }, None)
             .await?;
-        // Saving a copy replaces the record of its restore.
-        let restored = self.restored_series();
-        let (current, mut node) = match spec.scope {
+        let expiry = BackupExpiry::prepare(self.controller, &self.repository, self.plan, self.run);
+        let (saved, node) = match spec.scope {
             BackupScope::Cluster => self.save_cluster(report).await?,
             BackupScope::Project | BackupScope::AllProjects => self.save_volumes(report).await?,
         };
-        if current.is_empty() {
-            return Ok(());
-        }
         // A gateway may lose what it has accepted. Writes to a directory are synced.
-        if matches!(spec.target, BackupTarget::S3(_)) {
+        if !saved.is_empty() && matches!(spec.target, BackupTarget::S3(_)) {
             self.repository.run(WorkerTask::Verify, None).await?;
         }
-        let kept = match spec.scope {
-            BackupScope::Cluster => BTreeSet::new(),
-            BackupScope::Project | BackupScope::AllProjects => {
-                self.find_losses(restored, report).await?
-            }
-        };
-        if !report.errors.is_empty() {
-            return Ok(());
-        }
-        if let (Some(node), BackupTarget::Directory { node: own, .. }) = (&mut node, &spec.target) {
-            node.clone_from(own);
-        }
-        // An older agent would remove the kept snapshots, so this server does its work.
-        let can_keep = |name: &NodeName| {
-            self.controller.state().node(name).is_some_and(|it| it.can(Capability::KeepsSnapshots))
-        };
-        let node = node.filter(|name| kept.is_empty() || can_keep(name));
-        // It may have been raised during the run.
-        let retention =
-            self.controller.state().backup_plans().get(&self.plan.id).map(|it| it.spec.retention);
-        let backup = self.plan.id.to_string();
-        let mut retention = retention.ok_or(BackupRunError::Cancelled)?;
-        let cutoff = self.controller.state().expiry_cutoff(retention.keep, now);
-        retention.keep = retention.keep.max(now.since(cutoff));
-        let task = WorkerTask::Expire { backup, retention, current, now, kept };
-        let reply = self.repository.run(task, node.as_ref().map(|it| (it, VolumeStep::None))).await;
-        let reply = reply.map_err(BackupRunError::Expire)?;
-        if report.warning.is_none() {
-            report.warning = reply.warning.as_deref().map(one_line);
-        }
-        Ok(())
-    }
-
-    /// For each copy that was restored since its last backup, the time of that snapshot.
-    fn restored_series(&self) -> BTreeMap<String, Timestamp> {
-        let sources = self.controller.state().backup_sources(self.plan);
-        let backups = sources.iter().filter_map(|source| source.record.backup.as_ref());
-        backups.filter(|last| last.is_restored).map(|last| (last.series.clone(), last.at)).collect()
-    }
-
-    /// Reports the volumes that have lost their data, and returns the snapshots that must stay.
-    async fn find_losses(
-        &self,
-        restored: BTreeMap<String, Timestamp>,
-        report: &mut BackupReport,
-    ) -> Result<BTreeSet<String>, BackupRunError> {
-        let consensus = self.controller.vault.consensus();
-        let query = LossQuery {
-            backup: self.plan.id.to_string(),
-            accepted: self.plan.losses.accepted.clone(),
-            restored,
-            now: consensus.state_time(),
-        };
-        let reply = self.repository.run(WorkerTask::FindLosses(query), None).await;
-        let LossFindings { mut open, mut repaired, kept } =
-            reply.map_err(BackupRunError::Compare)?.losses;
-        open.truncate(LOSSES_RECORDED);
-        repaired.truncate(LOSSES_RECORDED);
-        // Any program with the repository's key can write these texts.
-        for loss in open.iter_mut().chain(&mut repaired) {
-            loss.series = one_line(&loss.series);
-            loss.node = one_line(&loss.node);
-        }
-        report.warning =
-            open.first().map(|loss| one_line(&loss.to_string())).or(report.warning.take());
-        let state = self.controller.state();
-        let known = state.backup_plans().get(&self.plan.id).ok_or(BackupRunError::Cancelled)?;
-        let has_changed = known.losses.open != open || !repaired.is_empty();
-        if has_changed && state.has(Rule::BackupLosses) {
-            let command =
-                BackupAction::Compared { run: self.run, open, repaired }.on(&self.plan.id);
-            consensus.propose(command.into()).await.map_err(BackupRunError::Record)?;
-        }
-        Ok(kept)
+        Ok(expiry.run(saved, node, report).await?)
     }
 
     fn new_snapshot(&self, host: &str) -> BackupSnapshot {
         let backup = self.plan.id.to_string();
         let at = self.controller.vault.consensus().state_time();
-        BackupSnapshot { backup, at, host: host.to_owned(), ..BackupSnapshot::default() }
+        let cluster = Some(self.controller.state().cluster_id());
+        let is_guest = self.plan.expiry.is_guest;
+        BackupSnapshot {
+            backup,
+            at,
+            host: host.to_owned(),
+            cluster,
+            is_guest,
+            ..BackupSnapshot::default()
+        }
     }
 
     async fn save_cluster(&self, report: &mut BackupReport) -> Result<SavedSeries, BackupRunError> {

@@ -76,6 +76,9 @@ impl AuditDetails for BackupChange {
         if let BackupAction::AcceptLoss(volume) = &self.action {
             return json!({ "accept_loss": volume });
         }
+        if self.action == BackupAction::AcceptExpiry {
+            return json!({ "accept_expiry": true });
+        }
         // Otherwise the path says all, or no request proposes it.
         let BackupAction::Put { spec, .. } = &self.action else { return Value::Null };
         json!({
@@ -85,6 +88,7 @@ impl AuditDetails for BackupChange {
             "schedule": spec.schedule.describe(),
             "keep": spec.retention.keep.to_string(),
             "keep_last": spec.retention.keep_last,
+            "keep_periods": spec.retention.periods,
             "before": Vec::from_iter(spec.before.keys().map(ToString::to_string)),
         })
     }

@@ -233,6 +233,7 @@ fn backups(log: &mut Log) {
             longest_pause: Millis(7),
             errors,
             warning: Some("slow".into()),
+            ..BackupReport::default()
         };
         let saved = vec![SavedCopy {
             volume: volume("data"),

@@ -53,12 +53,21 @@ pub(super) struct PutBackupArgs {
     /// Time zone of the schedule [default: UTC]
     #[arg(long, value_name = "ZONE")]
     zone: Option<String>,
-    /// How long snapshots are kept [default: 14d]
+    /// How long snapshots are kept, for example 180d; m is minutes [default: 14d]
     #[arg(long, value_name = "DURATION")]
     keep: Option<String>,
     /// How many of the last snapshots are kept at any age [default: 3]
     #[arg(long, value_name = "N")]
     keep_last: Option<u32>,
+    /// Also keep the last snapshot of each of the last N weeks that have one
+    #[arg(long, value_name = "N")]
+    keep_weekly: Option<u32>,
+    /// Also keep the last snapshot of each of the last N months that have one
+    #[arg(long, value_name = "N")]
+    keep_monthly: Option<u32>,
+    /// Also keep the last snapshot of each of the last N years that have one
+    #[arg(long, value_name = "N")]
+    keep_yearly: Option<u32>,
     /// First run a shell command in each replica of a job; repeatable, and JOB= removes it
     #[arg(long, value_name = "JOB=COMMAND")]
     before: Vec<String>,
@@ -139,6 +148,9 @@ pub(super) async fn run(args: PutBackupArgs, context: &Context) -> Result<(), Fa
         zone: args.zone.or(old.zone),
         keep: args.keep.or(old.keep),
         keep_last: args.keep_last.or(old.keep_last),
+        keep_weekly: args.keep_weekly.or(old.keep_weekly),
+        keep_monthly: args.keep_monthly.or(old.keep_monthly),
+        keep_yearly: args.keep_yearly.or(old.keep_yearly),
         timeout: args.timeout.or(old.timeout),
         ..old
     };

@@ -54,6 +54,7 @@ pub(crate) async fn overview(project: Option<String>, context: &Context) -> Stri
     // Servers of older releases don't have the route.
     for row in fetch(project, context).await.unwrap_or_default() {
         lines.push(head_line(&row, context));
+        lines.extend(row.expiry_warnings.iter().map(|it| format!("  warning: {}", printable(it))));
         lines.extend(row.losses.iter().take(VOLUMES_SHOWN).map(|loss| {
             let BackupLossRow { volume, node, snapshot, .. } = loss;
             format!(
@@ -93,11 +94,16 @@ pub(super) fn summary(row: &BackupRow, run: &BackupRunRow) -> String {
         saved => count(saved, "volume", "volumes"),
     };
     let pause = (run.pause_ms > 0).then(|| format!(", longest pause {}", Millis(run.pause_ms)));
+    let removed = run.removed.as_ref().map(|it| {
+        let what = count(it.count, "snapshot", "snapshots");
+        format!(", removed {what} of {} to {}", it.oldest_at, it.newest_at)
+    });
     format!(
-        "saved {what} ({}, {} uploaded{})",
+        "saved {what} ({}, {} uploaded{}){}",
         bytes(run.bytes),
         bytes(run.uploaded_bytes),
-        pause.unwrap_or_default()
+        pause.unwrap_or_default(),
+        removed.unwrap_or_default()
     )
 }
 
@@ -106,6 +112,10 @@ pub(super) fn status(row: &BackupRow, context: &Context) -> Result<(), Failure> 
     let now = context.output.now;
     let next = row.next_run_at.map(|at| format!(", next at {at}")).unwrap_or_default();
     let keep = settings.keep.as_deref().unwrap_or_default();
+    let counts = [settings.keep_weekly, settings.keep_monthly, settings.keep_yearly];
+    let periods = counts.into_iter().zip(["weekly", "monthly", "yearly"]);
+    let periods = periods.filter_map(|(kept, name)| Some(format!(", {} {name}", kept?)));
+    let keep = periods.fold(keep.to_owned(), |text, period| text + &period);
     let mut lines = vec![
         format!("  saves: {}{}", row.saves, if settings.live { ", live" } else { "" }),
         format!("  target: {}", settings.to),
@@ -138,12 +148,22 @@ pub(super) fn snapshots(all: &BackupSnapshots, context: &Context) -> Result<(), 
             count(all.damaged, "snapshot is", "snapshots are")
         ));
     }
-    let headers = ["SNAPSHOT", "TIME", "AGE", "HOST", "SIZE", "CONTENTS"];
+    let headers = ["SNAPSHOT", "TIME", "AGE", "HOST", "SIZE", "CONTENTS", "CLUSTER"];
     context.output.rows(&all.items, &headers, "no snapshots", |row| {
         let contents = row.contents.join(", ") + if row.earlier { " (earlier copy)" } else { "" };
         let age = age(context.output.now, row.at);
-        [row.id.clone(), row.at.to_string(), age, row.host.clone(), bytes(row.bytes), contents]
-            .map(Into::into)
-            .into()
+        let cluster = or_dash(row.cluster_id.clone().unwrap_or_default());
+        let cluster = cluster + if row.own { " (this)" } else { "" };
+        [
+            row.id.clone(),
+            row.at.to_string(),
+            age,
+            row.host.clone(),
+            bytes(row.bytes),
+            contents,
+            cluster,
+        ]
+        .map(Into::into)
+        .into()
     })
 }

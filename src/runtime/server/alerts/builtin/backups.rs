@@ -1,7 +1,7 @@
 //! Rules on backups.
 
 use super::condition::{Condition, RuleInput};
-use crate::model::backup::{BackupPlan, BackupScope};
+use crate::model::backup::{BackupPlan, BackupScope, OtherWriter};
 
 pub(super) fn failed(input: &RuleInput) -> Vec<Condition> {
     each_backup(input, &|plan| Some(format!("has failed: {}", plan.failure()?)))
@@ -39,6 +39,31 @@ pub(super) fn data_lost(input: &RuleInput) -> Vec<Condition> {
         }));
     }
     all
+}
+
+pub(super) fn shared(input: &RuleInput) -> Vec<Condition> {
+    let each = input.state.backup_plans().all().filter_map(|plan| {
+        let id = &plan.id;
+        let other = plan.expiry.found.other.filter(|other| other.is_concurrent)?;
+        Some(of_backup(plan).describe(
+            &format!("backup {id}: {other}"),
+            &format!("Leave the repository to one cluster: {}", OtherWriter::remedy(id)),
+            &id.command("ls"),
+        ))
+    });
+    each.collect()
+}
+
+pub(super) fn expiry_held(input: &RuleInput) -> Vec<Condition> {
+    let each = input.state.backup_plans().all().filter_map(|plan| {
+        let id = &plan.id;
+        Some(of_backup(plan).describe(
+            &format!("backup {id} {}", plan.expiry.found.describe_held()?),
+            &format!("Check its retention and snapshots, then: {}", id.accept_expiry_command()),
+            &id.command("status"),
+        ))
+    });
+    each.collect()
 }
 
 fn of_backup(plan: &BackupPlan) -> Condition {

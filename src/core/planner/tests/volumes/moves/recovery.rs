@@ -33,7 +33,7 @@ fn saved(id: &str, at: Timestamp, volumes: &[(&str, &str)]) -> BackupSnapshot {
         host: "n0".into(),
         bytes: 100,
         items,
-        is_unused: false,
+        ..BackupSnapshot::default()
     }
 }
 

@@ -3,7 +3,9 @@
 use super::super::cluster::{expiring_hosts, failing_servers};
 use super::*;
 use crate::consensus::{MemberFault, MemberStatus};
-use crate::model::backup::{BackupId, BackupReport, BackupSpec, VolumeLoss};
+use crate::model::backup::{
+    BackupId, BackupReport, BackupSpec, ExpiryOutcome, OtherWriter, VolumeLoss,
+};
 use crate::model::certificate::{Certificate, CertificateOrigin, IssuanceFailure, RawBytes};
 use crate::model::project::SettingsPatch;
 use crate::model::quota::Measure;
@@ -197,6 +199,28 @@ fn a_loss_of_data_outlasts_failed_runs_until_it_is_accepted() {
     assert!(s.fires("BackupDataLost").annotations["action"].ends_with("--accept-loss data"));
     s.apply(BackupAction::AcceptLoss("data".into()).on(&id));
     s.quiet("BackupDataLost");
+}
+
+#[test]
+fn held_snapshots_and_a_second_writer_alert_until_the_expiry_is_accepted() {
+    let mut s = Scenario::new(&["n1"]);
+    s.apply(Command::RaiseFormat { format: 5 });
+    let id = BackupId { project: Default::default(), name: "nightly".parse().unwrap() };
+    let plan = |s: &Scenario| s.state.backup_plans().get(&id).unwrap().clone();
+    let spec = BackupSpec::example().into();
+    s.apply(BackupAction::Put { spec, sealed: RawBytes(Vec::new()), start: false }.on(&id));
+    s.apply(BackupAction::Run.on(&id));
+    let other = Some(OtherWriter { cluster: Some(7), at: s.now, is_concurrent: true });
+    let expiry = Some(Box::new(ExpiryOutcome { unconfirmed: 2, other, ..Default::default() }));
+    let report = BackupReport { expiry, ..Default::default() };
+    let run = plan(&s).runs[0].id;
+    s.apply(BackupAction::Report { run, report, saved: Vec::new(), has_ended: true }.on(&id));
+    assert!(plan(&s).expiry.is_guest && plan(&s).expiry.earlier.is_some());
+    s.fires("BackupShared");
+    s.fires("BackupExpiryHeld");
+    s.apply(BackupAction::AcceptExpiry.on(&id));
+    s.quiet("BackupShared");
+    s.quiet("BackupExpiryHeld");
 }
 
 #[test]
