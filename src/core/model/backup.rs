@@ -2,7 +2,9 @@
 
 mod expiry;
 mod lineage;
+mod exceptions;
 mod losses;
+mod retries;
 mod snapshots;
 mod target;
 
@@ -15,6 +17,7 @@ pub use self::expiry::{
     ExpiryDecision, ExpiryGuard, ExpiryOutcome, ExpiryQuery, OtherWriter, RemovedSnapshots,
 };
 pub use self::lineage::SnapshotLineage;
+pub use self::exceptions::{ChangedFiles, VolumeException};
 pub use self::losses::{BackupLosses, SavedSize, VolumeLoss};
 pub use self::snapshots::{
     BackupItem, BackupItemKind, BackupRetention, BackupSnapshot, KeptPeriods,
@@ -85,6 +88,12 @@ pub struct BackupSpec {
     /// The longest pause of a job; none: volumes are read while they are in use.
     pub max_pause: Option<Millis>,
     pub timeout: Millis,
+    /// The settings of single volumes, by their names in the engine; empty below format 5.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub exceptions: BTreeMap<String, VolumeException>,
+    /// The longest duration of a job's command; none: that of the run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub before_timeout: Option<Millis>,
 }
 
 impl BackupSpec {
@@ -100,6 +109,8 @@ impl BackupSpec {
             before: BTreeMap::new(),
             max_pause: None,
             timeout: day,
+            exceptions: BTreeMap::new(),
+            before_timeout: None,
         }
     }
 }
@@ -151,6 +162,9 @@ pub struct BackupReport {
     pub longest_pause: Millis,
     /// The run's errors; a run with any error has failed.
     pub errors: Vec<String>,
+    /// The first of the live volumes whose snapshots may be torn; empty below format 5.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub changed: Vec<ChangedFiles>,
     pub warning: Option<String>,
     /// None before the run's expiry, and below format 5.
     #[serde(default, skip_serializing_if = "Option::is_none")]

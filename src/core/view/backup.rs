@@ -47,6 +47,16 @@ pub struct BackupSettings {
     pub before: BTreeMap<String, String>,
     /// Whether to read volumes while they are in use, without a local copy or a pause.
     pub live: bool,
+    /// The volumes that are read in that way, each into a snapshot of its own. With
+    /// `all_projects`, a name can be `PROJECT/NAME`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub live_volumes: Vec<String>,
+    /// The volumes that are left out.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub exclude_volumes: Vec<String>,
+    /// The longest duration of a job's command in `before` [default: `timeout`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub before_timeout: Option<String>,
     /// The longest pause of a job [default: 30s].
     pub max_pause: Option<String>,
     /// The longest duration of a run [default: 24h].
@@ -162,6 +172,9 @@ pub struct BackupRunRow {
     pub pause_ms: u64,
     /// The run's first errors.
     pub errors: Vec<String>,
+    /// The first of the live volumes whose snapshots may be torn.
+    #[serde(default)]
+    pub changed: Vec<BackupChangedRow>,
     /// A warning about a loss of data, or about what the run has left for a later one.
     pub warning: Option<String>,
     /// The snapshots that the run has removed, if any. Below format 5, `warning` names them.
@@ -178,6 +191,19 @@ pub struct BackupRemovedRow {
     pub oldest_at: Time,
     /// The time of the newest one.
     pub newest_at: Time,
+}
+
+/// A volume that was read while it was in use, and whose snapshot may be torn.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct BackupChangedRow {
+    /// The volume's name in the engine.
+    pub volume: String,
+    /// The volume's node.
+    pub node: String,
+    /// The number of files that changed, appeared or vanished; null if the agent can't check that.
+    pub count: Option<u64>,
+    /// The first of their paths.
+    pub paths: Vec<String>,
 }
 
 open_enum! {
@@ -238,6 +264,9 @@ pub struct BackupSnapshotRow {
     pub host: String,
     /// The names of the snapshot's volumes, or `cluster`.
     pub contents: Vec<String>,
+    /// Whether files changed while a live run read them. Agents before 0.5.0 don't record that.
+    #[serde(default)]
+    pub may_be_torn: bool,
     /// The size of the snapshot's contents, in bytes.
     pub bytes: u64,
     /// Whether the snapshot is of a copy that was reset or removed, or of another cluster.
@@ -347,6 +376,7 @@ impl From<&BackupSnapshot> for BackupSnapshotRow {
             at: Time(snapshot.at),
             host: snapshot.host.clone(),
             contents: snapshot.items.iter().map(|item| item.name.clone()).collect(),
+            may_be_torn: snapshot.may_be_torn,
             bytes: snapshot.bytes,
             earlier: false,
             cluster_id: snapshot.writer().map(|id| format!("{id:016x}")),

@@ -8,6 +8,7 @@
 //! The sender writes nothing, since its disk may be full. Neither side follows a link, or keeps the
 //! tree in memory. Everything blocks. Start at `scan`.
 
+mod changes;
 mod clone;
 mod local;
 mod metadata;
@@ -23,6 +24,7 @@ mod tests;
 
 pub use bytes::Bytes;
 
+pub use self::changes::{TreeChanges, TreeVersions};
 pub use self::clone::{clone_tree, has_reflinks};
 pub use self::local::LocalCopy;
 pub use self::read::{TreeFile, read_tree};

@@ -7,6 +7,7 @@
 
 mod backend;
 mod cipher;
+mod live;
 mod lock;
 mod losses;
 mod messages;

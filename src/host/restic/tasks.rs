@@ -182,6 +182,7 @@ fn list(store: &SharedStore, repository: &OpenRepository) -> io::Result<Snapshot
                     .iter()
                     .find_map(|tag| u64::from_str_radix(tag.strip_prefix(CLUSTER_TAG)?, 16).ok()),
                 at: Timestamp(file.time.timestamp().as_millisecond().max(0) as u64),
+                may_be_torn: file.tags.iter().any(|tag| tag == crate::live::TORN_TAG),
                 host: file.hostname,
                 bytes: file.summary.map_or(0, |summary| summary.total_bytes_processed),
                 items,

@@ -10,9 +10,7 @@ use std::path::PathBuf;
 
 use bytes::{Bytes, BytesMut};
 use orch_env::workers::{WorkerProcess, Workers};
-use orch_model::backup::{
-    BackupItem, BackupSnapshot, ExpiryOutcome, ExpiryQuery, S3Location, SnapshotLineage, VolumeLoss,
-};
+use orch_model::backup::{BackupItem, BackupSnapshot, ChangedFiles, ExpiryOutcome, ExpiryQuery, S3Location, SnapshotLineage, VolumeLoss};
 use orch_model::time::{Millis, Timestamp};
 use orch_model::volume::VolumeIdentity;
 use serde::{Deserialize, Serialize};
@@ -126,6 +124,9 @@ pub struct WorkerReply {
     pub damaged: u64,
     pub uploaded_bytes: u64,
     pub pause: Millis,
+    /// The items that changed while they were read; none from an agent that does not check that.
+    #[serde(default)]
+    pub changed: Option<Vec<ChangedFiles>>,
     pub warning: Option<String>,
     #[serde(default)]
     pub losses: LossFindings,

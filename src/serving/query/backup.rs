@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::model::backup::{
     BackupItem, BackupPlan, BackupRun, BackupScope, BackupSnapshot, BackupSpec, BackupTarget,
-    VolumeLoss,
+    ChangedFiles, VolumeException, VolumeLoss,
 };
 use crate::model::job::{JobKind, MountOptions, VolumeSource};
 use crate::model::schedule::Recurrence;
@@ -16,8 +16,7 @@ use crate::state::authors::StandingOrder;
 use crate::state::backups::BackupSource;
 use crate::state::{Job, State};
 use crate::view::backup::{
-    BackupLossRow, BackupRemovedRow, BackupRow, BackupRunRow, BackupRunState, BackupSettings,
-    BackupSnapshotRow, BackupState, BackupVolumeRow, RestoreBackup,
+    BackupChangedRow, BackupLossRow, BackupRemovedRow, BackupRow, BackupRunRow, BackupRunState, BackupSettings, BackupSnapshotRow, BackupState, BackupVolumeRow, RestoreBackup,
 };
 use crate::view::time::Time;
 use crate::view::volume::matches_name;
@@ -53,6 +52,9 @@ fn settings(spec: &BackupSpec) -> BackupSettings {
             .map(|(job, text)| (format!("{}/{}", job.project, job.name), text.clone()))
             .collect(),
         live: spec.max_pause.is_none() && spec.scope != BackupScope::Cluster,
+        live_volumes: spec.volumes_with(VolumeException::Live),
+        exclude_volumes: spec.volumes_with(VolumeException::Excluded),
+        before_timeout: spec.before_timeout.map(|max| max.to_string()),
         max_pause: spec.max_pause.map(|max| max.to_string()),
         timeout: Some(spec.timeout.to_string()),
     }
@@ -71,6 +73,7 @@ fn run_row(BackupRun { id, started_at, ended_at, report, .. }: &BackupRun) -> Ba
         uploaded_bytes: report.uploaded_bytes,
         pause_ms: report.longest_pause.0,
         errors: report.errors.clone(),
+        changed: report.changed.iter().cloned().map(changed_row).collect(),
         warning: report.warning.clone(),
         removed: report.expiry.as_ref().and_then(|found| found.removed).map(|it| {
             BackupRemovedRow {
@@ -80,6 +83,10 @@ fn run_row(BackupRun { id, started_at, ended_at, report, .. }: &BackupRun) -> Ba
             }
         }),
     }
+}
+
+fn changed_row(ChangedFiles { volume, node, count, paths }: ChangedFiles) -> BackupChangedRow {
+    BackupChangedRow { volume, node, count, paths }
 }
 
 fn loss_row(loss: &VolumeLoss) -> BackupLossRow {
@@ -129,6 +136,20 @@ fn warnings(state: &State, plan: &BackupPlan, sources: &[BackupSource]) -> Vec<S
     let losses = plan.losses.open.iter();
     let mut all = Vec::from_iter(losses.map(|loss| format!("{loss}; {}", loss.remedy(&plan.id))));
     all.extend(plan.expiry_warnings());
+    let changed = plan.changed_files().into_iter();
+    all.extend(changed.map(|one| format!("{one}; {}", one.remedy(&plan.id))));
+    let in_scope = state.backup_sources(plan);
+    for (name, exception) in &spec.exceptions {
+        if !in_scope.iter().any(|source| source.volume.name == *name) {
+            let flag = match exception {
+                VolumeException::Live => "--live-volume",
+                VolumeException::Excluded => "--exclude-volume",
+            };
+            all.push(format!(
+                "{flag} {name} matches no volume of this backup; see: orch volume ls"
+            ));
+        }
+    }
     if let BackupTarget::Directory { node, path } = &spec.target
         && let Some(own) = sources.iter().find(|source| source.copy.node == *node)
     {
@@ -152,7 +173,7 @@ fn warnings(state: &State, plan: &BackupPlan, sources: &[BackupSource]) -> Vec<S
         }
         _ => Vec::new(),
     };
-    let saved = sources.iter().map(|source| &source.volume).collect();
+    let saved = in_scope.iter().map(|source| &source.volume).collect();
     let each = jobs.into_iter().filter(|(_, job)| !job.purged);
     let each = each.filter_map(|(id, job)| {
         Some(format!("{id} has {}, which is not saved", unsaved(state, job, &saved)?))
@@ -163,7 +184,9 @@ fn warnings(state: &State, plan: &BackupPlan, sources: &[BackupSource]) -> Vec<S
 
 pub fn row(state: &State, plan: &BackupPlan, now: Timestamp) -> BackupRow {
     let spec = &plan.spec;
-    let sources = state.backup_sources(plan);
+    let sources = state.included_sources(plan);
+    let excluded = spec.volumes_with(VolumeException::Excluded).join(", ");
+    let except = if excluded.is_empty() { excluded } else { format!(" except {excluded}") };
     let suspension = state.backup_suspension(plan, now);
     let is_suspended = suspension.is_some();
     let (status, message) = match (plan.failure(), plan.late_since(now)) {
@@ -211,8 +234,8 @@ pub fn row(state: &State, plan: &BackupPlan, now: Timestamp) -> BackupRow {
                 Vec::from_iter(spec.volumes.iter().cloned()).join(", ")
             }
             BackupScope::Cluster => "the cluster".to_owned(),
-            BackupScope::AllProjects => "all volumes".to_owned(),
-            BackupScope::Project => format!("volumes of {}", plan.id.project),
+            BackupScope::AllProjects => format!("all volumes{except}"),
+            BackupScope::Project => format!("volumes of {}{except}", plan.id.project),
         },
         schedule: spec.schedule.describe(),
         status: plan.running().map_or(status, |_| BackupState::Running),

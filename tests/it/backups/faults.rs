@@ -17,7 +17,7 @@ fn nothing_that_is_incomplete_counts_as_saved_or_restored() {
         &["exit code 7 on n1: why"],
     );
     let disk = SmallDisk::mount(&site.cluster.member("n1").data_dir.join("backups"), "1m");
-    fails("orch backup put b --before db=", &["not enough free disk space", "--live"]);
+    fails("orch backup put b --before db=", &["not enough free disk space", "--live-volume data"]);
     drop(disk);
     // Not even root can read this file.
     let mount = "touch $V/data/bad; mount --bind /sys/class/net/lo/speed $V/data/bad";

@@ -11,6 +11,7 @@ mod losses;
 mod operations;
 mod pauses;
 mod providers;
+mod parts;
 mod recovery;
 mod rehearsal;
 mod rules;

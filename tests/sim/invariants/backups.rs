@@ -32,7 +32,10 @@ impl BackupHistory {
         let Some(plan) = state.backup_plans().all().next() else { return };
         self.is_incomplete = plan.spec.volumes.contains(ABSENT_VOLUME);
         for run in &plan.runs {
-            self.saves_before.entry(run.id).or_insert(saves);
+            // A retry skips what the attempts before it have saved.
+            let previous = self.saves_before.range(..run.id).next_back().map(|(_, count)| *count);
+            let first = if run.retry > 0 { previous.unwrap_or(saves) } else { saves };
+            self.saves_before.entry(run.id).or_insert(first);
             if run.ended_at.is_some() && run.report.errors.is_empty() {
                 assert!(!self.is_incomplete, "a run that lacks a volume is good: {run:?}");
                 self.last_good = self.last_good.max(Some(run.id));

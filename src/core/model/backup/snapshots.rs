@@ -62,6 +62,9 @@ pub struct BackupSnapshot {
     pub at: Timestamp,
     pub host: String,
     pub bytes: u64,
+    /// Its files changed while they were read. In a task, it asks the worker to check that.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub may_be_torn: bool,
     pub items: Vec<BackupItem>,
     /// It is of a copy that no replica had, while another copy was in use. Agents before 0.5.0
     /// don't record that.

@@ -57,6 +57,8 @@ pub const BACKUP_TOKEN_BYTES_MAX: usize = 8 << 10;
 pub const BACKUP_RUNS_KEPT: usize = 10;
 /// Errors that are kept of a backup's run.
 pub const BACKUP_ERRORS_KEPT: usize = 5;
+/// Live volumes with changed files that a backup's run names, and the files of each.
+pub const BACKUP_CHANGES_KEPT: usize = 10;
 /// Retries of a failed backup before the next time of its schedule.
 pub const BACKUP_RETRIES_MAX: u32 = 2;
 /// Delay before each retry of a backup.

@@ -99,7 +99,13 @@ impl<'i> SourceSearch<'i> {
     ) -> Vec<Result<RecoverySource<'i>, RecoveryObstacle>> {
         let offers = Vec::from_iter(set.iter().map(|one| self.offers(one)));
         let mut chosen = BTreeMap::new();
-        for places in connected(0..set.len(), |a, b| set[*a].is_saved_with(&set[*b])) {
+        // Otherwise an old snapshot with both would be preferred to the newer ones of each.
+        let is_apart = set.iter().map(|one| self.state.is_saved_apart(&one.id, &one.project));
+        let is_apart = Vec::from_iter(is_apart);
+        let is_together = |a: &usize, b: &usize| {
+            !is_apart[*a] && !is_apart[*b] && set[*a].is_saved_with(&set[*b])
+        };
+        for places in connected(0..set.len(), is_together) {
             let own = choose_together(&places, &offers);
             if BTreeSet::from_iter(own.values().map(RecoverySource::at)).len() > 1 {
                 let names = Vec::from_iter(own.keys().map(|place| set[*place].name())).join(", ");
@@ -351,6 +357,13 @@ impl<'i> SourceSearch<'i> {
                 item.name,
                 snapshot.short_id()
             ));
+        }
+        if matches!(chosen, RecoverySource::Snapshot { snapshot, .. } if snapshot.may_be_torn) {
+            texts
+                .push("its snapshot may be torn, since files changed while it was read".to_owned());
+        }
+        if self.state.is_saved_apart(&one.id, &one.project) {
+            texts.push("it is live or excluded, so other volumes are of another time".to_owned());
         }
         texts.extend(self.spare_copy(one).map(|spare| spare.to_string()));
         if one.is_recorded && one.saved_at.is_none() && self.state.node(&one.copy.node).is_some() {

@@ -103,6 +103,12 @@ impl Change for BackupChange {
                 Rule::BackupLosses.format()
             }
             BackupAction::Suspend => Rule::OrderAuthors.format(),
+            BackupAction::Put { ref spec, .. } if spec.has_part_settings() => {
+                Rule::BackupParts.format()
+            }
+            BackupAction::Report { ref report, .. } if !report.changed.is_empty() => {
+                Rule::BackupParts.format()
+            }
             _ => Rule::VolumeBackups.format(),
         }
     }
@@ -280,7 +286,12 @@ impl ApplyContext<'_> {
             return self.emit_backup(&plan.id, BackupEvent::Failed, error);
         }
         plan.damaged_at = plan.damaged_at.filter(|index| *index >= run.id);
-        plan.last_success = Some((run.started_at, self.stamp.at.since(run.started_at)));
+        let mut started_at = run.started_at;
+        // A retry has skipped the volumes that earlier attempts have saved.
+        if self.state.has(Rule::BackupParts) && plan.spec.scope != BackupScope::Cluster {
+            started_at = plan.first_attempt().map_or(started_at, |first| first.started_at);
+        }
+        plan.last_success = Some((started_at, self.stamp.at.since(started_at)));
         if plan.spec.scope == BackupScope::Cluster {
             self.record_backup();
         }

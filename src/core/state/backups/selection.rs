@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::model::backup::{BackupPlan, BackupScope};
+use crate::model::backup::{BackupPlan, BackupScope, VolumeException};
 use crate::model::name::{JobId, ProjectName};
 use crate::model::ownership::{ClusterName, NameKind};
 use crate::model::project::ISOLATED_VOLUME;
@@ -71,7 +71,7 @@ impl State {
         format!("{:016x}", self.cluster_id)
     }
 
-    /// The copies that a backup has to save, also those that are gone.
+    /// The copies in a backup's scope, also those that are gone or excluded.
     pub fn backup_sources(&self, plan: &BackupPlan) -> Vec<BackupSource> {
         let named = &plan.spec.volumes;
         let previews = self.preview_parents();
@@ -107,6 +107,32 @@ impl State {
             }));
         }
         all
+    }
+
+    /// The copies that a backup has to save.
+    pub fn included_sources(&self, plan: &BackupPlan) -> Vec<BackupSource> {
+        let mut all = self.backup_sources(plan);
+        all.retain(|one| !plan.spec.has_exception(&one.volume.name, VolumeException::Excluded));
+        all
+    }
+
+    /// The same, with one group for each snapshot. A volume that is set to live is alone.
+    pub fn backup_groups(&self, plan: &BackupPlan) -> Vec<Vec<BackupSource>> {
+        let (live, others): (Vec<_>, Vec<_>) = self
+            .included_sources(plan)
+            .into_iter()
+            .partition(|one| plan.spec.has_exception(&one.volume.name, VolumeException::Live));
+        let mut groups = consistency_groups(others);
+        groups.extend(live.into_iter().map(|one| vec![one]));
+        groups
+    }
+
+    /// Whether a backup keeps a volume out of the snapshots of its replica's other volumes.
+    pub fn is_saved_apart(&self, volume: &VolumeId, project: &ProjectName) -> bool {
+        self.backup_plans().all().any(|plan| {
+            (plan.spec.scope == BackupScope::AllProjects || plan.id.project == *project)
+                && plan.spec.exceptions.contains_key(&volume.name)
+        })
     }
 }
 

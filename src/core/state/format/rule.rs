@@ -332,6 +332,9 @@ rules! {
         /// A backup keeps the snapshots of other clusters and of an earlier retention until that is
         /// accepted, records what it removes, and can keep weekly, monthly and yearly snapshots.
         GuardedExpiry,
+        /// A backup has settings for single volumes and commands, its runs record changed files, and
+        /// a retry completes the run before it.
+        BackupParts,
         /// A long time without a log entry is recorded, and ends no deadline until it is confirmed.
         TimeGaps,
         /// The state stores the last certificate of each agent and proxy.

@@ -3,6 +3,7 @@
 mod put;
 mod restore;
 pub(crate) mod show;
+mod volumes;
 
 use clap::{Args, Subcommand};
 use reqwest::Method;

@@ -1,5 +1,6 @@
 //! Checks the settings of a backup, opens or creates its repository, and seals its key.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::str::FromStr;
 
@@ -18,7 +19,7 @@ use crate::limits::{
     BACKUP_LIST_MAX, BACKUP_TEXT_BYTES_MAX, BACKUP_TOKEN_BYTES_MAX, PERIOD_MS_MIN,
 };
 use crate::model::access::{Kind, Permission, Verb};
-use crate::model::backup::{BackupId, BackupScope, BackupSpec, BackupTarget};
+use crate::model::backup::{BackupId, BackupScope, BackupSpec, BackupTarget, VolumeException};
 use crate::model::certificate::RawBytes;
 use crate::model::name::{BackupName, JobId, ProjectName};
 use crate::model::schedule::{Recurrence, Schedule};
@@ -63,8 +64,12 @@ fn duration(
 
 fn scope_of(id: &BackupId, settings: &BackupSettings) -> Result<BackupScope, Problem> {
     let BackupSettings { cluster, all_projects, volumes, before, live, max_pause, .. } = settings;
-    let is_of_volumes =
-        *all_projects || *live || max_pause.is_some() || volumes.len() + before.len() > 0;
+    let exceptions = settings.live_volumes.len() + settings.exclude_volumes.len();
+    let is_of_volumes = *all_projects
+        || *live
+        || max_pause.is_some()
+        || settings.before_timeout.is_some()
+        || volumes.len() + before.len() + exceptions > 0;
     require(
         !(*cluster && is_of_volumes),
         "cluster: saves no volumes; put another backup for those",
@@ -101,6 +106,41 @@ fn target_of(
     Ok(target)
 }
 
+/// `named` are the only volumes that the backup saves, if there are any.
+fn exceptions_of(
+    catalog: &VolumeCatalog,
+    id: &BackupId,
+    settings: &BackupSettings,
+    named: &BTreeSet<String>,
+) -> Result<BTreeMap<String, VolumeException>, Problem> {
+    let mut all = BTreeMap::new();
+    for (field, names, exception) in [
+        ("live_volumes", &settings.live_volumes, VolumeException::Live),
+        ("exclude_volumes", &settings.exclude_volumes, VolumeException::Excluded),
+    ] {
+        require(names.len() <= BACKUP_LIST_MAX, format!("{field}: at most {BACKUP_LIST_MAX}"))?;
+        for text in names {
+            check_text(field, text)?;
+            let (project, name) =
+                text.split_once('/').unwrap_or((id.project.as_str(), text.as_str()));
+            let project: ProjectName = parse(field, project)?;
+            let is_allowed = settings.all_projects || project == id.project;
+            require(is_allowed, format!("{field}: {text} is not in project {}", id.project))?;
+            require(is_volume_name(name), format!("{field}: {name:?} is not a valid name"))?;
+            let name = catalog.resolve(name, &project);
+            require(
+                exception == VolumeException::Live || !named.contains(&name),
+                format!("{field}: {text} is in volumes too; remove it from one"),
+            )?;
+            require(
+                all.insert(name, exception).is_none_or(|other| other == exception),
+                format!("{field}: {text} is in live_volumes too; remove it from one"),
+            )?;
+        }
+    }
+    Ok(all)
+}
+
 fn spec_of(
     catalog: &VolumeCatalog,
     caller: &Caller,
@@ -135,7 +175,12 @@ fn spec_of(
         require(is_allowed, format!("before: job {job} is not in project {}", id.project))?;
         Ok((job, parse("before", command)?))
     });
-    let volumes = volumes.collect::<Result<_, Problem>>()?;
+    let volumes = volumes.collect::<Result<BTreeSet<_>, Problem>>()?;
+    let exceptions = exceptions_of(catalog, id, settings, &volumes)?;
+    let before_timeout = match &settings.before_timeout {
+        None => None,
+        text => Some(duration("before_timeout", text, "", PERIOD_MS_MIN)?),
+    };
     let target = target_of(caller, id, settings)?;
     let retention = retention_of(settings, duration("keep", &settings.keep, "14d", 0))?;
     let before = before.collect::<Result<_, Problem>>()?;
@@ -150,6 +195,8 @@ fn spec_of(
         before,
         max_pause: if pauses { Some(max_pause) } else { None },
         timeout: duration("timeout", &settings.timeout, "24h", PERIOD_MS_MIN)?,
+        exceptions,
+        before_timeout,
     })
 }
 
@@ -185,6 +232,14 @@ pub(crate) async fn put_backup(
         let format = Rule::BackupSessionTokens.format();
         let detail = format!(
             "session_token: needs format {format}; upgrade all servers, or unset AWS_SESSION_TOKEN"
+        );
+        return Err(Problem::conflict(detail).into());
+    }
+    if spec.has_part_settings() && !state.has(Rule::BackupParts) {
+        let detail = format!(
+            "live_volumes, exclude_volumes and before_timeout need format {}; upgrade all servers, \
+             see: orch help upgrade",
+            Rule::BackupParts.format()
         );
         return Err(Problem::conflict(detail).into());
     }

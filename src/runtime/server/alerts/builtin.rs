@@ -170,6 +170,12 @@ pub const RULES: &[BuiltinRule] = {
             State(backups::expiry_held),
             "expired snapshots stay, and fill the target",
         ),
+        warning(
+            "BackupFilesChanged",
+            0,
+            State(backups::files_changed),
+            "files changed while a live backup read them",
+        ),
         warning("OutOfMemory", 0, State(jobs::oom_kills), "a task was killed for memory"),
         page("JobDown", 30, State(jobs::down), "a service or system job has no ready replica"),
         warning(

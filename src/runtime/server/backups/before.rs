@@ -1,7 +1,9 @@
 //! Runs the command that precedes a backup in the replicas of a job.
 
 use crate::model::allocation::AllocStatus;
+use crate::model::backup::BackupPlan;
 use crate::model::name::JobId;
+use crate::model::time::Millis;
 use crate::rpc::v1::session_frame::Frame;
 use crate::rpc::v1::session_request::Kind;
 use crate::rpc::v1::{ExecRequest, SessionRequest};
@@ -22,6 +24,11 @@ const OUTPUT_BYTES: usize = 300;
 pub(super) enum BeforeCommandError {
     #[error("a replica is not running; see: orch status {0}")]
     NotRunning(JobId),
+    /// `remove` is the command that removes the job's command.
+    #[error("the job is stopped or does not exist; start it, or remove its command: {remove}")]
+    Stopped { remove: String },
+    #[error("timed out after {0}; check the job, or raise --before-timeout")]
+    Timeout(Millis),
     #[error("{}", exit_message(*code, node, output))]
     Exited { code: i32, node: String, output: String },
     #[error(transparent)]
@@ -37,9 +44,10 @@ fn exit_message(code: i32, node: &str, output: &str) -> String {
 /// saved as if it were new.
 pub(super) fn requests(
     state: &State,
+    plan: &BackupPlan,
     job: &JobId,
-    command: &str,
 ) -> Result<Vec<SessionRequest>, BeforeCommandError> {
+    let command = plan.spec.before.get(job).map_or("", String::as_str);
     let running = state.live_of(job).filter(|alloc| alloc.status == AllocStatus::Running);
     let all = Vec::from_iter(running.filter_map(|alloc| {
         let task = state.spec_of(alloc)?.tasks.iter().min_by_key(|task| task.volumes.is_empty())?;
@@ -52,13 +60,34 @@ pub(super) fn requests(
             fence: None,
         })
     }));
+    if all.is_empty() && !state.job(job).is_some_and(|job| job.active()) {
+        let remove = format!("{} --before {job}=", plan.id.command("put"));
+        return Err(BeforeCommandError::Stopped { remove });
+    }
     if all.len() < state.job(job).map_or(1, |job| job.replicas().max(1)) as usize {
         return Err(BeforeCommandError::NotRunning(job.clone()));
     }
     Ok(all)
 }
 
+/// Runs it in one replica after the other. A command that exceeds the limit is killed.
 pub(super) async fn run(
+    agents: &dyn SessionOpener,
+    requests: Vec<SessionRequest>,
+    limit: Option<Millis>,
+) -> Result<(), BeforeCommandError> {
+    let all = async {
+        for request in requests {
+            run_in_replica(agents, request).await?;
+        }
+        Ok::<_, BeforeCommandError>(())
+    };
+    let Some(limit) = limit else { return all.await };
+    let ended = tokio::time::timeout(limit.as_duration(), all).await;
+    ended.map_err(|_| BeforeCommandError::Timeout(limit))?
+}
+
+async fn run_in_replica(
     agents: &dyn SessionOpener,
     request: SessionRequest,
 ) -> Result<(), BeforeCommandError> {

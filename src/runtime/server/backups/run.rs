@@ -1,34 +1,37 @@
-//! One run of a backup. A volume that fails does not keep others from being saved.
+//! One run of a backup. A job that fails or hangs does not keep the `volumes` of others from being
+//! saved.
+
+mod queue;
+mod volumes;
 
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::time::Duration;
 
-use futures::StreamExt as _;
 use tokio::sync::watch;
+use tokio::time::{Instant, timeout_at};
 
-use super::before::{self, BeforeCommandError};
 use super::expiry::{BackupExpiry, BackupExpiryError};
 use super::{BackupController, BackupRepository, BackupRepositoryError};
 use crate::AgentCallError;
 use crate::consensus::ProposeError;
 use crate::limits::{BACKUP_ERRORS_KEPT, BACKUP_TEXT_BYTES_MAX};
 use crate::model::backup::{
-    BackupItem, BackupItemKind, BackupPlan, BackupReport, BackupScope, BackupSnapshot, CopyBackup,
+    BackupItem, BackupItemKind, BackupPlan, BackupReport, BackupScope, BackupSnapshot,
+    BackupTarget, ChangedFiles, CopyBackup, VolumeException,
 };
-use crate::model::name::{JobId, NodeName, ProjectName};
+use crate::model::name::{NodeName, ProjectName};
 use crate::model::ownership::{ClusterName, NameKind};
+use crate::model::time::Millis;
 use crate::rpc::backup::{VolumeStep, WorkerProgress, WorkerReply, WorkerTask};
 use crate::rpc::v1::VolumeRequest;
 use crate::secrets::vault::VaultError;
 use crate::state::Rejected;
-use crate::state::backups::{BackupAction, BackupSource, SavedCopy, consistency_groups};
+use crate::state::backups::{BackupAction, BackupSource, SavedCopy};
 use crate::state::format::Rule;
 use crate::volumes::{found_volume, list};
 
-/// Groups of volumes that a run saves at a time.
-const GROUPS_IN_FLIGHT: usize = 2;
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
+/// The time after the deadline in which the snapshots of the saved volumes can still expire.
+const EXPIRY_GRACE: Duration = Duration::from_secs(900);
 
 /// Why a run has failed, or has not saved a group of volumes.
 #[derive(Debug, thiserror::Error)]
@@ -64,6 +67,11 @@ enum BackupRunError {
     Record(ProposeError),
     #[error(transparent)]
     Expiry(#[from] BackupExpiryError),
+    #[error("timed out after {limit} waiting for {unfinished}; check that, or raise --timeout")]
+    Timeout { limit: Millis, unfinished: String },
+    /// An agent's error, with the remedy for one volume.
+    #[error("{0}")]
+    WithRemedy(String),
 }
 
 struct BackupAttempt<'a> {
@@ -71,10 +79,18 @@ struct BackupAttempt<'a> {
     repository: BackupRepository<'a>,
     plan: &'a BackupPlan,
     run: u64,
+    /// When all that has not been saved fails.
+    deadline: Instant,
 }
 
-/// The series that were saved, and a node that has reached the repository.
-type SavedSeries = (BTreeSet<String>, Option<NodeName>);
+/// What the expiry needs to know of a run.
+#[derive(Default)]
+struct SavedSeries {
+    /// The series that expire as usual: it or an earlier attempt has saved them.
+    saved: BTreeSet<String>,
+    /// A node that has reached the repository.
+    node: Option<NodeName>,
+}
 
 pub(super) fn one_line(text: &str) -> String {
     text[..text.floor_char_boundary(BACKUP_TEXT_BYTES_MAX)].replace(char::is_control, " ")
@@ -82,7 +98,10 @@ pub(super) fn one_line(text: &str) -> String {
 
 fn add_error(report: &mut BackupReport, error: &str) {
     tracing::warn!(error, "a backup has failed");
-    report.errors.push(one_line(error));
+    let error = one_line(error);
+    if !report.errors.contains(&error) {
+        report.errors.push(error);
+    }
     report.errors.truncate(BACKUP_ERRORS_KEPT);
 }
 
@@ -103,14 +122,18 @@ pub(super) async fn run(
 ) -> BackupReport {
     let mut report = BackupReport::default();
     let limit = plan.spec.timeout;
+    let deadline = Instant::now() + limit.as_duration();
     let work = async {
         let repository = BackupRepository::of(plan, &controller.agents, &controller.vault).await?;
-        BackupAttempt { controller, repository, plan, run }.run(&mut report).await
+        BackupAttempt { controller, repository, plan, run, deadline }.run(&mut report).await
     };
-    match tokio::time::timeout(limit.as_duration(), work).await {
+    match timeout_at(deadline + EXPIRY_GRACE, work).await {
         Ok(Ok(())) => {}
         Ok(Err(error)) => add_error(&mut report, &error.to_string()),
-        Err(_) => add_error(&mut report, &format!("timed out after {limit}; raise --timeout")),
+        Err(_) => {
+            let unfinished = "the comparison and removal of old snapshots".to_owned();
+            add_error(&mut report, &BackupRunError::Timeout { limit, unfinished }.to_string());
+        }
     }
     report
 }
@@ -119,12 +142,15 @@ impl BackupAttempt<'_> {
     async fn run(&self, report: &mut BackupReport) -> Result<(), BackupRunError> {
         let spec = &self.plan.spec;
         // No job is paused for a target that does not work.
-        self.repository
-            .run(WorkerTask::Check { read_data: self.plan.damaged_at.is_some() }, None)
-            .await?;
+        let check = WorkerTask::Check { read_data: self.plan.damaged_at.is_some() };
+        let checked = timeout_at(self.deadline, self.repository.run(check, None)).await;
+        checked.map_err(|_| self.timed_out("the check of the target".to_owned()))??;
         let expiry = BackupExpiry::prepare(self.controller, &self.repository, self.plan, self.run);
-        let (saved, node) = match spec.scope {
-            BackupScope::Cluster => self.save_cluster(report).await?,
+        let SavedSeries { saved, node } = match spec.scope {
+            BackupScope::Cluster => {
+                let saved = timeout_at(self.deadline, self.save_cluster(report)).await;
+                saved.map_err(|_| self.timed_out("the cluster's snapshot".to_owned()))??
+            }
             BackupScope::Project | BackupScope::AllProjects => self.save_volumes(report).await?,
         };
         // A gateway may lose what it has accepted. Writes to a directory are synced.
@@ -171,115 +197,11 @@ impl BackupAttempt<'_> {
             report,
             &self.repository.run(WorkerTask::SaveCluster(snapshot, files), None).await?,
         );
-        Ok(([series].into(), None))
+        Ok(SavedSeries { saved: [series].into(), node: None })
     }
 
-    /// Returns the jobs whose command has failed.
-    async fn run_commands(&self, report: &mut BackupReport) -> BTreeSet<&JobId> {
-        let mut failed = BTreeSet::new();
-        for (job, command) in &self.plan.spec.before {
-            let requests = before::requests(&self.controller.state(), job, command);
-            let run = async {
-                for request in requests? {
-                    before::run(&self.repository, request).await?;
-                }
-                Ok::<_, BeforeCommandError>(())
-            };
-            if let Err(why) = run.await {
-                add_error(
-                    report,
-                    &format!("--before of {job} failed, so its volumes were not saved: {why}"),
-                );
-                failed.insert(job);
-            }
-        }
-        failed
-    }
-
-    async fn save_volumes(&self, report: &mut BackupReport) -> Result<SavedSeries, BackupRunError> {
-        let failed = self.run_commands(report).await;
-        let mut tried = BTreeSet::new();
-        let mut series = SavedSeries::default();
-        // A further round saves the copies that have moved meanwhile.
-        loop {
-            let mut groups = consistency_groups(self.controller.state().backup_sources(self.plan));
-            groups.retain(|group| {
-                let before = tried.len();
-                tried.extend(group.iter().map(|one| (one.volume.clone(), one.copy.clone())));
-                let mut writers = group.iter().flat_map(|one| &one.writers);
-                tried.len() > before && !writers.any(|(job, _)| failed.contains(job))
-            });
-            if groups.is_empty() {
-                break;
-            }
-            let mut each = Vec::new();
-            let mut workers = Vec::new();
-            for group in groups {
-                let (progress, worker) = watch::channel(WorkerProgress::default());
-                workers.push(worker);
-                each.push(async move { (self.save_group(&group, progress).await, group) });
-            }
-            let mut results = futures::stream::iter(each).buffer_unordered(GROUPS_IN_FLIGHT);
-            loop {
-                let next = tokio::select! {
-                    biased;
-                    next = results.next() => next,
-                    never = self.record_progress(report, &workers) => match never {},
-                };
-                let Some((result, group)) = next else { break };
-                let node = &group[0].copy.node;
-                match result {
-                    Ok(None) => {}
-                    Ok(Some((reply, saved))) => {
-                        add_snapshot(report, &reply);
-                        series.0.extend(saved.iter().map(|one| one.backup.series.clone()));
-                        series.1 = Some(node.clone());
-                        self.record(report.clone(), saved).await?;
-                    }
-                    Err(why) => {
-                        let names = Vec::from_iter(group.iter().map(BackupSource::name)).join(", ");
-                        add_error(report, &format!("volume {names} on {node}: {why}"));
-                    }
-                }
-            }
-        }
-        for name in &self.plan.spec.volumes {
-            if !tried.iter().any(|(id, _)| id.name == *name) {
-                add_error(report, &format!("volume {name} not found; see: orch volume ls"));
-            }
-        }
-        if let Some(node) = self.controller.state().volumes().awaited().get_min() {
-            return Err(BackupRunError::NotListed(node.clone()));
-        }
-        if series.0.is_empty()
-            && report.errors.is_empty()
-            && self.plan.spec.scope == BackupScope::Project
-        {
-            return Err(BackupRunError::NoVolumes(self.plan.id.project.clone()));
-        }
-        Ok(series)
-    }
-
-    /// Records the report with the bytes of the running workers, and with what one waits for.
-    async fn record_progress(
-        &self,
-        report: &BackupReport,
-        workers: &[watch::Receiver<WorkerProgress>],
-    ) -> Infallible {
-        let mut recorded = report.clone();
-        loop {
-            tokio::time::sleep(PROGRESS_INTERVAL).await;
-            let mut now = report.clone();
-            // The channel of a worker that has ended is closed.
-            for worker in workers.iter().filter(|it| it.has_changed().is_ok()) {
-                let progress = worker.borrow();
-                now.bytes = now.bytes.saturating_add(progress.done);
-                now.warning = progress.waiting.as_deref().map(one_line).or(now.warning);
-            }
-            if now != recorded && self.record(now.clone(), Vec::new()).await.is_ok() {
-                recorded = now;
-            }
-        }
+    fn timed_out(&self, unfinished: String) -> BackupRunError {
+        BackupRunError::Timeout { limit: self.plan.spec.timeout, unfinished }
     }
 
     async fn record(
@@ -386,9 +308,21 @@ impl BackupAttempt<'_> {
             return Ok(None);
         }
         let identities = saved.iter().map(|one| one.identity.clone()).collect();
-        let step = VolumeStep::Save { identities, max_pause: self.plan.spec.max_pause };
+        let spec = &self.plan.spec;
+        let is_live = spec.has_exception(&group[0].volume.name, VolumeException::Live);
+        let max_pause = if is_live { None } else { spec.max_pause };
+        snapshot.may_be_torn = max_pause.is_none();
+        let step = VolumeStep::Save { identities, max_pause };
         let task = WorkerTask::SaveVolumes(snapshot, Vec::new());
-        let reply = self.repository.run_reporting(task, Some((node, step)), progress).await?;
+        let mut reply = self.repository.run_reporting(task, Some((node, step)), progress).await?;
+        if max_pause.is_none() && reply.changed.is_none() {
+            let unknown = saved.iter().map(|one| ChangedFiles {
+                volume: one.volume.copy_name(one.copy.number),
+                node: node.to_string(),
+                ..ChangedFiles::default()
+            });
+            reply.changed = Some(unknown.collect());
+        }
         Ok(Some((reply, saved)))
     }
 }

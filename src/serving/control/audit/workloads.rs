@@ -85,6 +85,7 @@ impl AuditDetails for BackupChange {
             "to": spec.target.to_string(),
             "scope": spec.scope,
             "volumes": spec.volumes,
+            "exceptions": spec.exceptions,
             "schedule": spec.schedule.describe(),
             "keep": spec.retention.keep.to_string(),
             "keep_last": spec.retention.keep_last,

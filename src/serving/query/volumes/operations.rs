@@ -176,7 +176,7 @@ fn move_progress(state: &State, one: &VolumeMove) -> InProgressRow {
 fn backup_progress(state: &State, plan: &BackupPlan) -> Option<InProgressRow> {
     let run = plan.running()?;
     let saved = run.report.saved;
-    let total = state.backup_sources(plan).len() as u64;
+    let total = state.included_sources(plan).len() as u64;
     let name = &plan.id.name;
     // The size of the last good run is the only estimate for a volume that is being saved.
     let last = plan.runs.iter().find(|one| one.id != run.id && one.report.errors.is_empty());

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use reqwest::Method;
 
+use super::volumes::{VolumeExceptionFlags, warn_of_changes};
 use super::{BackupRef, finish};
 use crate::client::connection::read_bounded;
 use crate::context::Context;
@@ -41,9 +42,11 @@ pub(super) struct PutBackupArgs {
     /// Save the volumes of all projects
     #[arg(long)]
     all_projects: bool,
-    /// Save only this volume; repeatable, and '' for all
+    /// Save only this volume; repeatable, replaces the earlier list, and '' is for all
     #[arg(long, value_name = "NAME")]
     volume: Vec<String>,
+    #[command(flatten)]
+    exceptions: VolumeExceptionFlags,
     /// Time between runs [default: 1h for the cluster, 24h for volumes]
     #[arg(long, value_name = "DURATION")]
     every: Option<String>,
@@ -71,7 +74,10 @@ pub(super) struct PutBackupArgs {
     /// First run a shell command in each replica of a job; repeatable, and JOB= removes it
     #[arg(long, value_name = "JOB=COMMAND")]
     before: Vec<String>,
-    /// Read volumes without a local copy or a pause; only safe for files that don't change
+    /// Longest duration of a job's command; '' removes it [default: --timeout]
+    #[arg(long, value_name = "DURATION")]
+    before_timeout: Option<String>,
+    /// Read all volumes without a local copy or a pause; only safe for files that don't change
     #[arg(long)]
     live: bool,
     /// Longest pause of a job; ends --live [default: 30s]
@@ -105,7 +111,7 @@ pub(super) fn s3_key() -> [Option<String>; 3] {
 pub(super) async fn run(args: PutBackupArgs, context: &Context) -> Result<(), Failure> {
     let exists = is_found(args.backup.call(Method::GET, &[]), context);
     check_new(format!("backup {}", args.backup.name), exists, context).await?;
-    let mut old = match args.backup.fetch(context).await {
+    let known = match args.backup.fetch(context).await {
         Err(failure) if failure.exit != Exit::NOT_FOUND => return Err(failure),
         Err(_) if args.to.is_none() => {
             return Err(Failure::usage(format!(
@@ -113,8 +119,9 @@ pub(super) async fn run(args: PutBackupArgs, context: &Context) -> Result<(), Fa
                 args.backup.name
             )));
         }
-        known => known.map(|row| row.settings).unwrap_or_default(),
+        known => known.ok(),
     };
+    let mut old = known.as_ref().map(|row| row.settings.clone()).unwrap_or_default();
     let project = args.backup.project.project().cloned().unwrap_or_default();
     for text in &args.before {
         let invalid = || {
@@ -127,6 +134,11 @@ pub(super) async fn run(args: PutBackupArgs, context: &Context) -> Result<(), Fa
         old.before.insert(job, command.to_owned());
     }
     old.before.retain(|_, command| !command.is_empty());
+    if let Some(text) = args.before_timeout {
+        old.before_timeout = (!text.is_empty()).then_some(text);
+    }
+    args.exceptions.apply(&mut old, project.as_str())?;
+    let may_weaken = args.live || !args.volume.is_empty();
     if args.every.is_some() || args.cron.is_some() {
         (old.every, old.cron) = (args.every, args.cron);
     }
@@ -167,6 +179,9 @@ pub(super) async fn run(args: PutBackupArgs, context: &Context) -> Result<(), Fa
         note(
             "note: keep the password outside the cluster; once that is lost, nothing else opens the backup",
         );
+    }
+    if may_weaken {
+        warn_of_changes(known.as_ref(), &args.backup.fetch(context).await?);
     }
     finish(&args.backup, written, args.detach, context).await
 }

@@ -178,6 +178,12 @@ pub(super) async fn run(args: RestoreBackupArgs, context: &Context) -> Result<()
 
 fn print_warnings(volume: &VolumeRestored, snapshot: &BackupSnapshotRow) {
     volume.warning.iter().for_each(|text| warn(text));
+    if snapshot.may_be_torn {
+        let id = &snapshot.id;
+        warn(&format!(
+            "snapshot {id} may be torn: files changed while it was read; check the data"
+        ));
+    }
     if snapshot.contents.len() > 1 {
         let all = snapshot.contents.join(", ");
         let id = &snapshot.id;

@@ -124,6 +124,9 @@ pub(super) fn status(row: &BackupRow, context: &Context) -> Result<(), Failure> 
         format!("  keeps: {keep}, and the last {}", settings.keep_last.unwrap_or_default()),
     ];
     lines.extend(settings.max_pause.iter().map(|max| format!("  pauses jobs: at most {max}")));
+    lines.extend(settings.live_volumes.iter().map(|name| format!("  live: {name}")));
+    lines.extend(settings.exclude_volumes.iter().map(|name| format!("  excluded: {name}")));
+    lines.extend(settings.before_timeout.iter().map(|max| format!("  commands: at most {max}")));
     lines.extend(settings.before.iter().map(|(job, text)| format!("  before, in {job}: {text}")));
     lines.extend(row.volumes.iter().map(|volume| volume_line(volume, now)));
     for run in &row.runs {
@@ -151,6 +154,7 @@ pub(super) fn snapshots(all: &BackupSnapshots, context: &Context) -> Result<(), 
     let headers = ["SNAPSHOT", "TIME", "AGE", "HOST", "SIZE", "CONTENTS", "CLUSTER"];
     context.output.rows(&all.items, &headers, "no snapshots", |row| {
         let contents = row.contents.join(", ") + if row.earlier { " (earlier copy)" } else { "" };
+        let contents = contents + if row.may_be_torn { " (may be torn)" } else { "" };
         let age = age(context.output.now, row.at);
         let cluster = or_dash(row.cluster_id.clone().unwrap_or_default());
         let cluster = cluster + if row.own { " (this)" } else { "" };

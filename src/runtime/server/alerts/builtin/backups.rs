@@ -66,6 +66,21 @@ pub(super) fn expiry_held(input: &RuleInput) -> Vec<Condition> {
     each.collect()
 }
 
+pub(super) fn files_changed(input: &RuleInput) -> Vec<Condition> {
+    let mut all = Vec::new();
+    for plan in input.state.backup_plans().all() {
+        let id = &plan.id;
+        all.extend(plan.changed_files().into_iter().map(|one| {
+            of_backup(plan).with("volume", &one.volume).with("host", &one.node).describe(
+                &format!("backup {id}: {one}"),
+                &format!("Don't rely on that snapshot, and {}", one.remedy(id)),
+                &id.command("status"),
+            )
+        }));
+    }
+    all
+}
+
 fn of_backup(plan: &BackupPlan) -> Condition {
     let id = &plan.id;
     let own = (plan.spec.scope == BackupScope::Project).then(|| Condition::of_project(&id.project));

@@ -32,6 +32,7 @@ fn saved(id: &str, at: Timestamp, volumes: &[(&str, &str)]) -> BackupSnapshot {
         at,
         host: "n0".into(),
         bytes: 100,
+        may_be_torn: false,
         items,
         ..BackupSnapshot::default()
     }
@@ -155,6 +156,24 @@ fn volumes_of_one_replica_come_from_one_snapshot_to_one_node() {
     assert!(plan.warnings.iter().any(|text| text.contains("is newer")), "{plan:?}");
     assert!(site.cluster.ask(OperationChange::Start(plan.orders).into()));
     assert_eq!(site.recovery_lines(&inputs), ["in 1"; 2]);
+}
+
+#[test]
+fn a_live_volume_holds_back_no_newer_snapshot_of_its_replica() {
+    let job = owner("db", "'photos:/p', 'rows:/r'", "");
+    let mut site = Site::after_host_loss(vec![job], &["photos", "rows"]);
+    let exceptions = [("photos".to_owned(), crate::model::backup::VolumeException::Live)].into();
+    let spec = BackupSpec { exceptions, ..BackupSpec::example() }.into();
+    let put = BackupAction::Put { spec, sealed: RawBytes(Vec::new()), start: true };
+    site.cluster.apply(put.on(&nightly()));
+    let both = [("photos", "photos"), ("rows", "rows")];
+    let inputs = site.recovery_inputs(vec![
+        saved("live", Timestamp(3), &both[..1]),
+        saved("paused", Timestamp(2), &both[1..]),
+        saved("old", Timestamp(1), &both),
+    ]);
+    let lines = site.recovery_lines(&inputs);
+    assert!(lines[0].starts_with("live") && lines[1].starts_with("paused"), "{lines:?}");
 }
 
 #[test]

@@ -3,9 +3,7 @@
 use super::super::cluster::{expiring_hosts, failing_servers};
 use super::*;
 use crate::consensus::{MemberFault, MemberStatus};
-use crate::model::backup::{
-    BackupId, BackupReport, BackupSpec, ExpiryOutcome, OtherWriter, VolumeLoss,
-};
+use crate::model::backup::{BackupId, BackupReport, BackupSpec, ChangedFiles, CopyBackup, ExpiryOutcome, OtherWriter, VolumeLoss};
 use crate::model::certificate::{Certificate, CertificateOrigin, IssuanceFailure, RawBytes};
 use crate::model::project::SettingsPatch;
 use crate::model::quota::Measure;
@@ -221,6 +219,40 @@ fn held_snapshots_and_a_second_writer_alert_until_the_expiry_is_accepted() {
     s.apply(BackupAction::AcceptExpiry.on(&id));
     s.quiet("BackupShared");
     s.quiet("BackupExpiryHeld");
+}
+
+#[test]
+fn a_retry_skips_what_was_saved_and_keeps_the_alert_for_changed_files() {
+    let mut s = Scenario::new(&["n1"]);
+    s.apply(Command::RaiseFormat { format: 5 });
+    let id = BackupId { project: Default::default(), name: "nightly".parse().unwrap() };
+    let plan = |s: &Scenario| s.state.backup_plans().get(&id).unwrap().clone();
+    let end = |s: &mut Scenario, report: BackupReport| {
+        let run = plan(s).runs[0].id;
+        s.apply(BackupAction::Report { run, report, saved: Vec::new(), has_ended: true }.on(&id));
+    };
+    let spec = BackupSpec::example().into();
+    s.apply(BackupAction::Put { spec, sealed: RawBytes(Vec::new()), start: true }.on(&id));
+    let first = plan(&s).runs[0].clone();
+    let at = first.started_at;
+    let last = CopyBackup { backup: id.clone(), series: "1".into(), at, is_restored: false };
+    assert!(!plan(&s).can_skip(&last, at));
+    let changed = ChangedFiles { count: Some(3), paths: vec!["rows".into()], ..Default::default() };
+    let errors = vec!["full".into()];
+    end(&mut s, BackupReport { errors, changed: vec![changed], ..Default::default() });
+
+    s.wait(900);
+    s.apply(BackupAction::Due { after: Some(first.id), retry: 1 }.on(&id));
+    assert!(plan(&s).can_skip(&last, at));
+    assert!(!plan(&s).can_skip(&last, at + Millis::from_secs(DAY)));
+    assert!(!plan(&s).can_skip(&CopyBackup { at: at - Millis(1), ..last }, at));
+    end(&mut s, BackupReport::default());
+    assert_eq!(plan(&s).last_success.unwrap().0, at);
+    assert!(s.fires("BackupFilesChanged").annotations["summary"].contains("rows and 2 more"));
+
+    s.apply(BackupAction::Run.on(&id));
+    end(&mut s, BackupReport::default());
+    s.quiet("BackupFilesChanged");
 }
 
 #[test]
