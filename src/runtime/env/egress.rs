@@ -9,8 +9,8 @@ mod filter;
 mod mail;
 mod message;
 mod os;
-mod smtp_connection;
 mod proxy;
+mod smtp_connection;
 
 use std::fmt::Debug;
 use std::sync::{Arc, OnceLock};

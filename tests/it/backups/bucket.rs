@@ -4,13 +4,16 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::fs;
 use std::hash::{DefaultHasher, Hasher as _};
-use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
+use std::io::{self, BufRead as _, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
+use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
 use reqwest::Url;
+use rustls::pki_types::PrivatePkcs8KeyDer;
+use rustls::{ServerConfig, ServerConnection, StreamOwned};
 
 const REGION: &str = "eu-west-1";
 
@@ -56,6 +59,8 @@ pub(super) enum BucketDialect {
 #[derive(Clone)]
 pub(super) struct TestBucket {
     pub(super) address: SocketAddr,
+    /// In PEM. It is self-signed with CA:TRUE, for `far.test` at the end of a `CONNECT`.
+    pub(super) certificate: String,
     directory: PathBuf,
     faults: Arc<Mutex<VecDeque<BucketFault>>>,
     dialect: Arc<Mutex<BucketDialect>>,
@@ -100,8 +105,21 @@ fn add_objects(directory: &Path, prefix: &str, objects: &mut BTreeMap<String, St
 impl TestBucket {
     pub(super) fn start(directory: PathBuf) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let mut params = CertificateParams::new(["far.test".to_owned()]).unwrap();
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        let key = KeyPair::generate().unwrap();
+        let certificate = params.self_signed(&key).unwrap();
+        let key = PrivatePkcs8KeyDer::from(key.serialize_der());
+        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let tls = ServerConfig::builder_with_provider(provider)
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_no_client_auth()
+            .with_single_cert(vec![certificate.der().clone()], key.into());
+        let tls = Arc::new(tls.unwrap());
         let bucket = Self {
             address: listener.local_addr().unwrap(),
+            certificate: certificate.pem(),
             directory,
             faults: Arc::default(),
             dialect: Arc::default(),
@@ -111,7 +129,7 @@ impl TestBucket {
         std::thread::spawn(move || {
             for stream in listener.incoming().flatten() {
                 // A worker may be killed during its request.
-                let _ = own.answer(&stream);
+                let _ = own.serve(stream, &tls);
             }
         });
         bucket
@@ -193,8 +211,23 @@ impl TestBucket {
         format!("<ListBucketResult{namespace}>{fields}</ListBucketResult>")
     }
 
-    fn answer(&self, mut stream: &TcpStream) -> io::Result<()> {
-        let mut reader = BufReader::new(stream);
+    fn serve(&self, mut stream: TcpStream, tls: &Arc<ServerConfig>) -> io::Result<()> {
+        let mut first = [0];
+        // Of the methods in use, only `CONNECT` begins so.
+        if stream.peek(&mut first)? == 0 || first != *b"C" {
+            return self.answer(&mut stream);
+        }
+        let mut reader = BufReader::new(&stream);
+        while reader.read_line(&mut String::new())? > 2 {}
+        stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n")?;
+        let mut tunnel = StreamOwned::new(ServerConnection::new(tls.clone()).unwrap(), stream);
+        self.answer(&mut tunnel)?;
+        tunnel.conn.send_close_notify();
+        tunnel.flush()
+    }
+
+    fn answer(&self, stream: &mut (impl Read + Write)) -> io::Result<()> {
+        let mut reader = BufReader::new(&mut *stream);
         let mut head = String::new();
         while reader.read_line(&mut head)? > 2 {}
         let lower = head.to_ascii_lowercase();

@@ -75,6 +75,13 @@ fn every_dialect_of_s3_works_or_fails_with_its_own_message() {
     }
     let from = format!("orch backup ls --from s3:http://{address}/bucket/b --password-file pw");
     run(OnlyToken("fresh"), &from).ok();
+    shell.write("far.pem", &bucket.certificate);
+    let tunneled = format!(
+        "HTTPS_PROXY={proxy} {}/inside orch backup ls --from s3:https://far.test/bucket/b \
+         --password-file pw",
+        cluster.path().display()
+    );
+    run(Amazon, &format!("SSL_CERT_FILE=$PWD/far.pem {tunneled}")).ok();
 
     let remove = format!("orch backup rm b -y --snapshot {}", rows[1]["id"]);
     let quota = "200 QuotaExceeded: The bucket is full";

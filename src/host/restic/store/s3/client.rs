@@ -23,6 +23,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
 const BYTES_PER_SECOND: usize = 32 << 10;
 const SIGNATURE_LIFETIME: Duration = Duration::from_secs(3600);
+/// How long a worker's first request waits for the proxy before it is also sent directly.
+const PROXY_DELAY: Duration = Duration::from_secs(2);
 
 #[derive(Clone)]
 pub(super) struct S3Call<'c> {
@@ -88,8 +90,8 @@ impl S3Client {
         }
     }
 
-    /// If the proxy fails, or S3 denies what comes from it, the bucket is called directly. Once that
-    /// works, it stays so: the host's proxy may only be meant for other addresses.
+    /// If the proxy fails or hangs, or S3 denies what comes from it, the bucket is called directly.
+    /// Once that works, it stays so: the host's proxy may only be meant for other addresses.
     pub(super) async fn send(&self, bucket: &Bucket, call: &S3Call<'_>) -> Result<S3Page, S3Error> {
         let url = bucket.base_url();
         let known = self.uses_proxy.lock().get(url.as_str()).copied();
@@ -101,7 +103,21 @@ impl S3Client {
         if !uses_proxy {
             return self.exchange(&self.direct, bucket, call).await;
         }
-        let first = match self.exchange(&self.proxy, bucket, call).await {
+        // No write is sent twice at once, since the slower one could arrive after a removal.
+        let is_first = matches!(call.request, StoreRequest::Read(path, _) if path == "config");
+        let delayed = async {
+            tokio::time::sleep(PROXY_DELAY).await;
+            self.exchange(&self.direct, bucket, call).await
+        };
+        let proxied = tokio::select! {
+            biased;
+            result = self.exchange(&self.proxy, bucket, call) => result,
+            Ok(page) = delayed, if is_first => {
+                self.uses_proxy.lock().insert(url.to_string(), false);
+                return Ok(page);
+            }
+        };
+        let first = match proxied {
             Err(error) if error.of_s3().is_none_or(|it| it.status == 403) => error,
             result => return result,
         };

@@ -1,3 +1,5 @@
+//! S3's answers, redirects and routes, without a server.
+
 use std::pin::Pin;
 use std::sync::Arc;
 
@@ -12,7 +14,8 @@ use super::*;
 
 type Sending<'a, T> = Pin<Box<dyn Future<Output = Result<T, EgressError>> + Send + 'a>>;
 
-/// Has one status and body for all requests. Without them, it can't be reached.
+/// Has one status and body for all requests. Without them, it can't be reached. With the status
+/// 0, it never answers.
 #[derive(Debug)]
 struct FixedEgress(Option<(u16, &'static str)>);
 
@@ -22,6 +25,9 @@ impl Egress for FixedEgress {
             let Some((status, body)) = self.0 else {
                 return Err(EgressError::Failed("no route".to_owned()));
             };
+            if status == 0 {
+                std::future::pending::<()>().await;
+            }
             Ok(EgressResponse::new(http::Response::builder().status(status).body(body).unwrap()))
         })
     }
@@ -123,7 +129,7 @@ fn a_redirect_changes_the_region_and_then_the_host_but_keeps_tls() {
 
 #[test]
 fn a_bucket_is_called_directly_if_it_does_not_work_through_the_proxy() {
-    let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
     let bucket = address("https://s3.test", "b").bucket().unwrap();
     let request = StoreRequest::Read("config".to_owned(), None);
     let cursor = ListCursor::Token(String::new());
@@ -137,6 +143,7 @@ fn a_bucket_is_called_directly_if_it_does_not_work_through_the_proxy() {
         (Some((200, "by proxy")), Some((200, "directly")), "by proxy"),
         (None, Some((200, "directly")), "directly"),
         (Some((503, "<html/>")), Some((200, "directly")), "directly"),
+        (Some((0, "")), Some((200, "directly")), "directly"),
         (denied, Some((200, "directly")), "directly"),
         (denied, None, "S3 answered 403 AccessDenied"),
         (None, None, "through the proxy: no route; directly: no route"),
