@@ -27,19 +27,27 @@ impl Drop for BindMount {
     }
 }
 
-/// Relays a socket to the engine, and removes a volume just before a container that expects it is
-/// created.
-fn relay_and_remove(socket: &Path, volume: String) {
+/// What a relay does besides passing requests on.
+#[derive(Clone)]
+enum RelayFault {
+    /// Removes a volume just before a container that expects it is created.
+    RemoveVolume(String),
+    /// Refuses the images of temporary containers, as an authorization plugin may.
+    RefuseImports,
+}
+
+/// Relays a socket to the engine.
+fn start_relay(socket: &Path, fault: RelayFault) {
     let listener = UnixListener::bind(socket).unwrap();
     thread::spawn(move || {
         for agent in listener.incoming().flatten() {
-            let volume = volume.clone();
-            thread::spawn(move || relay(agent, &volume));
+            let fault = fault.clone();
+            thread::spawn(move || relay(agent, &fault));
         }
     });
 }
 
-fn relay(mut agent: UnixStream, volume: &str) -> io::Result<()> {
+fn relay(mut agent: UnixStream, fault: &RelayFault) -> io::Result<()> {
     let host = std::env::var("DOCKER_HOST").unwrap_or_default();
     let socket = host.strip_prefix("unix://").unwrap_or("/var/run/docker.sock");
     let mut engine = UnixStream::connect(socket)?;
@@ -52,18 +60,43 @@ fn relay(mut agent: UnixStream, volume: &str) -> io::Result<()> {
     let mut buffer = vec![0; 1 << 16];
     while let Ok(length @ 1..) = agent.read(&mut buffer) {
         let text = String::from_utf8_lossy(&buffer[..length]);
-        if text.contains("orch.unexpected") && text.contains(volume) {
+        if matches!(fault, RelayFault::RefuseImports) && text.contains("/images/create?fromSrc") {
+            agent.write_all(b"HTTP/1.1 403 Forbidden\r\nContent-Length: 6\r\n\r\ndenied")?;
+            // An agent that can't send the rest of its request takes the engine for down.
+            io::copy(&mut agent, &mut io::sink())?;
+            break;
+        }
+        if let RelayFault::RemoveVolume(volume) = fault
+            && text.contains("orch.unexpected")
+            && text.contains(volume.as_str())
+        {
             let filter = format!("volume={volume}");
             for id in docker(&["ps", "--all", "--quiet", "--filter", &filter]).unwrap().lines() {
                 // The agent may be removing it too.
                 let _ = docker(&["rm", "--force", id]);
                 wait_for_removal(&format!("/containers/{id}/json"));
             }
-            docker(&["volume", "rm", volume]).unwrap();
+            docker(&["volume", "rm", volume.as_str()]).unwrap();
         }
         engine.write_all(&buffer[..length])?;
     }
     engine.shutdown(Shutdown::Both)
+}
+
+/// The directory that has the engine's volumes.
+fn engine_volumes(shell: &Shell) -> String {
+    let root = shell.run("docker info --format '{{.DockerRootDir}}'").ok().stdout;
+    format!("{}/volumes", root.trim())
+}
+
+/// Restarts n1 with nothing at the path of the engine's volumes, as in a container.
+fn hide_from_agent(cluster: &mut Cluster, volumes: &str) {
+    cluster.stop("n1");
+    let script = "mount -t tmpfs none \"$0\" && exec \"$@\"";
+    let wrapper = ["--mount", "sh", "-c", script, volumes, program().to_str().unwrap()];
+    cluster.arguments("n1").splice(..0, wrapper.map(str::to_owned));
+    cluster.set_binary("n1", Some("unshare".into()));
+    cluster.start_member("n1");
 }
 
 /// A server that soon notices when a disk returns.
@@ -208,7 +241,7 @@ fn a_container_waits_for_a_removed_volume_and_for_a_disk_that_its_agent_cannot_r
     let image = require_image();
     let socket = cluster.path().join("engine");
     let gone = format!("{name}gone");
-    relay_and_remove(&socket, gone.clone());
+    start_relay(&socket, RelayFault::RemoveVolume(gone.clone()));
     cluster.agent("n1", &["--runtime", "docker", "--docker-socket", socket.to_str().unwrap()]);
     let shell = Shell::admin(&cluster);
     for (job, volume) in [("db", &name), ("gone", &gone)] {
@@ -225,21 +258,14 @@ fn a_container_waits_for_a_removed_volume_and_for_a_disk_that_its_agent_cannot_r
     shell.wait("orch status gone | grep 'is missing on n1'");
     wait_for_removal(&format!("/volumes/{gone}"));
 
-    let root = shell.run("docker info --format '{{.DockerRootDir}}'").ok().stdout;
-    let volumes = format!("{}/volumes", root.trim());
+    let volumes = engine_volumes(&shell);
     let data = format!("{volumes}/{name}/_data");
     shell.wait(&format!("test -s {data}/starts; orch volume status {name} | grep 'n1: present'"));
     shell.run(&format!("orch stop db --wait; mkdir disk; mv {data}/starts disk")).ok();
     let disk = BindMount::new(&shell, "disk", &data);
     shell.run(&format!("! orch volume rm {name}")).ok().says(&["unmount it first"]);
 
-    // As in a container, the agent has nothing at the path of the engine's volumes.
-    cluster.stop("n1");
-    let script = "mount -t tmpfs none \"$0\" && exec \"$@\"";
-    let wrapper = ["--mount", "sh", "-c", script, volumes.as_str(), program().to_str().unwrap()];
-    cluster.arguments("n1").splice(..0, wrapper.map(str::to_owned));
-    cluster.set_binary("n1", Some("unshare".into()));
-    cluster.start_member("n1");
+    hide_from_agent(&mut cluster, &volumes);
     shell.run("orch restart db --detach").ok();
     shell.wait("[ $(wc -l < disk/starts) = 2 ]");
     shell.run("orch stop db --wait").ok();
@@ -260,4 +286,23 @@ fn a_container_waits_for_a_removed_volume_and_for_a_disk_that_its_agent_cannot_r
     shell.run(&format!("[ $(wc -l < {data}/starts) = 1 ]")).ok();
     shell.run(&format!("orch volume reset {name}")).ok();
     shell.wait(&format!("[ $(wc -l < {data}/starts) = 2 ]"));
+}
+
+#[test]
+fn a_healthy_replica_warns_if_its_agent_cannot_read_the_mounts_of_its_volume() {
+    let name = format!("unread{}", std::process::id());
+    let _volumes = Volumes(name.clone());
+    let mut cluster = quick_server();
+    let image = require_image();
+    let socket = cluster.path().join("engine");
+    start_relay(&socket, RelayFault::RefuseImports);
+    cluster.agent("n1", &["--runtime", "docker", "--docker-socket", socket.to_str().unwrap()]);
+    let shell = Shell::admin(&cluster);
+    hide_from_agent(&mut cluster, &engine_volumes(&shell));
+    cluster.submit(&format!(
+        "job: db\nreplicas: 1\nimage: {image}\nshutdown_delay: 0s\nstop_signal: SIGKILL\n\
+         update: {{ min_healthy: 0s }}\nvolumes: ['{name}:/db']\ncommand: [sleep, '999']\n"
+    ));
+    shell
+        .wait(&format!("orch status db | grep ' healthy .*check that the disks of volume {name}'"));
 }

@@ -358,7 +358,10 @@ impl Alloc {
                     format!("the {} runtime does not answer; task state unknown", task.runtime),
                 ),
                 None if !task.trouble.is_empty() => (None, task.trouble.clone()),
-                None if !task.warning.is_empty() => (None, task.warning.clone()),
+                // A warning lasts as long as the task, and must not hide a failing check.
+                None if !task.warning.is_empty() && task.unready_reason().is_empty() => {
+                    (None, task.warning.clone())
+                }
                 None => (Some(ReportKind::CheckFailing), task.unready_reason()),
             },
             TaskPhase::Ended if task.done && !self.is_batch() => {
