@@ -75,9 +75,7 @@ fn podman_does_what_the_docker_engine_does() {
     make_image(Some(&podman.socket())).unwrap();
     let mut cluster = Cluster::start(1);
     let socket = podman.socket().display().to_string();
-    let root = cluster.path().display().to_string();
-    cluster
-        .agent("n1", &["--runtime", "docker", "--docker-socket", &socket, "--volume-root", &root]);
+    cluster.agent("n1", &["--runtime", "docker", "--docker-socket", &socket]);
     // What somebody else left in a state that Docker has no word for.
     podman.call(&["run", "--detach", "--name", "other", IMAGE, "sleep", "1000"]);
     podman.call(&["stop", "--time", "0", "other"]);
@@ -91,21 +89,6 @@ fn podman_does_what_the_docker_engine_does() {
     let restore = "/v1/volumes/data/archive?node=n1&dry_run=true";
     let refused = cluster.http("s1").json("PUT", restore, &().into());
     assert!(refused.text().contains("runs Podman"), "{}", refused.text());
-    cluster.submit(&format!(
-        "{{ job: db, image: '{IMAGE}', command: [sleep, '999'], stop_signal: SIGKILL, \
-         volumes: [{{ source: rows, target: /d }}] }}"
-    ));
-    wait_until("the volume to be present", LONG, || {
-        let said = cluster.orch(&["status", "db"]).to_string();
-        if said.contains("present") { Ok(()) } else { Err(said) }
-    });
-    let password = format!("{root}/password");
-    std::fs::write(&password, "sesame").unwrap();
-    let target = format!("n1:{root}/b");
-    let put =
-        ["backup", "put", "b", "--to", &target, "--password-file", &password, "--every=3650d"];
-    cluster.orch(&put).code(1).says(&["runs Podman"]);
-    cluster.orch(&["stop", "db"]).ok();
     cluster.orch(&["network", "status"]).says(&["its engine is Podman"]);
     // One that ends is started again, in the container that it had.
     let id = rows[0]["container_id"].as_str().unwrap().to_owned();

@@ -50,7 +50,6 @@ pub(super) async fn run(
         simulated.replace(&name, &new)?;
     } else if item.kind == BackupItemKind::Volume {
         let operation = session.volume_operation(name, project).await?;
-        operation.check_engine().await?;
         if !may_replace && operation.inspect().await?.is_some() {
             return Err(created);
         }

@@ -94,10 +94,6 @@ impl VolumeGroup<'_> {
             both.ok_or_else(|| failed(format!("its {kind} runtime is not available")))?;
         let mut directories = Vec::new();
         for (name, expected) in self.names.iter().zip(&self.identities) {
-            if !self.is_process && self.simulated.is_none() {
-                let operation = self.session.volume_operation(name.clone(), String::new()).await?;
-                operation.check_engine().await?;
-            }
             let found = exchanged_volume(&**runtime, &access.owner, name).await?;
             if found.is_none_or(|it| {
                 it.has_driver || expected.differs_from(&VolumeIdentity(it.identity))

@@ -51,8 +51,12 @@ impl CleanupActions {
         }
         let volume = self.volume.iter().map(|name| format!("/volumes/{name}"));
         for path in volume.chain(self.image.iter().map(|name| format!("/images/{name}"))) {
-            if let Err(error) = engine.call(Method::DELETE, &path, String::new()).await {
-                tracing::warn!(path, %error, "can't remove what a session has left in the engine");
+            match engine.call(Method::DELETE, &path, String::new()).await {
+                // The guard of a pause removes its record before the agent does.
+                Ok(()) | Err(RuntimeError::NotFound(_) | RuntimeError::ImageMissing(_)) => {}
+                Err(error) => {
+                    tracing::warn!(path, %error, "can't remove what a session has left in the engine");
+                }
             }
         }
         Ok(())

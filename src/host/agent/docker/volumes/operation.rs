@@ -49,13 +49,13 @@ impl VolumeOperation {
     }
 
     /// Refuses Podman, whose archives of a stopped container don't reach into its volumes as Docker's
-    /// do: a restore could leave the volume empty.
+    /// do: a restore could leave the volume empty. Backups and moves use no archives.
     pub(crate) async fn check_engine(&self) -> Result<(), RuntimeError> {
         let version: Value = self.engine().get("/version").await?;
         if version["Components"][0]["Name"].as_str().is_some_and(|name| name.contains("Podman")) {
             return Err(RuntimeError::Refused(format!(
-                "node {} runs Podman, whose volumes can't be saved or restored; use podman volume \
-                 export and import there",
+                "node {} runs Podman, whose volumes can't be saved to or restored from a file; use \
+                 orch backup, or podman volume export and import there",
                 self.owner.node
             )));
         }
