@@ -18,7 +18,7 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::handle::{Leadership, View};
+use super::handle::{Consensus, Leadership, View};
 use crate::clock::SharedClock;
 use crate::env::retry::Backoff;
 use crate::limits::MESSAGE_BYTES_MAX;
@@ -28,6 +28,7 @@ use crate::observe::metrics::Metrics;
 const MIN_RESTART_DELAY: Duration = Duration::from_secs(1);
 /// Internal.
 const MAX_RESTART_DELAY: Duration = Duration::from_secs(30);
+const REPLAY_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How long an error is reported unless it repeats, or the controller has recovered.
 const ERROR_LIFETIME: Duration = Duration::from_secs(10 * 60);
 /// How long a warning from the opening of the log is reported.
@@ -83,18 +84,25 @@ impl<C: Controller> DynController for C {
 /// A controller that is dropped when a rehearsal begins, and runs again when that has ended.
 struct OutsideController {
     inner: Box<dyn DynController>,
-    views: watch::Receiver<View>,
+    consensus: Consensus,
+    /// The end of the log at the start. After a crash, its last entries are only applied once there
+    /// is a leader, and one of them may begin a rehearsal.
+    last_stored: u64,
 }
 
 impl DynController for OutsideController {
     fn dyn_run<'a>(&'a mut self, context: &'a RunContext) -> BoxFuture<'a, ControllerResult> {
-        let Self { inner, views } = self;
         Box::pin(async move {
-            while wait_for_rehearsal(views, false).await {
+            let mut views = self.consensus.event_views();
+            // The leader may drop entries that were never committed.
+            while self.last_stored.min(last_index(&self.consensus)) > views.borrow().applied_index {
+                tokio::time::sleep(REPLAY_POLL_INTERVAL).await;
+            }
+            while wait_for_rehearsal(&mut views, false).await {
                 tokio::select! {
                     biased;
-                    true = wait_for_rehearsal(views, true) => context.recovered(),
-                    ended = inner.dyn_run(context) => return ended,
+                    true = wait_for_rehearsal(&mut views, true) => context.recovered(),
+                    ended = self.inner.dyn_run(context) => return ended,
                 }
             }
             Ok(())
@@ -104,6 +112,10 @@ impl DynController for OutsideController {
     fn dyn_on_leadership_lost(&mut self, term: u64, now: &Leadership) {
         self.inner.dyn_on_leadership_lost(term, now);
     }
+}
+
+fn last_index(consensus: &Consensus) -> u64 {
+    consensus.core().raft_metrics(|metrics| metrics.last_log_index.unwrap_or_default())
 }
 
 /// Waits until the cluster is a rehearsal, or is none. Returns false if Raft stops before.
@@ -187,7 +199,8 @@ pub struct Supervisor {
     /// Without a leader that has lost contact with the majority.
     pub(super) leadership: watch::Receiver<Leadership>,
     pub(super) raft_leadership: watch::Receiver<Leadership>,
-    pub(super) views: watch::Receiver<View>,
+    /// None only in this module's tests.
+    pub(super) consensus: Option<Consensus>,
     pub(super) errors: ControllerErrors,
     pub(super) stop: CancellationToken,
 }
@@ -196,8 +209,11 @@ impl Supervisor {
     /// Runs `controller` until the server stops.
     pub fn spawn<C: Controller>(&self, controller: C) -> JoinHandle<()> {
         let mut inner: Box<dyn DynController> = Box::new(controller);
-        if C::ACTS_OUTSIDE {
-            inner = Box::new(OutsideController { inner, views: self.views.clone() });
+        if C::ACTS_OUTSIDE
+            && let Some(consensus) = self.consensus.clone()
+        {
+            let last_stored = last_index(&consensus);
+            inner = Box::new(OutsideController { inner, consensus, last_stored });
         }
         self.spawn_boxed(C::NAME, C::SCOPE, inner)
     }
@@ -311,7 +327,7 @@ mod tests {
             let supervisor = Supervisor {
                 raft_leadership: leadership.clone(),
                 leadership,
-                views: watch::channel(View { state: Arc::default(), applied_index: 0 }).1,
+                consensus: None,
                 errors: errors.clone(),
                 stop: CancellationToken::new(),
             };

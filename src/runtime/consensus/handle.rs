@@ -365,8 +365,8 @@ impl Consensus {
         stop: CancellationToken,
     ) -> Supervisor {
         let errors = self.core.controller_errors.clone();
-        let views = self.event_views();
-        Supervisor { leadership, raft_leadership: self.leadership(), views, errors, stop }
+        let consensus = Some(self.clone());
+        Supervisor { leadership, raft_leadership: self.leadership(), consensus, errors, stop }
     }
 
     /// Requests the status of all members.

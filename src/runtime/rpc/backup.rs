@@ -10,7 +10,10 @@ use std::path::PathBuf;
 
 use bytes::{Bytes, BytesMut};
 use orch_env::workers::{WorkerProcess, Workers};
-use orch_model::backup::{BackupItem, BackupSnapshot, ChangedFiles, ExpiryOutcome, ExpiryQuery, S3Location, SnapshotLineage, VolumeLoss};
+use orch_model::backup::{
+    BackupItem, BackupSnapshot, ChangedFiles, ExpiryOutcome, ExpiryQuery, S3Location,
+    SnapshotLineage, VolumeLoss,
+};
 use orch_model::time::{Millis, Timestamp};
 use orch_model::volume::VolumeIdentity;
 use serde::{Deserialize, Serialize};
@@ -67,7 +70,7 @@ pub enum WorkerTask {
     List,
     /// Checks that a snapshot can be written.
     Check { read_data: bool },
-    /// Checks after a run that all packs exist, and waits as a save does. Only servers run it.
+    /// Checks after saves that all packs exist, and waits as a save does. Only servers run it.
     Verify,
     /// Saves a directory for each item.
     SaveVolumes(BackupSnapshot, Vec<PathBuf>),
@@ -83,7 +86,7 @@ pub enum WorkerTask {
         allow_damaged: bool,
     },
     /// Removes the expired snapshots of a backup, and the data that only they have.
-    /// An agent without `KeepsSnapshots` can't run it.
+    /// An agent without `KeepsSnapshots` would ignore all that keeps snapshots, so it never gets this.
     Expire(Box<ExpiryQuery>),
     /// The same for one snapshot.
     Forget(String),

@@ -357,6 +357,16 @@ pub fn is_damaged_data(message: &str) -> bool {
     message.starts_with(DAMAGED_DATA)
 }
 
+/// An agent's error without the `--live` that it advises at its end.
+pub fn before_live_advice(message: &str) -> Option<&str> {
+    message.strip_suffix("--live").filter(|cause| cause.ends_with(": "))
+}
+
+/// The same for the advice of an older agent whose pause was too long, which also names a dump.
+pub fn before_dump_advice(message: &str) -> Option<&str> {
+    message.strip_suffix("--live").filter(|cause| cause.ends_with("--before with "))
+}
+
 /// Whether an older agent, which has no fence, reports that a failed restore has changed nothing.
 pub fn is_unchanged(message: &str) -> bool {
     message.ends_with("; nothing was changed")

@@ -10,12 +10,24 @@ use crate::rpc::v1::{ExecRequest, SessionRequest};
 use crate::state::State;
 use crate::{AgentCall, AgentCallError, SessionOpener};
 
-/// So that `pg_dump | gzip` fails with its first part. Debian's `sh` may lack that option.
+/// With `pipefail`, `pg_dump | gzip` fails with its first part. Debian's `sh` may lack that option.
+///
+/// The command kills itself when its input ends with the session, since an agent can't do that if
+/// it was killed, or does not see the processes of containers.
 const STRICT_SHELL: &str = r#"
+exec 3<&0 </dev/null
+{ read -r line <&3; kill -KILL -$$; } >/dev/null 2>&1 &
+watcher=$!
+strict='sh -e'
 for shell in sh bash; do
-  $shell -o pipefail -c : 2>/dev/null && exec $shell -e -o pipefail -c "$1"
+  $shell -o pipefail -c : 2>/dev/null && strict="$shell -e -o pipefail" && break
 done
-exec sh -ec "$1""#;
+$strict -c "$1" 3<&-
+code=$?
+exec 2>/dev/null
+kill -KILL $watcher
+wait $watcher
+exit $code"#;
 /// The end of the error output that is reported.
 const OUTPUT_BYTES: usize = 300;
 
@@ -56,7 +68,7 @@ pub(super) fn requests(
             node: alloc.node.to_string(),
             alloc: alloc.id.0,
             task: task.name.to_string(),
-            kind: Some(Kind::Exec(ExecRequest { command, ..ExecRequest::default() })),
+            kind: Some(Kind::Exec(ExecRequest { command, stdin: true, ..ExecRequest::default() })),
             fence: None,
         })
     }));

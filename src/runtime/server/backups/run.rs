@@ -83,6 +83,12 @@ struct BackupAttempt<'a> {
     deadline: Instant,
 }
 
+/// A snapshot that a worker has written.
+struct SavedGroup {
+    reply: WorkerReply,
+    copies: Vec<SavedCopy>,
+}
+
 /// What the expiry needs to know of a run.
 #[derive(Default)]
 struct SavedSeries {
@@ -131,7 +137,7 @@ pub(super) async fn run(
         Ok(Ok(())) => {}
         Ok(Err(error)) => add_error(&mut report, &error.to_string()),
         Err(_) => {
-            let unfinished = "the comparison and removal of old snapshots".to_owned();
+            let unfinished = "the check of new snapshots, or the removal of old ones".to_owned();
             add_error(&mut report, &BackupRunError::Timeout { limit, unfinished }.to_string());
         }
     }
@@ -153,11 +159,20 @@ impl BackupAttempt<'_> {
             }
             BackupScope::Project | BackupScope::AllProjects => self.save_volumes(report).await?,
         };
-        // A gateway may lose what it has accepted. Writes to a directory are synced.
-        if !saved.is_empty() && matches!(spec.target, BackupTarget::S3(_)) {
+        Ok(expiry.run(saved, node, report).await?)
+    }
+
+    /// A gateway for S3 may lose what it has accepted. Writes to a directory are synced.
+    fn needs_verification(&self) -> bool {
+        matches!(self.plan.spec.target, BackupTarget::S3(_))
+    }
+
+    /// Has to succeed before new snapshots count as saved.
+    async fn verify(&self) -> Result<(), BackupRunError> {
+        if self.needs_verification() {
             self.repository.run(WorkerTask::Verify, None).await?;
         }
-        Ok(expiry.run(saved, node, report).await?)
+        Ok(())
     }
 
     fn new_snapshot(&self, host: &str) -> BackupSnapshot {
@@ -193,10 +208,9 @@ impl BackupAttempt<'_> {
         });
         let file = file.await??;
         let files = [file.into(), keyring.to_text().to_string().into()];
-        add_snapshot(
-            report,
-            &self.repository.run(WorkerTask::SaveCluster(snapshot, files), None).await?,
-        );
+        let reply = self.repository.run(WorkerTask::SaveCluster(snapshot, files), None).await?;
+        self.verify().await?;
+        add_snapshot(report, &reply);
         Ok(SavedSeries { saved: [series].into(), node: None })
     }
 
@@ -283,7 +297,7 @@ impl BackupAttempt<'_> {
         &self,
         group: &[BackupSource],
         progress: watch::Sender<WorkerProgress>,
-    ) -> Result<Option<(WorkerReply, Vec<SavedCopy>)>, BackupRunError> {
+    ) -> Result<Option<SavedGroup>, BackupRunError> {
         let node = &group[0].copy.node;
         let mut snapshot = self.new_snapshot(node.as_str());
         let mut saved = Vec::new();
@@ -323,6 +337,6 @@ impl BackupAttempt<'_> {
             });
             reply.changed = Some(unknown.collect());
         }
-        Ok(Some((reply, saved)))
+        Ok(Some(SavedGroup { reply, copies: saved }))
     }
 }

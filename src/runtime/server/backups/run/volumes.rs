@@ -10,28 +10,35 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
 use super::queue::{SaveQueue, describe, writers_of};
-use super::{BackupAttempt, BackupRunError, SavedSeries, add_error, add_snapshot, one_line};
+use super::{
+    BackupAttempt, BackupRunError, SavedGroup, SavedSeries, add_error, add_snapshot, one_line,
+};
 use crate::backups::before::{self, BeforeCommandError};
 use crate::limits::BACKUP_CHANGES_KEPT;
 use crate::model::backup::{BackupReport, BackupScope};
 use crate::model::name::JobId;
-use crate::rpc::backup::{WorkerProgress, WorkerReply};
+use crate::model::reason::legacy;
+use crate::rpc::backup::WorkerProgress;
 use crate::rpc::v1::VolumeRequest;
-use crate::state::backups::{BackupSource, SavedCopy};
+use crate::state::backups::BackupSource;
 use crate::state::format::Rule;
 use crate::volumes::list;
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
+/// The time between verifications while groups are being saved, since each lists all packs.
+const VERIFY_INTERVAL: Duration = Duration::from_secs(60);
 /// Commands and groups that a message names.
 const UNFINISHED_SHOWN: usize = 8;
 /// The length of a changed file's path that is kept.
 const PATH_BYTES: usize = 200;
 
-type GroupResult = Result<Option<(WorkerReply, Vec<SavedCopy>)>, BackupRunError>;
+type GroupResult = Result<Option<SavedGroup>, BackupRunError>;
 
 enum EndedWork {
     Command(JobId, Result<(), BeforeCommandError>),
     Group(u64, Vec<BackupSource>, Box<GroupResult>),
+    /// With the number of unverified groups that there were at its start.
+    Verification(usize, Result<(), BackupRunError>),
 }
 
 fn enumerate(mut all: Vec<String>) -> String {
@@ -47,8 +54,12 @@ fn with_progress(
     report: &BackupReport,
     queue: &SaveQueue,
     workers: &[watch::Receiver<WorkerProgress>],
+    unverified: &[SavedGroup],
 ) -> BackupReport {
     let mut now = report.clone();
+    for snapshot in unverified.iter().flat_map(|group| &group.reply.snapshots) {
+        now.bytes = now.bytes.saturating_add(snapshot.bytes);
+    }
     let commands = queue.running_commands();
     if !commands.is_empty() {
         now.warning = Some(one_line(&format!("waiting for {}", enumerate(commands))));
@@ -72,6 +83,9 @@ impl BackupAttempt<'_> {
         let mut queue = SaveQueue::default();
         let mut work = FuturesUnordered::<BoxFuture<'_, EndedWork>>::new();
         let mut workers = Vec::new();
+        let mut unverified = Vec::<SavedGroup>::new();
+        let mut is_verifying = false;
+        let mut verify_at = Instant::now() + VERIFY_INTERVAL;
         let mut recorded = report.clone();
         let mut progress_at = Instant::now() + PROGRESS_INTERVAL;
         let mut due = spec.schedule.next(consensus.state_time());
@@ -103,6 +117,14 @@ impl BackupAttempt<'_> {
                     EndedWork::Group(id, group, Box::new(result))
                 }));
             }
+            let is_due = queue.is_idle() || verify_at <= Instant::now();
+            if is_due && !is_verifying && !unverified.is_empty() {
+                is_verifying = true;
+                let count = unverified.len();
+                work.push(Box::pin(
+                    async move { EndedWork::Verification(count, self.verify().await) },
+                ));
+            }
             match timeout_at(progress_at.min(self.deadline), work.next()).await {
                 Ok(None) => break,
                 Ok(Some(EndedWork::Command(job, result))) => {
@@ -116,23 +138,32 @@ impl BackupAttempt<'_> {
                     queue.end_group(id);
                     match *result {
                         Ok(None) => {}
-                        Ok(Some((reply, saved))) => {
-                            self.add_saved(report, &mut series, reply, &saved);
-                            series.node = Some(group[0].copy.node.clone());
-                            self.record(report.clone(), saved).await?;
-                        }
+                        Ok(Some(saved)) if self.needs_verification() => unverified.push(saved),
+                        Ok(Some(saved)) => self.add_saved(report, &mut series, saved).await?,
                         Err(why) => add_error(report, &format!("{}: {why}", describe(&group))),
                     }
                 }
+                Ok(Some(EndedWork::Verification(count, result))) => {
+                    // Further snapshots would refer to the lost data too.
+                    result?;
+                    is_verifying = false;
+                    verify_at = Instant::now() + VERIFY_INTERVAL;
+                    let later = unverified.split_off(count);
+                    for saved in std::mem::replace(&mut unverified, later) {
+                        self.add_saved(report, &mut series, saved).await?;
+                    }
+                }
                 Err(_) if progress_at >= self.deadline => {
-                    let error = self.timed_out(enumerate(queue.unfinished()));
-                    add_error(report, &error.to_string());
+                    let unfinished = queue.unfinished();
+                    if !unfinished.is_empty() {
+                        add_error(report, &self.timed_out(enumerate(unfinished)).to_string());
+                    }
                     break;
                 }
                 Err(_) => {
                     // The channel of a worker that has ended is closed.
                     workers.retain(|it| it.has_changed().is_ok());
-                    let shown = with_progress(report, &queue, &workers);
+                    let shown = with_progress(report, &queue, &workers, &unverified);
                     if shown != recorded && self.record(shown.clone(), Vec::new()).await.is_ok() {
                         recorded = shown;
                     }
@@ -150,6 +181,12 @@ impl BackupAttempt<'_> {
             }
         }
         drop(work);
+        if !unverified.is_empty() {
+            self.verify().await?;
+        }
+        for saved in unverified {
+            self.add_saved(report, &mut series, saved).await?;
+        }
         self.check_complete(report, &series);
         Ok(series)
     }
@@ -160,9 +197,13 @@ impl BackupAttempt<'_> {
         let now = self.controller.vault.consensus().state_time();
         let before = &self.plan.spec.before;
         // The command of a job without a saved volume may write a dump through another job.
-        let writers = writers_of(&state.backup_sources(self.plan));
+        let writers = writers_of(&state.included_sources(self.plan));
         let general = Vec::from_iter(before.keys().filter(|job| !writers.contains(*job)));
         general.iter().for_each(|job| queue.add_command(job));
+        // An attempt that has not reached its expiry may have found that the target has lost data.
+        let mut attempts = self.plan.runs.iter().skip(1).take(self.retry());
+        let may_skip =
+            state.has(Rule::BackupParts) && attempts.all(|run| run.report.expiry.is_some());
         let mut groups = state.backup_groups(self.plan);
         queue.retain_new(&mut groups);
         for group in groups {
@@ -174,7 +215,7 @@ impl BackupAttempt<'_> {
             }
             let last = group.iter().filter_map(|one| one.record.backup.as_deref());
             let done = Vec::from_iter(last.filter(|last| self.plan.can_skip(last, now)));
-            if done.len() == group.len() && commands.is_empty() && state.has(Rule::BackupParts) {
+            if done.len() == group.len() && commands.is_empty() && may_skip {
                 series.saved.extend(done.iter().map(|last| last.series.clone()));
                 continue;
             }
@@ -183,13 +224,20 @@ impl BackupAttempt<'_> {
         }
     }
 
-    fn add_saved(
+    /// The number of attempts before this one.
+    fn retry(&self) -> usize {
+        self.plan.running().map_or(0, |run| run.retry as usize)
+    }
+
+    /// Counts a group as saved, and records that.
+    async fn add_saved(
         &self,
         report: &mut BackupReport,
         series: &mut SavedSeries,
-        mut reply: WorkerReply,
-        saved: &[SavedCopy],
-    ) {
+        group: SavedGroup,
+    ) -> Result<(), BackupRunError> {
+        let SavedGroup { mut reply, copies: saved } = group;
+        series.node = saved.first().map(|one| one.copy.node.clone());
         // A copy that is saved again counts once.
         if saved.iter().all(|one| series.saved.contains(&one.backup.series)) {
             reply.snapshots.clear();
@@ -210,6 +258,7 @@ impl BackupAttempt<'_> {
                 report.warning = Some(one_line(&changed.to_string()));
             }
         }
+        self.record(report.clone(), saved).await
     }
 
     /// Adds the errors for volumes that the run could not know.
@@ -240,10 +289,11 @@ impl BackupAttempt<'_> {
         error: BackupRunError,
     ) -> BackupRunError {
         let text = error.to_string();
-        let Some(cause) = text.strip_suffix("--live") else { return error };
+        let dump = legacy::before_dump_advice(&text);
+        let Some(cause) = dump.or(legacy::before_live_advice(&text)) else { return error };
         let name = self.largest(group).await.unwrap_or("NAME");
         let exclude = format!("--exclude-volume {name}");
-        BackupRunError::WithRemedy(if cause.ends_with("--before with ") {
+        BackupRunError::WithRemedy(if dump.is_some() {
             format!("{cause}{exclude}")
         } else {
             format!(
