@@ -1,8 +1,8 @@
 //! Backups: what is saved to which restic repository and when, and how the last runs have ended.
 
+mod exceptions;
 mod expiry;
 mod lineage;
-mod exceptions;
 mod losses;
 mod retries;
 mod snapshots;
@@ -13,11 +13,11 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::exceptions::{ChangedFiles, VolumeException};
 pub use self::expiry::{
     ExpiryDecision, ExpiryGuard, ExpiryOutcome, ExpiryQuery, OtherWriter, RemovedSnapshots,
 };
 pub use self::lineage::SnapshotLineage;
-pub use self::exceptions::{ChangedFiles, VolumeException};
 pub use self::losses::{BackupLosses, SavedSize, VolumeLoss};
 pub use self::snapshots::{
     BackupItem, BackupItemKind, BackupRetention, BackupSnapshot, KeptPeriods,

@@ -237,14 +237,12 @@ impl State {
             return Ok(());
         }
         match command {
-            Command::ChangeBackup(change) => match change.action {
-                BackupAction::Run
-                | BackupAction::AcceptLoss(_)
-                | BackupAction::Put { start: true, .. } => {
-                    conflict(format!("backups are {REHEARSAL_WAIT}"))
-                }
-                _ => Ok(()),
-            },
+            Command::ChangeBackup(change)
+                if change.action.starts_run()
+                    || matches!(change.action, BackupAction::Put { start: true, .. }) =>
+            {
+                conflict(format!("backups are {REHEARSAL_WAIT}"))
+            }
             Command::ChangeSource(change) => match change.action {
                 SourceAction::Put(_)
                 | SourceAction::Resume

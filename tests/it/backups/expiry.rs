@@ -114,6 +114,15 @@ fn only_own_snapshots_expire_until_the_repository_is_taken_over() {
         assert_eq!(decision.outcome.held(), held, "{clusters}");
         assert_eq!(decision.outcome.other.map(|it| it.is_concurrent), is_concurrent, "{clusters}");
     }
+    // A writer without an ID stays known after the snapshots before its own have expired.
+    let mut all = written_by("11--1");
+    let found = query(ExpiryGuard::default()).decide(&all).outcome;
+    let later = query(ExpiryGuard { found, ..ExpiryGuard::default() });
+    assert!(later.decide(&all[..4]).ids.is_empty());
+    for one in &mut all[2..4] {
+        one.items[0].series = "unknown".to_owned();
+    }
+    assert_eq!(query(ExpiryGuard::default()).decide(&all).ids.concat(), "4");
     let failed = ExpiryQuery { only: Some(BTreeSet::new()), ..query(ExpiryGuard::default()) };
     assert!(failed.decide(&written_by("1111")).ids.is_empty());
 }

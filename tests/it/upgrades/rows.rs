@@ -31,7 +31,6 @@ const NESTED: [(&str, &str); 20] = [
 const PLAIN: [&str; 8] =
     ["Anomaly", "Author", "Backup", "BackupPlan", "DroppedVolume", "Pool", "Proxy", "RestorePause"];
 
-
 /// The row that contains that of a table.
 const SAME_ALERT: &str = "SameAlert";
 

@@ -101,7 +101,10 @@ fn a_suspension_ends_the_run_and_lasts_until_a_takeover() {
         assert!(site.apply(Command::from(RoleChange::Bind(binding("ann")))));
         site.put("bob", false, BackupSpec::example());
         site.0 = snapshot::read(&mut bytes_of(&site.0).as_slice()).unwrap();
-        assert!(site.is_suspended() && !site.apply(BackupAction::Run.on(&backup())));
+        let due = BackupAction::Due { after: Some(site.plan().runs[0].id), retry: 0 };
+        for action in [BackupAction::Run, BackupAction::AcceptExpiry, due] {
+            assert!(site.is_suspended() && !site.apply(action.on(&backup())));
+        }
         site.put("bob", true, BackupSpec::example());
         assert!(!site.is_suspended() && site.apply(BackupAction::Run.on(&backup())));
     }

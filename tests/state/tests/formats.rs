@@ -167,6 +167,7 @@ pub(super) fn later_commands() -> Vec<Command> {
         BackupAction::Compared { run: 1, open: vec![Default::default()], repaired: Vec::new() }
             .on(&backup),
         BackupAction::AcceptLoss("data".into()).on(&backup),
+        BackupAction::Suspend.on(&backup),
         BackupAction::AcceptExpiry.on(&backup),
     ];
     [

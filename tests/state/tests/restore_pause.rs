@@ -121,13 +121,18 @@ fn a_rehearsal_lasts_until_it_is_resumed_which_leaves_an_operators_pauses() {
     assert_eq!(paused(&state), ALL);
     let waits = ["once", "own"].map(|name| state.is_batch_paused(state.job(&id(name)).unwrap()));
     assert_eq!(waits, [true, false]);
-    let by_hand = [BackupAction::Run.on(&backup("on")), SourceAction::Resume.on(&source("on"))];
-    assert_eq!(codes(&run(&mut state, by_hand)), [Some(RejectedCode::Conflict); 2]);
+    let by_hand = [
+        BackupAction::Run.on(&backup("on")),
+        BackupAction::AcceptExpiry.on(&backup("on")),
+        SourceAction::Resume.on(&source("on")),
+    ];
+    assert_eq!(codes(&run(&mut state, by_hand)), [Some(RejectedCode::Conflict); 3]);
 
     apply(&mut state, [Command::ResumeRestore]);
     assert!(!state.is_rehearsal());
     assert_eq!(paused(&state), "");
     assert!(state.pools().all().all(|pool| !pool.paused));
+    assert!(state.backup_plans().all().all(|plan| plan.expiry.is_guest));
     for (name, stays) in [("on", false), ("off", true)] {
         assert_eq!(state.backup_plans().get(&backup(name)).unwrap().is_paused, stays);
         assert_eq!(state.sources().get(&source(name)).unwrap().suspension.is_some(), stays);

@@ -102,6 +102,9 @@ pub struct ExpiryOutcome {
     /// The number of expired snapshots that stay since they may be another cluster's.
     pub foreign: u64,
     pub other: Option<OtherWriter>,
+    /// The time of the oldest snapshot without an ID that may be another cluster's. The next run
+    /// needs it, since the cluster's own snapshots that show this expire.
+    pub unmarked_since: Option<Timestamp>,
 }
 
 impl ExpiryOutcome {
@@ -209,9 +212,12 @@ pub struct ExpiryDecision {
 }
 
 impl ExpiryQuery {
-    /// The cluster's own snapshots. One without an ID is another's if it follows one with this
-    /// cluster's ID, unless its node could not do better.
+    /// The cluster's own snapshots. One without an ID is another's if this cluster had begun to
+    /// mark its series, or to mark others and does not know that one, unless its node is too old.
     fn own<'s>(&self, all: &'s [BackupSnapshot]) -> BTreeMap<&'s str, Timestamp> {
+        let with_id = all.iter().filter(|one| one.writer() == Some(self.cluster));
+        let known = with_id.flat_map(|one| &one.items).map(|item| &item.series);
+        let known = BTreeSet::from_iter(known.chain(&self.current).map(String::as_str));
         let mut marked = BTreeSet::<&str>::new();
         let mut own = BTreeMap::new();
         for one in all.iter().rev() {
@@ -223,9 +229,10 @@ impl ExpiryQuery {
                 }
                 Some(_) => false,
                 None if self.guard.is_guest => false,
-                None => {
-                    self.older_nodes.contains(&one.host) || !series.any(|it| marked.contains(it))
-                }
+                None if self.older_nodes.contains(&one.host) => true,
+                None if self.guard.found.unmarked_since.is_some_and(|at| at <= one.at) => false,
+                None if marked.is_empty() => true,
+                None => series.all(|it| known.contains(it) && !marked.contains(it)),
             };
             if is_own {
                 own.insert(one.id.as_str(), one.at);
@@ -268,6 +275,8 @@ impl ExpiryQuery {
                 outcome.removed = Some(RemovedSnapshots { count, oldest: one.at, newest });
             }
         }
+        let unmarked = named.iter().filter(|one| one.writer().is_none() && is_foreign(one));
+        outcome.unmarked_since = unmarked.map(|one| one.at).min();
         let began = own.values().min();
         outcome.other = all.iter().filter(|one| is_foreign(one)).find_map(|one| {
             let cluster = one.writer();

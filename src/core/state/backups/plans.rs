@@ -83,6 +83,11 @@ impl BackupAction {
     pub fn on(self, id: &BackupId) -> Command {
         Command::ChangeBackup(Box::new(BackupChange { id: id.clone(), action: self }))
     }
+
+    /// Whether it asks for a run of a backup that exists.
+    pub(crate) fn starts_run(&self) -> bool {
+        matches!(self, Self::Run | Self::Due { .. } | Self::AcceptLoss(_) | Self::AcceptExpiry)
+    }
 }
 
 impl Change for BackupChange {
@@ -103,10 +108,10 @@ impl Change for BackupChange {
                 Rule::BackupLosses.format()
             }
             BackupAction::Suspend => Rule::OrderAuthors.format(),
-            BackupAction::Put { ref spec, .. } if spec.has_part_settings() => {
+            BackupAction::Put { spec, .. } if spec.has_part_settings() => {
                 Rule::BackupParts.format()
             }
-            BackupAction::Report { ref report, .. } if !report.changed.is_empty() => {
+            BackupAction::Report { report, .. } if !report.changed.is_empty() => {
                 Rule::BackupParts.format()
             }
             _ => Rule::VolumeBackups.format(),
@@ -133,7 +138,8 @@ impl Change for BackupChange {
             }
             _ => known.ok_or_else(|| Rejected::not_found("backup", id))?,
         };
-        if matches!(self.action, BackupAction::Run | BackupAction::AcceptLoss(_)) {
+        // A put may be the takeover. If it is not, the leader ends its run without an attempt.
+        if self.action.starts_run() {
             context.state.check_not_suspended(&plan, context.stamp.at)?;
         }
         let running = plan.running().map(|run| run.id);

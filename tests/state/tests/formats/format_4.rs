@@ -232,7 +232,6 @@ fn backups(log: &mut Log) {
             uploaded_bytes: 8,
             longest_pause: Millis(7),
             errors,
-            changed: Vec::new(),
             warning: Some("slow".into()),
             ..BackupReport::default()
         };

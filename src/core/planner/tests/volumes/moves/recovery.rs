@@ -32,7 +32,6 @@ fn saved(id: &str, at: Timestamp, volumes: &[(&str, &str)]) -> BackupSnapshot {
         at,
         host: "n0".into(),
         bytes: 100,
-        may_be_torn: false,
         items,
         ..BackupSnapshot::default()
     }
