@@ -59,7 +59,7 @@ pub static PAGES: &[Page] = pages! {
         "traces"
     }
     "Operate" {
-        "operations" ("pools" "hosts" "automation") "backup" ("scheduled-backups") "upgrade"
+        "operations" ("pools" "hosts" "automation") "backup" "scheduled-backups" "upgrade"
         "troubleshooting"
     }
     "People" {

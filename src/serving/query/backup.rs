@@ -16,7 +16,8 @@ use crate::state::authors::StandingOrder;
 use crate::state::backups::BackupSource;
 use crate::state::{Job, State};
 use crate::view::backup::{
-    BackupChangedRow, BackupLossRow, BackupRemovedRow, BackupRow, BackupRunRow, BackupRunState, BackupSettings, BackupSnapshotRow, BackupState, BackupVolumeRow, RestoreBackup,
+    BackupChangedRow, BackupLossRow, BackupRemovedRow, BackupRow, BackupRunRow, BackupRunState,
+    BackupSettings, BackupSnapshotRow, BackupState, BackupVolumeRow, RestoreBackup,
 };
 use crate::view::time::Time;
 use crate::view::volume::matches_name;
@@ -24,7 +25,7 @@ use crate::view::volume::matches_name;
 /// Warnings of a backup.
 const WARNINGS_SHOWN: usize = 10;
 
-fn settings(spec: &BackupSpec) -> BackupSettings {
+pub fn settings(spec: &BackupSpec) -> BackupSettings {
     let (cron, every) = match &spec.schedule.times {
         Recurrence::Cron(cron) => (Some(cron.to_string()), None),
         Recurrence::Every { period, .. } => (None, Some(period.to_string())),

@@ -98,6 +98,13 @@ fn all_hosts_are_lost_and_every_saved_row_returns() {
     lost.ok();
     shell.run(&block("orch snapshot resume")).ok();
     shell.run("orch secret get token").ok().says(&["hunter2"]);
+
+    // Only a cluster that has taken over is fetched unasked in a second disaster.
+    let fetch = block("--from").replace("saved", "again");
+    let fetch = fetch.replace("orch snapshot restore", "#");
+    shell.run(&fetch).code(1).says(&["has not taken over"]);
+    shell.run(&block("cluster --accept-expiry")).ok();
+    shell.run(&fetch).ok().says(&["an earlier cluster"]);
 }
 
 /// A node with an engine of its own, which ends with the result.

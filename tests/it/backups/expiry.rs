@@ -176,4 +176,19 @@ fn a_rehearsal_and_a_shorter_retention_remove_nothing_until_that_is_accepted() {
     site.run(&format!("orch backup put b {flags}; orch backup run b"))
         .ok()
         .says(&["6 weekly", &removed]);
+    an_older_program_gets_no_later_setting_and_drops_none(&site);
+}
+
+fn an_older_program_gets_no_later_setting_and_drops_none(site: &BackupSite) {
+    let http = site.cluster.http("s1");
+    let headers = [("user-agent", "orch/0.4.0"), ("content-type", "application/json")];
+    let send = |method: &str, path: &str, body: String| {
+        http.send(method, path, &headers, body.into_bytes()).unwrap().ok().value()
+    };
+    let mut settings = send("GET", "/v1/backups/b", String::new())["settings"].take();
+    assert!(settings.get("keep_weekly").is_none(), "{settings}");
+    assert_eq!(send("GET", "/v1/backups", String::new())["items"][0]["settings"], settings);
+    settings["keep_last"] = 7.into();
+    send("PUT", "/v1/backups/b", serde_json::json!({ "settings": settings }).to_string());
+    site.run("orch backup status b").ok().says(&["6 weekly", "the last 7"]);
 }

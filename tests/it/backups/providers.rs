@@ -64,7 +64,8 @@ fn every_dialect_of_s3_works_or_fails_with_its_own_message() {
 
     let put = "orch backup put b --cluster --to $T --password-file pw --every 3650d";
     let created = run(OnlyVirtualHost, &format!("{put}; judge -o s3.bucket-lookup=dns"));
-    created.ok().says(&["AWS_SESSION_TOKEN expires"]);
+    assert!(!created.ok().stderr.contains("AWS_SESSION_TOKEN"), "a needless token may be stale");
+    run(OnlyToken("fresh"), put).ok().says(&["AWS_SESSION_TOKEN expires"]);
     // Only the proxy knows this name.
     run(Moved(307, "far.test"), "orch backup run b").ok();
     let rows = run(Amazon, "snapshots").ok().json();

@@ -5,14 +5,17 @@ use std::fmt::Display;
 use std::str::FromStr;
 
 use axum::extract::State;
+use axum::http::HeaderMap;
 use axum::{Extension, Json};
 use zeroize::Zeroizing;
 
+use super::older_callers::combine;
 use super::retention::{retention_of, review};
-use super::{check_change, id_of, written};
+use super::{check_change, id_of, may_see, written};
 use crate::api::volumes::catalog::VolumeCatalog;
 use crate::control::{Caller, Context, Problem};
 use crate::http::extract::{JsonBody, NoIdempotencyKey, Params, PathParam};
+use crate::http::older_program::OlderProgram;
 use crate::http::reply::ProblemResponse;
 use crate::http::routes::{Route, route};
 use crate::limits::{
@@ -216,12 +219,19 @@ pub(crate) async fn put_backup(
     PathParam(name): PathParam<BackupName>,
     Params(query): Params<BackupProject>,
     NoIdempotencyKey: NoIdempotencyKey,
-    JsonBody(request): JsonBody<PutBackup>,
+    headers: HeaderMap,
+    JsonBody(mut request): JsonBody<PutBackup>,
 ) -> Result<Json<BackupWritten>, ProblemResponse> {
     let id = id_of(name, &query)?;
     let catalog = VolumeCatalog::read(&context).await?;
-    let mut spec = spec_of(&catalog, &caller, &id, &request.settings)?;
     let state = &catalog.state;
+    if OlderProgram::of(&headers).is_some()
+        && let Some(plan) = state.backup_plans().get(&id)
+        && may_see(&caller, plan)
+    {
+        request.settings = combine(request.settings, crate::query::backup::settings(&plan.spec));
+    }
+    let mut spec = spec_of(&catalog, &caller, &id, &request.settings)?;
     if !state.has(Rule::VolumeBackups) {
         let format = Rule::VolumeBackups.format();
         let detail =

@@ -14,7 +14,7 @@ use crate::context::Context;
 use crate::failure::{Exit, Failure};
 use crate::output::note;
 use crate::verbs::{check_new, is_found};
-use crate::view::backup::{BackupSettings, PutBackup};
+use crate::view::backup::{BackupSettings, BackupWritten, PutBackup};
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
@@ -22,8 +22,8 @@ use crate::view::backup::{BackupSettings, PutBackup};
   orch backup put shop -p shop --cron '30 2 * * *' --keep 90d
   orch backup put shop -p shop --before 'db=pg_dumpall -U postgres -f /dumps/all.sql'
 Settings that are not named stay as they are. With --to, S3's key is read from AWS_ACCESS_KEY_ID,
-AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN. Keep the password outside the cluster: nothing can
-replace it.")]
+AWS_SECRET_ACCESS_KEY and, if it needs that, AWS_SESSION_TOKEN. Keep the password outside the
+cluster: nothing can replace it.")]
 pub(super) struct PutBackupArgs {
     #[command(flatten)]
     backup: BackupRef,
@@ -100,12 +100,27 @@ pub(super) fn read_password(path: &Path) -> Result<String, Failure> {
     Ok(text.trim_start_matches('\u{feff}').trim().to_owned())
 }
 
-/// The access key's ID, its secret and its session token.
-pub(super) fn s3_key() -> [Option<String>; 3] {
-    let read = |name: &str| std::env::var(name).ok();
-    let id = read("AWS_ACCESS_KEY_ID");
-    let token = read("AWS_SESSION_TOKEN").filter(|token| id.is_some() && !token.is_empty());
-    [id, read("AWS_SECRET_ACCESS_KEY"), token]
+pub(super) fn s3_key() -> [Option<String>; 2] {
+    ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"].map(|name| std::env::var(name).ok())
+}
+
+/// Passes `AWS_SESSION_TOKEN` only after an attempt without it has failed, since a shell may have
+/// a stale token beside a permanent key.
+pub(super) async fn try_session_token<T, F: Future<Output = Result<T, Failure>>>(
+    has_s3_key: bool,
+    attempt: impl Fn(Option<String>) -> F,
+) -> Result<T, Failure> {
+    let token = std::env::var("AWS_SESSION_TOKEN").unwrap_or_default();
+    let mut first = match attempt(None).await {
+        Err(failure) if has_s3_key && !token.is_empty() => failure,
+        result => return result,
+    };
+    attempt(Some(token)).await.map_err(|second| {
+        if second.message != first.message {
+            first.message = format!("{first}; with AWS_SESSION_TOKEN: {second}");
+        }
+        first
+    })
 }
 
 pub(super) async fn run(args: PutBackupArgs, context: &Context) -> Result<(), Failure> {
@@ -149,8 +164,7 @@ pub(super) async fn run(args: PutBackupArgs, context: &Context) -> Result<(), Fa
         old.volumes = args.volume.into_iter().filter(|name| !name.is_empty()).collect();
     }
     let is_s3 = args.to.as_ref().is_some_and(|to| to.starts_with("s3:"));
-    let [access_key_id, secret_access_key, session_token] =
-        if is_s3 { s3_key() } else { [None, None, None] };
+    let [access_key_id, secret_access_key] = if is_s3 { s3_key() } else { [None, None] };
     let is_same_target = args.to.as_ref().is_none_or(|to| *to == old.to);
     let settings = BackupSettings {
         region: if is_same_target { args.region.or(old.region) } else { args.region },
@@ -167,14 +181,25 @@ pub(super) async fn run(args: PutBackupArgs, context: &Context) -> Result<(), Fa
         ..old
     };
     let password = args.password_file.as_deref().map(read_password).transpose()?;
-    let request = PutBackup { settings, password, access_key_id, secret_access_key, session_token };
-    let call = args.backup.call(Method::PUT, &[]).json(&request)?;
-    let written = context.client.json(call.without_key().without_timeout()).await?;
-    if request.session_token.is_some() {
-        note(
-            "note: runs and restores fail once AWS_SESSION_TOKEN expires; repeat put with --to and a new or permanent key before then",
-        );
-    }
+    let request =
+        PutBackup { settings, password, access_key_id, secret_access_key, session_token: None };
+    let attempt = |session_token: Option<String>| {
+        let has_token = session_token.is_some();
+        let body = PutBackup { session_token, ..request.clone() };
+        let call = args.backup.call(Method::PUT, &[]).json(&body);
+        async move {
+            let call = call?.without_key().without_timeout();
+            let written: BackupWritten = context.client.json(call).await?;
+            if has_token {
+                note(
+                    "note: runs and restores fail once AWS_SESSION_TOKEN expires; repeat put with \
+                     --to and a new or permanent key before then",
+                );
+            }
+            Ok::<_, Failure>(written)
+        }
+    };
+    let written = try_session_token(request.access_key_id.is_some(), attempt).await?;
     if request.password.is_some() {
         note(
             "note: keep the password outside the cluster; once that is lost, nothing else opens the backup",

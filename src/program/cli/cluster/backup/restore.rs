@@ -13,7 +13,7 @@ use reqwest::{Method, StatusCode};
 use tokio::sync::{mpsc, watch};
 
 use super::BackupRef;
-use super::put::{read_password, s3_key};
+use super::put::{read_password, s3_key, try_session_token};
 use crate::client::read_json;
 use crate::context::Context;
 use crate::failure::Failure;
@@ -84,8 +84,19 @@ pub(super) struct RestoreBackupArgs {
     dir: Option<PathBuf>,
 }
 
+struct OpenedRepository {
+    reply: WorkerReply,
+    /// The session token, if S3's key needs one.
+    session_token: Option<String>,
+}
+
 impl DirectAccess {
-    async fn run(&self, key: String, task: WorkerTask) -> Result<WorkerReply, Failure> {
+    async fn run(
+        &self,
+        key: String,
+        session_token: Option<String>,
+        task: WorkerTask,
+    ) -> Result<WorkerReply, Failure> {
         let from = self.from.as_deref().unwrap_or_default();
         let location = match from.parse() {
             _ if !from.contains(':') => RepositoryLocation::Directory(from.into()),
@@ -96,7 +107,7 @@ impl DirectAccess {
             }
             Err(why) => return Err(Failure::usage(format!("--from: {why}"))),
         };
-        let [id, secret, session_token] = s3_key();
+        let [id, secret] = s3_key();
         let credentials = RepositoryCredentials { key, s3: id.zip(secret), session_token };
         if credentials.s3.is_none() && matches!(location, RepositoryLocation::S3(_)) {
             return Err(Failure::usage("--from: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"));
@@ -120,13 +131,21 @@ impl DirectAccess {
         done.map_err(|why| Failure::failed(format!("{from}: {why}")))
     }
 
-    async fn open(&self) -> Result<WorkerReply, Failure> {
+    async fn open(&self) -> Result<OpenedRepository, Failure> {
         let password = read_password(self.password_file.as_deref().unwrap_or(Path::new("")))?;
-        self.run(String::new(), WorkerTask::Open { password, may_create: false }).await
+        let attempt = |session_token: Option<String>| {
+            let task = WorkerTask::Open { password: password.clone(), may_create: false };
+            async move {
+                let reply = self.run(String::new(), session_token.clone(), task).await?;
+                Ok::<_, Failure>(OpenedRepository { reply, session_token })
+            }
+        };
+        let is_s3 = self.from.as_ref().is_some_and(|from| from.starts_with("s3:"));
+        try_session_token(is_s3, attempt).await
     }
 
     pub(super) async fn snapshots(&self) -> Result<BackupSnapshots, Failure> {
-        let WorkerReply { snapshots, damaged, .. } = self.open().await?;
+        let WorkerReply { snapshots, damaged, .. } = self.open().await?.reply;
         Ok(BackupSnapshots { items: snapshots.iter().map(Into::into).collect(), damaged })
     }
 }
@@ -208,7 +227,7 @@ fn report(done: &BackupRestored, context: &Context) -> Result<(), Failure> {
 async fn fetch_cluster(args: &RestoreBackupArgs, context: &Context) -> Result<(), Failure> {
     let into =
         args.dir.as_ref().ok_or_else(|| Failure::usage("--from: add --dir DIR for the files"))?;
-    let opened = args.direct.open().await?;
+    let OpenedRepository { reply: opened, session_token } = args.direct.open().await?;
     opened.check_last(args.snapshot.is_some(), context.output.now).map_err(Failure::failed)?;
     let all = &opened.snapshots[..];
     let named = args.snapshot.as_ref().map(|id| BackupSnapshot::find(all, id)).transpose();
@@ -234,7 +253,7 @@ async fn fetch_cluster(args: &RestoreBackupArgs, context: &Context) -> Result<()
         into: into.clone(),
         allow_damaged: false,
     };
-    let restored = args.direct.run(opened.key.clone(), task).await;
+    let restored = args.direct.run(opened.key.clone(), session_token, task).await;
     restored.inspect_err(|_| drop(std::fs::remove_dir_all(into)))?;
     let top = into.join(&item.name);
     let moved =
