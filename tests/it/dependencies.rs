@@ -99,3 +99,24 @@ fn a_job_runs_on_the_nodes_of_the_one_that_it_is_placed_with() {
         if there && rows.iter().any(runs) { Ok(()) } else { Err(format!("{rows:?}")) }
     });
 }
+
+#[test]
+fn the_rollback_of_a_failed_migration_names_the_version_that_it_withdraws() {
+    let cluster = Cluster::single("process");
+    let release = |number: u32, migration: &str| {
+        let rest = format!(
+            "replicas: 1\ndepends_on: {{ migrate: completed }}\nupdate: {{ min_healthy: 0s }}\n\
+             environment: {{ RELEASE: r{number} }}\n"
+        );
+        let text =
+            format!("job: migrate\ncommand: ['{migration}']\n---\n{}", sleeper("web", &rest));
+        cluster.orch(&["run", &cluster.job_file(&text)])
+    };
+    release(1, "true").ok();
+    assert_ne!(release(2, "false").code, 0);
+    cluster
+        .orch(&["rollback", "migrate", "--to", "1"])
+        .ok()
+        .says(&["version 2 of web has not started and is withdrawn: web reverts to version 1"]);
+    cluster.orch(&["history", "web"]).ok().says(&["reverted"]);
+}

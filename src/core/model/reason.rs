@@ -166,6 +166,8 @@ reasons! {
     "secret_not_reverted" => SecretNotReverted {
         secret: Box<SecretId>, version: u64, reverts: bool, cause: Box<Reason>
     },
+    /// The version had not started when the batch job that it waited for was undone.
+    "migration_undone" => MigrationUndone { job: Box<str> },
     /// A deployment of Marathon's API has failed with that of a job.
     "plan_failed" => PlanFailed { job: Box<JobId>, cause: Box<Reason> },
 

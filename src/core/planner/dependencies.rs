@@ -7,8 +7,10 @@ use crate::model::dependency::{Dependency, DependencyCondition};
 use crate::model::deployment::DeploymentStatus;
 use crate::model::job::{JobKind, JobSpec, UpdateStrategy};
 use crate::model::name::JobId;
+use crate::model::source::ItemKey;
 use crate::model::time::Timestamp;
 use crate::state::restore_pause::REHEARSAL_WAIT;
+use crate::state::format::Rule;
 use crate::state::{Job, JobOutcome, State};
 
 /// Why a job has to wait for another one, as a clause: `db is not healthy yet (1 of 3 replicas
@@ -26,7 +28,7 @@ fn pending<'s>(state: &'s State, job: &'s Job) -> impl Iterator<Item = (&'s Depe
     let spec = job.spec();
     // Dependencies only order the start of a version, so that the failure of one job does not keep
     // the replicas of others from being replaced.
-    let may_wait = !spec.depends_on.is_empty() && first_placed_at(state, job).is_none();
+    let may_wait = !spec.depends_on.is_empty() && state.first_placed_at(job).is_none();
     let all = if may_wait { spec.depends_on.as_slice() } else { &[] };
     let all = all.iter().filter(move |needed| applies(state, job, needed));
     all.filter_map(|needed| Some((needed, unmet_reason(state, spec, needed)?)))
@@ -34,6 +36,10 @@ fn pending<'s>(state: &'s State, job: &'s Job) -> impl Iterator<Item = (&'s Depe
 
 /// Whether a dependency holds for the job's current version.
 fn applies(state: &State, job: &Job, needed: &Dependency) -> bool {
+    if needed.until == DependencyCondition::Completed && job.current().skips_migrations {
+        // Otherwise a failed migration would block the way back.
+        return false;
+    }
     match job.plan() {
         // In Marathon, dependencies ordered only what one deployment changed.
         Some(plan) if needed.optional => state.marathon().holder(&needed.job) == Some(plan),
@@ -103,11 +109,11 @@ fn blocker(state: &State, job: &Job, until: DependencyCondition) -> Option<Block
     has_failed.then_some(Blocker::Failed)
 }
 
-/// When the first replica of the current version was placed.
-fn first_placed_at(state: &State, job: &Job) -> Option<Timestamp> {
-    let id = job.spec().id();
-    let of_this = state.allocs_of(&id).filter(|alloc| job.runs_current(alloc.version));
-    of_this.map(|alloc| alloc.created_at).min()
+/// Whether a batch job of a source has completed, and expired since. A sync does not run it again.
+fn has_expired_complete(state: &State, id: &JobId) -> bool {
+    let owner = state.sources().owner(&id.project, &ItemKey::Job(id.name.clone()));
+    state.has(Rule::Releases)
+        && owner.is_some_and(|(_, item)| !item.has_failed && !item.orphaned && item.drift.is_none())
 }
 
 /// Since when the current version could start; none if it depends on no job.
@@ -120,7 +126,7 @@ pub(super) fn unblocked_since(state: &State, job: &Job) -> Option<Timestamp> {
         let allocs = state.allocs_of(&needed.job);
         allocs.map(|alloc| alloc.ready_since.max(alloc.changed_at)).max()
     };
-    first_placed_at(state, job).or_else(|| spec.depends_on.iter().filter_map(changed).max())
+    state.first_placed_at(job).or_else(|| spec.depends_on.iter().filter_map(changed).max())
 }
 
 /// Whether `spec` finds `needed` on a cluster network by a name that has only ready replicas.
@@ -143,6 +149,11 @@ pub fn unmet_reason(state: &State, spec: &JobSpec, needed: &Dependency) -> Optio
     let Some(job) = state.job(&needed.job) else {
         if needed.optional {
             // The job declares that it can run without the other.
+            return None;
+        }
+        if needed.until == DependencyCondition::Completed
+            && has_expired_complete(state, &needed.job)
+        {
             return None;
         }
         return Some(format!("there is no job {name} yet"));

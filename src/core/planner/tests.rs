@@ -29,6 +29,7 @@ mod deployments;
 mod fleet_view;
 mod images;
 mod incremental;
+mod migrations;
 mod networks;
 mod node_faults;
 mod offers;

@@ -378,18 +378,22 @@ impl ApplyContext<'_> {
         let Some(from) = back else { return Ok(Reply::Done) };
         let mut job = (*job).clone();
         job.stable = Some(from);
+        self.revert_job(&job_id, &mut job, Reversion { to: from, reverts: Some(id) });
+        Ok(Reply::Done)
+    }
+
+    /// Makes an earlier version the current one, without the checks of a rollback.
+    pub(super) fn revert_job(&mut self, id: &JobId, job: &mut Job, back: Reversion) {
         // The number of replicas stays as it was scaled since.
         let scaled = job.replicas_owned()
-            || job.versions.iter().any(|v| v.version > from && v.change == JobChange::Scaled);
-        let mut spec = (**job.spec_of(from)).clone();
+            || job.versions.iter().any(|v| v.version > back.to && v.change == JobChange::Scaled);
+        let mut spec = (**job.spec_of(back.to)).clone();
         if let (true, JobKind::Service { replicas: now }, JobKind::Service { replicas }) =
             (scaled, job.kind_for(&spec), &mut spec.kind)
         {
             *replicas = now;
         }
-        let back = Some(Reversion { to: from, reverts: Some(id) });
-        self.push_version(&job_id, &mut job, Arc::new(spec), JobChange::Reverted, back);
-        Ok(Reply::Done)
+        self.push_version(id, job, Arc::new(spec), JobChange::Reverted, Some(back));
     }
 
     /// A secret that a version takes and that was written since, with the number of its earlier value.

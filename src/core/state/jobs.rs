@@ -18,6 +18,7 @@ use super::expose::route_count;
 use super::format::Rule;
 use super::images::ImagePins;
 use super::incidents::FailureHistory;
+use super::migrations::Withdrawal;
 use super::ownership::SeparationExceptions;
 use super::projects::SpecOrigin;
 use super::{ApplyContext, Event, JobChange, Rejected, RejectedCode, Reply, State, cost};
@@ -122,6 +123,19 @@ pub struct JobVersion {
     /// The commit, if a source has created it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub commit: Option<Arc<SourceCommit>>,
+    /// See [`Self::submitted_as`]; none below format 5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) submitted_as: Option<u64>,
+    /// It waits for no job to complete: it goes back to an earlier version, or continues one that
+    /// was healthy.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub skips_migrations: bool,
+    /// It is of a batch job, and had completed when the next version came.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub had_completed: bool,
+    /// The versions of other jobs that were withdrawn because this one went back.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub withdrawn: Vec<Withdrawal>,
 }
 
 /// The outcome of a batch job.
@@ -178,9 +192,12 @@ impl Job {
     }
 
     /// The version to which a rollback goes: `to`, or the last healthy one that runs something else
-    /// or has other rules for its routes.
+    /// or has other rules for its routes; of a batch job, the last other one that has completed.
     pub fn rollback_target(&self, to: Option<u64>) -> Option<&JobVersion> {
         let is_target = |known: &&JobVersion| {
+            if known.had_completed {
+                return known.submitted_as() != self.current().submitted_as();
+            }
             known.was_healthy
                 && !(self.runs_current(known.version)
                     && known.spec.route_rules().eq(self.spec().route_rules()))
@@ -266,8 +283,9 @@ impl State {
         // The version of a successful run is needed to tell whether it counts.
         let counts =
             |alloc: &&Arc<Allocation>| !alloc.ended() || alloc.status == AllocStatus::Complete;
-        let used: BTreeSet<u64> =
+        let mut used: BTreeSet<u64> =
             self.allocs_of(id).filter(counts).map(|alloc| alloc.version).collect();
+        used.extend(job.last_completed().map(|known| known.version));
         let in_use = |version: u64| stable == Some(version) || used.contains(&version);
         while job.versions.len() > JOB_VERSIONS_KEPT {
             let last = job.versions.len() - 1;
@@ -369,6 +387,10 @@ impl ApplyContext<'_> {
                 at,
                 change: JobChange::Created,
                 marathon,
+                submitted_as: self.state.has(Rule::Migrations).then_some(1),
+                skips_migrations: false,
+                had_completed: false,
+                withdrawn: Vec::new(),
             };
             let mut job = Job {
                 failures: None,
@@ -521,6 +543,14 @@ impl ApplyContext<'_> {
             job.begun = Some(version);
         }
         job.scaling = self.next_scaling(Some(&*job), &spec, is_replaced);
+        let has_migrations = self.state.has(Rule::Migrations);
+        let submitted_as = has_migrations.then(|| job.next_submitted_as(&spec, change, back));
+        let skips_migrations = has_migrations && job.next_skips_migrations(change, back);
+        let goes_back = has_migrations && job.goes_back(&spec, change, back);
+        let withdrawn = if goes_back { self.find_withdrawals(id) } else { Vec::new() };
+        if let Some(current) = job.versions.last_mut() {
+            current.had_completed = has_migrations && job.outcome == Some(JobOutcome::Complete);
+        }
         job.versions.push(JobVersion {
             version,
             runs_as,
@@ -531,6 +561,10 @@ impl ApplyContext<'_> {
             at,
             change,
             marathon,
+            submitted_as,
+            skips_migrations,
+            had_completed: false,
+            withdrawn: withdrawn.clone(),
         });
         job.stopped = false;
         job.purged = false;
@@ -545,6 +579,7 @@ impl ApplyContext<'_> {
         } else if other_files || other_writers || other_hosts {
             self.resend_orders(id, &Reason::ConfigChanged, false);
         }
+        self.withdraw(id, &withdrawn);
         if is_replaced {
             self.restart_dependents(id);
         }
@@ -603,44 +638,6 @@ impl ApplyContext<'_> {
         }
         job.volumes_left_on = None;
         self.push_version(id, &mut job, spec, JobChange::Restarted, None);
-        Ok(Reply::Job { version: job.current().version, changed: true })
-    }
-
-    /// Creates a version with other resources. Unlike a submission, it keeps rendered templates,
-    /// pinned images, and the declaration as an app or pod.
-    pub(super) fn resize_job(
-        &mut self,
-        spec: &Arc<JobSpec>,
-        version: u64,
-        json: Option<&Arc<str>>,
-    ) -> Result<Reply, Rejected> {
-        let id = spec.id();
-        let mut job = self.require_job(&id)?;
-        if job.current().version != version {
-            let message = format!("job {id} has changed meanwhile; get new advice");
-            return Err(Rejected::new(RejectedCode::Conflict, message));
-        }
-        if !job.active() || !matches!(job.spec().kind, JobKind::Service { .. } | JobKind::System) {
-            let message =
-                format!("job {id} is not a running service or system job; change its job file");
-            return Err(Rejected::new(RejectedCode::Conflict, message));
-        }
-        let spec = self.check_exposed(&self.accept(spec, SpecOrigin::Stored)?)?;
-        if *job.spec() == spec {
-            return Ok(Reply::Job { version, changed: false });
-        }
-        let marathon = job.current().marathon.as_deref().map(|known| {
-            let at = self.stamp.at.max(known.version + Millis(1));
-            let json = json.unwrap_or(&known.json).clone();
-            Arc::new(Declaration {
-                json,
-                version: at,
-                configured_at: at,
-                plan: None,
-                ..known.clone()
-            })
-        });
-        self.push_declared(&id, &mut job, (spec, marathon), JobChange::Resized, None);
         Ok(Reply::Job { version: job.current().version, changed: true })
     }
 
@@ -711,6 +708,9 @@ impl ApplyContext<'_> {
 
     /// Stops a job, and marks it for removal with its anonymous volumes.
     pub(super) fn purge_job(&mut self, id: &JobId) -> Result<Reply, Rejected> {
+        if self.state.purge_withdraws(id) {
+            self.withdraw(id, &self.find_withdrawals(id));
+        }
         self.purge_volumes(id);
         self.stop_job(id, true)
     }

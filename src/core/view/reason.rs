@@ -30,6 +30,9 @@ impl Render for Reason {
                     cause.sentence()
                 )
             }
+            Self::MigrationUndone { job } => {
+                format!("withdrawn before its start, since {job} was rolled back or purged")
+            }
             Self::CanaryStep { detail }
             | Self::CanaryFailed { detail }
             | Self::NodeFault { detail }

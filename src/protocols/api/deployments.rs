@@ -4,11 +4,11 @@ use axum::extract::State;
 use axum::{Extension, Json};
 
 use super::jobs::job_changed_reply;
-use super::page;
 use super::view::Page;
 use super::view::deployment::{AbortRequest, DeploymentRow, RollbackRequest};
 use super::view::job::JobChanged;
 use super::view::query::{ConsistencyChoice, ListDeployments, ProjectWrite, Read, WriteHeaders};
+use super::{page, withdrawals};
 use crate::control::admission::{check_identity, check_rollback};
 use crate::control::{Caller, Context, Problem, blocking, project};
 use crate::http::extract::{
@@ -219,8 +219,10 @@ pub(super) async fn rollback_job(
     let target = state.job(&job).and_then(|known| known.rollback_target(ask.version));
     let warnings = target.map(|to| of_redeployment(&state, &to.spec));
     let command = Command::RollbackJob { job: job.clone(), to: ask.version };
-    let mut reply = job_changed_reply(job, context.propose(&caller, key, command).await?.reply)?;
-    reply.warnings = warnings.unwrap_or_default();
+    let applied = context.propose(&caller, key, command).await?.reply;
+    let withdrawn = withdrawals::of_reply(&context, &job, &applied).await;
+    let mut reply = job_changed_reply(job, applied)?;
+    reply.warnings = [warnings.unwrap_or_default(), withdrawn].concat();
     Ok(reply)
 }
 
@@ -242,7 +244,9 @@ pub(super) async fn restart_job(
     let state = context.consensus.views().borrow().state.clone();
     let warnings = state.job(&job).map(|known| of_redeployment(&state, known.spec()));
     let command = Command::RestartJob { job: job.clone() };
-    let mut reply = job_changed_reply(job, context.propose(&caller, key, command).await?.reply)?;
-    reply.warnings = warnings.unwrap_or_default();
+    let applied = context.propose(&caller, key, command).await?.reply;
+    let withdrawn = withdrawals::of_reply(&context, &job, &applied).await;
+    let mut reply = job_changed_reply(job, applied)?;
+    reply.warnings = [warnings.unwrap_or_default(), withdrawn].concat();
     Ok(reply)
 }

@@ -5,7 +5,6 @@ use axum::extract::State;
 use axum::http::{HeaderMap, HeaderValue, header};
 use axum::response::{IntoResponse, Response};
 
-use super::page;
 use super::proxies::add_port_problems;
 use super::view::Page;
 use super::view::graph::GraphRow;
@@ -13,6 +12,7 @@ use super::view::job::{JobChanged, JobRow, JobStatus, JobVersionRow, ScaleReques
 use super::view::query::{
     ListJobs, ListVersions, ProjectRead, ProjectWrite, ReadSpec, StopJob, WriteHeaders,
 };
+use super::{page, withdrawals};
 use crate::control::{Caller, Context, Problem, blocking, project};
 use crate::http::extract::{IdempotencyKey, JsonBody, ListScope, Params, PathParam};
 use crate::http::reply::{Indexed, ProblemResponse};
@@ -239,7 +239,11 @@ pub(super) async fn stop_job(
 ) -> Result<axum::Json<JobChanged>, ProblemResponse> {
     let job = JobId { project: project(query.project.as_deref())?, name };
     let command = Command::StopJob { job: job.clone(), purge: query.purge };
-    Ok(job_changed_reply(job, context.propose(&caller, key, command).await?.reply)?)
+    let withdrawn =
+        if query.purge { withdrawals::of_purge(&context, &job).await? } else { Vec::new() };
+    let mut reply = job_changed_reply(job, context.propose(&caller, key, command).await?.reply)?;
+    reply.warnings = withdrawn;
+    Ok(reply)
 }
 
 /// The response to a command that creates a version of a job.

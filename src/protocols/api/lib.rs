@@ -84,6 +84,7 @@ mod usage;
 mod variables;
 mod backups;
 mod volumes;
+mod withdrawals;
 mod zk;
 
 pub use self::openapi::openapi;

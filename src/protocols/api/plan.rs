@@ -245,6 +245,9 @@ impl DryRun {
             Some(job) if !job.active() => "start",
             Some(_) => "update",
         };
+        if before.is_some_and(|job| job.current().version != version) {
+            said.extend(super::withdrawals::of_version(&self.state, &id, version));
+        }
         // With what its project has filled in.
         let spec = self.state.job(&id).map_or(spec, |job| job.spec().clone());
         let in_place = self.state.job(&id).is_some_and(|job| {

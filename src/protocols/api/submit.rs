@@ -10,6 +10,7 @@ use super::images::{self, ImageChanges};
 use super::plan::rename_warnings;
 use super::view::job::{SubmitReply, SubmittedJob};
 use super::view::query::{ConsistencyChoice, Submit, WriteHeaders};
+use super::withdrawals;
 use crate::control::admission::{MissingSecret, admit};
 use crate::control::{Caller, Context, Problem, project};
 use crate::http::extract::{IdempotencyKey, Params, WholeBody, media_type, unsupported_media_type};
@@ -218,6 +219,7 @@ pub(super) async fn submit_jobs(
         let Reply::Job { version, changed } = outcome.reply else {
             return Err(Problem::internal("unexpected reply from the state machine (bug)").into());
         };
+        let id = spec.id();
         let job = SubmittedJob {
             project: spec.project.to_string(),
             job: spec.name.to_string(),
@@ -227,6 +229,7 @@ pub(super) async fn submit_jobs(
                 ignored[i].clone(),
                 of_file[i].clone(),
                 images[i].warnings.clone(),
+                withdrawals::of_reply(&context, &id, &outcome.reply).await,
                 warn(&context, spec, bytes).await?,
             ]
             .concat(),

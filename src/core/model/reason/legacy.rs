@@ -248,6 +248,7 @@ pub fn text_with(reason: &Reason, nested: fn(&Reason) -> String) -> String {
         ),
         // These never occur below format 3; their sentences are in `view::reason`.
         Reason::SecretNotReverted { .. }
+        | Reason::MigrationUndone { .. }
         | Reason::VolumeChanged { .. }
         | Reason::VolumeMoving { .. }
         | Reason::StartsFailing { .. }

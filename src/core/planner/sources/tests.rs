@@ -1,5 +1,6 @@
 //! Sources on a state, with the leader's steps and without Git.
 
+mod migrations;
 mod releases;
 
 use std::sync::Arc;

@@ -386,5 +386,8 @@ rules! {
         OrderAuthors,
         /// The state records what restores have paused, and whether the cluster is a rehearsal.
         RestorePauses,
+        /// A version records its submission, a rollback waits for no batch job, and the versions
+        /// that wait for one are withdrawn when it goes back.
+        Migrations,
     }
 }

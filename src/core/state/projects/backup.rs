@@ -117,6 +117,7 @@ impl ApplyContext<'_> {
         let bounds = bounds.unwrap_or_else(|| saved.clone());
         let settings = ProjectSettings { max: Default::default(), ..bounds.settings.clone() };
         self.state.put_project(Project { settings, ..bounds.clone() });
+        self.restore_migrations(part);
         for (id, job) in &part.jobs {
             self.state.check_not_framework(id)?;
             self.claim_restored(id, job);
@@ -132,6 +133,7 @@ impl ApplyContext<'_> {
             if job.active() {
                 let spec = self.accept(job.spec(), SpecOrigin::Stored)?;
                 self.store_job(&spec, job.current().marathon.clone())?;
+                self.restore_start(id, job);
             }
         }
         for table in self.state.tables_mut() {

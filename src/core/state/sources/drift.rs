@@ -7,9 +7,10 @@ use std::sync::Arc;
 
 use super::write::variable_item;
 use crate::alerts::AlertEvent;
+use crate::format::Rule;
 use crate::limits::PROJECT_SOURCES_MAX;
 use crate::model::job::JobKind;
-use crate::model::name::ProjectName;
+use crate::model::name::{JobId, ProjectName};
 use crate::model::source::{ItemKey, OwnedItem, SourceEvent, SourceId};
 use crate::model::work;
 use crate::{ApplyContext, Command, Event, JobChange, PolicyEvent, Request, cost};
@@ -95,6 +96,22 @@ impl ApplyContext<'_> {
         }
     }
 
+    /// Keeps a source from taking a withdrawn version for applied. A later write of the same sync
+    /// replaces the record.
+    pub(crate) fn note_withdrawal(&mut self, job: &JobId) {
+        self.work.add_each(PROJECT_SOURCES_MAX, cost::LOOKUP);
+        let key = ItemKey::Job(job.name.clone());
+        let Some((id, _)) = self.state.sources.owner(&job.project, &key) else { return };
+        let id = id.clone();
+        self.state.sources.edit(&id, |source| {
+            if let Some(item) = source.items.get_mut(&key)
+                && !item.orphaned
+            {
+                item.reverted = source.current.as_ref().map(|commit| commit.id.clone());
+            }
+        });
+    }
+
     fn note_item(
         &mut self,
         project: &ProjectName,
@@ -119,7 +136,10 @@ impl ApplyContext<'_> {
                 return None;
             }
             (Some(job), Some(JobChange::Reverted)) => {
-                if item.orphaned {
+                // The sync that has withdrawn a version may have written the earlier one again.
+                let is_rewritten =
+                    self.state.has(Rule::Migrations) && item.version == job.current().version;
+                if item.orphaned || is_rewritten {
                     return None;
                 }
                 let failed = job.previous_version()?;

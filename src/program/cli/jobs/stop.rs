@@ -89,7 +89,9 @@ pub(crate) async fn run(args: StopArgs, context: &Context) -> Outcome {
             .query(&query)
             .hint("orch status");
         let job = context.client.json::<JobChanged>(call).await;
-        changed.push(job.map_err(|failure| failure.after(ids.iter().map(JobId::to_string)))?);
+        let job = job.map_err(|failure| failure.after(ids.iter().map(JobId::to_string)))?;
+        job.warnings.iter().for_each(|text| warn(&format!("job {id}: {text}")));
+        changed.push(job);
         ids.push(id);
     }
     context.output.value(&changed, || {

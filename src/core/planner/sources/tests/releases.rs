@@ -12,7 +12,7 @@ const CI: &str = "{ job: ci, trigger: { push: one }, steps: { test: { gate: appr
 const MIGRATE: &str = "{ job: migrate, image: x, retries: 0 }";
 const IDLE: &str = "{ job: a, image: x, replicas: 0 }";
 
-fn fixture() -> Fixture {
+pub(super) fn fixture() -> Fixture {
     let mut f = Fixture::new(true);
     f.apply(Command::RaiseFormat { format: 4 }).unwrap();
     f.apply(Command::RegisterNode { spec: crate::model::node::Node::example("n1").spec }).unwrap();
@@ -70,7 +70,7 @@ impl Fixture {
         self.apply(SourceAction::Rollback { by: "ann".into(), to: None }.on(&self.id))
     }
 
-    fn start_migration(&mut self) {
+    pub(super) fn start_migration(&mut self) {
         let job = "migrate".parse().unwrap();
         let node = "n1".parse().unwrap();
         let version = self.job("migrate").current().version;
@@ -81,7 +81,7 @@ impl Fixture {
         self.report(AllocStatus::Running);
     }
 
-    fn report(&mut self, status: AllocStatus) {
+    pub(super) fn report(&mut self, status: AllocStatus) {
         let alloc = self.state.allocs().max_by_key(|alloc| alloc.id).unwrap();
         let id = alloc.id;
         let generation = alloc.grant.generation;

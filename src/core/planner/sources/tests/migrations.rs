@@ -1,0 +1,50 @@
+//! Syncs of a migration and of a service that waits for it.
+
+use super::*;
+use crate::dependencies::waits_for;
+use crate::model::allocation::AllocStatus;
+use crate::model::source::ItemKey;
+
+const MIGRATE_1: &str = "{ job: migrate, image: x, retries: 0 }";
+const MIGRATE_2: &str = "{ job: migrate, image: y, retries: 0 }";
+const WEB_1: &str = "{ job: a, image: x, replicas: 1, depends_on: { migrate: completed } }";
+const WEB_2: &str = "{ job: a, image: y, replicas: 1, depends_on: { migrate: completed } }";
+
+fn fixture() -> Fixture {
+    let mut f = super::releases::fixture();
+    f.apply(Command::RaiseFormat { format: 5 }).unwrap();
+    f
+}
+
+#[test]
+fn a_commit_that_reverts_the_migration_withdraws_the_version_that_waits_for_it() {
+    for (web, reverted) in [(WEB_1, None), (WEB_2, Some("3"))] {
+        let mut f = fixture();
+        f.push("1", &[MIGRATE_1, WEB_1]);
+        f.start_migration();
+        f.report(AllocStatus::Complete);
+        f.end_deployment(false);
+        f.push("2", &[MIGRATE_2, WEB_2]);
+        f.push("3", &[MIGRATE_1, web]);
+        assert_eq!(f.job("a").current().submitted_as(), 1);
+        let source = f.source();
+        let item = source.items.get(&ItemKey::Job("a".parse().unwrap())).unwrap();
+        assert_eq!(item.reverted.as_deref(), reverted);
+    }
+}
+
+#[test]
+fn a_migration_that_has_expired_counts_if_it_had_completed() {
+    for (end, waits) in [(AllocStatus::Complete, false), (AllocStatus::Failed, true)] {
+        let mut f = fixture();
+        f.push("1", &[MIGRATE_1]);
+        f.start_migration();
+        f.report(end);
+        let jobs = vec!["migrate".parse().unwrap()];
+        let replies_before = Timestamp(0);
+        f.apply(Command::CollectGarbage { allocs: Vec::new(), jobs, replies_before }).unwrap();
+        assert_eq!(f.state.jobs().count(), 0);
+        assert_eq!(f.push("2", &[MIGRATE_1, WEB_1]), "a");
+        assert_eq!(waits_for(&f.state, f.job("a")).is_some(), waits);
+    }
+}

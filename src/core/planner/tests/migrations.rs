@@ -1,0 +1,213 @@
+//! Scenarios of versions that wait for a batch job, and of the ways back after its failure.
+
+use super::*;
+use crate::model::dependency::{Dependency, DependencyCondition};
+use crate::model::name::ProjectName;
+use crate::state::projects::ProjectChange;
+use crate::state::{Job, JobOutcome, snapshot};
+
+fn id(name: &str) -> JobId {
+    name.parse().unwrap()
+}
+
+/// The command is the content; a run of `bad` fails.
+fn with_content(mut spec: JobSpec, content: &str) -> JobSpec {
+    spec.tasks[0].command = vec![content.into()];
+    spec
+}
+
+fn after(mut spec: JobSpec, needed: &str, until: DependencyCondition) -> JobSpec {
+    spec.depends_on.push(Dependency { job: id(needed), until, optional: false, restart: false });
+    spec
+}
+
+fn migrate(content: &str) -> JobSpec {
+    with_content(job("migrate", JobKind::once(None)), content)
+}
+
+fn web(content: &str) -> JobSpec {
+    after(with_content(service("web", 1), content), "migrate", DependencyCondition::Completed)
+}
+
+fn rollback(name: &str) -> Command {
+    Command::RollbackJob { job: id(name), to: None }
+}
+
+/// Submits the jobs, and lets agents work until nothing happens.
+fn release(cluster: &mut Cluster, specs: impl IntoIterator<Item = JobSpec>) {
+    specs.into_iter().for_each(|spec| cluster.submit(spec));
+    for _ in 0..30 {
+        let state = cluster.state.clone();
+        cluster.step(|alloc| {
+            let spec = state.job(&alloc.job).unwrap().spec_of(alloc.version);
+            match spec.kind {
+                JobKind::Batch { .. } if spec.tasks[0].command == ["bad"] => AllocStatus::Failed,
+                JobKind::Batch { .. } => AllocStatus::Complete,
+                _ => AllocStatus::Running,
+            }
+        });
+        cluster.now = cluster.now + Millis::from_secs(2);
+    }
+}
+
+fn known<'c>(cluster: &'c Cluster, name: &str) -> &'c Job {
+    cluster.state.job(&id(name)).unwrap()
+}
+
+/// The content of each running replica.
+fn live<'c>(cluster: &'c Cluster, name: &str) -> Vec<&'c str> {
+    let job = known(cluster, name);
+    let allocs = cluster.state.live_of(&id(name)).filter(|alloc| alloc.is_active());
+    allocs.map(|alloc| job.spec_of(alloc.version).tasks[0].command[0].as_str()).collect()
+}
+
+fn empty(format: u32) -> Cluster {
+    let mut cluster = Cluster::new(2);
+    cluster.apply(Command::RaiseFormat { format });
+    cluster
+}
+
+/// Release 1 runs, and version 2 of `web` waits for a migration that has failed.
+fn failed(format: u32) -> Cluster {
+    let mut cluster = empty(format);
+    release(&mut cluster, [migrate("one"), web("one")]);
+    release(&mut cluster, [migrate("bad"), web("two")]);
+    assert_eq!(known(&cluster, "migrate").outcome, Some(JobOutcome::Failed));
+    assert_eq!(live(&cluster, "web"), ["one"]);
+    cluster
+}
+
+fn restore(cluster: &mut Cluster, saved: &State) {
+    let project = ProjectName::default();
+    let mut bytes = Vec::new();
+    snapshot::write(&saved.of_project(&project).unwrap(), &mut bytes).unwrap();
+    let length = bytes.len() as u64;
+    let checksum = xxhash_rust::xxh3::xxh3_64(&bytes);
+    cluster.apply(Command::RestoreChunk { offset: 0, bytes });
+    let change = ProjectChange::Restore { length, checksum };
+    cluster.apply(Command::ChangeProject { project, change });
+    release(cluster, []);
+}
+
+#[test]
+fn no_way_back_from_a_failed_migration_starts_the_version_that_came_with_it() {
+    let old_file = Command::SubmitJob { spec: migrate("one").into(), if_version: None };
+    let purge = Command::StopJob { job: id("migrate"), purge: true };
+    for way_back in [rollback("migrate"), old_file, purge] {
+        let mut cluster = failed(5);
+        cluster.apply(Command::RestartJob { job: id("web") });
+        cluster.apply(Command::ScaleJob { job: id("web"), replicas: 2 });
+        assert_eq!(known(&cluster, "web").current().submitted_as(), 2);
+        cluster.apply(way_back.clone());
+        release(&mut cluster, []);
+        release(&mut cluster, [migrate("one")]);
+        assert_eq!(live(&cluster, "web"), ["one", "one"], "{way_back:?}");
+        assert_eq!(known(&cluster, "web").current().submitted_as(), 1);
+        let withdrawn = cluster.deployment("web").reverts.unwrap();
+        let why = cluster.state.deployment(withdrawn).unwrap().reason.sentence();
+        assert!(why.contains("since migrate was rolled back or purged"), "{why}");
+    }
+}
+
+#[test]
+fn a_retry_withdraws_nothing_and_a_fix_starts_the_waiting_version() {
+    let mut cluster = failed(5);
+    release(&mut cluster, [migrate("bad")]);
+    assert_eq!(known(&cluster, "migrate").current().submitted_as(), 2);
+    release(&mut cluster, [migrate("fixed")]);
+    assert_eq!(live(&cluster, "web"), ["two"]);
+    assert_eq!(known(&cluster, "web").current().version, 2);
+    // An unchanged batch job needs no new run.
+    release(&mut cluster, [web("three")]);
+    assert_eq!(live(&cluster, "web"), ["three"]);
+}
+
+#[test]
+fn a_version_that_has_run_before_waits_for_its_migration() {
+    let mut cluster = empty(5);
+    for content in ["one", "two", "one"] {
+        release(&mut cluster, [migrate(content), web(content)]);
+        assert_eq!(live(&cluster, "web"), [content]);
+    }
+    release(&mut cluster, [migrate("bad"), web("two")]);
+    assert_eq!(live(&cluster, "web"), ["one"]);
+    assert_eq!(cluster.waits("web"), "another job: migrate has failed");
+}
+
+#[test]
+fn a_rollback_waits_for_no_migration() {
+    let mut cluster = empty(5);
+    release(&mut cluster, [migrate("one"), web("one")]);
+    release(&mut cluster, [web("two")]);
+    release(&mut cluster, [migrate("bad")]);
+    let allocs = cluster.state.allocs().filter(|one| one.ended()).map(|one| one.id).collect();
+    let replies_before = Timestamp(0);
+    cluster.apply(Command::CollectGarbage { allocs, jobs: Vec::new(), replies_before });
+    cluster.apply(rollback("web"));
+    cluster.apply(Command::ScaleJob { job: id("web"), replicas: 2 });
+    release(&mut cluster, []);
+    assert_eq!(live(&cluster, "web"), ["one", "one"]);
+}
+
+#[test]
+fn a_replica_that_a_new_version_has_kept_is_replaced_despite_a_failed_migration() {
+    let mut cluster = empty(5);
+    release(&mut cluster, [migrate("one"), web("one")]);
+    release(&mut cluster, [migrate("bad"), JobSpec { priority: 7, ..web("one") }]);
+    let alloc = cluster.running("web")[0].clone();
+    cluster.report(&alloc, |report| report.status = AllocStatus::Failed);
+    release(&mut cluster, []);
+    assert_eq!(live(&cluster, "web"), ["one"]);
+}
+
+#[test]
+fn a_withdrawal_reaches_the_jobs_that_wait_through_others() {
+    let seed = |content| {
+        let spec = with_content(job("seed", JobKind::once(None)), content);
+        after(spec, "migrate", DependencyCondition::Completed)
+    };
+    let worker = |name, content| {
+        after(with_content(service(name, 1), content), "seed", DependencyCondition::Completed)
+    };
+    let mut cluster = empty(5);
+    release(&mut cluster, [migrate("one"), seed("one"), worker("old", "one")]);
+    release(
+        &mut cluster,
+        [migrate("bad"), seed("two"), worker("old", "two"), worker("new", "two")],
+    );
+    cluster.apply(rollback("migrate"));
+    assert_eq!(known(&cluster, "seed").outcome, Some(JobOutcome::Complete));
+    release(&mut cluster, []);
+    let withdrawn = &known(&cluster, "migrate").current().withdrawn;
+    let named: Vec<_> = withdrawn.iter().map(|one| (one.job.name.as_str(), one.to)).collect();
+    assert_eq!(named, [("seed", Some(1)), ("new", None), ("old", Some(1))]);
+    assert_eq!(live(&cluster, "old"), ["one"]);
+    assert!(known(&cluster, "new").stopped);
+}
+
+#[test]
+fn a_restored_version_waits_as_it_did_in_the_snapshot() {
+    let mut cluster = failed(5);
+    let waiting = cluster.state.clone();
+    cluster.apply(rollback("web"));
+    release(&mut cluster, []);
+    let rolled_back = cluster.state.clone();
+    release(&mut cluster, [migrate("one"), web("three")]);
+    restore(&mut cluster, &waiting);
+    assert_eq!(live(&cluster, "web"), ["three"]);
+    assert_eq!(cluster.waits("web"), "another job: migrate has failed");
+    restore(&mut cluster, &rolled_back);
+    assert_eq!(live(&cluster, "web"), ["one"]);
+}
+
+#[test]
+fn withdrawals_begin_with_format_5_and_include_versions_from_before() {
+    for (format, expected) in [(4, "two"), (5, "one")] {
+        let mut cluster = failed(4);
+        if format > 4 {
+            cluster.apply(Command::RaiseFormat { format });
+        }
+        release(&mut cluster, [migrate("one")]);
+        assert_eq!(live(&cluster, "web"), [expected]);
+    }
+}

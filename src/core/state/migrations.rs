@@ -1,0 +1,286 @@
+//! Migrations: batch jobs that the new versions of other jobs wait for.
+//!
+//! A failure withdraws nothing, since a retry or a fix may follow. But when the batch job goes back,
+//! its next success says nothing about the versions that came with the one that is undone. Those
+//! that have not started are withdrawn in the same log entry.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::format::Rule;
+use super::jobs::Reversion;
+use super::{ApplyContext, Job, JobChange, JobOutcome, JobVersion, State, cost};
+use crate::model::allocation::{Allocation, Desired, StopReason};
+use crate::model::deployment::DeploymentStatus;
+use crate::model::job::{JobKind, JobSpec};
+use crate::model::name::JobId;
+use crate::model::reason::Reason;
+use crate::model::time::Timestamp;
+use crate::model::work::{self, WorkMeter};
+
+/// A version that is given up before its start, because a batch job that it waits for goes back.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Withdrawal {
+    /// The job that waits.
+    pub job: JobId,
+    /// Its version that has not started.
+    pub version: u64,
+    /// The version to which it reverts; none if it is stopped.
+    pub to: Option<u64>,
+}
+
+fn is_batch(spec: &JobSpec) -> bool {
+    matches!(spec.kind, JobKind::Batch { .. })
+}
+
+impl JobVersion {
+    /// The version whose submission has defined this one. Versions that orch derives and reruns of a
+    /// batch job inherit it; a revert or rollback takes its target's. A derived version from before
+    /// format 5 answers with the first one that runs identical replicas.
+    pub fn submitted_as(&self) -> u64 {
+        self.submitted_as.unwrap_or(match self.change {
+            JobChange::Created | JobChange::Updated | JobChange::ImageChanged => self.version,
+            _ => self.runs_as,
+        })
+    }
+}
+
+impl Job {
+    /// The newest version before the current one with which a batch job has completed.
+    pub fn last_completed(&self) -> Option<&JobVersion> {
+        self.versions.iter().rfind(|known| known.had_completed)
+    }
+
+    /// The `submitted_as` of its next version.
+    pub(super) fn next_submitted_as(
+        &self,
+        spec: &Arc<JobSpec>,
+        change: JobChange,
+        back: Option<Reversion>,
+    ) -> u64 {
+        if let Some(target) = back.and_then(|back| self.version(back.to)) {
+            return target.submitted_as();
+        }
+        match change {
+            JobChange::Updated if is_batch(spec) && spec == self.spec() => {
+                self.current().submitted_as()
+            }
+            // Marathon's API submits the earlier version of a rollback as a new one.
+            JobChange::Updated | JobChange::ImageChanged | JobChange::RolledBack => {
+                self.next_version()
+            }
+            _ => self.current().submitted_as(),
+        }
+    }
+
+    /// The `skips_migrations` of its next version. A restart or a variable may bring in new code.
+    pub(super) fn next_skips_migrations(&self, change: JobChange, back: Option<Reversion>) -> bool {
+        let keeps_code =
+            matches!(change, JobChange::Scaled | JobChange::Resized | JobChange::SecretChanged);
+        back.is_some() || (keeps_code && self.is_past_migrations())
+    }
+
+    fn is_past_migrations(&self) -> bool {
+        self.current().skips_migrations || self.current().was_healthy
+    }
+
+    /// Whether its next version undoes the current one of a batch job, instead of retrying or
+    /// fixing it.
+    pub(super) fn goes_back(
+        &self,
+        spec: &JobSpec,
+        change: JobChange,
+        back: Option<Reversion>,
+    ) -> bool {
+        // A batch job is only reverted by a withdrawal, which includes those that wait for it.
+        if !is_batch(self.spec()) || change == JobChange::Reverted {
+            return false;
+        }
+        let is_same = self.spec().runs_the_same_as(spec);
+        if let Some(target) = back.and_then(|back| self.version(back.to)) {
+            return !is_same || target.submitted_as() != self.current().submitted_as();
+        }
+        // The outcome of a version from before format 5 is not known.
+        let may_have_completed =
+            |known: &&JobVersion| known.had_completed || known.submitted_as.is_none();
+        let mut earlier = self.versions.iter().filter(may_have_completed);
+        self.outcome != Some(JobOutcome::Complete)
+            && !is_same
+            && earlier.any(|known| known.spec.runs_the_same_as(spec))
+    }
+}
+
+impl State {
+    /// When the first replica of the current version was placed. Identical replicas of an earlier
+    /// submission count only if they still run, or no other version has followed them.
+    pub fn first_placed_at(&self, job: &Job) -> Option<Timestamp> {
+        let id = job.spec().id();
+        let submitted_as = job.current().submitted_as();
+        let newest = self.newest_of(&id).next().map(|alloc| alloc.id);
+        let counts = |alloc: &&Arc<Allocation>| {
+            let was_replaced =
+                matches!(alloc.desired, Desired::Stop(StopReason::Updated | StopReason::Reverted));
+            job.runs_current(alloc.version)
+                && (alloc.version >= submitted_as
+                    || alloc.is_active()
+                    || (Some(alloc.id) == newest && !was_replaced))
+        };
+        self.allocs_of(&id).filter(counts).map(|alloc| alloc.created_at).min()
+    }
+
+    /// Whether the purge of a job withdraws the versions that wait for it: afterwards, nothing tells
+    /// its earlier definition from a fix.
+    pub fn purge_withdraws(&self, id: &JobId) -> bool {
+        let is_open = |job: &Job| is_batch(job.spec()) && job.outcome != Some(JobOutcome::Complete);
+        self.has(Rule::Migrations) && self.jobs.get(id).is_some_and(|job| is_open(job))
+    }
+
+    /// The versions that wait for a batch job, directly or through others that have not started.
+    pub fn withdrawals(&self, id: &JobId, meter: &WorkMeter) -> Vec<Withdrawal> {
+        let Some(batch) = self.jobs.get(id) else { return Vec::new() };
+        let completed = batch.last_completed().map_or(0, |known| known.version);
+        let undone = batch.versions.iter().find(|known| known.version > completed);
+        let since = undone.unwrap_or(batch.current()).at;
+        let mut found = Vec::new();
+        let mut seen = BTreeSet::new();
+        let mut open = vec![id];
+        while let Some(needed) = open.pop() {
+            for other in self.needed_by(needed) {
+                let Some(job) = self.jobs.get(other) else { continue };
+                meter.add((1 + job.spec().depends_on.len() as u64) * cost::LOOKUP);
+                let depends = job.spec().depends_on.iter().any(|one| one.job == *needed);
+                if !depends || !seen.insert(other) {
+                    continue;
+                }
+                meter
+                    .add(self.alloc_ids_of(other).map_or(0, |ids| ids.len() as u64) * cost::LOOKUP);
+                if !self.is_unstarted(job, since) {
+                    continue;
+                }
+                open.push(other);
+                let current = job.current();
+                let to = self.version_before_start(other, job);
+                // An unchanged batch job only runs again.
+                let is_rerun = to.is_some_and(|to| {
+                    is_batch(&to.spec)
+                        && to.submitted_as() == current.submitted_as()
+                        && to.spec == current.spec
+                });
+                if !is_rerun {
+                    let to = to.map(|to| to.version);
+                    found.push(Withdrawal { job: other.clone(), version: current.version, to });
+                }
+            }
+        }
+        found
+    }
+
+    /// Whether a job has a version that is yet to start, and may have come with a batch job that was
+    /// submitted at `since`.
+    fn is_unstarted(&self, job: &Job, since: Timestamp) -> bool {
+        // A service without replicas completes its deployment without starting one.
+        let is_deployed = self.latest_deployment(job).is_some_and(|latest| {
+            latest.status == DeploymentStatus::Successful && latest.changed_at < since
+        });
+        job.active()
+            && !matches!(job.spec().kind, JobKind::Workflow | JobKind::Framework)
+            && !is_deployed
+            && !job.is_past_migrations()
+            && !job.stable.is_some_and(|stable| job.runs_current(stable))
+            && self.first_placed_at(job).is_none()
+    }
+
+    /// The version that a job keeps if its current one does not start.
+    fn version_before_start<'s>(&self, id: &JobId, job: &'s Job) -> Option<&'s JobVersion> {
+        if is_batch(job.spec()) {
+            return job.last_completed();
+        }
+        let running = || self.live_of(id).find(|alloc| alloc.is_active()).map(|one| one.version);
+        job.version(job.stable.or_else(running)?)
+    }
+}
+
+impl ApplyContext<'_> {
+    /// See [`State::withdrawals`].
+    pub(super) fn find_withdrawals(&self, id: &JobId) -> Vec<Withdrawal> {
+        self.state.withdrawals(id, &self.work)
+    }
+
+    /// Reverts or stops the jobs whose versions wait for the batch job `id`.
+    pub(super) fn withdraw(&mut self, id: &JobId, withdrawals: &[Withdrawal]) {
+        for withdrawal in withdrawals {
+            let other = &withdrawal.job;
+            let Ok(job) = self.require_job(other) else { continue };
+            let mut why = Reason::MigrationUndone { job: id.relative_to(&other.project).into() };
+            if let Some(to) = withdrawal.to {
+                why = Reason::Reverting { to, cause: why.into() };
+            }
+            let failed = self.state.latest_deployment(&job).filter(|one| one.active()).cloned();
+            let reverts = failed.as_ref().map(|failed| failed.id);
+            if let Some(failed) = failed {
+                self.set_deployment((*failed).clone(), DeploymentStatus::Failed, why);
+            }
+            match withdrawal.to {
+                Some(to) => self.revert_unstarted(other, job, Reversion { to, reverts }),
+                // Nothing refuses to stop a job that exists.
+                None => drop(self.stop_job(other, false)),
+            }
+            self.note_withdrawal(other);
+        }
+    }
+
+    fn revert_unstarted(&mut self, id: &JobId, mut job: Job, back: Reversion) {
+        let mut later = job.versions.iter().filter(|known| known.version > back.to);
+        let has_new_secret = later.any(|known| known.change == JobChange::SecretChanged);
+        self.revert_job(id, &mut job, back);
+        let spec = job.spec().clone();
+        if is_batch(&spec) {
+            // That version has completed, and needs no new run.
+            job.outcome = Some(JobOutcome::Complete);
+            self.state.put_job(id.clone(), Arc::new(job));
+        } else if has_new_secret && spec.secrets().next().is_some() {
+            // The old replicas have missed the restart for it.
+            self.push_version(id, &mut job, spec, JobChange::SecretChanged, None);
+        }
+    }
+
+    /// Gives the batch jobs that others wait for the definition and outcome that they have in the
+    /// snapshot of a project. Otherwise a version that waited there would start on another's success.
+    pub(crate) fn restore_migrations(&mut self, part: &State) {
+        if !self.state.has(Rule::Migrations) {
+            return;
+        }
+        for (id, saved) in &part.jobs {
+            if !is_batch(saved.spec()) || part.needed_by(id).next().is_none() {
+                continue;
+            }
+            let Ok(mut job) = self.require_job(id) else { continue };
+            self.work.add(work::of(saved.spec()));
+            let is_same = job.spec() == saved.spec()
+                && job.outcome == saved.outcome
+                && job.active() == saved.active();
+            if job.purged || is_same {
+                continue;
+            }
+            self.push_version(id, &mut job, saved.spec().clone(), JobChange::Updated, None);
+            job.outcome = saved.outcome;
+            job.stopped = saved.stopped;
+            self.state.put_job(id.clone(), Arc::new(job));
+        }
+    }
+
+    /// Lets a restored job start without its migrations if it was past them in the snapshot.
+    pub(crate) fn restore_start(&mut self, id: &JobId, saved: &Job) {
+        if self.state.has(Rule::Migrations)
+            && saved.is_past_migrations()
+            && !saved.spec().depends_on.is_empty()
+            && let Ok(mut job) = self.require_job(id)
+            && let Some(current) = job.versions.last_mut()
+        {
+            current.skips_migrations = true;
+            self.state.put_job(id.clone(), Arc::new(job));
+        }
+    }
+}
