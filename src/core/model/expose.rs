@@ -68,7 +68,7 @@ pub struct ExposeSpec {
     pub share: Option<GroupName>,
     /// The job's rank as a standby, which takes over a route of another job once that is released;
     /// of several that wait, the lowest number wins. Set by Marathon's API, which never refuses an
-    /// app for its labels.
+    /// app for its labels, and for the successor of a job that leaves.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub standby: Option<u64>,
     #[serde(default, skip_serializing_if = "RouteRules::is_empty")]

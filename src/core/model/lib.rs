@@ -60,6 +60,7 @@ pub mod project;
 pub mod proxy;
 pub mod quota;
 pub mod reason;
+pub mod release;
 mod reservation;
 pub mod resources;
 pub mod role;

@@ -71,6 +71,7 @@ pub(super) fn plan(pass: &mut Pass<'_>, id: &JobId, job: &Job) {
                 || job.spec().workflow.as_ref().is_some_and(|w| w.starts(&id.name))
         };
         pass.state.needed_by(id).next().is_some()
+            || pass.state.releases().of_job(id).any(|release| release.end.is_none())
             || pass.state.jobs().any(|(other, job)| other.project == id.project && starts(job))
     };
     let may_go = is_batch && !job.active() && is_expired(pass, changed_at, GONE_KEPT_MS);

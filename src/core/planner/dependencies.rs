@@ -20,6 +20,11 @@ pub fn waits_for(state: &State, job: &Job) -> Option<String> {
     if state.is_batch_paused(job) {
         return Some(REHEARSAL_WAIT.to_owned());
     }
+    waits_for_dependency(state, job).or_else(|| super::releases::awaited_predecessor(state, job))
+}
+
+/// The same without the jobs that have to stop before it starts.
+pub(super) fn waits_for_dependency(state: &State, job: &Job) -> Option<String> {
     pending(state, job).next().map(|(_, why)| why)
 }
 

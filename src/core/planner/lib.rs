@@ -29,6 +29,7 @@ mod probation;
 mod scale_down;
 pub mod progress;
 mod queue;
+pub mod releases;
 mod replicas;
 pub mod scheduler;
 mod service;

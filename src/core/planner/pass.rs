@@ -7,8 +7,8 @@ use super::scheduler::{
     Fleet, FleetView, NodeRefusal, NodeRefusals, PlacementRequest, PreparedNodes,
 };
 use super::{
-    Plan, PlanInputs, PlanScope, cleanup, deployments, drain, liveness, probation, queue, replicas,
-    runs,
+    Plan, PlanInputs, PlanScope, cleanup, deployments, drain, liveness, probation, queue, releases,
+    replicas, runs,
 };
 use crate::limits::STOPS_PER_COMMAND_MAX;
 use crate::model::allocation::{Allocation, Desired, StopReason};
@@ -178,11 +178,14 @@ pub fn plan_with(
     runs::plan_timers(&mut pass);
     let jobs = pass.jobs(scope);
     let cluster_replan_at = pass.plan.replan_at.take();
+    let changing = releases::plan(&mut pass, &jobs, covers_cluster);
     let at_rest = scope.all.then(|| is_idle(state));
     for (id, job) in jobs.iter().filter(|(id, job)| !at_rest.as_ref().is_some_and(|is| is(id, job)))
     {
-        // If the deployment's status changes, its replicas are planned on the new state.
-        if !deployments::update_status(&mut pass, id, job) {
+        // If a release or the deployment's status changes, its replicas are planned on the new state.
+        if changing.contains(*id) {
+            pass.plan.schedule_replan(inputs.now);
+        } else if !deployments::update_status(&mut pass, id, job) {
             replicas::plan(&mut pass, id, job);
         }
         pass.plan.job_replan_at.extend(pass.plan.replan_at.take().map(|at| ((*id).clone(), at)));

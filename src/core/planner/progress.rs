@@ -5,6 +5,7 @@ use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::dependencies::{unblocked_since, waits_for};
+use super::releases::predecessors_stopped_at;
 use super::scheduler::explain_replica;
 use crate::model::allocation::{AllocStatus, Allocation};
 use crate::model::deployment::{Deployment, DeploymentStatus};
@@ -305,6 +306,7 @@ pub(super) fn deadline(
     };
     let since = deployment.progress_at.max(stumbled.unwrap_or_default());
     let since = since.max(unblocked_since(state, job).unwrap_or_default());
+    let since = since.max(predecessors_stopped_at(state, job).unwrap_or_default());
     // Nothing is known about a new replica on a lost node. Its replacement gets more time, but
     // only one more deadline, since the version may be what takes nodes down.
     let new = state.allocs_of(&deployment.job).filter(|alloc| job.runs_current(alloc.version));

@@ -36,6 +36,7 @@ mod offers;
 mod placement;
 mod pools;
 mod property;
+mod releases;
 mod resources;
 mod scheduling;
 mod sets;

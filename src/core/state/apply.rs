@@ -248,6 +248,8 @@ pub(super) struct ApplyContext<'s> {
     pub(super) trace: Option<SpanContext>,
     /// The commit of the versions that it creates.
     pub(super) commit: Option<Arc<SourceCommit>>,
+    /// The jobs for whose routes a job of their project waits, instead of being refused.
+    pub(super) leaving: BTreeSet<JobId>,
 }
 
 impl<'s> ApplyContext<'s> {
@@ -269,6 +271,7 @@ impl<'s> ApplyContext<'s> {
             cells: CellCount::All,
             trace: None,
             commit: None,
+            leaving: BTreeSet::new(),
         }
     }
 }
@@ -326,7 +329,11 @@ impl ApplyContext<'_> {
                 }
                 Ok(Reply::Done)
             }
-            Command::SubmitJob { spec, if_version } => self.submit_job(spec, *if_version),
+            Command::SubmitJob { spec, if_version } => {
+                let reply = self.submit_job(spec, *if_version)?;
+                self.cancel_removals(&spec.id());
+                Ok(reply)
+            }
             Command::StopJob { job, purge: true } => self.purge_job(job),
             Command::StopJob { job, purge: false } => self.stop_job(job, false),
             Command::ScaleJob { job, replicas } => self.scale_job(job, *replicas),

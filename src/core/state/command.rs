@@ -108,6 +108,9 @@ impl Request {
                 let spec = Arc::new(JobSpec { image_update: None, ..(**spec).clone() });
                 codec::to_bytes(&Command::SubmitJob { spec, if_version: *if_version })?
             }
+            Command::ChangeRelease(change) => {
+                codec::to_bytes(&Command::from(change.without_image_updates()))?
+            }
             Command::ChangeRuns(change) => {
                 codec::to_bytes(&Command::ChangeRuns(Box::new(change.without_time())))?
             }
@@ -432,6 +435,8 @@ pub enum Command {
     },
     /// Resumes all that restores have paused, and ends a rehearsal.
     ResumeRestore,
+    /// Submits, ends or undoes a release.
+    ChangeRelease(Box<super::releases::ReleaseChange>),
 }
 
 /// A `match` on a command, with one expression for all commands whose contents implement `Change`,
@@ -463,6 +468,7 @@ macro_rules! match_command {
             $crate::Command::ChangeVolumes($change) => $each,
             $crate::Command::ChangeProxies($change) => $each,
             $crate::Command::ChangeBackup($change) => $each,
+            $crate::Command::ChangeRelease($change) => $each,
             $($others)*
         }
     };

@@ -397,7 +397,7 @@ impl ApplyContext<'_> {
     }
 
     /// A secret that a version takes and that was written since, with the number of its earlier value.
-    fn secret_changed_since(&self, job: &Job, version: u64) -> Option<(SecretId, u64)> {
+    pub(super) fn secret_changed_since(&self, job: &Job, version: u64) -> Option<(SecretId, u64)> {
         if !self.state.has(Rule::SecretsInReverts) {
             return None;
         }

@@ -17,6 +17,7 @@ use crate::model::name::{AllocId, JobId, NodeName, PolicyName, ProjectName};
 use crate::model::node::NodeState;
 use crate::model::pool::PoolEvent;
 use crate::model::reason::Reason;
+use crate::model::release::{ReleaseEvent, ReleaseId};
 use crate::model::secret::SecretId;
 use crate::model::source::{SourceEvent, SourceId};
 use crate::model::time::Timestamp;
@@ -179,6 +180,8 @@ pub enum Event {
     },
     /// A backup has changed, or a run of it has begun or ended.
     BackupChanged { backup: BackupId, change: BackupEvent, message: String },
+    /// A release has begun, stopped a job, or ended.
+    ReleaseChanged { release: ReleaseId, change: ReleaseEvent, message: String },
 }
 
 impl Event {
@@ -227,6 +230,7 @@ impl Event {
             | Self::SourceChanged { .. }
             | Self::VolumeChanged { .. }
             | Self::BackupChanged { .. }
+            | Self::ReleaseChanged { .. }
             | Self::LayerChanged { .. }
             | Self::SecretChanged { .. }
             | Self::Restored
@@ -491,6 +495,7 @@ macro_rules! row_event {
             | $crate::Event::SourceChanged { .. }
             | $crate::Event::VolumeChanged { .. }
             | $crate::Event::BackupChanged { .. }
+            | $crate::Event::ReleaseChanged { .. }
     };
 }
 
@@ -542,6 +547,14 @@ impl Event {
                 project: Some(&backup.project),
                 name: Some(backup.name.as_str()),
                 version: None,
+                message,
+            },
+            Self::ReleaseChanged { release, change, message } => RowChange {
+                kind: "release",
+                change: change.as_str(),
+                project: Some(&release.project),
+                name: None,
+                version: Some(release.number),
                 message,
             },
             Self::PoolChanged { name, change, message } => RowChange {

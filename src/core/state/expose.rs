@@ -1,5 +1,8 @@
 //! Routes that jobs claim on proxies: ports, and host names with paths. Each belongs to one job, or
 //! to jobs that share it; others may wait for it.
+//!
+//! The successor of a job that leaves waits as its standby. Proxies know both, and switch with the
+//! one update that removes the old job, whose replicas answer for their `shutdown_delay`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,6 +15,12 @@ use crate::limits::{EXPOSED_ROUTES_MAX, SERVICE_PORTS};
 use crate::model::expose::{ExposeSpec, Mode, PathPrefix, RouteKey, ServicePort};
 use crate::model::job::JobSpec;
 use crate::model::name::{JobId, PortName};
+
+/// The lowest `standby` of a successor. Apply gives these ranks, and determines them again whenever a
+/// job is stored. Lower ones come from Marathon's API.
+const SUCCESSOR_RANK_MIN: u64 = 1 << 60;
+/// Added to the rank of a Marathon app that comes later than a successor, and must not overtake it.
+const BEHIND_SUCCESSORS: u64 = 1 << 61;
 
 /// The jobs that own a route, share it or wait for it; also two if a failed deployment has reverted
 /// to an older version.
@@ -27,6 +36,22 @@ fn exposed(job: &Job) -> impl Iterator<Item = &ExposeSpec> {
     let back = job.stable.and_then(|stable| job.version(stable)).map(|known| &known.spec);
     let specs = if job.active() { [Some(job.spec()), back] } else { [None, None] };
     specs.into_iter().flatten().flat_map(|spec| spec.expose.values())
+}
+
+fn successor_rank(exposed: &ExposeSpec) -> Option<u64> {
+    exposed.standby.filter(|rank| (SUCCESSOR_RANK_MIN..BEHIND_SUCCESSORS).contains(rank))
+}
+
+/// Whether Marathon's API has put it on standby.
+fn is_marathon_standby(exposed: &ExposeSpec) -> bool {
+    exposed.standby.is_some() && successor_rank(exposed).is_none()
+}
+
+/// Its routes without a chosen port, which gets another number if it is taken.
+fn fixed_routes(exposed: &ExposeSpec) -> impl Iterator<Item = RouteKey> {
+    let chosen = matches!(exposed.port, Some(ServicePort::Chosen(_)));
+    let is_port = |place: &RouteKey| matches!(place, RouteKey::Port(_) | RouteKey::UdpPort(_));
+    exposed.route_keys().filter(move |place| !(chosen && is_port(place)))
 }
 
 /// The number of combinations of a host name and a path that a job exposes.
@@ -84,6 +109,13 @@ impl State {
             .flatten()
             .filter(move |other| *other != id)
             .filter(is_ahead)
+    }
+
+    /// All jobs, each successor after the jobs whose routes it waits for.
+    pub(super) fn jobs_in_route_order(&self) -> Vec<(&JobId, &Arc<Job>)> {
+        let mut jobs = Vec::from_iter(self.jobs.iter());
+        jobs.sort_by_key(|(_, job)| job.spec().expose.values().filter_map(successor_rank).max());
+        jobs
     }
 
     /// Updates the routes that a job claims, before it is changed or removed.
@@ -172,7 +204,66 @@ impl ApplyContext<'_> {
         Ok(())
     }
 
-    /// The job with its service ports.
+    /// The rank with which a port waits behind the jobs that have its routes. None if there are none,
+    /// or if it may not wait for one of them: that has to leave, or the job has to wait already.
+    fn next_rank(&self, id: &JobId, name: &PortName, wanted: &ExposeSpec) -> Option<u64> {
+        let job = self.state.job(id).filter(|job| job.active());
+        let own = job.into_iter().flat_map(|job| exposed(job));
+        let waiting = Vec::from_iter(own.filter(|own| successor_rank(own).is_some()));
+        if waiting.is_empty() && self.leaving.is_empty() {
+            return None;
+        }
+        self.work.add_each(fixed_routes(wanted).count(), cost::ROW);
+        // The same routes keep their rank after the switch, so that the same file changes nothing.
+        let current = job.and_then(|job| job.spec().expose.get(name));
+        let same = current.filter(|current| fixed_routes(current).eq(fixed_routes(wanted)));
+        let mut rank = same.and_then(successor_rank);
+        for place in fixed_routes(wanted) {
+            for other in self.state.jobs_ahead(id, wanted, &place) {
+                let is_leaving = other.project == id.project && self.leaving.contains(other);
+                if !is_leaving && !waiting.iter().any(|own| own.has_route(&place)) {
+                    return None;
+                }
+                let theirs = self.state.job(other).into_iter().flat_map(|job| exposed(job));
+                let ahead = theirs.filter(|one| one.has_route(&place)).find_map(successor_rank);
+                rank = rank.max(Some(ahead.map_or(SUCCESSOR_RANK_MIN, |ahead| ahead + 1)));
+            }
+        }
+        rank
+    }
+
+    /// Whether a job has one of these routes as a successor, or waits for it as one.
+    fn has_successor(&self, wanted: &ExposeSpec) -> bool {
+        fixed_routes(wanted).any(|place| {
+            self.work.add(cost::ROW);
+            let jobs = self.state.route_claimants(&place).filter_map(|other| self.state.job(other));
+            let mut theirs = jobs.flat_map(|job| exposed(job));
+            theirs.any(|one| successor_rank(one).is_some() && one.has_route(&place))
+        })
+    }
+
+    fn with_successor_ranks(&self, spec: &Arc<JobSpec>) -> Arc<JobSpec> {
+        let mut ranked = spec.clone();
+        if !self.state.has(Rule::JobReleases) {
+            return ranked;
+        }
+        let id = spec.id();
+        for (name, wanted) in &spec.expose {
+            let rank = match wanted.standby {
+                _ if !is_marathon_standby(wanted) => self.next_rank(&id, name, wanted),
+                Some(rank) if self.has_successor(wanted) => Some(rank | BEHIND_SUCCESSORS),
+                rank => rank,
+            };
+            if rank != wanted.standby
+                && let Some(exposed) = Arc::make_mut(&mut ranked).expose.get_mut(name)
+            {
+                exposed.standby = rank;
+            }
+        }
+        ranked
+    }
+
+    /// The job with its service ports, and its ranks as a successor.
     ///
     /// # Errors
     /// Another job owns one of its routes, or no port is free.
@@ -182,17 +273,17 @@ impl ApplyContext<'_> {
         }
         self.state.check_routes(spec).map_err(|rejected| self.beyond_bound(rejected.message))?;
         self.work.add_each(route_count(spec) + spec.expose.len(), cost::ROW);
+        let spec = &self.with_successor_ranks(spec);
         let id = spec.id();
         let other = |place: &RouteKey| {
             self.state.route_owners.get(place).into_iter().flatten().find(|owner| **owner != id)
         };
-        for exposed in spec.expose.values().filter(|exposed| exposed.standby.is_none()) {
+        for exposed in spec.expose.values().filter(|exposed| !is_marathon_standby(exposed)) {
             self.check_passthrough(&id, exposed)?;
-            let chosen = matches!(exposed.port, Some(ServicePort::Chosen(_)));
-            let wanted = exposed.route_keys().filter(|place| {
-                !(chosen && matches!(place, RouteKey::Port(_) | RouteKey::UdpPort(_)))
-            });
-            for place in wanted {
+            if exposed.standby.is_some() {
+                continue;
+            }
+            for place in fixed_routes(exposed) {
                 let Some(other) = self.state.jobs_ahead(&id, exposed, &place).next() else {
                     continue;
                 };

@@ -289,7 +289,8 @@ impl State {
         let in_use = |version: u64| stable == Some(version) || used.contains(&version);
         while job.versions.len() > JOB_VERSIONS_KEPT {
             let last = job.versions.len() - 1;
-            let mut free = (0..last).filter(|place| !in_use(job.versions[*place].version));
+            let is_kept = |version| in_use(version) || self.releases.keeps_version(id, version);
+            let mut free = (0..last).filter(|place| !is_kept(job.versions[*place].version));
             // Many versions may differ only in their number of replicas: of those with identical
             // replicas, one healthy version is enough for a rollback.
             let spare = |place: &usize| {
@@ -755,6 +756,7 @@ impl ApplyContext<'_> {
         self.work.add(cost::JOB);
         self.work.add_each(job.versions.len(), work::of(job.spec()) / 2);
         self.record_purposes(id, &job);
+        self.forget_released_job(id, job.purged);
         self.state.runs.remove_job(id);
         self.state.anomalies.remove_job(id);
         self.state.budgets.remove_job(id);

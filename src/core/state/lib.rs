@@ -56,6 +56,7 @@ mod availability;
 pub mod query;
 pub mod recovery;
 pub mod rejected;
+pub mod releases;
 mod replies;
 mod resize;
 mod restore;
@@ -130,6 +131,7 @@ macro_rules! with_tables {
             dropped_volumes: crate::volumes::DroppedVolumeTable => DroppedVolume,
             authors: crate::authors::AuthorTable => Author,
             restore_pause: crate::restore_pause::RestorePauseTable => RestorePause,
+            releases: crate::releases::ReleaseTable => Release,
         }
     };
 }

@@ -80,6 +80,10 @@ pub enum Reply {
     Backup { run: Option<u64> },
     /// Operations on volumes have begun, in the order of the request.
     Operations { ids: Vec<u64> },
+    /// Jobs were submitted together, or a release was undone.
+    Release(Box<super::releases::ReleaseReply>),
+    /// Nothing has changed, since the jobs are too much for one release.
+    ReleaseTooLarge,
 }
 
 /// A stored reply.

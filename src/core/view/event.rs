@@ -94,6 +94,9 @@ impl EventRow {
         };
         match (&self.job, self.replica, &self.path, &self.node) {
             _ if self.kind == EventRowKind::Project => format!("project {project}"),
+            _ if self.kind == EventRowKind::Release => {
+                format!("release {}", named(&self.version.unwrap_or_default().to_string()))
+            }
             (Some(job), Some(index), ..) => format!("{}.{index}", named(job)),
             (.., Some(name), _) => format!("{} {}", self.kind, named(name)),
             (Some(job), ..) => named(job),
@@ -122,6 +125,7 @@ open_enum! {
         Source = "source",
         Volume = "volume",
         Backup = "backup",
+        Release = "release",
         /// A deployment of Marathon's API.
         Marathon = "marathon",
         /// Cluster time was set.

@@ -403,7 +403,7 @@ impl DryRun {
                     });
                 }
             }
-            Command::PromoteDeployment { .. } => {}
+            Command::PromoteDeployment { .. } | Command::ChangeRelease(_) => {}
             _ => return Ok(false),
         }
         self.apply(command)?;

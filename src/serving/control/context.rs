@@ -230,6 +230,11 @@ impl Context {
         if let Command::SubmitJob { spec, .. } | Command::AdoptJob { spec, .. } = &command {
             admission::scan(self, spec).await?;
         }
+        if let Command::ChangeRelease(change) = &command {
+            for spec in change.specs() {
+                admission::scan(self, spec).await?;
+            }
+        }
         let request = match idempotency_key {
             Some(key) => Request {
                 key_owner: Some(key_owner(caller, &command).into()),

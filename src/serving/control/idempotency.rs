@@ -9,6 +9,7 @@ use crate::model::name::ProjectName;
 use crate::state::alerts::AlertChange;
 use crate::state::budgets::BudgetChange;
 use crate::state::notifications::NotificationChange;
+use crate::state::releases::ReleaseChange;
 use crate::state::runs::RunChange;
 use crate::state::sources::SourceAction;
 use crate::state::topics::TopicChange;
@@ -38,6 +39,7 @@ pub(crate) fn callerless_fingerprint(command: &Command) -> Option<u64> {
         Command::ChangeRuns(_)
             | Command::ChangeSource(_)
             | Command::ChangeBudgets(_)
+            | Command::ChangeRelease(_)
             | Command::ChangeNotifications(_)
     );
     let mut command = may_name_caller.then(|| command.clone())?;
@@ -59,6 +61,11 @@ fn caller_name(command: &mut Command) -> Option<&mut String> {
             SourceAction::Suspend { by, .. } | SourceAction::Rollback { by, .. } => Some(by),
             SourceAction::Request(request) => Some(&mut request.by),
             _ => None,
+        },
+        Command::ChangeRelease(change) => match &mut **change {
+            ReleaseChange::Submit(submission) => Some(&mut submission.by),
+            ReleaseChange::Undo { by, .. } => Some(by),
+            ReleaseChange::Remove { .. } | ReleaseChange::End(_) => None,
         },
         Command::ChangeBudgets(change) => match &mut **change {
             BudgetChange::Raise { by, .. } => Some(by),
@@ -88,6 +95,7 @@ fn project_of(command: &Command) -> Option<&ProjectName> {
         Command::ChangeScaling(change) => Some(&change.job.project),
         Command::ChangeSource(change) => Some(&change.id.project),
         Command::ChangeRuns(change) => change.project(),
+        Command::ChangeRelease(change) => change.project(),
         Command::ChangeAlerts(change) => match &**change {
             AlertChange::Put(file) => file.project.as_ref(),
             AlertChange::Remove((project, _)) | AlertChange::Switch(project, ..) => {

@@ -10,6 +10,7 @@ use crate::model::name::{JobId, NodeName, ProjectName};
 use crate::model::node::NodeState;
 use crate::model::pool::PoolEvent;
 use crate::model::reason::Reason;
+use crate::model::release::{ReleaseEnd, ReleaseEvent};
 use crate::model::source::SourceEvent;
 use crate::model::time::ahead_or_behind;
 use crate::model::variable::Layer;
@@ -151,6 +152,7 @@ fn is_failure(event: &Event) -> bool {
             ..
         }
         | Event::BackupChanged { change: BackupEvent::Failed, .. }
+        | Event::ReleaseChanged { change: ReleaseEvent::Ended(ReleaseEnd::Failed), .. }
         | Event::PoolChanged { change: PoolEvent::Failed | PoolEvent::Overdue, .. }
         | Event::SourceChanged { change: SourceEvent::Failed | SourceEvent::Unreachable, .. }
         | Event::NodeChanged { change: NodeChange::State, state: NodeState::Lost, .. } => true,

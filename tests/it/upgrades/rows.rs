@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 /// The rows that contain an enum, and the file of each.
-const NESTED: [(&str, &str); 20] = [
+const NESTED: [(&str, &str); 21] = [
     ("Access", "access.rs"),
     ("Alert", "alerts.rs"),
     ("Budget", "budgets/table.rs"),
@@ -17,6 +17,7 @@ const NESTED: [(&str, &str); 20] = [
     ("Notification", "notifications/table.rs"),
     ("Ownership", "ownership/table.rs"),
     ("Project", "projects/table.rs"),
+    ("Release", "releases/table.rs"),
     ("Role", "roles.rs"),
     ("Rule", "policies.rs"),
     ("Run", "runs/table.rs"),

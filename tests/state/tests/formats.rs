@@ -175,6 +175,7 @@ pub(super) fn later_commands() -> Vec<Command> {
         super::volumes::operation_changes(),
         super::networks::replica_changes(1, 1, 2),
         super::networks::command_changes(1, 1),
+        super::job_releases::examples(),
     ]
     .concat()
 }
@@ -279,6 +280,7 @@ fn every_variant_has_a_pinned_example() {
         variants_of::<OperationStep>(),
         variants_of::<BackupAction>(),
         variants_of::<ProxyChange>(),
+        variants_of::<crate::state::releases::ReleaseChange>(),
     ];
     let missing: Vec<_> = all.iter().flatten().filter(|name| !found.contains(*name)).collect();
     assert!(
@@ -327,6 +329,7 @@ fn variants_in(command: &Command) -> Vec<String> {
         }
         Command::ChangeBackup(change) => all.push(variant(&change.action)),
         Command::ChangeProxies(change) => all.push(variant(&**change)),
+        Command::ChangeRelease(change) => all.push(variant(&**change)),
         Command::ChangeAccess(change) => all.push(variant(&**change)),
         Command::ChangeCertificates(change) => all.push(variant(&**change)),
         Command::ChangeRuns(change) => {

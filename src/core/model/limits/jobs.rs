@@ -274,6 +274,10 @@ pub const CAPABILITY_NAME_BYTES_MAX: usize = 64;
 pub const JOB_VERSIONS_KEPT: usize = 20;
 /// Deployments kept of each job.
 pub const DEPLOYMENTS_KEPT_PER_JOB: usize = 10;
+/// Releases kept of each project, besides those that are open or the newest of a job.
+pub const RELEASES_KEPT: usize = 20;
+/// Jobs that one release defines or removes.
+pub const RELEASE_JOBS_MAX: usize = 1024;
 /// Steps under `update.steps`.
 pub const UPDATE_STEPS_MAX: usize = 32;
 /// Bytes of `update.checks.query`.

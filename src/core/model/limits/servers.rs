@@ -30,6 +30,10 @@ pub const REQUEST_WORK_MAX: u64 = 20_000_000;
 pub const CHECK_WORK_MS: u64 = 20;
 /// Estimated time to apply one request to Marathon's API, in milliseconds.
 pub const MARATHON_WORK_MS: u64 = 2000;
+/// Estimated time to apply one release, in milliseconds.
+pub const RELEASE_WORK_MS: u64 = 200;
+/// Estimated time to undo one release, in milliseconds.
+pub const UNDO_WORK_MS: u64 = 1000;
 /// Estimated time to apply one request in a cluster of format 2, in milliseconds. Internal.
 pub const FORMAT_2_WORK_MS: u64 = 5000;
 /// Bytes of one row of a snapshot, which may be a job with all its versions. Internal.

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::backlog::Backlog;
 use super::shape::demand;
 use crate::model::name::JobId;
+use crate::model::release::ReleaseEvent;
 use crate::model::time::{Millis, Timestamp};
 use crate::model::volume::VolumeEvent;
 use crate::state::{AllocChange, Event, JobChange, NodeChange, PlanEvent, State};
@@ -134,6 +135,10 @@ impl DirtySet {
                     advance(&mut self.sweep_at, now);
                 }
                 Event::SourceChanged { .. } if !state.volumes().is_empty() => rules_changed = true,
+                // A release may begin without a change of any job.
+                Event::ReleaseChanged { change: ReleaseEvent::Started, .. } => {
+                    self.cluster_at = AT_ONCE;
+                }
                 Event::VariableChanged { .. }
                 | Event::AnomalyChanged { .. }
                 | crate::state::row_event!()
@@ -173,6 +178,7 @@ impl DirtySet {
             self.jobs.extend(state.needed_by(id).cloned());
             if let Some(job) = state.job(id).filter(|job| job.stopped) {
                 self.jobs.extend(job.spec().needs().cloned());
+                self.jobs.extend(crate::releases::successors(state, id));
             }
         }
         Some(())

@@ -98,6 +98,19 @@ impl<'s> Fleet<'s> {
         self.view
     }
 
+    /// The fleet as it is when the allocations of these jobs have ended.
+    pub(crate) fn without(state: &'s State, jobs: &[&JobId]) -> Self {
+        let mut fleet = Self::new(state);
+        for alloc in jobs.iter().flat_map(|id| state.live_of(id)) {
+            let held = fleet.accounts.held(&alloc.job.project);
+            *held = held.minus(QuotaUsage::one(alloc.reserved));
+            if let Some(at) = fleet.view.nodes.find(&alloc.node) {
+                fleet.change_use(at, |used| used.release(alloc));
+            }
+        }
+        fleet
+    }
+
     /// Chooses node, ports and GPUs for `request`, and reserves them.
     pub(crate) fn place(
         &mut self,

@@ -378,6 +378,9 @@ rules! {
         CheckHosts,
         /// A copy has the last mark of its agent, and is replaced while that agent lacks it.
         CopyMarks,
+        /// Several jobs can be submitted and undone as one release, and a successor waits for the
+        /// routes of a job that leaves.
+        JobReleases,
         /// Restores, uploads, removals and recoveries of volumes are records, which keep everything
         /// else off their volumes.
         VolumeOperations,

@@ -68,7 +68,11 @@ impl ApplyContext<'_> {
             return Err(Rejected::new(RejectedCode::NotFound, message));
         };
         let before = self.state.clone();
-        self.atomically(|change| change.replace(project, part, saved_format, replaces_topics))?;
+        // The jobs of the snapshot have existed side by side, even if one waited for another's route.
+        self.with_leaving(part.jobs.keys().cloned().collect(), |context| {
+            context
+                .atomically(|change| change.replace(project, part, saved_format, replaces_topics))
+        })?;
         self.record_restore_pause(&before, part);
         Ok(())
     }
@@ -118,7 +122,7 @@ impl ApplyContext<'_> {
         let settings = ProjectSettings { max: Default::default(), ..bounds.settings.clone() };
         self.state.put_project(Project { settings, ..bounds.clone() });
         self.restore_migrations(part);
-        for (id, job) in &part.jobs {
+        for (id, job) in part.jobs_in_route_order() {
             self.state.check_not_framework(id)?;
             self.claim_restored(id, job);
             let was_gone = !self.state.jobs.contains_key(id);

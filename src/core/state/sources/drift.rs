@@ -27,6 +27,7 @@ impl Command {
                 | Self::RollbackJob { .. }
                 | Self::ResizeJob { .. }
                 | Self::ChangeMarathon(_)
+                | Self::ChangeRelease(_)
                 | Self::PutVariable { .. }
                 | Self::DeleteVariable { .. }
                 | Self::ChangeVariable(_)
@@ -77,7 +78,8 @@ impl ApplyContext<'_> {
         if self.state.sources.is_empty() {
             return;
         }
-        let by = request.by.as_deref().unwrap_or("an unknown caller");
+        let maker = self.state.release_maker(&request.command);
+        let by = request.by.as_deref().or(maker.as_deref()).unwrap_or("an unknown caller");
         for index in 0..self.events_so_far() {
             if let Some(Event::JobChanged { job, change, .. }) = self.event_at(index)
                 && matches!(change, JobChange::Completed | JobChange::Failed | JobChange::Stopped)

@@ -598,7 +598,7 @@ impl State {
     }
 
     /// Whether the commit of a job's source no longer has it, or that is not known yet.
-    pub(super) fn is_departing(&self, id: &JobId) -> bool {
+    pub(super) fn leaves_source(&self, id: &JobId) -> bool {
         let owner = self.sources.owner(&id.project, &ItemKey::Job(id.name.clone()));
         owner.is_some_and(|(source, item)| {
             item.orphaned || self.sources.get(source).is_some_and(|one| one.running().is_some())
@@ -624,7 +624,7 @@ impl State {
         // A job that is meant to stay is not waited for, since that wait would never end.
         let found = others.find(|alloc| {
             self.job(&alloc.job).is_none_or(|job| !job.active())
-                || (is_new && self.is_departing(&alloc.job))
+                || (is_new && self.leaves_source(&alloc.job))
         });
         found.map(|alloc| &alloc.job)
     }

@@ -128,9 +128,15 @@ impl State {
         spec.named_volumes().next().is_some() && self.job(&spec.id()).is_none_or(|job| job.purged)
     }
 
+    /// Whether a job is about to leave, with a release or with a commit of its source.
+    pub(super) fn is_departing(&self, id: &JobId) -> bool {
+        self.releases.is_leaving(id) || self.leaves_source(id)
+    }
+
     fn has_left(&self, id: &JobId) -> bool {
         let owner = self.sources.owner(&id.project, &ItemKey::Job(id.name.clone()));
         owner.is_some_and(|(_, item)| item.orphaned)
+            || self.releases.is_leaving(id)
             || self.job(id).is_none_or(|job| job.is_switched_off())
     }
 

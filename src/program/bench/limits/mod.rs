@@ -12,6 +12,7 @@ mod error;
 mod frameworks;
 mod jobs;
 mod others;
+mod releases;
 mod runs;
 mod sources;
 mod topics;
@@ -50,6 +51,7 @@ pub struct Options {
 fn cases() -> impl Iterator<Item = &'static Case> {
     [
         jobs::CASES,
+        releases::CASES,
         runs::CASES,
         configuration::CASES,
         alerts::CASES,

@@ -151,6 +151,7 @@ fn new_jobs(command: &Command) -> Vec<&Arc<JobSpec>> {
             | MarathonChange::Serve { .. }
             | MarathonChange::Anonymous { .. } => Vec::new(),
         },
+        Command::ChangeRelease(change) => change.specs().iter().collect(),
         Command::ChangeFramework(change) => match &**change {
             FrameworkChange::Launch { tasks, .. } => tasks.iter().map(|task| &task.spec).collect(),
             FrameworkChange::Subscribe { .. }

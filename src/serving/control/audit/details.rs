@@ -114,6 +114,7 @@ pub(super) fn job_versions(command: &Command, state: &State) -> JobVersions {
         | Command::RollbackJob { job, .. }
         | Command::RestartJob { job } => JobVersions::FromReply(job.clone()),
         Command::ChangeScaling(change) => JobVersions::FromReply(change.job.clone()),
+        Command::ChangeRelease(_) => JobVersions::FromRelease,
         Command::ChangeMarathon(change) => JobVersions::Known(match &**change {
             MarathonChange::Deploy(deploy) => versions(deploy, state),
             MarathonChange::Declare(..)

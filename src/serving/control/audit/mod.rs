@@ -89,6 +89,8 @@ impl AuditRecord {
 pub enum JobVersions {
     /// The version of this job is in the command's reply.
     FromReply(JobId),
+    /// The reply lists the jobs of a release.
+    FromRelease,
     Known(Vec<AuditedJob>),
 }
 
@@ -125,7 +127,12 @@ pub(crate) fn record_commit(record: &AuditRecord, jobs: JobVersions, committed: 
                     done.details.clear();
                 }
             }
-            (JobVersions::FromReply(_), _) => {}
+            (JobVersions::FromRelease, Reply::Release(reply)) => {
+                done.jobs.extend(reply.jobs.iter().map(|one| audited_job(&one.job, one.version)));
+                let numbers = Vec::from_iter(reply.releases.iter().map(|release| release.number));
+                done.details.insert("releases".to_owned(), numbers.into());
+            }
+            (JobVersions::FromReply(_) | JobVersions::FromRelease, _) => {}
         }
         if let Reply::Run { number: Some(number) } = &committed.reply {
             done.details.insert("run".to_owned(), (*number).into());

@@ -3,7 +3,7 @@
 
 use serde_json::{Value, json};
 
-use crate::control::audit::details::{AuditDetails, flag, with};
+use crate::control::audit::details::{AuditDetails, flag, texts, with};
 use crate::model::name::JobId;
 use crate::model::pool::PoolProvider;
 use crate::state::autoscale::{ScalingAction, ScalingChange};
@@ -15,6 +15,7 @@ use crate::state::mesos_masters::MesosMasterChange;
 use crate::state::networks::NetworkChange;
 use crate::state::pools::PoolChange;
 use crate::state::proxies::ProxyChange;
+use crate::state::releases::ReleaseChange;
 use crate::state::sources::{SourceAction, SourceChange};
 use crate::state::volumes::{MoveChange, OperationChange, VolumeChange};
 use crate::view::preview::PreviewSettings;
@@ -23,6 +24,23 @@ impl AuditDetails for StepChange {
     /// No request proposes it.
     fn audit_details(&self) -> serde_json::Value {
         serde_json::Value::Null
+    }
+}
+
+impl AuditDetails for ReleaseChange {
+    fn audit_details(&self) -> Value {
+        match self {
+            Self::Submit(submission) => json!({
+                "submits": texts(submission.specs.iter().map(|spec| spec.id())),
+                "removes": texts(&submission.removes),
+                "atomic": flag(submission.atomic),
+            }),
+            Self::Undo { release, except, .. } => {
+                json!({ "project": release.project, "undoes": release.number, "except": except })
+            }
+            // No request proposes the others.
+            Self::Remove { .. } | Self::End(_) => Value::Null,
+        }
     }
 }
 
