@@ -1,7 +1,7 @@
 job: db
 replicas: 1                          # makes the job a service
 image: postgres:17
-secrets: [db-password]               # becomes the file /run/secrets/db-password
+secrets: [{ source: db-password, on_change: none }]   # the file /run/secrets/db-password
 environment: { POSTGRES_PASSWORD_FILE: /run/secrets/db-password }
 config:
   /docker-entrypoint-initdb.d/notes.sql: "CREATE TABLE notes (id serial, note text);"

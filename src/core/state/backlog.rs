@@ -101,6 +101,17 @@ impl State {
     pub fn is_unfinished(&self, index: u64) -> bool {
         self.backlog.iter().any(|remainder| remainder.index == index)
     }
+
+    /// Whether jobs may have yet to get their version for a changed secret or variable.
+    pub fn has_pending_value_changes(&self) -> bool {
+        self.backlog.iter().flat_map(|remainder| &remainder.follow_ups).any(|follow_up| {
+            matches!(
+                **follow_up,
+                FollowUp::Reconfigure(..)
+                    | FollowUp::Jobs(_, JobAction::SecretChanged(_) | JobAction::DependencyChanged)
+            )
+        })
+    }
 }
 
 impl ApplyContext<'_> {

@@ -78,6 +78,7 @@ mod together;
 pub mod topics;
 pub mod totals;
 pub mod traces;
+pub mod value_changes;
 pub mod variables;
 pub mod volumes;
 pub mod znodes;

@@ -65,6 +65,7 @@ pub mod standing_order;
 pub mod time;
 pub mod topic;
 pub mod usage;
+pub mod value_change;
 pub mod variable;
 pub mod backup;
 pub mod volume;

@@ -431,6 +431,9 @@ pub struct WriteVariable {
     pub json: bool,
     /// Whether lower layers can't change the variable [default: as before].
     pub lock: Option<bool>,
+    /// Whether the response must have all `deployments`; 503 while they are not known yet.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub deployments: bool,
 }
 
 /// A read of a variable.
@@ -463,6 +466,9 @@ pub struct RollbackVariable {
     pub cluster: bool,
     /// The revision [default: the one before the last].
     pub to: Option<u64>,
+    /// Whether the response must have all `deployments`; 503 while they are not known yet.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub deployments: bool,
 }
 
 /// A snapshot to save.

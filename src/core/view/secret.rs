@@ -5,6 +5,7 @@ use utoipa::{IntoParams, ToSchema};
 
 use super::query::ConsistencyChoice;
 use super::time::Time;
+use super::value_change::ValueDeployments;
 
 /// A version of a secret.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -39,6 +40,9 @@ pub struct SecretWritten {
     pub restarted: Vec<String>,
     /// The jobs whose replicas get a signal.
     pub signalled: Vec<String>,
+    /// The deployments that bring the value to jobs; absent if there are none.
+    #[serde(default, skip_serializing_if = "ValueDeployments::is_empty")]
+    pub deployments: ValueDeployments,
 }
 
 /// The result of replacing the key.
@@ -74,6 +78,18 @@ pub struct ListSecrets {
 pub struct OfSecret {
     /// The secret's project [default: default].
     pub project: Option<String>,
+}
+
+/// Parameters of a write of a secret.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(default)]
+pub struct WriteSecret {
+    /// The secret's project [default: default].
+    pub project: Option<String>,
+    /// Whether the response must have all `deployments`; 503 while they are not known yet.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub deployments: bool,
 }
 
 /// The value of a secret.

@@ -5,6 +5,7 @@ use serde_json::Value;
 use utoipa::ToSchema;
 
 use super::time::Time;
+use super::value_change::ValueDeployments;
 
 /// A variable in a list, without its value.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -41,6 +42,9 @@ pub struct VariableWritten {
     /// A warning if a source owns the variable, and will undo the write.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
+    /// The deployments that bring the value to jobs; absent if there are none.
+    #[serde(default, skip_serializing_if = "ValueDeployments::is_empty")]
+    pub deployments: ValueDeployments,
 }
 
 /// A revision of a variable.
@@ -59,6 +63,9 @@ pub struct Revision {
     pub json: bool,
     /// Whether lower layers can't change the variable.
     pub locked: bool,
+    /// After a rollback, the deployments that bring the value to jobs; absent if there are none.
+    #[serde(default, skip_serializing_if = "ValueDeployments::is_empty")]
+    pub deployments: ValueDeployments,
 }
 
 /// The value of a key, and where it comes from.

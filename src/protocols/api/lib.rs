@@ -81,6 +81,7 @@ mod system;
 mod time;
 mod topics;
 mod usage;
+mod value_changes;
 mod variables;
 mod backups;
 mod volumes;

@@ -7,12 +7,12 @@ use axum::{Extension, Json};
 use serde_json::json;
 
 use super::access::tokens::NO_STORE;
-use super::page;
 use super::view::Page;
 use super::view::query::WriteHeaders;
 use super::view::secret::{
-    ListSecrets, OfSecret, ReadSecret, Rekey, Rekeyed, SecretRow, SecretWritten,
+    ListSecrets, OfSecret, ReadSecret, Rekey, Rekeyed, SecretRow, SecretWritten, WriteSecret,
 };
+use super::{page, value_changes};
 use crate::auth::keyring::key_name;
 use crate::control::admission::{check_exists, check_password_file};
 use crate::control::{Caller, Context, Problem, project};
@@ -22,11 +22,13 @@ use crate::http::extract::{
 use crate::http::reply::{Indexed, ProblemResponse};
 use crate::http::routes::{Route, route};
 use crate::limits::SECRET_BYTES_MAX;
+use crate::model::access::{Kind, Permission, Verb};
 use crate::model::configuration::OnChange;
 use crate::model::job::JobKind;
 use crate::model::secret::{SecretId, SecretName, SecretVersion};
 use crate::state::State as ClusterState;
 use crate::state::secrets::SecretChange;
+use crate::state::value_changes::ValueId;
 
 pub(crate) const ROUTES: &[Route] = &[
     route!(list_secrets, Read, Secret, List).audited(),
@@ -125,7 +127,7 @@ pub(super) async fn read_secret(
 /// Idempotency-Key.
 #[utoipa::path(
     put, path = "/v1/secrets/{name}", tag = "secrets",
-    params(("name" = String, Path, description = "The secret's name"), OfSecret),
+    params(("name" = String, Path, description = "The secret's name"), WriteSecret),
     request_body(content = String, content_type = "application/octet-stream"),
     responses((status = 200, body = SecretWritten)),
 )]
@@ -133,7 +135,7 @@ pub(super) async fn write_secret(
     State(context): State<Context>,
     Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<SecretName>,
-    Params(query): Params<OfSecret>,
+    Params(query): Params<WriteSecret>,
     IdempotencyKey(_key): IdempotencyKey,
     body: axum::body::Body,
 ) -> Result<Json<SecretWritten>, ProblemResponse> {
@@ -149,12 +151,19 @@ pub(super) async fn write_secret(
     }
     let written = context.vault.put(&id, &value, caller.name()).await?;
     caller.audit.describe(json!({ "version": written.version, "changed": written.changed }));
+    let secret = ValueId::Secret(&id);
+    let deployments =
+        value_changes::deployments(&context, &caller, &before, secret, query.deployments).await?;
+    // The list of secrets names the jobs that use each.
+    let may_list = caller.may(Permission::new(Verb::Read, Kind::Secret), Some(&id.project));
     let mut restarted = Vec::new();
     let mut signalled = Vec::new();
     let state = context.consensus.views().borrow().state.clone();
     if written.changed {
         for (job, spec) in state.users_of(&id) {
-            if !matches!(spec.kind, JobKind::Service { .. } | JobKind::System) {
+            if !matches!(spec.kind, JobKind::Service { .. } | JobKind::System)
+                || !(may_list || value_changes::may_read(&caller, job))
+            {
                 continue;
             }
             match spec.on_change_of(&id.name) {
@@ -166,7 +175,7 @@ pub(super) async fn write_secret(
     }
     let version = written.version;
     let changed = written.changed;
-    Ok(Json(SecretWritten { version, changed, restarted, signalled }))
+    Ok(Json(SecretWritten { version, changed, restarted, signalled, deployments }))
 }
 
 /// Removes a secret with all its versions, unless a job takes it.

@@ -263,20 +263,22 @@ fn state_of(job: &Job, counts: &ReplicaCounts) -> JobState {
 
 /// A job as a row.
 pub fn row(state: &State, now: Timestamp, id: &JobId, job: &Job) -> JobRow {
-    row_of(now, id, job, &count(state, id, job))
+    row_of(state, now, id, job, &count(state, id, job))
 }
 
-fn row_of(now: Timestamp, id: &JobId, job: &Job, counts: &ReplicaCounts) -> JobRow {
+fn row_of(state: &State, now: Timestamp, id: &JobId, job: &Job, counts: &ReplicaCounts) -> JobRow {
     let batch = matches!(job.spec().kind, JobKind::Batch { .. } | JobKind::Workflow);
     let missing = counts.desired.saturating_sub(counts.live);
     let incident = job.ongoing_incident(now).map(|one| incident::summary(job, one));
+    let outdated = state.outdated_value(id, job).map(|value| value.to_string());
+    let notice = outdated.or_else(|| incident.clone()).or_else(|| counts.scrape_warning.clone());
     let message = match &counts.trouble {
         Some(trouble) => trouble.clone(),
         None if missing > 0 && !batch => {
             let desired = counts.desired;
             format!("{missing} of {desired} replicas not placed; see: orch status {id}")
         }
-        None => incident.clone().or_else(|| counts.scrape_warning.clone()).unwrap_or_default(),
+        None => notice.unwrap_or_default(),
     };
     JobRow {
         project: id.project.to_string(),
@@ -341,7 +343,7 @@ pub fn status(state: &State, now: Timestamp, id: &JobId, job: &Job) -> JobStatus
     let (volumes, volume_warnings) = crate::volumes::records::of_job(state, id, job);
     JobStatus {
         volumes,
-        row: row_of(now, id, job, &counts),
+        row: row_of(state, now, id, job, &counts),
         sentence: match state.topic_problem(job.spec()) {
             Some(why) if job.active() => {
                 format!("{}; {why}", subject.sentence().trim_end_matches('.'))

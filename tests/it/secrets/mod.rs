@@ -1,6 +1,7 @@
 //! Secrets: from `orch secret put` to the tasks that take them, and their keyring. No task prints a
 //! value, only its length or checksum, so that each cluster can be searched for them at its end.
 
+mod changes;
 mod containers;
 mod keyring;
 mod processes;

@@ -5,6 +5,7 @@
   import { now } from '../lib/now.svelte';
   import { choose, place } from '../lib/place.svelte';
   import { Resource, list } from '../lib/rest.svelte';
+  import { restarts } from '../lib/restarts';
   import { session } from '../lib/session.svelte';
   import { age, clock, flags, jobName, jobPath, quoted } from '../lib/words';
   import ActionButton from '../parts/ActionButton.svelte';
@@ -48,11 +49,9 @@
       const done = (await reply.json()) as Schemas['SecretWritten'];
       return [
         done.changed ? `${name} written as version ${done.version}` : `${name} is unchanged`,
-        done.restarted.length && `restarting ${done.restarted.join(', ')}`,
-        done.signalled.length && `signalling ${done.signalled.join(', ')}`,
-      ]
-        .filter(Boolean)
-        .join('; ');
+        restarts(done.deployments),
+        done.signalled.length ? `; signalling ${done.signalled.join(', ')}` : '',
+      ].join('');
     },
   });
   const remove = (row: Row): Action => ({

@@ -4,6 +4,7 @@
   import { now } from '../lib/now.svelte';
   import { choose, place } from '../lib/place.svelte';
   import { list } from '../lib/rest.svelte';
+  import { restarts } from '../lib/restarts';
   import { session } from '../lib/session.svelte';
   import { age, bytes } from '../lib/words';
   import Commands from '../parts/Commands.svelte';
@@ -82,10 +83,11 @@
         lock: one.locked === one.wasLocked ? undefined : one.locked,
         if_index: one.old ? undefined : 0,
       };
-      await send('PUT', route(one.path), { query, body: one.value, headers });
+      const reply = await send('PUT', route(one.path), { query, body: one.value, headers });
+      const done = (await reply.json()) as Schemas['VariableWritten'];
       opened = undefined;
       await read();
-      return `${one.path} written`;
+      return `${one.path} written${restarts(done.deployments)}`;
     });
   }
   const remove = (row: Row) =>
@@ -96,9 +98,11 @@
       danger: true,
       command: () => `orch var rm ${row.path}${flag(row.project)}`,
       run: async () => {
-        await send('DELETE', route(row.path), { query: layer(row.project) });
+        const query = { ...layer(row.project), deployments: true };
+        const reply = await send('DELETE', route(row.path), { query });
+        const deployments = (await reply.json()) as Schemas['ValueDeployments'];
         await read();
-        return `${row.path} deleted`;
+        return `${row.path} deleted${restarts(deployments)}`;
       },
     });
 </script>

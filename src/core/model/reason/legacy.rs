@@ -318,6 +318,11 @@ pub fn awaits_failed_job(what: &str) -> bool {
     what.starts_with("another job: ") && what.ends_with(" has failed")
 }
 
+/// Whether a server has refused a request because it does not know this query parameter.
+pub fn refuses_parameter(message: &str, name: &str) -> bool {
+    message.starts_with(&format!("unknown query parameter {name:?}"))
+}
+
 /// The code of a node's refusal of a replica of `project`, if clients act on it.
 pub fn refusal_code(reason: &str, project: &str) -> Option<&'static str> {
     if reason == "no docker runtime" {

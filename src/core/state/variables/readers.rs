@@ -40,7 +40,7 @@ impl Job {
 
 impl State {
     /// The jobs with templates that inherit from a layer, each with whether it reads the variable.
-    fn readers<'s>(
+    pub(crate) fn readers<'s>(
         &'s self,
         (layer, path): &'s VariableKey,
         from: Option<&JobId>,

@@ -12,10 +12,11 @@ use reqwest::Method;
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 use serde_json::json;
 
-use crate::client::ApiCall;
+use crate::client::{ApiCall, read_json};
 use crate::context::Context;
 use crate::env::root_cause;
 use crate::failure::{Exit, Failure, Outcome};
+use crate::jobs::value_changes::{self, ValueWaitFlags};
 use crate::limits::SECRET_BYTES_MAX;
 use crate::model::secret::{SecretId, SecretName};
 use crate::output::format::{age, count, job_name, or_dash};
@@ -32,6 +33,7 @@ use crate::view::secret::{
 #[command(after_help = "Examples:
   orch secret put db-password               asks for the value, without showing it
   orch secret put tls.key key.pem -p shop   from a file, in a project
+  orch secret put db-url url.txt --wait     fails if a job that it restarts fails
   orch secret ls
 A job takes one with secrets: [db-password], or environment: { PW: { secret: db-password } }; see orch
 help secrets.")]
@@ -49,6 +51,8 @@ enum SecretVerb {
         /// File with the value [default: standard input]
         #[arg(value_name = "FILE")]
         file: Option<PathBuf>,
+        #[command(flatten)]
+        wait: ValueWaitFlags,
     },
     /// Print the value of a secret
     Get {
@@ -101,14 +105,15 @@ fn call(method: Method, id: &SecretId) -> ApiCall {
 pub(crate) async fn run(args: SecretArgs, context: &Context) -> Outcome {
     let output = &context.output;
     match args.verb {
-        SecretVerb::Put { secret, file } => {
+        SecretVerb::Put { secret, file, wait } => {
             let id = secret.id();
             let read = ApiCall::get(["secrets", id.name.as_str(), "versions"])
                 .parameter("project", id.project.as_str());
             let value = value(file.as_deref(), &id)?;
             check_new(format!("secret {id}"), is_found(read, context), context).await?;
-            let written = put(&id, value, context).await?;
+            let written = put(&id, value, wait, context).await?;
             output.value(&written, || describe_write(&id, &written))?;
+            return wait.follow(&written.deployments, context).await;
         }
         SecretVerb::Get { secret, version } => get(&secret.id(), version, context).await?,
         SecretVerb::Ls { project } => {
@@ -157,19 +162,24 @@ pub(crate) fn warn_of_lost(secrets: &[String]) {
 pub(crate) async fn put(
     id: &SecretId,
     value: Vec<u8>,
+    wait: ValueWaitFlags,
     context: &Context,
 ) -> Result<SecretWritten, Failure> {
-    context.client.json(call(Method::PUT, id).body(value, "application/octet-stream")).await
+    let call = call(Method::PUT, id).body(value, "application/octet-stream");
+    read_json(wait.send(call, context).await?).await
 }
 
 /// Describes the result of a write.
 pub(crate) fn describe_write(id: &SecretId, written: &SecretWritten) -> String {
     let what = if written.changed { "written" } else { "unchanged" };
     let mut text = format!("secret {id} {what} (version {})", written.version);
-    for (verb, jobs) in [("restarting", &written.restarted), ("signalling", &written.signalled)] {
-        if !jobs.is_empty() {
-            text.push_str(&format!("; {verb} {}", jobs.join(", ")));
-        }
+    text.push_str(&value_changes::describe(&written.deployments, Some(id.project.as_str())));
+    // Servers up to 0.4.0 only send `restarted`.
+    if written.deployments.is_empty() && !written.restarted.is_empty() {
+        text.push_str(&format!("; restarting {}", written.restarted.join(", ")));
+    }
+    if !written.signalled.is_empty() {
+        text.push_str(&format!("; signalling {}", written.signalled.join(", ")));
     }
     text
 }

@@ -12,10 +12,11 @@ use serde::Serialize;
 use serde_json::json;
 
 use self::layers::LayerFlags;
-use crate::client::ApiCall;
+use crate::client::{ApiCall, read_json};
 use crate::context::Context;
 use crate::env::root_cause;
 use crate::failure::{Exit, Failure, Outcome};
+use crate::jobs::value_changes::{ValueWaitFlags, describe};
 use crate::limits::VARIABLE_VALUE_BYTES_MAX;
 use crate::model::variable::VariablePath;
 use crate::output::format::{age, bytes, job_name};
@@ -29,6 +30,7 @@ use crate::view::variable::{VariableRow, VariableWritten};
 #[command(after_help = "Examples:
   orch var put db/host 10.0.0.5
   orch var put db/cert @cert.pem       from a file; - is standard input
+  orch var put db/port 5433 --wait     fails if a job that it restarts fails
   orch var get db/host
   orch var ls db/
   orch var put leader me --if-index 0  only if the variable does not exist
@@ -74,6 +76,8 @@ enum VarVerb {
         unlock: bool,
         #[command(flatten)]
         layer: LayerFlags,
+        #[command(flatten)]
+        wait: ValueWaitFlags,
     },
     /// List variables
     Ls {
@@ -93,6 +97,8 @@ enum VarVerb {
         if_index: Option<u64>,
         #[command(flatten)]
         layer: LayerFlags,
+        #[command(flatten)]
+        wait: ValueWaitFlags,
     },
     /// List the revisions of a variable
     History {
@@ -124,6 +130,8 @@ enum VarVerb {
         to: Option<u64>,
         #[command(flatten)]
         layer: LayerFlags,
+        #[command(flatten)]
+        wait: ValueWaitFlags,
     },
     /// Show the value of a key with what is inherited, and the layer that it comes from
     Explain {
@@ -164,28 +172,34 @@ fn route(path: &VariablePath) -> impl Iterator<Item = &str> {
 pub(crate) async fn run(args: VarArgs, context: &Context) -> Outcome {
     match args.verb {
         VarVerb::Get { path, layer } => get(&path, &layer, context).await?,
-        VarVerb::Put { path, value, if_index, json, lock, unlock, layer } => {
+        VarVerb::Put { path, value, if_index, json, lock, unlock, layer, wait } => {
             let if_index = if context.only_new { Some(0) } else { if_index };
             let lock = (lock || unlock).then_some(lock);
             let query = WriteVariable { if_index, json, lock, ..write_query(&layer, context)? };
             let read = ApiCall::get(route(&path)).query(&layer.query(context)?);
             check_new(format!("variable {path}"), is_found(read, context), context).await?;
-            put(&path, &value, &query, context).await?;
+            return put(&path, &value, &query, wait, context).await;
         }
         VarVerb::Ls { prefix, layer } => list(prefix, &layer, context).await?,
-        VarVerb::Rm { path, if_index, layer } => {
+        VarVerb::Rm { path, if_index, layer, wait } => {
             let query = WriteVariable { if_index, ..write_query(&layer, context)? };
             let call = ApiCall::new(Method::DELETE, route(&path)).query(&query).hint(HINT);
-            context.client.send(call).await?;
-            let removed = json!({ "removed": path });
-            context.output.value(&removed, || format!("{path} deleted"))?;
+            let deployments = wait.send_removal(call, context).await?;
+            let mut removed = json!({ "removed": path });
+            if !deployments.is_empty() {
+                removed["deployments"] = json!(deployments);
+            }
+            context
+                .output
+                .value(&removed, || format!("{path} deleted{}", describe(&deployments, None)))?;
+            return wait.follow(&deployments, context).await;
         }
         VarVerb::History { path, layer } => layers::history(&path, &layer, context).await?,
         VarVerb::Diff { path, from, to, layer } => {
             layers::diff(&path, (from, to), &layer, context).await?
         }
-        VarVerb::Rollback { path, to, layer } => {
-            layers::rollback(&path, to, &layer, context).await?
+        VarVerb::Rollback { path, to, layer, wait } => {
+            return layers::rollback(&path, to, &layer, wait, context).await;
         }
         VarVerb::Explain { path, layer } => layers::explain(&path, &layer, context).await?,
         VarVerb::Schema { file: None, layer } => {
@@ -194,7 +208,8 @@ pub(crate) async fn run(args: VarArgs, context: &Context) -> Outcome {
         VarVerb::Schema { file: Some(file), layer } => {
             let query = WriteVariable { json: true, ..write_query(&layer, context)? };
             let value = if file == "-" { file } else { format!("@{file}") };
-            put(&VariablePath::schema(), &value, &query, context).await?;
+            put(&VariablePath::schema(), &value, &query, ValueWaitFlags::default(), context)
+                .await?;
         }
     }
     Ok(Exit::DONE)
@@ -209,8 +224,9 @@ async fn put(
     path: &VariablePath,
     value: &str,
     query: &WriteVariable,
+    wait: ValueWaitFlags,
     context: &Context,
-) -> Result<(), Failure> {
+) -> Outcome {
     let mut bytes = value_bytes(value)?;
     if query.json {
         // Editors on Windows begin a file with a byte order mark, or write UTF-16.
@@ -224,11 +240,13 @@ async fn put(
     if query.lock == Some(false) {
         call = call.parameter("lock", "false");
     }
-    let written: VariableWritten = context.client.json(call.hint(HINT)).await?;
+    let written: VariableWritten = read_json(wait.send(call.hint(HINT), context).await?).await?;
     if let Some(warning) = &written.warning {
         warn(warning);
     }
-    context.output.value(&written, || format!("{path} written (index {})", written.index))
+    let jobs = describe(&written.deployments, None);
+    context.output.value(&written, || format!("{path} written (index {}){jobs}", written.index))?;
+    wait.follow(&written.deployments, context).await
 }
 
 fn kind(json: bool, locked: bool) -> &'static str {

@@ -16,6 +16,7 @@ use self::discovery::{DiscoveredFiles, override_of};
 pub(crate) use self::prepare::{Submission, prepare, preview};
 use super::job_file::{JobFile, LocalFiles, problem_lines, text_of};
 use super::stop::{JobActivity, has_job_file, jobs_in};
+use super::value_changes::ValueWaitFlags;
 use crate::access::secret;
 use crate::client::ApiCall;
 use crate::context::Context;
@@ -32,6 +33,7 @@ use crate::target::ProjectFlag;
 use crate::view::job::JobChanged;
 use crate::view::problem::FieldProblem;
 use crate::view::query::{ReadSpec, StopJob};
+use crate::view::value_change::ValueDeployment;
 use crate::view::volume::{ListVolumes, VolumePage};
 
 /// Flags for Compose files.
@@ -136,16 +138,21 @@ pub(crate) fn print_project(application: &Application) {
     }
 }
 
-/// Writes the secrets whose values are on this machine.
-async fn store_secrets(application: &Application, context: &Context) -> Result<(), Failure> {
+/// Writes the secrets whose values are on this machine, and returns their deployments.
+async fn store_secrets(
+    application: &Application,
+    context: &Context,
+) -> Result<Vec<ValueDeployment>, Failure> {
+    let mut deployments = Vec::new();
     for (name, value) in &application.secrets {
         let id = SecretId { project: application.project.clone(), name: name.clone() };
-        let written = secret::put(&id, value.0.clone(), context).await?;
+        let written = secret::put(&id, value.0.clone(), ValueWaitFlags::default(), context).await?;
         if written.changed {
             note(&secret::describe_write(&id, &written));
         }
+        deployments.extend(written.deployments.jobs);
     }
-    Ok(())
+    Ok(deployments)
 }
 
 /// Prints notes on the parts of the files that orch treats differently from Compose.

@@ -17,4 +17,5 @@ pub(crate) mod source;
 pub(crate) mod stop;
 pub(crate) mod topic;
 mod unused_data;
+pub(crate) mod value_changes;
 pub(crate) mod verdict;

@@ -13,6 +13,7 @@ use super::progress::{self, WaitTarget};
 use super::runs::{self, NameValue};
 use super::source::warnings::ManualChange;
 use super::unused_data::{confirm_unused_data, new_volume_line};
+use super::value_changes::add_targets;
 use super::verdict::JobVerdict;
 use crate::client::ApiCall;
 use crate::context::Context;
@@ -136,11 +137,12 @@ pub(crate) async fn run(args: RunArgs, context: &Context) -> Outcome {
     } else {
         confirm_unused_data(&files, &args.project, context).await?
     };
+    let mut of_secrets = Vec::new();
     if let Some(application) = &application {
         let project = &args.project;
         let timeout = args.timeout;
         let is_conditional = args.if_version.is_some();
-        prepare(
+        of_secrets = prepare(
             application,
             Submission { files: &files, project, timeout, is_conditional },
             context,
@@ -181,6 +183,7 @@ pub(crate) async fn run(args: RunArgs, context: &Context) -> Outcome {
     if args.detach {
         rows.extend(submitted.into_iter().map(|job| SubmitResult::new(job, "submitted")));
     } else if !goals.is_empty() {
+        add_targets(&mut goals, &submitted, &of_secrets, !args.remove_orphans)?;
         progress::add_dependents(&mut goals, context).await?;
         let (verdicts, of_proxies) =
             progress::wait_with_warnings(&goals, args.timeout, context).await?;

@@ -17,6 +17,7 @@ use crate::model::work::WorkMeter;
 use crate::state::variables::{VariableChange, VariableEdit, VariableTable};
 use crate::view::Page;
 use crate::view::query::{ReadVariable, RollbackVariable, WriteHeaders};
+use crate::view::value_change::ValueDeployments;
 use crate::view::variable::{Explanation, Revision, Source};
 
 pub(crate) const ROUTES: &[Route] = &[
@@ -33,6 +34,7 @@ fn revision(one: &Variable) -> Revision {
         value: (!one.deleted).then(|| String::from_utf8_lossy(&one.value).into_owned()),
         json: one.json,
         locked: one.locked,
+        deployments: ValueDeployments::default(),
     }
 }
 
@@ -71,10 +73,10 @@ pub(crate) async fn roll_back(
     let key = (layer(query.project.as_deref(), query.job.as_deref(), query.cluster)?, path);
     let edit = VariableEdit::Rollback { to: query.to };
     let back = VariableChange::new(key.clone(), edit, None);
-    change(&context, &caller, once, back).await?;
+    let deployments = change(&context, &caller, once, back, query.deployments).await?.deployments;
     let state = context.newest().await?.state;
     let last = state.layers().last(&key).ok_or_else(|| Problem::not_found("variable", &key.1))?;
-    Ok(Json(revision(last)))
+    Ok(Json(Revision { deployments, ..revision(last) }))
 }
 
 /// The value that a layer has for a key, with what it inherits, and each variable that has a part in it.

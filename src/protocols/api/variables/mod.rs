@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use self::reservation::ReservationGuard;
-use crate::consensus::CommittedReply;
+use crate::api::value_changes;
 use crate::control::admission::schema::SchemaChecks;
 use crate::control::admission::{check_exists, check_readers};
 use crate::control::{Caller, Context, Problem, UNCHECKED, blocking, project};
@@ -18,7 +18,10 @@ use crate::model::access::{Kind, Permission, Verb};
 use crate::model::name::JobId;
 use crate::model::variable::{Layer, VariablePath};
 use crate::query::prices::read_prices;
+use crate::state::Reply;
+use crate::state::value_changes::ValueId;
 use crate::state::variables::{VariableChange, VariableEdit};
+use crate::view::value_change::ValueDeployments;
 
 pub(crate) const RESOURCES: crate::http::routes::Resources = &[layers::ROUTES, values::ROUTES];
 
@@ -36,13 +39,20 @@ fn layer(name: Option<&str>, job: Option<&str>, cluster: bool) -> Result<Layer, 
     }
 }
 
-/// Changes a variable, if the caller and all schemas allow it.
+/// The result of a change of a variable.
+struct AppliedVariableChange {
+    reply: Reply,
+    deployments: ValueDeployments,
+}
+
+/// Changes a variable, if the caller and all schemas allow it. `complete` asks for all deployments.
 async fn change(
     context: &Context,
     caller: &Caller,
     key: Option<String>,
     change: VariableChange,
-) -> Result<CommittedReply, Problem> {
+    complete: bool,
+) -> Result<AppliedVariableChange, Problem> {
     match change.key.0.project() {
         Some(project) => check_exists(context, caller, project).await?,
         // Locks would mean nothing if all who write variables could change them.
@@ -55,6 +65,7 @@ async fn change(
         read_prices(value)?;
     }
     let layer = &change.key.0;
+    let variable = ValueId::Variable(&change.key);
     let (mut needs_check, mut contended) = {
         let state = context.consensus.views().borrow().state.clone();
         (state.needs_check(&change), state.layers().is_reserved(layer, None, state.stamp().at))
@@ -75,11 +86,19 @@ async fn change(
             let check = move || checks.check(&state, change).map(|change| (change, checks));
             (change, checks) = blocking(context, check).await??;
         }
+        let before = context.consensus.views().borrow().state.clone();
         match context.propose(caller, key.clone(), change.into()).await {
             Err(problem) if problem.code == UNCHECKED => {
                 (contended, needs_check) = (needs_check, true);
             }
-            outcome => return outcome,
+            outcome => {
+                let reply = outcome?.reply;
+                drop(reservation);
+                let deployments =
+                    value_changes::deployments(context, caller, &before, variable, complete)
+                        .await?;
+                return Ok(AppliedVariableChange { reply, deployments });
+            }
         }
     }
     let detail =

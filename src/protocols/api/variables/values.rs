@@ -19,6 +19,7 @@ use crate::state::Reply;
 use crate::state::variables::{VariableChange, VariableEdit};
 use crate::view::Page;
 use crate::view::query::{ListVariables, ReadVariable, WriteHeaders, WriteVariable};
+use crate::view::value_change::ValueDeployments;
 use crate::view::variable::{VariableRow, VariableWritten};
 
 pub(crate) const ROUTES: &[Route] = &[
@@ -142,9 +143,11 @@ pub(crate) async fn write_variable(
     let put = VariableChange::new((layer, path), edit, expected.index);
     let now = context.consensus.state_time();
     let warning = variable_warning(&context.consensus.views().borrow().state, now, &put.key);
-    match expected.check(change(&context, &caller, key, put).await)?.reply {
+    let applied = expected.check(change(&context, &caller, key, put, query.deployments).await)?;
+    let deployments = applied.deployments;
+    match applied.reply {
         Reply::Variable { index } => {
-            Ok((etag(index), Json(VariableWritten { index, warning })).into_response())
+            Ok((etag(index), Json(VariableWritten { index, warning, deployments })).into_response())
         }
         _ => Err(Problem::internal("unexpected reply from the state machine (bug)").into()),
     }
@@ -154,7 +157,7 @@ pub(crate) async fn write_variable(
 #[utoipa::path(
     delete, path = "/v1/variables/{*path}", tag = "variables",
     params(("path" = String, Path, description = "Variable path, for example db/host"), WriteVariable, WriteHeaders),
-    responses((status = 204)),
+    responses((status = 204), (status = 200, body = ValueDeployments, description = "With `?deployments=true`")),
 )]
 pub(crate) async fn delete_variable(
     State(context): State<Context>,
@@ -163,14 +166,18 @@ pub(crate) async fn delete_variable(
     Params(query): Params<WriteVariable>,
     IdempotencyKey(key): IdempotencyKey,
     headers: HeaderMap,
-) -> Result<StatusCode, ProblemResponse> {
+) -> Result<Response, ProblemResponse> {
     let layer = layer(query.project.as_deref(), query.job.as_deref(), query.cluster)?;
     let expected = parse_precondition(query.if_index, &headers)?;
     let edit = VariableEdit::Delete;
     let if_index = expected.index;
     let delete = VariableChange::new((layer, path), edit, if_index);
-    expected.check(change(&context, &caller, key, delete).await)?;
-    Ok(StatusCode::NO_CONTENT)
+    let applied =
+        expected.check(change(&context, &caller, key, delete, query.deployments).await)?;
+    if query.deployments {
+        return Ok(Json(applied.deployments).into_response());
+    }
+    Ok(StatusCode::NO_CONTENT.into_response())
 }
 
 /// The required index of the variable.

@@ -13,6 +13,7 @@ mod dropped_volumes;
 mod evaluator;
 mod jobs;
 mod measured;
+mod outdated_values;
 mod returned_copies;
 mod shares;
 mod topics;
@@ -244,6 +245,12 @@ pub const RULES: &[BuiltinRule] = {
             30,
             State(jobs::stuck_deployments),
             "a deployment is past its deadline, or has failed without a revert",
+        ),
+        warning(
+            "ValueOutdated",
+            0,
+            State(outdated_values::jobs),
+            "a job runs on an earlier secret or variable, since the deployment of the current one did not succeed",
         ),
         warning(
             "TriggerPaused",

@@ -6,9 +6,10 @@ use serde_json::{Value, json};
 use similar::TextDiff;
 
 use super::HINT;
-use crate::client::ApiCall;
+use crate::client::{ApiCall, read_json};
 use crate::context::Context;
-use crate::failure::{Exit, Failure};
+use crate::failure::{Exit, Failure, Outcome};
+use crate::jobs::value_changes::{self, ValueWaitFlags};
 use crate::model::variable::VariablePath;
 use crate::output::Cell;
 use crate::output::escapes;
@@ -135,16 +136,19 @@ pub(super) async fn rollback(
     path: &VariablePath,
     to: Option<u64>,
     layer: &LayerFlags,
+    wait: ValueWaitFlags,
     context: &Context,
-) -> Result<(), Failure> {
+) -> Outcome {
     let ReadVariable { project, job, cluster, .. } = layer.query(context)?;
-    let call = ApiCall::new(Method::POST, route("rollback", path));
-    let new: Revision =
-        context.client.json(call.query(&RollbackVariable { project, job, cluster, to })).await?;
+    let query = RollbackVariable { project, job, cluster, to, ..RollbackVariable::default() };
+    let call = ApiCall::new(Method::POST, route("rollback", path)).query(&query);
+    let new: Revision = read_json(wait.send(call, context).await?).await?;
+    let jobs = value_changes::describe(&new.deployments, None);
     context.output.value(&new, || {
         let to = to.unwrap_or(new.revision.saturating_sub(2));
-        format!("{path} rolled back to revision {to}, as revision {}", new.revision)
-    })
+        format!("{path} rolled back to revision {to}, as revision {}{jobs}", new.revision)
+    })?;
+    wait.follow(&new.deployments, context).await
 }
 
 fn format_source(source: &Source) -> String {

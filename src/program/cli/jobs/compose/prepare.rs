@@ -19,6 +19,7 @@ use crate::output::{note, warn};
 use crate::target::ProjectFlag;
 use crate::view::Page;
 use crate::view::proxy::ProxyRow;
+use crate::view::value_change::ValueDeployment;
 
 /// How the jobs are going to be submitted.
 pub(crate) struct Submission<'s> {
@@ -29,12 +30,13 @@ pub(crate) struct Submission<'s> {
     pub(crate) is_conditional: bool,
 }
 
-/// Builds images, stores secrets, and stops the services of changed networks.
+/// Builds images, stores secrets, and stops the services of changed networks. Returns the
+/// deployments of the secrets.
 pub(crate) async fn prepare(
     application: &Application,
     submission: Submission<'_>,
     context: &Context,
-) -> Result<(), Failure> {
+) -> Result<Vec<ValueDeployment>, Failure> {
     let changed = networks::changed(application, context).await?;
     if let Some(ChangedNetwork { description, .. }) = changed.first() {
         if submission.is_conditional {
@@ -48,10 +50,10 @@ pub(crate) async fn prepare(
         }
     }
     build::build_all(application).await?;
-    store_secrets(application, context).await?;
+    let deployments = store_secrets(application, context).await?;
     warn_without_proxy(application, context).await;
     if changed.is_empty() {
-        return Ok(());
+        return Ok(deployments);
     }
     changed.iter().for_each(|network| note(&describe(network, "stopping")));
     let jobs: BTreeSet<JobId> = changed.into_iter().flat_map(|network| network.jobs).collect();
@@ -62,7 +64,8 @@ pub(crate) async fn prepare(
     let notice = "the services continue to stop; run the file again to start them";
     let limit = submission.timeout.map_or(std::time::Duration::MAX, Millis::as_duration);
     let ended = tokio::time::timeout(limit, wait_until_stopped(&jobs, notice, context)).await;
-    ended.map_err(|_| Failure::failed(format!("timed out; {notice}")))?.map(drop)
+    ended.map_err(|_| Failure::failed(format!("timed out; {notice}")))??;
+    Ok(deployments)
 }
 
 /// Prints the services that [`prepare`] would stop.

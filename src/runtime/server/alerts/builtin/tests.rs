@@ -6,6 +6,7 @@ mod cluster;
 mod dropped_volumes;
 mod jobs;
 mod measured;
+mod outdated_values;
 mod returned_copies;
 mod shares;
 mod topics;

@@ -1,0 +1,34 @@
+//! The deployments that follow a change of a secret or variable.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+/// The deployments that bring a written value to the jobs that use it.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ValueDeployments {
+    /// The jobs that the caller may read.
+    pub jobs: Vec<ValueDeployment>,
+    /// The number of other jobs.
+    pub hidden: u64,
+}
+
+impl ValueDeployments {
+    /// Whether no job has such a deployment.
+    pub fn is_empty(&self) -> bool {
+        self.jobs.is_empty() && self.hidden == 0
+    }
+}
+
+/// The deployment that brings a written value to one job.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ValueDeployment {
+    /// The job's project.
+    pub project: String,
+    /// The job's name.
+    pub job: String,
+    /// The version of the job that is deployed.
+    pub version: u64,
+    /// Whether this request has started the deployment; otherwise an earlier change of a value has,
+    /// and it is still in progress or has failed.
+    pub restarted: bool,
+}

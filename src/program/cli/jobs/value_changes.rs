@@ -1,0 +1,188 @@
+//! Names the deployments that follow a change of a secret or variable, and waits for them.
+
+use clap::Args;
+use reqwest::Response;
+
+use super::progress::{self, WaitTarget};
+use crate::client::ApiCall;
+use crate::context::Context;
+use crate::failure::{Exit, Failure, Outcome};
+use crate::model::name::JobId;
+use crate::model::reason::legacy;
+use crate::model::time::Millis;
+use crate::output::format::{count, job_name, printable};
+use crate::view::job::SubmittedJob;
+use crate::view::value_change::{ValueDeployment, ValueDeployments};
+
+/// The query parameter that asks for all deployments. Servers up to 0.4.0 refuse it.
+const PARAMETER: &str = "deployments";
+
+/// Flags of the commands that change a value.
+#[derive(Debug, Clone, Copy, Default, Args)]
+pub(crate) struct ValueWaitFlags {
+    /// Wait until the jobs that it restarts are up, and fail if one of them fails
+    #[arg(long)]
+    wait: bool,
+    /// Stop waiting after this time, for example 5m; the deployments continue
+    #[arg(long, value_name = "DURATION", requires = "wait")]
+    timeout: Option<Millis>,
+}
+
+impl ValueWaitFlags {
+    /// Sends a write. With `--wait`, a server that can't name the deployments changes nothing.
+    pub(crate) async fn send(self, call: ApiCall, context: &Context) -> Result<Response, Failure> {
+        if !self.wait {
+            return context.client.send(call).await;
+        }
+        send_if_supported(call, context).await?.ok_or_else(|| {
+            let message = "--wait needs a server later than 0.4.0; nothing was changed";
+            Failure::new(Exit::REFUSED, message).hint("the same without --wait, then orch status")
+        })
+    }
+
+    /// Like [`Self::send`], for a route whose response only has a body if the request asks for the
+    /// deployments.
+    pub(crate) async fn send_removal(
+        self,
+        call: ApiCall,
+        context: &Context,
+    ) -> Result<ValueDeployments, Failure> {
+        if self.wait {
+            return crate::client::read_json(self.send(call, context).await?).await;
+        }
+        match send_if_supported(call.clone(), context).await? {
+            Some(response) => crate::client::read_json(response).await,
+            None => context.client.send(call).await.map(|_| ValueDeployments::default()),
+        }
+    }
+
+    /// With `--wait`, waits for the deployments, and prints their results.
+    pub(crate) async fn follow(self, deployments: &ValueDeployments, context: &Context) -> Outcome {
+        if !self.wait || deployments.is_empty() {
+            return Ok(Exit::DONE);
+        }
+        let mut goals = deployments.jobs.iter().map(target).collect::<Result<Vec<_>, _>>()?;
+        let mut exit = Exit::DONE;
+        if !goals.is_empty() {
+            progress::add_dependents(&mut goals, context).await?;
+            let verdicts = progress::wait(&goals, self.timeout, context).await?;
+            exit = progress::report(&goals, &verdicts, context)?;
+        }
+        if exit == Exit::DONE && deployments.hidden > 0 {
+            let jobs = count(deployments.hidden, "job", "jobs");
+            return Err(Failure::failed(format!(
+                "the value has changed, but the result of {jobs} is unknown; --wait needs read:job"
+            )));
+        }
+        Ok(exit)
+    }
+}
+
+/// Sends a write that asks for its deployments; none if the server is too old for that.
+async fn send_if_supported(call: ApiCall, context: &Context) -> Result<Option<Response>, Failure> {
+    match context.client.send(call.parameter(PARAMETER, "true")).await {
+        Err(failure) if legacy::refuses_parameter(&failure.message, PARAMETER) => Ok(None),
+        sent => sent.map(Some),
+    }
+}
+
+fn target(deployment: &ValueDeployment) -> Result<WaitTarget, Failure> {
+    let name = job_name(&deployment.project, &deployment.job);
+    let id: JobId = name.parse().map_err(|_| {
+        Failure::failed(format!("the server returned an invalid job name: {name:?}"))
+    })?;
+    Ok(WaitTarget { needs_existing: true, ..WaitTarget::new(id, deployment.version) })
+}
+
+/// The clauses that follow the result of a write, for example `; restarting web`. The jobs of
+/// `project`, which the result has named, are named without it.
+pub(crate) fn describe(deployments: &ValueDeployments, project: Option<&str>) -> String {
+    let name = |one: &ValueDeployment| match project {
+        Some(project) if one.project == project => one.job.clone(),
+        _ => job_name(&one.project, &one.job),
+    };
+    let mut text = String::new();
+    for (restarted, label) in [(true, "restarting"), (false, "not yet up with an earlier change:")]
+    {
+        let jobs = deployments.jobs.iter().filter(|one| one.restarted == restarted);
+        let names: Vec<String> = jobs.map(name).collect();
+        if !names.is_empty() {
+            text.push_str(&format!("; {label} {}", printable(&names.join(", "))));
+        }
+    }
+    if deployments.hidden > 0 {
+        let jobs = count(deployments.hidden, "job", "jobs");
+        text.push_str(&format!("; affects {jobs} that you may not read"));
+    }
+    text
+}
+
+/// Makes `orch run` wait for the deployments of the secrets that it has written. `goals` are those
+/// of `submitted`, in the same order; other jobs only get one `with_others`.
+pub(crate) fn add_targets(
+    goals: &mut Vec<WaitTarget>,
+    submitted: &[SubmittedJob],
+    deployments: &[ValueDeployment],
+    with_others: bool,
+) -> Result<(), Failure> {
+    for deployment in deployments {
+        let new = target(deployment)?;
+        match goals.iter().position(|goal| goal.id == new.id) {
+            // A new version of the file is deployed with the secret.
+            Some(at) if submitted.get(at).is_some_and(|job| job.changed) => {}
+            Some(at) => goals[at].version = new.version,
+            None if with_others && deployment.restarted => goals.push(new),
+            None => {}
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::http::{StatusCode, Uri};
+    use axum::{Json, Router};
+    use reqwest::Method;
+    use serde_json::json;
+
+    use super::*;
+
+    const WAIT: ValueWaitFlags = ValueWaitFlags { wait: true, timeout: None };
+
+    /// A server that refuses the parameter, as release 0.4.0 does.
+    async fn old_server() -> Context {
+        let router = Router::new().fallback(|uri: Uri| {
+            let detail = "unknown query parameter \"deployments\"; known: project";
+            let problem = json!({
+                "type": "x", "title": "x", "status": 400, "detail": detail, "code": "bad_request"
+            });
+            let status = if uri.query().is_some_and(|query| query.contains(PARAMETER)) {
+                StatusCode::BAD_REQUEST
+            } else {
+                StatusCode::OK
+            };
+            std::future::ready((status, Json(problem)))
+        });
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = format!("http://{}", listener.local_addr().unwrap());
+        tokio::spawn(async move { axum::serve(listener, router).await });
+        Context::for_server(&address)
+    }
+
+    #[tokio::test]
+    async fn an_old_server_refuses_only_a_change_that_waits() {
+        let context = old_server().await;
+        let call = || ApiCall::new(Method::DELETE, ["variables", "host"]);
+        let failure = WAIT.send_removal(call(), &context).await.unwrap_err();
+        assert!(failure.message.starts_with("--wait needs a server later"), "{failure:?}");
+        assert!(ValueWaitFlags::default().send_removal(call(), &context).await.unwrap().is_empty());
+    }
+
+    #[tokio::test]
+    async fn jobs_that_the_caller_may_not_read_are_counted_and_never_a_success() {
+        let deployments = ValueDeployments { jobs: Vec::new(), hidden: 2 };
+        assert_eq!(describe(&deployments, None), "; affects 2 jobs that you may not read");
+        let failure = WAIT.follow(&deployments, &Context::for_tests()).await.unwrap_err();
+        assert!(failure.message.contains("2 jobs is unknown"), "{failure:?}");
+    }
+}
