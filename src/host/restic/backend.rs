@@ -2,6 +2,7 @@
 //! files or removes them once the lock is gone.
 
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
@@ -9,19 +10,22 @@ use rustic_core::{
     BytesList, ErrorKind, FileType, Id, ReadBackend, RusticError, RusticResult, WriteBackend,
 };
 
+use crate::cache::FileCache;
 use crate::lock;
 use crate::outcome::{self, CHECK};
 use crate::store::SharedStore;
 
 pub(crate) static UPLOADED_BYTES: AtomicU64 = AtomicU64::new(0);
 
+#[derive(Clone)]
 pub(crate) struct StoreBackend {
     pub(crate) store: SharedStore,
+    pub(crate) cache: Option<Arc<FileCache>>,
     /// A restore reads the index itself, since the library fails at a damaged file of it.
     pub(crate) hides_index: bool,
 }
 
-fn path_of(kind: FileType, id: &Id) -> String {
+pub(crate) fn path_of(kind: FileType, id: &Id) -> String {
     let name = id.to_hex();
     match kind {
         FileType::Config => "config".to_owned(),
@@ -39,6 +43,15 @@ fn guarded<T>(work: impl FnOnce() -> io::Result<T>) -> RusticResult<T> {
 }
 
 impl StoreBackend {
+    pub(crate) fn write(&self, kind: FileType, id: &Id, contents: Bytes) -> io::Result<()> {
+        outcome::check()?;
+        if matches!(kind, FileType::Index | FileType::Snapshot) {
+            lock::verify()?;
+        }
+        UPLOADED_BYTES.fetch_add(contents.len() as u64, Ordering::Relaxed);
+        self.store.write(&path_of(kind, id), contents)
+    }
+
     fn read(&self, kind: FileType, id: &Id, range: Option<(u32, u32)>) -> RusticResult<Bytes> {
         guarded(|| {
             let path = path_of(kind, id);
@@ -67,12 +80,21 @@ impl ReadBackend for StoreBackend {
                 let config = self.store.read("config", None)?;
                 return Ok(Vec::from_iter(config.map(|it| (Id::default(), it.len() as u32))));
             }
-            let files = self.store.list(kind.dirname())?.into_iter();
+            let files = match &self.cache {
+                Some(cache) if kind != FileType::Key => cache.list(kind)?.into_iter(),
+                _ => self.store.list(kind.dirname())?.into_iter(),
+            };
             Ok(files.filter_map(|(name, size)| Some((name.parse().ok()?, size as u32))).collect())
         })
     }
 
     fn read_full(&self, kind: FileType, id: &Id) -> RusticResult<Bytes> {
+        if let Some(cache) = &self.cache
+            && matches!(kind, FileType::Index | FileType::Snapshot)
+            && let Some(contents) = guarded(|| cache.read(kind, id))?
+        {
+            return Ok(contents);
+        }
         self.read(kind, id, None)
     }
 
@@ -80,10 +102,16 @@ impl ReadBackend for StoreBackend {
         &self,
         kind: FileType,
         id: &Id,
-        _: bool,
+        is_tree: bool,
         offset: u32,
         length: u32,
     ) -> RusticResult<Bytes> {
+        if let Some(cache) = &self.cache
+            && is_tree
+            && let Some(contents) = guarded(|| cache.read_tree(id, offset, length))?
+        {
+            return Ok(contents);
+        }
         self.read(kind, id, Some((offset, length)))
     }
 
@@ -94,14 +122,7 @@ impl ReadBackend for StoreBackend {
 
 impl WriteBackend for StoreBackend {
     fn write_bytes(&self, kind: FileType, id: &Id, _: bool, parts: BytesList) -> RusticResult<()> {
-        guarded(|| {
-            if matches!(kind, FileType::Index | FileType::Snapshot) {
-                lock::verify()?;
-            }
-            UPLOADED_BYTES.fetch_add(parts.size() as u64, Ordering::Relaxed);
-            let contents = parts.into_vec().concat();
-            self.store.write(&path_of(kind, id), contents.into())
-        })
+        guarded(|| self.write(kind, id, parts.into_vec().concat().into()))
     }
 
     fn remove(&self, kind: FileType, id: &Id, _: bool) -> RusticResult<()> {

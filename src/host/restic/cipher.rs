@@ -4,12 +4,20 @@ use std::io;
 
 use aes256ctr_poly1305aes::Aes256CtrPoly1305Aes;
 use aes256ctr_poly1305aes::aead::{Aead as _, Nonce};
+use rustic_core::Id;
 use rustic_core::repofile::MasterKey;
 use serde::de::DeserializeOwned;
 
 const NONCE_BYTES: usize = 16;
 /// The first byte of a file that is compressed.
-const COMPRESSED: u8 = 2;
+pub(crate) const COMPRESSED: u8 = 2;
+
+/// The name of a blob or a file. `ring` is the faster one on processors without SHA instructions.
+pub(crate) fn hash(bytes: &[u8]) -> Id {
+    let mut id = [0; 32];
+    id.copy_from_slice(ring::digest::digest(&ring::digest::SHA256, bytes).as_ref());
+    Id::new(id)
+}
 
 #[derive(Clone)]
 pub(crate) struct RepositoryCipher([u8; 64]);

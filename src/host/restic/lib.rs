@@ -3,9 +3,12 @@
 //!
 //! That library takes no locks, only logs what it can't read or restore, and panics on damaged
 //! data. So `lock` has restic's locks, and `outcome` makes each warning and panic a failure, after
-//! which nothing is written. Everything blocks. Start at `tasks`.
+//! which nothing is written. `archive` and `restore` move the data themselves, in bounded memory.
+//! Everything blocks. Start at `tasks`.
 
+mod archive;
 mod backend;
+mod cache;
 mod cipher;
 mod live;
 mod lock;
@@ -49,12 +52,18 @@ pub fn worker() {
 }
 
 fn run() -> io::Result<WorkerReply> {
-    let WorkerJob { location, credentials, task } = store::relay::receive(u64::MAX)?;
+    let WorkerJob { location, credentials, task, cache } = store::relay::receive(u64::MAX)?;
     if let (WorkerTask::Serve, RepositoryLocation::Directory(path)) = (&task, &location) {
         return Ok(store::relay::serve(path));
     }
     outcome::supervise(move || {
-        let store = store::open(location, &credentials, &task)?;
-        tasks::run(&store, &credentials.key, task)
+        let store = store::open(location.clone(), &credentials, &task)?;
+        let cache = match (location, cache) {
+            (RepositoryLocation::S3(bucket), Some(top)) if tasks::uses_cache(&task) => {
+                cache::FileCache::open(store.clone(), &top, &serde_json::to_vec(&bucket)?)
+            }
+            _ => None,
+        };
+        tasks::run(&store, cache, &credentials.key, task)
     })
 }

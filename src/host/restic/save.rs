@@ -14,14 +14,14 @@ use orch_copier::{TreeFile, read_tree};
 use orch_model::backup::BackupSnapshot;
 use orch_rpc::backup::{CLUSTER_FILES, WorkerReply};
 use rustic_core::repofile::{Metadata, Node, NodeType, SnapshotFile};
-use rustic_core::{BackupOptions, ParentOptions, ReadSource, ReadSourceEntry, RusticResult};
 use rustix::fs::FileType;
 
-use crate::backend::UPLOADED_BYTES;
-use crate::outcome::{self, library_error};
-use crate::progress;
+use crate::archive::{self, SourceEntry};
+use crate::backend::{StoreBackend, UPLOADED_BYTES};
+use crate::live::{LiveVolumes, TORN_TAG};
 use crate::restore::PATH_BYTES_MAX;
 use crate::tasks::OpenRepository;
+use crate::{outcome, progress};
 
 /// Precedes the backup's project and name.
 pub(crate) const BACKUP_TAG: &str = "orch-backup=";
@@ -32,7 +32,7 @@ pub(crate) const CLUSTER_TAG: &str = "orch-cluster-id=";
 /// The tag of a snapshot with `is_guest`.
 pub(crate) const GUEST_TAG: &str = "orch-guest";
 /// Files that are opened ahead.
-const QUEUE_CAPACITY: usize = 16;
+const QUEUE_CAPACITY: usize = 64;
 // restic stores modes as Go's `fs.FileMode`.
 const GO_DIRECTORY: u32 = 1 << 31;
 const GO_SYMLINK: u32 = 1 << 27;
@@ -47,8 +47,6 @@ const DESTINATION_BYTES: usize = 512;
 
 /// Names the first path that a restore may not be able to create.
 static LONG_PATH_WARNING: OnceLock<String> = OnceLock::new();
-
-type SourceEntry = ReadSourceEntry<Box<dyn Read + Send>>;
 
 #[derive(Clone)]
 pub(crate) enum SaveSource {
@@ -67,7 +65,7 @@ impl Read for ExactReader {
     fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
         let read = match self.0.read(bytes) {
             Ok(0) if self.0.limit() > 0 && !bytes.is_empty() => {
-                Err(io::Error::other("it was truncated meanwhile; save without --live"))
+                Err(io::Error::other("it was truncated meanwhile; save its volume with a pause"))
             }
             read => read,
         };
@@ -173,22 +171,13 @@ impl SnapshotSource {
             }
         }
     }
-}
-
-impl ReadSource for SnapshotSource {
-    type Open = Box<dyn Read + Send>;
-    type Iter = mpsc::IntoIter<RusticResult<SourceEntry>>;
-
-    fn size(&self) -> RusticResult<Option<u64>> {
-        Ok(None)
-    }
 
     /// A failure is recorded before the entries end, so that no snapshot is written.
-    fn entries(&self) -> Self::Iter {
+    fn entries(&self) -> mpsc::IntoIter<SourceEntry> {
         let (sender, entries) = mpsc::sync_channel(QUEUE_CAPACITY);
         let source = self.clone();
         std::thread::spawn(move || {
-            let send = |entry| sender.send(Ok(entry)).map_err(|_| io::ErrorKind::BrokenPipe.into());
+            let send = |entry| sender.send(entry).map_err(|_| io::ErrorKind::BrokenPipe.into());
             source.read(&send).unwrap_or_else(outcome::fail);
         });
         entries.into_iter()
@@ -197,7 +186,8 @@ impl ReadSource for SnapshotSource {
 
 /// The items are in the order of their names.
 pub(crate) fn run(
-    repository: OpenRepository,
+    backend: StoreBackend,
+    repository: &OpenRepository,
     mut snapshot: BackupSnapshot,
     source: SaveSource,
 ) -> io::Result<WorkerReply> {
@@ -220,13 +210,23 @@ pub(crate) fn run(
         file.tags.add(GUEST_TAG.to_owned());
     }
     let tops = snapshot.items.iter().map(|item| Path::new("/").join(&item.name));
+    let live = LiveVolumes::read(&snapshot, &source)?;
     let source = SnapshotSource(source, tops.collect(), at);
-    let options = BackupOptions::default().parent_opts(ParentOptions::default().force(true));
-    let repository = repository.to_indexed_ids().map_err(library_error)?;
-    let file = repository.archive(&options, &source, file, &source.1).map_err(library_error)?;
+    source.1.iter().for_each(|top| file.paths.add(top.to_string_lossy().into_owned()));
+    let mut changed = Vec::new();
+    let file = archive::run(backend, repository, source.entries(), file, |file| {
+        changed = live.changes(&snapshot)?;
+        if !changed.is_empty() {
+            file.tags.add(TORN_TAG.to_owned());
+        }
+        Ok(())
+    })?;
+    snapshot.may_be_torn = !changed.is_empty();
     snapshot.id = file.id.to_hex().to_string();
     snapshot.bytes = file.summary.map_or(0, |summary| summary.total_bytes_processed);
     let uploaded_bytes = UPLOADED_BYTES.load(Ordering::Relaxed);
     let warning = LONG_PATH_WARNING.get().cloned();
-    Ok(WorkerReply { snapshots: vec![snapshot], uploaded_bytes, warning, ..WorkerReply::default() })
+    let snapshots = vec![snapshot];
+    let changed = Some(changed);
+    Ok(WorkerReply { snapshots, uploaded_bytes, warning, changed, ..WorkerReply::default() })
 }

@@ -16,6 +16,7 @@ use rustic_core::{
 use sha2::{Digest as _, Sha256};
 
 use crate::backend::StoreBackend;
+use crate::cache::FileCache;
 use crate::outcome::{CHECK, library_error};
 use crate::save::{BACKUP_TAG, CLUSTER_TAG, GUEST_TAG, SaveSource, UNUSED_TAG};
 use crate::store::SharedStore;
@@ -28,14 +29,30 @@ const SAVE_LOCK_TIMEOUT: Duration = Duration::from_secs(600);
 
 pub(crate) type OpenRepository = Repository<OpenStatus>;
 
-pub(crate) fn run(store: &SharedStore, key: &str, task: WorkerTask) -> io::Result<WorkerReply> {
+/// The steps of a run do. What a person lists, restores or has checked comes from the target.
+pub(crate) fn uses_cache(task: &WorkerTask) -> bool {
+    !matches!(
+        task,
+        WorkerTask::Open { .. }
+            | WorkerTask::List
+            | WorkerTask::Restore { .. }
+            | WorkerTask::Check { read_data: true }
+    )
+}
+
+pub(crate) fn run(
+    store: &SharedStore,
+    cache: Option<FileCache>,
+    key: &str,
+    task: WorkerTask,
+) -> io::Result<WorkerReply> {
     let hides_index = matches!(task, WorkerTask::Restore { .. });
-    let backend = StoreBackend { store: store.clone(), hides_index };
+    let backend = StoreBackend { store: store.clone(), cache: cache.map(Arc::new), hides_index };
     let repository = match &task {
         WorkerTask::Open { password, may_create } => {
-            open(backend, &Credentials::password(password), *may_create)?
+            open(backend.clone(), &Credentials::password(password), *may_create)?
         }
-        _ => open(backend, &Credentials::Masterkey(serde_json::from_str(key)?), false)?,
+        _ => open(backend.clone(), &Credentials::Masterkey(serde_json::from_str(key)?), false)?,
     };
     let key = repository.key();
     let lock = |is_exclusive, timeout| lock::acquire(store, key.clone(), is_exclusive, timeout);
@@ -59,11 +76,12 @@ pub(crate) fn run(store: &SharedStore, key: &str, task: WorkerTask) -> io::Resul
         }
         WorkerTask::SaveVolumes(snapshot, directories) => {
             lock(false, SAVE_LOCK_TIMEOUT)?;
-            reply = save::run(repository, snapshot, SaveSource::Directories(directories))?;
+            reply =
+                save::run(backend, &repository, snapshot, SaveSource::Directories(directories))?;
         }
         WorkerTask::SaveCluster(snapshot, files) => {
             lock(false, SAVE_LOCK_TIMEOUT)?;
-            reply = save::run(repository, snapshot, SaveSource::Cluster(files))?;
+            reply = save::run(backend, &repository, snapshot, SaveSource::Cluster(files))?;
         }
         WorkerTask::Restore { snapshot, item, into, allow_damaged } => {
             // The target may be full or read-only, or locked by a host that is lost. A restore

@@ -25,6 +25,7 @@ mod subprocess;
 pub mod anomalies;
 pub mod alerts;
 mod autoscale;
+mod backup;
 mod browser;
 mod cluster;
 pub mod console;

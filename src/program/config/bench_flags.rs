@@ -21,6 +21,7 @@ use crate::zookeeper::client::Ensemble;
   orch bench proxy                                  requests through orch's proxy and HAProxy
   orch bench network                                cluster networks, compared with wireguard-go
   orch bench volume                                 moves of volumes: pause, speed and memory
+  orch bench backup --size 10G                      backups and a restore, compared with restic
   orch bench alerts                                 CPU time of 1,000 alert rules
   orch bench series                                 cost of measurements that a server keeps
   orch bench console                                the web console with 10,000 replicas
@@ -180,6 +181,8 @@ pub enum BenchVerb {
     },
     /// Move volumes between two network namespaces, and copy with rsync for comparison; needs root
     Volume(VolumeBenchArgs),
+    /// Save a volume twice and restore it, and do the same with restic for comparison
+    Backup(BackupBenchArgs),
     /// Score the anomaly detector on series with labelled anomalies
     Anomalies {
         /// Directory with windows.json and the CSV files that it lists
@@ -433,6 +436,23 @@ pub struct MesosBenchArgs {
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=7))]
     pub servers: u8,
     /// Directory for the servers' data [default: the one for temporary files]
+    #[arg(long)]
+    pub dir: Option<PathBuf>,
+}
+
+/// Flags of `orch bench backup`.
+#[derive(Debug, Clone, clap::Args)]
+pub struct BackupBenchArgs {
+    /// Size of all files together; the disk needs five times as much
+    #[arg(long, value_name = "SIZE", default_value = "1G")]
+    pub size: ByteSize,
+    /// Number of files
+    #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..))]
+    pub files: u32,
+    /// Save without a local copy, as restic does
+    #[arg(long)]
+    pub live: bool,
+    /// Directory on the disk to measure [default: the one for temporary files]
     #[arg(long)]
     pub dir: Option<PathBuf>,
 }

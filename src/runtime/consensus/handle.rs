@@ -342,6 +342,11 @@ impl Consensus {
         self.core.me.clone()
     }
 
+    /// This server's data directory.
+    pub fn data_dir(&self) -> &std::path::Path {
+        &self.core.config.data_dir
+    }
+
     /// Sets this server's ZooKeeper endpoint, once, for its status.
     pub fn set_zk_endpoint(&self, endpoint: ZkEndpoint) {
         let _ = self.core.zk_endpoint.set(endpoint);

@@ -28,6 +28,8 @@ use crate::{pack, unpack};
 pub const WORKER_COMMAND: &str = "backup-worker";
 /// The files of a cluster's backup.
 pub const CLUSTER_FILES: [&str; 2] = ["cluster.snap", "keyring"];
+/// The directory of [`WorkerJob::cache`] in a data directory.
+pub const CACHE_DIRECTORY: &str = "backup-cache";
 /// A worker's result. Internal.
 pub const WORKER_REPLY_BYTES_MAX: usize = 256 << 20;
 /// A worker that neither advances nor waits for the network for this time hangs. Internal.
@@ -58,6 +60,9 @@ pub struct WorkerJob {
     pub location: RepositoryLocation,
     pub credentials: RepositoryCredentials,
     pub task: WorkerTask,
+    /// Where the worker may keep copies of a bucket's files. The host that starts it sets this.
+    #[serde(default)]
+    pub cache: Option<PathBuf>,
 }
 
 #[derive(Serialize, Deserialize)]

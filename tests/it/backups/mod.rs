@@ -14,6 +14,7 @@ mod pauses;
 mod providers;
 mod recovery;
 mod rehearsal;
+mod requests;
 mod rules;
 
 use serde_json::Value;

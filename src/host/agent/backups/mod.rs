@@ -24,8 +24,8 @@ use crate::limits::{SESSION_CHUNK_BYTES, SESSION_QUEUE_MAX};
 use crate::rpc;
 use crate::rpc::AgentErrorCode;
 use crate::rpc::backup::{
-    AgentBackupJob, BackupWorkerError, RepositoryLocation, VolumeStep, WorkerJob, WorkerProgress,
-    WorkerReply, run_worker,
+    AgentBackupJob, BackupWorkerError, CACHE_DIRECTORY, RepositoryLocation, VolumeStep, WorkerJob,
+    WorkerProgress, WorkerReply, run_worker,
 };
 use crate::rpc::v1::SessionFrame;
 use crate::rpc::v1::session_frame::Frame;
@@ -75,8 +75,11 @@ impl AgentSession {
         request: &[u8],
         incoming: &mut Streaming<SessionFrame>,
     ) -> Result<(), SessionFailure> {
-        let AgentBackupJob { job, volumes, reports_progress } =
+        let AgentBackupJob { mut job, volumes, reports_progress } =
             rpc::unpack(request).map_err(failed)?;
+        if let RepositoryLocation::S3(_) = &job.location {
+            job.cache = Some(self.volume_access().await?.data_dir.join(CACHE_DIRECTORY));
+        }
         if let RepositoryLocation::Directory(path) = &job.location {
             let path = path.clone();
             let roots = self.volume_access().await?.volume_roots;

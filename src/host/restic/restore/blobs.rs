@@ -11,14 +11,14 @@ use parking_lot::Mutex;
 use rustic_core::Id;
 use rustic_core::repofile::IndexFile;
 use serde::de::DeserializeOwned;
-use sha2::{Digest as _, Sha256};
 
-use crate::cipher::RepositoryCipher;
+use crate::cipher::{RepositoryCipher, hash};
 use crate::outcome;
 use crate::store::{FILE_BYTES_MAX, SharedStore};
 
-/// The blobs of a late snapshot are scattered, so the latency of requests sets the speed.
-const READER_THREADS: usize = 20;
+/// The blobs of a late snapshot are scattered, so the latency of requests sets the speed. Each
+/// thread holds about 10 MB.
+const READER_THREADS: usize = 12;
 /// What encryption adds to a blob.
 const OVERHEAD_BYTES: u32 = 32;
 /// A pack ends with its header, and then the length of that.
@@ -105,9 +105,12 @@ impl BlobReader {
         let mut reader = Self { store, cipher, index_files, blobs: Vec::new() };
         let found = Mutex::new(Vec::<PackedBlob>::new());
         in_parallel(&reader.index_files, |(name, _)| {
-            let index = reader.file::<IndexFile>(&format!("index/{name}"))?;
+            let file = reader.store.read(&format!("index/{name}"), None)?.unwrap_or_default();
+            // An index is many times larger when it is decoded, so only one is at a time.
+            let mut found = found.lock();
+            let index = reader.cipher.decode::<IndexFile>(&file, FILE_BYTES_MAX);
             for pack in index.into_iter().flat_map(|it| it.packs) {
-                found.lock().extend(pack.blobs.iter().map(|blob| PackedBlob {
+                found.extend(pack.blobs.iter().map(|blob| PackedBlob {
                     id: *blob.id,
                     pack: *pack.id,
                     offset: blob.location.offset,
@@ -147,7 +150,7 @@ impl BlobReader {
         Ok(header.and_then(|header| parse_header(pack, &header)))
     }
 
-    /// An index or a snapshot.
+    /// A snapshot.
     pub(super) fn file<T: DeserializeOwned>(&self, path: &str) -> io::Result<Option<T>> {
         Ok(self.store.read(path, None)?.and_then(|file| self.cipher.decode(&file, FILE_BYTES_MAX)))
     }
@@ -171,7 +174,7 @@ impl BlobReader {
         if let Some(size) = blob.expanded {
             plain = zstd::bulk::decompress(&plain, size.get() as usize).ok()?;
         }
-        let is_intact = Id::new(Sha256::digest(&plain).into()) == blob.id;
+        let is_intact = hash(&plain) == blob.id;
         (is_intact && plain.len() as u64 == blob.size()).then_some(plain)
     }
 

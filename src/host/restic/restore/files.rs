@@ -1,7 +1,7 @@
-//! Creates the directories and files of an item. Each blob is read once, in the order of the packs,
-//! and each thread holds only one batch of them.
+//! Creates the directories and files of an item. The blobs of each part are read once, in the order
+//! of the packs, and each thread holds only one batch of them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fs::{self, OpenOptions};
 use std::io;
 use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
@@ -15,7 +15,7 @@ use super::walk::ItemRestore;
 use crate::progress;
 
 /// A request reads the blobs that begin in one such part of a pack.
-const BATCH_BYTES: u32 = 8 << 20;
+const BATCH_BYTES: u32 = 2 << 20;
 /// A further request is cheaper than reading more unused bytes than this. Internal.
 const GAP_BYTES_MAX: u32 = 256 << 10;
 
@@ -64,7 +64,7 @@ impl ItemRestore<'_> {
     /// Returns the nodes that are whole. Nothing remains of the others.
     pub(super) fn write(&self, nodes: Vec<(PathBuf, Node)>) -> io::Result<Vec<(PathBuf, Node)>> {
         let mut chunks = Vec::new();
-        let mut first_names = BTreeMap::new();
+        let mut first_names = self.first_names.lock();
         let mut links = Vec::new();
         let mut lost = BTreeSet::new();
         for (file, (path, node)) in nodes.iter().enumerate() {
@@ -76,9 +76,9 @@ impl ItemRestore<'_> {
             }
             let meta = &node.meta;
             if meta.links > 1 && meta.device_id != 0 && meta.inode != 0 {
-                let first = *first_names.entry((meta.device_id, meta.inode)).or_insert(file);
-                if first != file {
-                    links.push((first, file));
+                let first = first_names.entry((meta.device_id, meta.inode)).or_insert(path.clone());
+                if first != path {
+                    links.push((first.clone(), file));
                     continue;
                 }
             }
@@ -103,11 +103,11 @@ impl ItemRestore<'_> {
         }
         for (first, file) in links {
             let (path, node) = &nodes[file];
-            if lost.contains(&first) {
+            if self.is_left_out(&first) {
                 self.leave_out_damaged(path, node)?;
                 lost.insert(file);
             } else {
-                self.change(path, |path| fs::hard_link(self.into.join(&nodes[first].0), path))?;
+                self.change(path, |path| fs::hard_link(self.into.join(first), path))?;
             }
         }
         let whole = nodes.into_iter().enumerate().filter(|(file, _)| !lost.contains(file));
@@ -120,7 +120,6 @@ impl ItemRestore<'_> {
         nodes: &[(PathBuf, Node)],
         mut chunks: Vec<FileChunk<'_>>,
     ) -> io::Result<BTreeSet<usize>> {
-        progress::set_total(chunks.iter().map(|chunk| chunk.blob.size()).sum());
         chunks.sort_unstable_by_key(|chunk| (chunk.blob.pack, chunk.blob.offset, chunk.blob.id));
         let batches =
             Vec::from_iter(chunks.chunk_by(|one, next| is_same_batch(one.blob, next.blob)));

@@ -29,6 +29,8 @@ use crate::save::{GO_SETGID, GO_SETUID};
 use crate::store::SharedStore;
 use crate::tasks::OpenRepository;
 
+/// The files that are held in memory and written together.
+const PART_NODES: usize = 20_000;
 const SPACE_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A process runs on the host, where these would give it the rights of others.
@@ -59,10 +61,7 @@ pub(crate) fn run(
         }
         return Err(restore.damaged("the snapshot", "use another --snapshot"));
     };
-    let mut nodes = restore.walk(file.tree, &item.name)?;
-    if item.kind != BackupItemKind::Volume {
-        nodes.retain_mut(|(_, node)| drop_privileges(node));
-    }
+    let mut walk = restore.walk(file.tree, &item.name)?;
     // The size of a snapshot includes holes, so it does not tell whether it fits.
     let directory = File::open(into)?;
     let disk = File::open(into)?;
@@ -72,8 +71,28 @@ pub(crate) fn run(
         }
         outcome::fail("not enough free disk space; free some, or choose another node");
     });
-    let nodes = restore.write(nodes)?.into_iter().inspect(|_| progress::step()).map(Ok);
-    let unread = restore.unread()?;
+    let mut is_first = true;
+    let mut write_part = || {
+        let mut nodes = restore.next_nodes(&mut walk, PART_NODES)?;
+        if nodes.is_empty() {
+            return Ok(None);
+        }
+        if std::mem::take(&mut is_first) && walk.has_ended() {
+            progress::set_total(nodes.iter().map(|(_, node)| node.meta.size).sum());
+        }
+        if item.kind != BackupItemKind::Volume {
+            nodes.retain_mut(|(_, node)| drop_privileges(node));
+        }
+        restore.write(nodes).map(Some)
+    };
+    // The library takes each part when it is written, and finishes a directory after its contents.
+    let parts = std::iter::from_fn(|| {
+        write_part().unwrap_or_else(|error| {
+            outcome::fail_with(outcome::worker_error(&error));
+            None
+        })
+    });
+    let nodes = parts.flatten().inspect(|_| progress::step()).map(Ok);
     let mut options = RestoreOptions::default().numeric_id(true);
     options.no_ownership = item.kind == BackupItemKind::Cluster;
     let path = into.to_str().ok_or_else(|| io::Error::other(format!("{into:?} is not UTF-8")))?;
@@ -82,6 +101,8 @@ pub(crate) fn run(
     repository
         .restore(RestorePlan::default(), &options, nodes, &destination)
         .map_err(library_error)?;
+    outcome::check()?;
+    let unread = restore.unread()?;
     // This shows no progress, and lasts as long as all writers of the disk make it.
     let _wait = WaitGuard::begin();
     rustix::fs::syncfs(directory)?;

@@ -69,7 +69,11 @@ impl TestRepository {
 fn restore(reader: &BlobReader, root: TreeId, allow: bool) -> io::Result<(TempDir, UnreadPaths)> {
     let into = tempfile::tempdir()?;
     let restore = ItemRestore::new(reader, into.path(), allow);
-    restore.write(restore.walk(root, "v")?)?;
+    let mut walk = restore.walk(root, "v")?;
+    // Parts of two nodes separate the names of a file.
+    while !walk.has_ended() {
+        restore.write(restore.next_nodes(&mut walk, 2)?)?;
+    }
     let unread = restore.unread()?;
     Ok((into, unread))
 }

@@ -1,7 +1,7 @@
 //! Lists an item, and keeps account of what is left out. Anybody with the password can write a
 //! snapshot, so its names are checked before root creates them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -25,6 +25,21 @@ pub(super) struct ItemRestore<'r> {
     pub(super) into: &'r Path,
     allow_damaged: bool,
     unread: Mutex<BTreeSet<PathBuf>>,
+    /// The first path of each file with several names, by device and inode.
+    pub(super) first_names: Mutex<BTreeMap<(u64, u64), PathBuf>>,
+}
+
+/// How far an item has been listed.
+pub(super) struct ItemWalk {
+    /// The next node is the last one.
+    pending: Vec<(PathBuf, Node)>,
+    previous: PathBuf,
+}
+
+impl ItemWalk {
+    pub(super) fn has_ended(&self) -> bool {
+        self.pending.is_empty()
+    }
 }
 
 /// Whether it is a new name in its directory, after `previous`. So no path leads through a link.
@@ -44,7 +59,13 @@ fn shown(path: &Path) -> String {
 
 impl<'r> ItemRestore<'r> {
     pub(super) fn new(reader: &'r BlobReader, into: &'r Path, allow_damaged: bool) -> Self {
-        Self { reader, into, allow_damaged, unread: Mutex::default() }
+        Self {
+            reader,
+            into,
+            allow_damaged,
+            unread: Mutex::default(),
+            first_names: Mutex::default(),
+        }
     }
 
     /// The error for data that can't be read, unless the repository has changed meanwhile.
@@ -66,6 +87,10 @@ impl<'r> ItemRestore<'r> {
         Ok(())
     }
 
+    pub(super) fn is_left_out(&self, file: &Path) -> bool {
+        self.unread.lock().contains(file)
+    }
+
     pub(super) fn unread(self) -> io::Result<UnreadPaths> {
         let all = self.unread.into_inner();
         if !all.is_empty() {
@@ -80,18 +105,30 @@ impl<'r> ItemRestore<'r> {
         Ok(plain.and_then(|it| serde_json::from_slice::<Tree>(&it).ok()).map(|tree| tree.nodes))
     }
 
-    /// Each directory precedes its contents. One that can't be listed is left out, since it would
-    /// look empty.
-    pub(super) fn walk(&self, root: TreeId, name: &str) -> io::Result<Vec<(PathBuf, Node)>> {
-        let all_lost = || self.damaged("the volume's top directory", "use another --snapshot");
-        let items = self.children(root)?.ok_or_else(all_lost)?;
+    fn all_lost(&self) -> io::Error {
+        self.damaged("the volume's top directory", "use another --snapshot")
+    }
+
+    pub(super) fn walk(&self, root: TreeId, name: &str) -> io::Result<ItemWalk> {
+        let items = self.children(root)?.ok_or_else(|| self.all_lost())?;
         let top = items.into_iter().find(|node| node.is_dir() && *node.name() == *name);
         let top = top.ok_or_else(|| io::Error::other(format!("the snapshot lacks {name}")))?;
-        let mut pending = vec![(PathBuf::from(name), top)];
-        let mut previous = PathBuf::new();
+        Ok(ItemWalk { pending: vec![(PathBuf::from(name), top)], previous: PathBuf::new() })
+    }
+
+    /// The next nodes, up to `count`. Each directory precedes its contents. One that can't be listed
+    /// is left out, since it would look empty.
+    pub(super) fn next_nodes(
+        &self,
+        ItemWalk { pending, previous }: &mut ItemWalk,
+        count: usize,
+    ) -> io::Result<Vec<(PathBuf, Node)>> {
         let mut nodes = Vec::new();
-        while let Some((path, node)) = pending.pop() {
-            if !is_safe(&previous, &path, &node) {
+        while nodes.len() < count
+            && let Some((path, node)) = pending.pop()
+        {
+            let is_top = previous.as_os_str().is_empty();
+            if !is_safe(previous, &path, &node) {
                 return Err(io::Error::other(format!(
                     "{path:?} is not valid in a snapshot; {CHECK}"
                 )));
@@ -107,8 +144,8 @@ impl<'r> ItemRestore<'r> {
             }
             if let Some(tree) = node.subtree {
                 let Some(children) = self.children(tree)? else {
-                    if nodes.is_empty() {
-                        return Err(all_lost());
+                    if is_top {
+                        return Err(self.all_lost());
                     }
                     self.leave_out_damaged(&path, &node)?;
                     continue;

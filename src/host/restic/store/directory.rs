@@ -109,7 +109,8 @@ impl DirectoryStore {
                     return self.check_present(name).map(|()| reply);
                 };
                 let (offset, length) = range.unwrap_or((0, u32::MAX));
-                let mut bytes = Vec::new();
+                let size = file.metadata()?.len().min(FILE_BYTES_MAX).min(length.into());
+                let mut bytes = Vec::with_capacity(size as usize);
                 file.seek(SeekFrom::Start(offset.into()))?;
                 file.take(FILE_BYTES_MAX.min(length.into())).read_to_end(&mut bytes)?;
                 reply.contents = Some(bytes.into());

@@ -37,7 +37,7 @@ pub(crate) struct StoreReply {
     #[serde(skip)]
     pub(crate) etags: BTreeMap<String, String>,
     /// None if the file does not exist.
-    contents: Option<Bytes>,
+    pub(crate) contents: Option<Bytes>,
 }
 
 pub(crate) trait FileStore: Send + Sync {
@@ -45,10 +45,16 @@ pub(crate) trait FileStore: Send + Sync {
 
     /// Leaves out what is not named by a hash, such as temporary files.
     fn list(&self, directory: &str) -> io::Result<Vec<(String, u64)>> {
+        self.list_with_etags(directory).map(|listing| listing.files)
+    }
+
+    fn list_with_etags(&self, directory: &str) -> io::Result<StoreReply> {
         progress::step();
-        let mut files = self.call(&StoreRequest::List(directory.to_owned()))?.files;
-        files.retain(|(name, _)| name.len() == 64 && name.bytes().all(|it| it.is_ascii_hexdigit()));
-        Ok(files)
+        let mut listing = self.call(&StoreRequest::List(directory.to_owned()))?;
+        let is_hash =
+            |name: &str| name.len() == 64 && name.bytes().all(|it| it.is_ascii_hexdigit());
+        listing.files.retain(|(name, _)| is_hash(name));
+        Ok(listing)
     }
 
     fn read(&self, path: &str, range: Option<(u32, u32)>) -> io::Result<Option<Bytes>> {

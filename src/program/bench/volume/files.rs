@@ -25,9 +25,15 @@ const FILES_PER_DIRECTORY: u32 = 1000;
 const CHUNK_BYTES: u64 = 1 << 20;
 const RSYNC_PORT: u16 = 873;
 
-/// Runs an idle job, and fills its volume with files of pseudorandom bytes: zeros are not sent.
+/// Runs an idle job, and fills its volume with files.
 async fn fill(cluster: &mut MoveCluster<'_>, files: u32, size: u64) -> Result<PathBuf, BenchError> {
     let volume = cluster.run_job(json!({ "command": ["sleep", "86400"] })).await?;
+    write_files(&volume, files, size).await?;
+    Ok(volume)
+}
+
+/// Their bytes are pseudorandom, since zeros are not sent.
+pub(crate) async fn write_files(volume: &Path, files: u32, size: u64) -> io::Result<()> {
     let mut chunk = Vec::new();
     let mut counter = 0_u64;
     for number in 0..files {
@@ -47,11 +53,10 @@ async fn fill(cluster: &mut MoveCluster<'_>, files: u32, size: u64) -> Result<Pa
             tokio::task::yield_now().await;
         }
     }
-    sync(&volume)?;
-    Ok(volume)
+    sync(volume)
 }
 
-fn sync(dir: &Path) -> io::Result<()> {
+pub(crate) fn sync(dir: &Path) -> io::Result<()> {
     Ok(rustix::fs::syncfs(File::open(dir)?)?)
 }
 

@@ -2,7 +2,7 @@
 //!
 //! Each part has a new cluster, so that no agent reuses memory of an earlier one. Start at `hosts`.
 
-mod files;
+pub(crate) mod files;
 mod hosts;
 mod postgres;
 

@@ -16,9 +16,9 @@ use crate::model::reason::legacy;
 use crate::rpc;
 use crate::rpc::AgentErrorCode;
 use crate::rpc::backup::{
-    AgentBackupJob, BackupWorkerError, RepositoryCredentials, RepositoryLocation, UnreadPaths,
-    VolumeStep, WORKER_REPLY_BYTES_MAX, WorkerJob, WorkerProgress, WorkerReply, WorkerTask,
-    run_worker,
+    AgentBackupJob, BackupWorkerError, CACHE_DIRECTORY, RepositoryCredentials, RepositoryLocation,
+    UnreadPaths, VolumeStep, WORKER_REPLY_BYTES_MAX, WorkerJob, WorkerProgress, WorkerReply,
+    WorkerTask, run_worker,
 };
 use crate::rpc::v1::SessionRequest;
 use crate::rpc::v1::session_frame::Frame;
@@ -225,6 +225,7 @@ impl<'r> BackupRepository<'r> {
                 location,
                 credentials: RepositoryCredentials::default(),
                 task: WorkerTask::Serve,
+                cache: None,
             };
             let job = AgentBackupJob { job, volumes: VolumeStep::None, reports_progress: false };
             let ended =
@@ -235,7 +236,8 @@ impl<'r> BackupRepository<'r> {
                 Err(error) => BackupRepositoryError::TargetFailed { node, error: Box::new(error) },
             }
         };
-        let job = WorkerJob { location, credentials: self.credentials.clone(), task };
+        let cache = on.is_none().then(|| self.vault.consensus().data_dir().join(CACHE_DIRECTORY));
+        let job = WorkerJob { location, credentials: self.credentials.clone(), task, cache };
         let workers = self.vault.consensus().env().workers.clone();
         let work = async {
             match on {

@@ -125,7 +125,7 @@ impl DirectAccess {
                 last = waiting;
             }
         };
-        let job = WorkerJob { location, credentials, task };
+        let job = WorkerJob { location, credentials, task, cache: None };
         let (done, ()) =
             tokio::join!(run_worker(&OsWorkers, job, input, output, progress), warn_of_waits);
         done.map_err(|why| Failure::failed(format!("{from}: {why}")))

@@ -1,0 +1,44 @@
+//! What a run costs: its requests to S3, and the figures of `orch bench backup`.
+
+use super::BackupSite;
+use super::bucket::TestBucket;
+use crate::support::orch;
+
+#[test]
+fn requests_do_not_grow_with_snapshots_and_the_cache_hides_no_damage() {
+    let mut site = BackupSite::start();
+    let bucket = TestBucket::start(site.cluster.path().join("targets"));
+    site.prelude += "export AWS_ACCESS_KEY_ID=a AWS_SECRET_ACCESS_KEY=b
+        save() { for i in $(seq $1); do date +%N > $V/data/f; orch backup run b; done; }\n";
+    site.run(&format!(
+        "date +%N > $V/data/f; orch backup put b --to s3:http://{}/bucket/b --password-file pw \
+         --every 3650d --live --keep 0s --keep-last 1; save 1",
+        bucket.address
+    ))
+    .ok();
+    let reads_of_a_run = |kept: usize| {
+        let before = bucket.reads();
+        site.run("save 1").ok();
+        let reads = bucket.reads() - before;
+        assert_eq!(site.snapshots().len(), kept);
+        reads
+    };
+    let few = reads_of_a_run(1);
+    site.run("orch backup put b --keep-last 3; save 3").ok();
+    let many = reads_of_a_run(3);
+    // Without the cache, each further snapshot and its trees are read several times.
+    assert!(many <= few + 4, "{few} reads with 1 snapshot, {many} with 3");
+
+    site.run("stat -c %a $V/../backup-cache | grep -x 700").ok();
+    site.run("for index in $R/index/*; do echo damage | dd of=$index conv=notrunc; done").ok();
+    site.run("orch backup run b").code(1).says(&["A damaged repository"]);
+}
+
+#[test]
+fn the_benchmark_measures_orch_and_restic() {
+    let line = "bench backup --size 1M --files 3 --live -o json";
+    let rows = orch(&line.split(' ').collect::<Vec<_>>()).ok().json();
+    let rows = rows.as_array().unwrap();
+    assert_eq!(rows.len(), 12);
+    assert!(rows.iter().all(|row| row["value"].as_f64() > Some(0.0)), "{rows:?}");
+}
