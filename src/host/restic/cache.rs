@@ -54,8 +54,8 @@ fn age(entry: &DirEntry) -> Option<Duration> {
 
 impl FileCache {
     /// `top` has a directory for each repository. None if it can't be used.
-    pub(crate) fn open(store: SharedStore, top: &Path, location: &[u8]) -> Option<Self> {
-        let directory = top.join(hash(location).to_hex().as_str());
+    pub(crate) fn open(store: SharedStore, top: &Path, name: &str) -> Option<Self> {
+        let directory = top.join(name);
         DirBuilder::new().recursive(true).mode(0o700).create(&directory).ok()?;
         let mut used = 0;
         for repository in entries(top) {
@@ -196,7 +196,7 @@ mod tests {
         };
         // Returns the files that a task gets from the cache, and its reads.
         let task = || {
-            let cache = FileCache::open(bucket.clone(), top.path(), b"").unwrap();
+            let cache = FileCache::open(bucket.clone(), top.path(), "b").unwrap();
             cache.list(FileType::Index).unwrap();
             let files = ids.iter().filter_map(|id| cache.read(FileType::Index, id).unwrap());
             (Vec::from_iter(files).concat(), std::mem::take(&mut *bucket.1.lock()))

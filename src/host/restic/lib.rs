@@ -26,7 +26,9 @@ use std::io;
 use std::sync::mpsc;
 use std::time::Duration;
 
-use orch_rpc::backup::{RepositoryLocation, WorkerJob, WorkerMessage, WorkerReply, WorkerTask};
+use orch_rpc::backup::{
+    RepositoryLocation, WorkerJob, WorkerMessage, WorkerReply, WorkerTask, cache_name,
+};
 
 pub use crate::restore::pack_header_ranges;
 pub use crate::store::read_s3_answer;
@@ -60,7 +62,7 @@ fn run() -> io::Result<WorkerReply> {
         let store = store::open(location.clone(), &credentials, &task)?;
         let cache = match (location, cache) {
             (RepositoryLocation::S3(bucket), Some(top)) if tasks::uses_cache(&task) => {
-                cache::FileCache::open(store.clone(), &top, &serde_json::to_vec(&bucket)?)
+                cache::FileCache::open(store.clone(), &top, &cache_name(&bucket))
             }
             _ => None,
         };

@@ -20,6 +20,7 @@ use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
+use xxhash_rust::xxh3::xxh3_64;
 
 use crate::limits::SESSION_CHUNK_BYTES;
 use crate::{pack, unpack};
@@ -63,6 +64,12 @@ pub struct WorkerJob {
     /// Where the worker may keep copies of a bucket's files. The host that starts it sets this.
     #[serde(default)]
     pub cache: Option<PathBuf>,
+}
+
+/// The directory of a repository's copies in [`WorkerJob::cache`]. Two that had the same would only
+/// remove each other's copies.
+pub fn cache_name(S3Location { endpoint, bucket, prefix, .. }: &S3Location) -> String {
+    format!("{:016x}", xxh3_64(format!("{endpoint}/{bucket}/{prefix}").as_bytes()))
 }
 
 #[derive(Serialize, Deserialize)]

@@ -10,6 +10,7 @@ fn requests_do_not_grow_with_snapshots_and_the_cache_hides_no_damage() {
     let bucket = TestBucket::start(site.cluster.path().join("targets"));
     site.prelude += "export AWS_ACCESS_KEY_ID=a AWS_SECRET_ACCESS_KEY=b
         save() { for i in $(seq $1); do date +%N > $V/data/f; orch backup run b; done; }\n";
+    // The second run fills the caches with what an expiry reads.
     site.run(&format!(
         "date +%N > $V/data/f; orch backup put b --to s3:http://{}/bucket/b --password-file pw \
          --every 3650d --live --keep 0s --keep-last 1; save 1",
@@ -32,6 +33,9 @@ fn requests_do_not_grow_with_snapshots_and_the_cache_hides_no_damage() {
     site.run("stat -c %a $V/../backup-cache | grep -x 700").ok();
     site.run("for index in $R/index/*; do echo damage | dd of=$index conv=notrunc; done").ok();
     site.run("orch backup run b").code(1).says(&["A damaged repository"]);
+
+    let cache = site.cluster.member("s1").data_dir.join("backup-cache");
+    site.run(&format!("ls {0} | grep .; orch backup rm b -y; rmdir {0}", cache.display())).ok();
 }
 
 #[test]

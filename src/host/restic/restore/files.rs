@@ -108,6 +108,7 @@ impl ItemRestore<'_> {
                 lost.insert(file);
             } else {
                 self.change(path, |path| fs::hard_link(self.into.join(first), path))?;
+                progress::add_done(node.meta.size);
             }
         }
         let whole = nodes.into_iter().enumerate().filter(|(file, _)| !lost.contains(file));

@@ -71,15 +71,17 @@ pub(crate) fn run(
         }
         outcome::fail("not enough free disk space; free some, or choose another node");
     });
-    let mut is_first = true;
+    // Until the item is listed to its end, the size of all items stands for its own.
+    let all_bytes = file.summary.map_or(0, |summary| summary.total_bytes_processed);
+    let mut listed_bytes = 0_u64;
     let mut write_part = || {
         let mut nodes = restore.next_nodes(&mut walk, PART_NODES)?;
         if nodes.is_empty() {
             return Ok(None);
         }
-        if std::mem::take(&mut is_first) && walk.has_ended() {
-            progress::set_total(nodes.iter().map(|(_, node)| node.meta.size).sum());
-        }
+        let sizes = nodes.iter().map(|(_, node)| node.meta.size);
+        listed_bytes = sizes.fold(listed_bytes, u64::saturating_add);
+        progress::set_total(if walk.has_ended() { listed_bytes } else { all_bytes });
         if item.kind != BackupItemKind::Volume {
             nodes.retain_mut(|(_, node)| drop_privileges(node));
         }

@@ -14,6 +14,7 @@ use crate::http::routes::{Route, route};
 use crate::model::backup::BackupId;
 use crate::model::name::BackupName;
 use crate::query::backup::row;
+use crate::server::backups::BackupRepository;
 use crate::state::backups::BackupAction;
 use crate::view::backup::{BackupProject, BackupRow, BackupWritten, RunBackup};
 use crate::view::query::WriteHeaders;
@@ -140,6 +141,11 @@ pub(crate) async fn remove_backup(
     Params(query): Params<BackupProject>,
     key: IdempotencyKey,
 ) -> Result<StatusCode, ProblemResponse> {
-    change(&context, &caller, key, id_of(name, &query)?, BackupAction::Remove).await?;
+    let id = id_of(name, &query)?;
+    let plan = context.newest().await?.state.backup_plans().get(&id).cloned();
+    change(&context, &caller, key, id, BackupAction::Remove).await?;
+    if let Some(plan) = plan {
+        BackupRepository::remove_cache(&context.vault, &plan.spec.target).await;
+    }
     Ok(StatusCode::NO_CONTENT)
 }

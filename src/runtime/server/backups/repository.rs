@@ -18,7 +18,7 @@ use crate::rpc::AgentErrorCode;
 use crate::rpc::backup::{
     AgentBackupJob, BackupWorkerError, CACHE_DIRECTORY, RepositoryCredentials, RepositoryLocation,
     UnreadPaths, VolumeStep, WORKER_REPLY_BYTES_MAX, WorkerJob, WorkerProgress, WorkerReply,
-    WorkerTask, run_worker,
+    WorkerTask, cache_name, run_worker,
 };
 use crate::rpc::v1::SessionRequest;
 use crate::rpc::v1::session_frame::Frame;
@@ -142,6 +142,16 @@ impl<'r> BackupRepository<'r> {
         let credentials =
             rpc::unpack(&plain).map_err(BackupRepositoryError::MalformedCredentials)?;
         Ok(Self { agents, vault, target: &plan.spec.target, credentials })
+    }
+
+    /// Removes this server's copies of a repository's files. A worker removes any that stay once
+    /// they are old.
+    #[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
+    pub async fn remove_cache(vault: &Vault, target: &BackupTarget) {
+        let BackupTarget::S3(bucket) = target else { return };
+        let consensus = vault.consensus();
+        let path = consensus.data_dir().join(CACHE_DIRECTORY).join(cache_name(bucket));
+        let _ = consensus.env().offload.run(move || std::fs::remove_dir_all(path)).await;
     }
 
     fn check_node(&self, name: &str) -> Result<(), SessionError> {
