@@ -44,6 +44,9 @@ pub struct Release {
     pub jobs: BTreeMap<JobName, ReleasedJob>,
     /// The jobs that leave with it.
     pub removes: BTreeMap<JobName, JobRemoval>,
+    /// Of an undo: the jobs that have yet to return, each with its version. They keep their routes
+    /// until the jobs that get those are up.
+    pub deferred: BTreeMap<JobName, u64>,
     /// The jobs that were deleted since. A new job of such a name has other versions.
     pub deleted: BTreeMap<JobName, JobDeletion>,
     /// None while it is open.
@@ -52,7 +55,8 @@ pub struct Release {
     pub ended_by: Option<JobName>,
     /// The number of the last release that has undone it.
     pub undone_by: Option<u64>,
-    /// Why it was not undone, although it is atomic and has failed.
+    /// Why it was not undone, although it is atomic and has failed; or why a deferred job has not
+    /// returned.
     pub undo_refusal: Option<String>,
 }
 

@@ -9,8 +9,8 @@ use crate::model::job::{JobKind, JobSpec, UpdateStrategy};
 use crate::model::name::JobId;
 use crate::model::source::ItemKey;
 use crate::model::time::Timestamp;
-use crate::state::restore_pause::REHEARSAL_WAIT;
 use crate::state::format::Rule;
+use crate::state::restore_pause::REHEARSAL_WAIT;
 use crate::state::{Job, JobOutcome, State};
 
 /// Why a job has to wait for another one, as a clause: `db is not healthy yet (1 of 3 replicas
@@ -25,6 +25,9 @@ pub fn waits_for(state: &State, job: &Job) -> Option<String> {
 
 /// The same without the jobs that have to stop before it starts.
 pub(super) fn waits_for_dependency(state: &State, job: &Job) -> Option<String> {
+    if state.awaits_withdrawal(job) {
+        return Some("a batch job has gone back, and this version is being withdrawn".to_owned());
+    }
     pending(state, job).next().map(|(_, why)| why)
 }
 

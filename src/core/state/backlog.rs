@@ -18,9 +18,10 @@ use serde::{Deserialize, Serialize};
 use super::budgets::BudgetWork;
 use super::bulk::{AllocAction, JobAction};
 use super::format::Rule;
+use super::migrations::Withdrawal;
 use super::runs::{ParentStep, RunAction, TriggerKey};
 use super::variables::PreviousVariable;
-use super::{ApplyContext, Command, Event, Rejected, Reply, State, cost};
+use super::{ApplyContext, Command, Event, Job, Rejected, Reply, State, cost};
 use crate::limits::FOLLOW_UPS_MAX;
 use crate::model::allocation::Allocation;
 use crate::model::expression::Value;
@@ -78,6 +79,8 @@ pub(crate) enum FollowUp {
     ResolveAlerts(Option<ProjectName>),
     /// A topic has changed, or has work left.
     Topic(TopicId),
+    /// This batch job has gone back, and these versions have yet to be withdrawn; ordered by job.
+    Withdraw(JobId, Vec<Withdrawal>),
 }
 
 /// The rest of a request.
@@ -100,6 +103,15 @@ impl State {
     /// Whether the last request of a log entry is not finished.
     pub fn is_unfinished(&self, index: u64) -> bool {
         self.backlog.iter().any(|remainder| remainder.index == index)
+    }
+
+    /// Whether a later log entry withdraws the current version of a job, which must not start.
+    pub fn awaits_withdrawal(&self, job: &Job) -> bool {
+        self.backlog.iter().flat_map(|remainder| &remainder.follow_ups).any(|follow_up| {
+            let FollowUp::Withdraw(_, rest) = &**follow_up else { return false };
+            let id = job.spec().id();
+            rest.binary_search_by(|one| one.job.cmp(&id)).is_ok_and(|at| rest[at].applies_to(job))
+        })
     }
 
     /// Whether jobs may have yet to get their version for a changed secret or variable.
@@ -220,6 +232,7 @@ impl ApplyContext<'_> {
             FollowUp::Allocs(allocs, action) => self.each_alloc(allocs, action),
             FollowUp::Reconfigure(previous, from) => self.reconfigure(previous, from),
             FollowUp::Topic(topic) => self.maintain_topic(topic),
+            FollowUp::Withdraw(job, rest) => self.withdraw(job, rest),
             FollowUp::RemoveVariables(project) => self.remove_variables(project),
             FollowUp::ResolveAlerts(project) => {
                 self.resolve_orphaned_alerts(project.as_ref());

@@ -54,6 +54,11 @@ fn fixed_routes(exposed: &ExposeSpec) -> impl Iterator<Item = RouteKey> {
     exposed.route_keys().filter(move |place| !(chosen && is_port(place)))
 }
 
+/// The [`fixed_routes`] of all ports of a job.
+pub(super) fn fixed_routes_of(spec: &JobSpec) -> BTreeSet<RouteKey> {
+    spec.expose.values().flat_map(fixed_routes).collect()
+}
+
 /// The number of combinations of a host name and a path that a job exposes.
 pub(super) fn route_count(spec: &JobSpec) -> usize {
     let named = spec.expose.values().filter(|exposed| exposed.is_routed_by_name());

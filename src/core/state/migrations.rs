@@ -2,23 +2,26 @@
 //!
 //! A failure withdraws nothing, since a retry or a fix may follow. But when the batch job goes back,
 //! its next success says nothing about the versions that came with the one that is undone. Those
-//! that have not started are withdrawn in the same log entry.
+//! that have not started are withdrawn in the same log entry, or through the backlog if they are
+//! many. None of them starts meanwhile.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::backlog::FollowUp;
 use super::format::Rule;
 use super::jobs::Reversion;
 use super::{ApplyContext, Job, JobChange, JobOutcome, JobVersion, State, cost};
+use crate::limits::CHECK_WORK_MS;
 use crate::model::allocation::{Allocation, Desired, StopReason};
 use crate::model::deployment::DeploymentStatus;
 use crate::model::job::{JobKind, JobSpec};
 use crate::model::name::JobId;
 use crate::model::reason::Reason;
 use crate::model::time::Timestamp;
-use crate::model::work::{self, WorkMeter};
+use crate::model::work::{self, MILLISECOND, WorkMeter};
 
 /// A version that is given up before its start, because a batch job that it waits for goes back.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,6 +32,14 @@ pub struct Withdrawal {
     pub version: u64,
     /// The version to which it reverts; none if it is stopped.
     pub to: Option<u64>,
+}
+
+impl Withdrawal {
+    /// False if the job was stopped or redefined since.
+    pub(super) fn applies_to(&self, job: &Job) -> bool {
+        let waiting = job.version(self.version).map(JobVersion::submitted_as);
+        job.active() && waiting.is_none_or(|waiting| waiting == job.definition())
+    }
 }
 
 fn is_batch(spec: &JobSpec) -> bool {
@@ -148,12 +159,16 @@ impl State {
         let mut open = vec![id];
         while let Some(needed) = open.pop() {
             for other in self.needed_by(needed) {
-                let Some(job) = self.jobs.get(other) else { continue };
-                meter.add((1 + job.spec().depends_on.len() as u64) * cost::LOOKUP);
-                let depends = job.spec().depends_on.iter().any(|one| one.job == *needed);
-                if !depends || !seen.insert(other) {
+                meter.add(cost::LOOKUP);
+                if seen.contains(other) {
                     continue;
                 }
+                let Some(job) = self.jobs.get(other) else { continue };
+                meter.add_each(job.spec().depends_on.len(), cost::SCAN);
+                if !job.spec().depends_on.iter().any(|one| one.job == *needed) {
+                    continue;
+                }
+                seen.insert(other);
                 meter
                     .add(self.alloc_ids_of(other).map_or(0, |ids| ids.len() as u64) * cost::LOOKUP);
                 if !self.is_unstarted(job, since) {
@@ -208,13 +223,26 @@ impl ApplyContext<'_> {
         self.state.withdrawals(id, &self.work)
     }
 
-    /// Reverts or stops the jobs whose versions wait for the batch job `id`.
+    /// Reverts or stops the jobs whose versions wait for the batch job `id`. It has a share of work
+    /// of its own, since the later jobs of a release should find these reverted.
     pub(super) fn withdraw(&mut self, id: &JobId, withdrawals: &[Withdrawal]) {
-        for withdrawal in withdrawals {
+        let until = self.work.used() + CHECK_WORK_MS * MILLISECOND;
+        for (done, withdrawal) in withdrawals.iter().enumerate() {
+            if self.work.used() > until {
+                let mut rest = withdrawals[done..].to_vec();
+                self.work.add_each(rest.len(), cost::LOOKUP);
+                rest.sort_by(|one, other| one.job.cmp(&other.job));
+                return self.defer(FollowUp::Withdraw(id.clone(), rest));
+            }
             let other = &withdrawal.job;
+            self.work.add(cost::ROW);
             let Ok(job) = self.require_job(other) else { continue };
+            if !withdrawal.applies_to(&job) {
+                continue;
+            }
             let mut why = Reason::MigrationUndone { job: id.relative_to(&other.project).into() };
-            if let Some(to) = withdrawal.to {
+            let to = withdrawal.to.filter(|to| job.version(*to).is_some());
+            if let Some(to) = to {
                 why = Reason::Reverting { to, cause: why.into() };
             }
             let failed = self.state.latest_deployment(&job).filter(|one| one.active()).cloned();
@@ -222,7 +250,7 @@ impl ApplyContext<'_> {
             if let Some(failed) = failed {
                 self.set_deployment((*failed).clone(), DeploymentStatus::Failed, why);
             }
-            match withdrawal.to {
+            match to {
                 Some(to) => self.revert_unstarted(other, job, Reversion { to, reverts }),
                 // Nothing refuses to stop a job that exists.
                 None => drop(self.stop_job(other, false)),

@@ -8,7 +8,7 @@ use self::removals::awaited_removal;
 pub use self::removals::due_removals;
 use super::Pass;
 use crate::model::name::JobId;
-use crate::model::release::Release;
+use crate::model::release::{Release, RemovalCause};
 use crate::model::time::Timestamp;
 use crate::state::releases::{ReleaseChange, ReleaseDecision};
 use crate::state::{Job, State};
@@ -49,13 +49,37 @@ fn next_change(state: &State, now: Timestamp, release: &Release) -> Option<Relea
         }
         ReleaseDecision::AwaitRuns => None,
         ReleaseDecision::Continue => {
-            release.pending_removals().next()?;
+            if release.pending_removals().next().is_none() && release.deferred.is_empty() {
+                return None;
+            }
             let successors = Vec::from_iter(release.jobs.keys().map(|name| release.id.job(name)));
-            let due = due_removals(state, now, &leaving_with(state, release), &successors);
+            let mut due = due_returns(state, now, release, &successors);
+            if due.is_empty() {
+                due = due_removals(state, now, &leaving_with(state, release), &successors);
+            }
             let jobs = BTreeMap::from_iter(due.into_iter().map(|(id, cause)| (id.name, cause)));
             (!jobs.is_empty()).then(|| ReleaseChange::Remove { release: release.id.clone(), jobs })
         }
     }
+}
+
+/// The deferred jobs of an undo that return now: their routes are served without them, or another
+/// job can't start until they do.
+fn due_returns(
+    state: &State,
+    now: Timestamp,
+    release: &Release,
+    jobs: &[JobId],
+) -> BTreeMap<JobId, RemovalCause> {
+    let deferred = Vec::from_iter(release.deferred.keys().map(|name| release.id.job(name)));
+    let mut others = jobs.to_vec();
+    others.retain(|id| !release.deferred.contains_key(&id.name));
+    let mut due = due_removals(state, now, &deferred, &others);
+    // These keep no job from starting, and the earlier version may have them too.
+    due.retain(|_, cause| !matches!(cause, RemovalCause::HostPath | RemovalCause::Device));
+    let unneeded = deferred.into_iter().filter(|id| state.is_return_due(release, id));
+    due.extend(unneeded.map(|id| (id, RemovalCause::HostName)));
+    due
 }
 
 /// The jobs that a release has yet to stop, or that are stopped and have not been started since.

@@ -186,6 +186,28 @@ fn a_withdrawal_reaches_the_jobs_that_wait_through_others() {
 }
 
 #[test]
+fn a_large_withdrawal_takes_several_entries_and_nothing_starts_meanwhile() {
+    let mut cluster = empty(5);
+    release(&mut cluster, [migrate("one")]);
+    release(&mut cluster, [migrate("bad")]);
+    for number in 0..2000 {
+        // `started` is met as soon as the earlier version runs.
+        let spec = service(&format!("j{number}"), 1);
+        cluster.submit(after(spec, "migrate", DependencyCondition::Started));
+    }
+    cluster.apply(rollback("migrate"));
+    assert_eq!(cluster.state.backlog(), 1);
+    for (id, job) in cluster.state.jobs().filter(|(id, _)| id.name.as_str() != "migrate") {
+        let why = crate::dependencies::waits_for(&cluster.state, job).unwrap_or_default();
+        assert!(job.stopped || why.ends_with("is being withdrawn"), "{id}: {why}");
+    }
+    while cluster.state.backlog() > 0 {
+        cluster.apply(Command::Continue);
+    }
+    assert_eq!(cluster.state.jobs().filter(|(_, job)| job.active()).count(), 1);
+}
+
+#[test]
 fn a_restored_version_waits_as_it_did_in_the_snapshot() {
     let mut cluster = failed(5);
     let waiting = cluster.state.clone();

@@ -241,6 +241,31 @@ fn a_renamed_service_answers_all_the_time_and_so_does_its_undo() {
 }
 
 #[test]
+fn a_job_that_stays_gives_a_host_name_back_when_the_job_that_returns_is_up() {
+    let mut shop = Shop::new(2);
+    shop.0.slow = 2;
+    shop.run(vec![exposed(app("web", "a")), app("site", "a")], &[]);
+    shop.run(vec![exposed(app("site", "b"))], &["web"]);
+    shop.undo(2, &[]);
+    assert!(shop.answers());
+    shop.settle_checking(|shop| assert!(shop.answers()));
+    shop.settle();
+    assert_eq!(shop.serving(), ["site a", "web a"]);
+    assert_eq!(shop.statuses(), ["succeeded"; 3]);
+}
+
+#[test]
+fn a_job_that_stays_returns_first_if_the_other_needs_its_port() {
+    let mut shop = Shop::new(1);
+    shop.run(vec![with_port(exposed(app("web", "a"))), app("site", "a")], &[]);
+    shop.run(vec![with_port(exposed(app("site", "b")))], &["web"]);
+    shop.undo(2, &[]);
+    shop.settle();
+    assert_eq!(shop.serving(), ["site a", "web a"]);
+    assert_eq!(shop.statuses(), ["succeeded"; 3]);
+}
+
+#[test]
 fn a_job_gives_up_its_port_only_when_its_successor_can_start() {
     let mut shop = Shop::new(2);
     shop.run(vec![migration("a"), migrated(with_port(app("web", "a")))], &[]);

@@ -21,6 +21,7 @@ impl ApplyContext<'_> {
             undoes: None,
             jobs: BTreeMap::new(),
             removes: BTreeMap::new(),
+            deferred: BTreeMap::new(),
             deleted: BTreeMap::new(),
             end: None,
             ended_by: None,
@@ -86,8 +87,11 @@ impl ApplyContext<'_> {
             let cause = job.as_ref().map(|job| format!("because of job {job}"));
             let left = format_list(("job", "jobs"), release.pending_removals());
             let left = left.map(|jobs| format!("has not stopped {jobs}"));
+            let kept = format_list(("job", "jobs"), release.deferred.keys());
+            let kept = kept.map(|jobs| format!("has not returned {jobs}"));
             let refusal = release.undo_refusal.as_ref().map(|why| format!("not undone: {why}"));
-            let message = Vec::from_iter([cause, left, refusal].into_iter().flatten()).join("; ");
+            let message =
+                Vec::from_iter([cause, left, kept, refusal].into_iter().flatten()).join("; ");
             self.emit_release(&release.id, ReleaseEvent::Ended(end), message);
             release.end = Some(end);
             release.ended_by = job;

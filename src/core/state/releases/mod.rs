@@ -5,6 +5,7 @@
 //! that commands for single jobs need not know of it. The planner proposes its end, and apply decides
 //! that again. Start at `submit`.
 
+mod deferred;
 mod end;
 mod removals;
 mod status;
@@ -34,6 +35,7 @@ pub enum ReleaseChange {
     /// Submits all jobs or none, and makes a release in each project in which that changes something.
     Submit(ReleaseSubmission),
     /// Stops jobs that leave with an open release before its end, since their successors need that.
+    /// A job whose return was deferred returns instead.
     Remove { release: ReleaseId, jobs: BTreeMap<JobName, RemovalCause> },
     /// Carries out the [decision](ReleaseDecision) on a release, if there is one.
     End(ReleaseId),

@@ -137,16 +137,26 @@ impl ApplyContext<'_> {
             return;
         }
         for (name, cause) in jobs {
-            self.stop_leaving(&mut release, name, *cause);
+            if !release.deferred.contains_key(name) {
+                self.stop_leaving(&mut release, name, *cause);
+            } else if !self.exceeds_work(RELEASE_WORK_MS) {
+                // The planner proposes the others again.
+                self.return_deferred(&mut release, name);
+                if release.undo_refusal.is_some() {
+                    return;
+                }
+            }
         }
         self.state.releases.update(Arc::new(release));
     }
 
-    /// Follows the submission of a job, even an unchanged one: no earlier release may stop it now.
+    /// Follows the submission of a job, even an unchanged one: no earlier release may stop or return
+    /// it now.
     pub(crate) fn cancel_removals(&mut self, id: &JobId) {
         let removing = self.state.releases.of_job(id).filter(|release| {
             self.work.add(cost::LOOKUP);
             release.removes.get(&id.name).is_some_and(JobRemoval::is_pending)
+                || (release.end.is_none() && release.deferred.contains_key(&id.name))
         });
         for known in Vec::from_iter(removing.cloned()) {
             let mut release = self.copy_release(&known);

@@ -102,7 +102,11 @@ impl State {
         match self.job(&id) {
             None => ReleasedJobStatus::Stopped,
             Some(_) if release.deleted.contains_key(name) => ReleasedJobStatus::Stopped,
-            Some(job) if job.definition() == definition => self.job_progress(&id),
+            Some(job) if job.definition() == definition => match release.end {
+                _ if job.stopped || !release.deferred.contains_key(name) => self.job_progress(&id),
+                None => ReleasedJobStatus::Deploying,
+                Some(_) => ReleasedJobStatus::Failed,
+            },
             Some(job) if job.was_reverted() => ReleasedJobStatus::Reverted,
             Some(_) => ReleasedJobStatus::Redefined,
         }

@@ -82,7 +82,10 @@ impl ReleaseTable {
     /// Whether an undo may need a version of a job.
     pub(crate) fn keeps_version(&self, id: &JobId, version: u64) -> bool {
         let mut newest = self.of_job(id).take(PROTECTING_RELEASES);
-        newest.any(|release| release.before(&id.name) == Some(version))
+        newest.any(|release| {
+            release.before(&id.name) == Some(version)
+                || release.deferred.get(&id.name) == Some(&version)
+        })
     }
 
     pub(super) fn last_number(&self, project: &ProjectName) -> u64 {

@@ -11,6 +11,7 @@ use crate::model::job::{JobKind, JobSpec};
 use crate::model::name::{JobId, JobName};
 use crate::model::release::{JobDeletion, Release, ReleaseEnd, ReleaseId, RemovalStatus};
 use crate::model::secret::SecretId;
+use crate::state::backlog::FollowUp;
 use crate::state::jobs::Reversion;
 use crate::state::migrations::Withdrawal;
 use crate::state::projects::SpecOrigin;
@@ -161,7 +162,7 @@ impl ApplyContext<'_> {
         // A job that returns may find its routes with any other job of the release.
         let leaving = release.names().map(|name| id.job(name)).collect();
         let reply =
-            self.with_leaving(leaving, |context| context.return_jobs(&mut release, &plan.returns))?;
+            self.with_leaving(leaving, |context| context.return_jobs(&mut release, &plan))?;
         plan.withdrawn.clone_from(&reply.withdrawn);
         self.record_release(release);
         Ok((plan, reply))
@@ -253,59 +254,82 @@ impl ApplyContext<'_> {
     fn return_jobs(
         &mut self,
         release: &mut Release,
-        targets: &[UndoTarget],
+        plan: &UndoPlan,
     ) -> Result<ReleaseReply, UndoRefusal> {
         let mut reply = ReleaseReply { releases: vec![release.id.clone()], ..Default::default() };
-        for target in targets {
+        let deferred = self.find_deferred(plan);
+        for target in &plan.returns {
             let id = &target.job;
             self.cancel_removals(id);
             self.stop_for_admission(release, &target.spec);
             if self.exceeds_work(UNDO_WORK_MS) {
                 return Err(UndoRefusal::TooLarge);
             }
-            let definition = self
-                .return_job(target)
-                .map_err(|cause| UndoRefusal::Refused { job: id.clone(), cause: cause.into() })?;
-            if let Some(entry) = release.jobs.get_mut(&id.name) {
-                entry.after = definition;
+            if deferred.contains(id) {
+                self.check_return(id, target.to, &target.spec).map_err(|why| refused(id, why))?;
+                release.deferred.insert(id.name.clone(), target.to);
+            } else {
+                self.return_job(release, id, target.to, &target.spec)?;
+                self.add_to_reply(&mut reply, id, None);
             }
-            self.add_to_reply(&mut reply, id, None);
         }
-        let returned = BTreeSet::from_iter(targets.iter().map(|target| &target.job));
+        let returned = BTreeSet::from_iter(plan.returns.iter().map(|target| &target.job));
         reply.withdrawn.retain(|withdrawal| !returned.contains(&withdrawal.job));
         Ok(reply)
     }
 
-    /// Makes an earlier version the current one, with the checks of a rollback; returns its
-    /// definition.
-    fn return_job(&mut self, target: &UndoTarget) -> Result<u64, Rejected> {
-        let id = &target.job;
-        let mut job = self.require_job(id)?;
-        let spec = with_scaled_replicas(&job, target);
+    /// The specification with which a job returns, after the checks of a rollback.
+    fn check_return(
+        &self,
+        id: &JobId,
+        to: u64,
+        earlier: &Arc<JobSpec>,
+    ) -> Result<Arc<JobSpec>, Rejected> {
+        let job = self.require_job(id)?;
+        let spec = with_scaled_replicas(&job, to, earlier);
         self.state.secrets.check(&spec)?;
         self.check_dependencies(&spec)?;
         self.check_locked_values(&spec)?;
-        let spec = self.check_exposed(&self.accept(&spec, SpecOrigin::Stored)?)?;
-        let follow_ups = self.follow_ups.clone();
-        let back = Reversion { to: target.to, reverts: None };
+        self.check_exposed(&self.accept(&spec, SpecOrigin::Stored)?)
+    }
+
+    /// Makes an earlier version the current one, and records its definition in the release.
+    pub(super) fn return_job(
+        &mut self,
+        release: &mut Release,
+        id: &JobId,
+        to: u64,
+        earlier: &Arc<JobSpec>,
+    ) -> Result<(), UndoRefusal> {
+        let spec = self.check_return(id, to, earlier).map_err(|why| refused(id, why))?;
+        let mut job = self.require_job(id).map_err(|why| refused(id, why))?;
+        let queued = self.follow_ups.len();
+        let back = Reversion { to, reverts: None };
         self.push_version(id, &mut job, spec, JobChange::RolledBack, Some(back));
-        let definition = job.definition();
+        if let Some(entry) = release.jobs.get_mut(&id.name) {
+            entry.after = job.definition();
+        }
         if job.is_batch() {
             // Nothing runs, so no dependent is restarted and no trigger fires. Left failed, the job
             // would block each later restart of its dependents.
-            self.follow_ups = follow_ups;
+            let added = self.follow_ups.split_off(queued).into_iter();
+            self.follow_ups.extend(added.filter(|one| matches!(**one, FollowUp::Withdraw(..))));
             job.outcome = Some(JobOutcome::Complete);
             self.state.put_job(id.clone(), Arc::new(job));
         }
-        Ok(definition)
+        Ok(())
     }
 }
 
+fn refused(job: &JobId, cause: Rejected) -> UndoRefusal {
+    UndoRefusal::Refused { job: job.clone(), cause: cause.into() }
+}
+
 /// The earlier specification, with the current number of replicas if the job was scaled since.
-fn with_scaled_replicas(job: &Job, target: &UndoTarget) -> Arc<JobSpec> {
-    let mut later = job.versions.iter().filter(|known| known.version > target.to);
+fn with_scaled_replicas(job: &Job, to: u64, earlier: &Arc<JobSpec>) -> Arc<JobSpec> {
+    let mut later = job.versions.iter().filter(|known| known.version > to);
     let was_scaled = job.replicas_owned() || later.any(|known| known.change == JobChange::Scaled);
-    let mut spec = target.spec.clone();
+    let mut spec = earlier.clone();
     if let (true, now @ JobKind::Service { .. }, JobKind::Service { .. }) =
         (was_scaled, job.kind_for(&spec), spec.kind)
     {

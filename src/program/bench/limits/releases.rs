@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::cluster::{PROJECT, job, named, parsed, spec};
+use super::cluster::{PROJECT, job, named, parsed, spec, submit};
 use super::{Case, case};
 use crate::model::limits::RELEASE_JOBS_MAX;
 use crate::model::release::ReleaseId;
@@ -30,6 +30,13 @@ pub(super) const CASES: &[Case] = &[
         vec![end(2)]
     })
     .atomic(),
+    case("the purge of a migration that 10,000 jobs wait for", |cluster| {
+        let waiting = spec("{ job: a, image: a, replicas: 1, depends_on: { migrate: completed } }");
+        let one = |number| submit(named(&waiting, &format!("j{number}")));
+        cluster.apply([submit(spec("{ job: migrate, image: a, retries: 0 }"))]);
+        cluster.apply((0..cluster.size(10_000)).map(one));
+        vec![Command::StopJob { job: job("migrate"), purge: true }]
+    }),
 ];
 
 fn numbered(number: u64) -> ReleaseId {
