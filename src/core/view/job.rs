@@ -271,6 +271,13 @@ pub struct Failure {
 pub struct SubmitReply {
     /// The jobs, one per document of the job file, in order.
     pub jobs: Vec<SubmittedJob>,
+    /// The release of each project. There is none for a single job, if nothing is left to do, or if
+    /// the jobs were submitted one by one.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub releases: Vec<super::release::SubmittedRelease>,
+    /// The jobs that leave and were stopped at once, since the others were submitted one by one.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub stopped: Vec<String>,
 }
 
 /// A submitted job.
@@ -303,7 +310,8 @@ pub struct JobChanged {
     pub version: u64,
     /// Whether anything changed.
     pub changed: bool,
-    /// Warnings about what the change means for the job's volumes.
+    /// Warnings about what the change means for the job's volumes, and for the other jobs of its
+    /// release.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }

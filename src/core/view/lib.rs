@@ -49,6 +49,7 @@ pub mod proxy;
 pub mod query;
 pub mod reason;
 pub mod rebalance;
+pub mod release;
 pub mod role;
 pub mod route;
 pub mod policy;

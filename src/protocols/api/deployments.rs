@@ -4,6 +4,7 @@ use axum::extract::State;
 use axum::{Extension, Json};
 
 use super::jobs::job_changed_reply;
+use super::value_changes::may_read;
 use super::view::Page;
 use super::view::deployment::{AbortRequest, DeploymentRow, RollbackRequest};
 use super::view::job::JobChanged;
@@ -19,8 +20,8 @@ use crate::http::routes::{Route, route};
 use crate::model::deployment::DeploymentId;
 use crate::model::name::{JobId, JobName};
 use crate::model::reason::Reason;
-use crate::query::deployment;
 use crate::query::volumes::submission::of_redeployment;
+use crate::query::{deployment, release};
 use crate::state::Command;
 
 pub(crate) const ROUTES: &[Route] = &[
@@ -218,11 +219,13 @@ pub(super) async fn rollback_job(
     let state = context.consensus.views().borrow().state.clone();
     let target = state.job(&job).and_then(|known| known.rollback_target(ask.version));
     let warnings = target.map(|to| of_redeployment(&state, &to.spec));
+    let note = release::rollback_note(&state, &job, ask.version, &|id| may_read(&caller, id));
     let command = Command::RollbackJob { job: job.clone(), to: ask.version };
     let applied = context.propose(&caller, key, command).await?.reply;
-    let withdrawn = withdrawals::of_reply(&context, &job, &applied).await;
+    let withdrawn = withdrawals::of_reply(&context, &caller, &job, &applied).await;
     let mut reply = job_changed_reply(job, applied)?;
     reply.warnings = [warnings.unwrap_or_default(), withdrawn].concat();
+    reply.warnings.extend(note);
     Ok(reply)
 }
 
@@ -245,7 +248,7 @@ pub(super) async fn restart_job(
     let warnings = state.job(&job).map(|known| of_redeployment(&state, known.spec()));
     let command = Command::RestartJob { job: job.clone() };
     let applied = context.propose(&caller, key, command).await?.reply;
-    let withdrawn = withdrawals::of_reply(&context, &job, &applied).await;
+    let withdrawn = withdrawals::of_reply(&context, &caller, &job, &applied).await;
     let mut reply = job_changed_reply(job, applied)?;
     reply.warnings = [warnings.unwrap_or_default(), withdrawn].concat();
     Ok(reply)

@@ -239,8 +239,11 @@ pub(super) async fn stop_job(
 ) -> Result<axum::Json<JobChanged>, ProblemResponse> {
     let job = JobId { project: project(query.project.as_deref())?, name };
     let command = Command::StopJob { job: job.clone(), purge: query.purge };
-    let withdrawn =
-        if query.purge { withdrawals::of_purge(&context, &job).await? } else { Vec::new() };
+    let withdrawn = if query.purge {
+        withdrawals::of_purge(&context, &caller, &job).await?
+    } else {
+        Vec::new()
+    };
     let mut reply = job_changed_reply(job, context.propose(&caller, key, command).await?.reply)?;
     reply.warnings = withdrawn;
     Ok(reply)

@@ -67,6 +67,7 @@ mod program;
 mod projects;
 mod proxies;
 mod rebalance;
+mod releases;
 mod router;
 mod routes;
 mod policies;
@@ -114,6 +115,7 @@ const RESOURCES: &[Resources] = &[
     projects::RESOURCES,
     &[networks::ROUTES, operations::ROUTES],
     &[pools::ROUTES, proxies::ROUTES, rebalance::ROUTES, routes::ROUTES],
+    &[releases::ROUTES, releases::UNDO_ROUTES],
     runs::RESOURCES,
     &[
         secrets::ROUTES,

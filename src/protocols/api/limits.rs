@@ -11,6 +11,11 @@ pub(crate) use orch_server::limits::*;
 pub(crate) use orch_view::limits::*;
 pub(crate) use orch_zookeeper::limits::*;
 
+// --- releases ---
+
+/// Bytes of the jobs of all files of one `POST /v1/releases`, as they are stored.
+pub const RELEASE_FILES_BYTES_MAX: usize = 16 << 20;
+
 // --- variables ---
 
 /// How long a write of a variable is checked again while others change variables, in milliseconds.

@@ -1,6 +1,8 @@
 //! `POST /v1/plan`: a dry run. Runs the planner on a copy of the state, with simulated agents that
 //! carry out every order at once. `POST /v1/plan/volumes` only compares the volumes.
 
+mod release;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -9,9 +11,10 @@ use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 
 use super::images::{self, ImageChanges};
-use super::submit::JobFileBody;
+use super::submit::{JobFileBody, JobSubmission};
 use super::view::plan::{JobPlan, PlanReply, PlannedPlacement, PlannedStop, VolumePlanReply};
-use super::view::query::{PlanQuery, ProjectRead};
+use super::view::query::{ConsistencyChoice, PlanQuery, ProjectRead};
+use super::view::release::ReleasePlan;
 use crate::control::admission::{check_exists, check_jobs};
 use crate::control::{Caller, Context, Problem, blocking, project, work_queues};
 use crate::env::work::Cancellation;
@@ -52,37 +55,60 @@ pub(super) async fn plan_jobs(
     Params(query): Params<PlanQuery>,
     file: JobFileBody,
 ) -> Result<Response, ProblemResponse> {
-    let (mut specs, ignored) = file.jobs(&context, project(query.project.as_deref())?).await?;
+    let of_file =
+        JobSubmission::of_file(&context, file, project(query.project.as_deref())?).await?;
+    let submission = JobSubmission { pull: query.pull, ..of_file };
+    let Indexed(index, plan) =
+        plan_submission(&context, &caller, submission, query.consistency).await?;
+    let reply = Indexed(index, PlanReply { jobs: plan.jobs });
+    Ok(blocking(&context, move || reply.into_response()).await?)
+}
+
+/// Plans the jobs of a request. Warnings that concern no single job are with the first.
+pub(super) async fn plan_submission(
+    context: &Context,
+    caller: &Caller,
+    mut submission: JobSubmission,
+    consistency: ConsistencyChoice,
+) -> Result<Indexed<ReleasePlan>, Problem> {
     let known = context.consensus.views().borrow().state.clone();
-    check_jobs(&caller, &known, Verb::Read, &specs)?;
-    for spec in &specs {
+    check_jobs(caller, &known, Verb::Read, &submission.jobs)?;
+    submission.check_removals(caller, Verb::Read)?;
+    for spec in &submission.jobs {
         // Who can't submit it anyway is not concerned.
         if caller.may(Permission::new(Verb::Write, Kind::Job), Some(&spec.project)) {
-            check_exists(&context, &caller, &spec.project).await?;
+            check_exists(context, caller, &spec.project).await?;
         }
     }
-    let view = context.view(query.consistency).await?;
-    crate::control::admission::fill_hidden(&caller, &view.state, &mut specs)?;
+    let view = context.view(consistency).await?;
+    crate::control::admission::fill_hidden(caller, &view.state, &mut submission.jobs)?;
+    let submission = Arc::new(submission);
+    let specs = &submission.jobs;
     let now = context.clock.now();
     let timeout = ("the plan", "plan fewer jobs or replicas at once");
-    let changes = images::changes(&context, &view.state, &specs, query.pull).await?;
+    let changes = images::changes(context, &view.state, specs, submission.pull).await?;
     let state = (*view.state).clone();
     let reader = caller.clone();
     let reports = context.proxies.clone();
     let cluster_time = context.consensus.state_time();
+    let request = submission.clone();
     let planned = work_queues::read(&context.work.dry_runs, timeout, move |cancellation| {
         let reach = ProxyReach::new(&reports, &state, cluster_time);
-        let mut copy = DryRun { state: state.clone(), now, cancellation: cancellation.clone() };
-        let mut plans = copy.plan_file(&specs, &changes)?;
-        for (plan, spec) in plans.iter_mut().zip(&specs) {
-            plan.warnings.extend(rename_warnings(&reader, &state, spec, &specs));
+        let cancellation = cancellation.clone();
+        let mut copy = DryRun { state: state.clone(), now, cancellation, caller: reader };
+        let mut all = copy.plan_all(&request, &changes)?;
+        for (plan, spec) in all.jobs.iter_mut().zip(&request.jobs) {
+            plan.warnings.extend(rename_warnings(&copy.caller, &state, spec, &request.jobs));
             plan.warnings.extend(reach.of_job(spec));
         }
-        Ok((plans, specs))
+        if let Some(first) = all.jobs.first_mut() {
+            first.warnings.extend(request.removal_warnings(&state, cluster_time));
+        }
+        Ok(all)
     });
-    let (mut jobs, specs) = planned.await?;
-    for ((plan, spec), ignored) in jobs.iter_mut().zip(&specs).zip(ignored) {
-        plan.warnings.extend(ignored);
+    let ReleasePlan { mut jobs, removals } = planned.await?;
+    for ((plan, spec), ignored) in jobs.iter_mut().zip(specs).zip(&submission.ignored) {
+        plan.warnings.extend_from_slice(ignored);
         if caller.may(Permission::new(Verb::Use, Kind::Secret), Some(&spec.project)) {
             plan.warnings
                 .extend(view.state.secrets().check(spec).err().map(|missing| missing.message));
@@ -91,12 +117,11 @@ pub(super) async fn plan_jobs(
     let nodes = jobs.iter().map(|plan| plan.placements.first()?.node.parse().ok());
     let placed: Vec<_> = specs.iter().zip(nodes).collect();
     for (plan, warnings) in
-        jobs.iter_mut().zip(images::warnings(&context, &view.state, &placed).await)
+        jobs.iter_mut().zip(images::warnings(context, &view.state, &placed).await)
     {
         plan.warnings.extend(warnings);
     }
-    Ok(blocking(&context, move || Indexed(view.applied_index, PlanReply { jobs }).into_response())
-        .await?)
+    Ok(Indexed(view.applied_index, ReleasePlan { jobs, removals }))
 }
 
 /// Shows which data the jobs of a job file would no longer get, and changes nothing. Unlike a whole
@@ -142,6 +167,7 @@ pub(super) fn rename_warnings(
 /// Plans a command that makes `spec` the next version of a stored job.
 pub(super) async fn plan_change(
     context: &Context,
+    caller: &Caller,
     state: &ClusterState,
     spec: Arc<JobSpec>,
     command: Command,
@@ -149,13 +175,14 @@ pub(super) async fn plan_change(
     let reports = context.proxies.clone();
     let cluster_time = context.consensus.state_time();
     let state = state.clone();
+    let caller = caller.clone();
     let now = context.clock.now();
     let timeout = ("the plan", "try again when the server is less busy");
     let planned = work_queues::read(&context.work.dry_runs, timeout, move |cancellation| {
         let before = state.job(&spec.id()).cloned();
         let of_proxies = ProxyReach::new(&reports, &state, cluster_time).of_job(&spec);
         let said = [warnings(&state, &spec), of_proxies].concat();
-        let mut copy = DryRun { state, now, cancellation: cancellation.clone() };
+        let mut copy = DryRun { state, now, cancellation: cancellation.clone(), caller };
         copy.plan_command(command, spec, before.as_ref(), said)
     });
     planned.await
@@ -166,6 +193,7 @@ struct DryRun {
     state: ClusterState,
     now: Timestamp,
     cancellation: Cancellation,
+    caller: Caller,
 }
 
 impl DryRun {
@@ -203,14 +231,29 @@ impl DryRun {
         file: &[JobSpec],
         before: Option<&Arc<Job>>,
     ) -> Result<JobPlan, Problem> {
+        let of_file = self.file_warnings(spec, file);
+        let spec = Arc::new(format::to_stored(spec.clone(), self.state.format()));
+        let said = [of_file, self.job_warnings(&spec), self.allow_scans(&spec)?].concat();
+        let command = Command::SubmitJob { spec: spec.clone(), if_version: None };
+        self.plan_command(command, spec, before, said)
+    }
+
+    /// The warnings that compare a job with its stored version and with the others of its file.
+    fn file_warnings(&self, spec: &JobSpec, file: &[JobSpec]) -> Vec<String> {
         let mut said = workflow_warnings::warnings(&self.state, spec, file);
         said.extend(network_warnings::warnings(&self.state, spec, file));
         said.extend(volume_warnings::warnings(&self.state, spec, file));
-        let spec = format::to_stored(spec.clone(), self.state.format());
-        let spec = Arc::new(spec);
-        said.extend(warnings(&self.state, &spec));
-        said.extend(expose::warnings(&self.state, &spec));
-        for scan in self.state.scans_for(&spec) {
+        said
+    }
+
+    fn job_warnings(&self, spec: &JobSpec) -> Vec<String> {
+        [warnings(&self.state, spec), expose::warnings(&self.state, spec)].concat()
+    }
+
+    /// Lets all scanners allow a job's images; returns a warning for each.
+    fn allow_scans(&mut self, spec: &Arc<JobSpec>) -> Result<Vec<String>, Problem> {
+        let mut said = Vec::new();
+        for scan in self.state.scans_for(spec) {
             let ((_, policy), image) = &scan;
             said.push(format!("the scanner of policy {policy} will be asked about {image}"));
             let allowed =
@@ -221,8 +264,7 @@ impl DryRun {
                 self.apply(Command::ChangeRules(Box::new(change)))?;
             }
         }
-        let command = Command::SubmitJob { spec: spec.clone(), if_version: None };
-        self.plan_command(command, spec, before, said)
+        Ok(said)
     }
 
     /// Plans a command that makes `spec` the job's next version; `said` are the warnings so far.
@@ -239,15 +281,27 @@ impl DryRun {
         let Reply::Job { version, .. } = reply else {
             return Err(Problem::internal("unexpected reply from the state machine (bug)"));
         };
+        if before.is_some_and(|job| job.current().version != version) {
+            said.extend(super::withdrawals::of_version(&self.caller, &self.state, &id, version));
+        }
+        Ok(JobPlan { new_volumes, ..self.plan_version(spec, before, version, said)? })
+    }
+
+    /// Plans the deployment of a job that is stored as `version`, without its new volumes.
+    fn plan_version(
+        &mut self,
+        spec: Arc<JobSpec>,
+        before: Option<&Arc<Job>>,
+        version: u64,
+        mut said: Vec<String>,
+    ) -> Result<JobPlan, Problem> {
+        let id = spec.id();
         let action = match &before {
             None => "create",
             Some(job) if job.current().version == version => "none",
             Some(job) if !job.active() => "start",
             Some(_) => "update",
         };
-        if before.is_some_and(|job| job.current().version != version) {
-            said.extend(super::withdrawals::of_version(&self.state, &id, version));
-        }
         // With what its project has filled in.
         let spec = self.state.job(&id).map_or(spec, |job| job.spec().clone());
         let in_place = self.state.job(&id).is_some_and(|job| {
@@ -296,7 +350,7 @@ impl DryRun {
                 replicas => unplaced(&self.state, &spec, replicas),
             },
             warnings: said,
-            new_volumes,
+            new_volumes: Vec::new(),
         })
     }
 
@@ -474,7 +528,8 @@ mod tests {
         let spec = read("job: web\nimage: nginx:1\n", Format::Yaml).unwrap().remove(0);
         let state = ClusterState::default();
         let cancellation = Cancellation::default();
-        let mut copy = DryRun { state, now: Timestamp(1), cancellation };
+        let caller = Caller::internal(None, Vec::new());
+        let mut copy = DryRun { state, now: Timestamp(1), cancellation, caller };
         assert_eq!(copy.plan_job(&spec, &[], None).unwrap().action, "create");
         copy.cancellation.cancel();
         assert_eq!(copy.run(&spec).err().unwrap().code, "timeout");

@@ -1,35 +1,40 @@
-//! `POST /v1/jobs`: submits job files.
+//! `POST /v1/jobs`, and what it shares with `POST /v1/releases`: the checks and warnings of submitted
+//! job files.
 
+mod propose;
+
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use axum::body::Bytes;
 use axum::extract::{FromRequest, Request, State};
 use axum::{Extension, Json};
 
+use self::propose::JobProposal;
+pub(crate) use self::propose::ReleaseObstacle;
 use super::images::{self, ImageChanges};
 use super::plan::rename_warnings;
 use super::view::job::{SubmitReply, SubmittedJob};
 use super::view::query::{ConsistencyChoice, Submit, WriteHeaders};
-use super::withdrawals;
 use crate::control::admission::{MissingSecret, admit};
 use crate::control::{Caller, Context, Problem, project};
 use crate::http::extract::{IdempotencyKey, Params, WholeBody, media_type, unsupported_media_type};
 use crate::http::reply::ProblemResponse;
 use crate::http::routes::{Route, route};
 use crate::jobfile::{self, Format};
-use crate::limits::IDEMPOTENCY_KEY_CHARS_MAX;
+use crate::model::access::{Kind, Permission, Verb};
 use crate::model::alert::{RuleFile, RuleFileId};
-use crate::model::dependency::topological_ranks;
 use crate::model::job::JobSpec;
-use crate::model::name::ProjectName;
+use crate::model::name::{JobId, ProjectName};
 use crate::model::policy::Policy;
+use crate::model::time::Timestamp;
 use crate::query::job::warnings;
 use crate::query::volumes::{submission as volume_warnings, unused_data};
-use crate::query::{expose, network_warnings, workflow_warnings};
+use crate::query::{expose, network_warnings, source, workflow_warnings};
 use crate::server::ProxyReach;
 use crate::server::alerts::read_rule_file;
+use crate::state::State as ClusterState;
 use crate::state::dependencies::cycle_message;
-use crate::state::{Command, Reply};
 
 pub(crate) const ROUTES: &[Route] = &[route!(submit_jobs, Write, Job, Body)];
 
@@ -48,6 +53,11 @@ pub(super) struct JobFileBody {
 }
 
 impl JobFileBody {
+    /// A file that is part of another body.
+    pub(super) fn of_text(text: String, content_type: Option<&str>) -> Result<Self, Problem> {
+        Ok(Self { body: text.into(), format: format_of(content_type.unwrap_or(ANY_FORMAT))? })
+    }
+
     /// Parses the jobs; `project` applies to those that name none.
     pub(super) async fn jobs(
         self,
@@ -110,25 +120,75 @@ fn invalid(kind: &str, problems: Vec<crate::model::problem::Problem>) -> Problem
     Problem::invalid_input(detail, problems.into_iter().map(Into::into).collect())
 }
 
+/// None if the format is to be detected.
+fn format_of(media_type: &str) -> Result<Option<Format>, Problem> {
+    match Format::of_content_type(media_type) {
+        None if media_type != ANY_FORMAT => Err(unsupported_media_type(Some(media_type), FORMATS)),
+        format => Ok(format),
+    }
+}
+
 impl<S: Send + Sync> FromRequest<S> for JobFileBody {
     type Rejection = ProblemResponse;
     async fn from_request(request: Request, state: &S) -> Result<Self, ProblemResponse> {
         let media_type = media_type(request.headers());
-        let format = match media_type.as_deref() {
-            Some(ANY_FORMAT) => None,
-            Some(other) => match Format::of_content_type(other) {
-                Some(format) => Some(format),
-                None => return Err(unsupported_media_type(Some(other), FORMATS).into()),
-            },
-            None => return Err(unsupported_media_type(None, FORMATS).into()),
-        };
+        let format = format_of(&media_type.ok_or_else(|| unsupported_media_type(None, FORMATS))?)?;
         let WholeBody(body) = WholeBody::from_request(request, state).await?;
         Ok(Self { body, format })
     }
 }
 
-/// Submits a job file: creates jobs, or new versions of them. All documents are checked before the
-/// first one is submitted. Those that others depend on come first.
+/// The jobs of one request.
+#[derive(Debug, Default)]
+pub(crate) struct JobSubmission {
+    pub(crate) jobs: Vec<JobSpec>,
+    /// For each job, the warnings about keys without effect.
+    pub(crate) ignored: Vec<Vec<String>>,
+    pub(crate) removes: BTreeSet<JobId>,
+    pub(crate) atomic: bool,
+    pub(crate) pull: bool,
+    pub(crate) if_version: Option<u64>,
+    /// The size of the request.
+    pub(crate) bytes: usize,
+}
+
+impl JobSubmission {
+    /// The jobs of one file; `project` applies to those that name none.
+    pub(super) async fn of_file(
+        context: &Context,
+        file: JobFileBody,
+        project: ProjectName,
+    ) -> Result<Self, Problem> {
+        let bytes = file.body.len();
+        let (jobs, ignored) = file.jobs(context, project).await?;
+        Ok(Self { jobs, ignored, bytes, ..Self::default() })
+    }
+
+    pub(crate) fn is_release(&self) -> bool {
+        self.jobs.len() > 1 || !self.removes.is_empty() || self.atomic
+    }
+
+    /// Refuses a caller that lacks `verb` for a job that leaves.
+    pub(crate) fn check_removals(&self, caller: &Caller, verb: Verb) -> Result<(), Problem> {
+        self.removes.iter().try_for_each(|id| {
+            let permission = Permission::new(verb, Kind::Job);
+            caller.needs_on(permission, Some(&id.project), Some(id.name.as_str())).map_err(
+                |problem| Problem {
+                    detail: format!("the removal of job {id}: {}", problem.detail),
+                    ..problem
+                },
+            )
+        })
+    }
+
+    /// The warnings for the jobs that leave, and that a source would start again.
+    pub(crate) fn removal_warnings(&self, state: &ClusterState, now: Timestamp) -> Vec<String> {
+        self.removes.iter().filter_map(|id| Some(source::of_job(state, now, id)?.warning)).collect()
+    }
+}
+
+/// Submits a job file: creates jobs, or new versions of them. Several jobs are accepted together or
+/// not at all, as one release in each of their projects.
 #[utoipa::path(
     post, path = "/v1/jobs", tag = "jobs", params(Submit, WriteHeaders),
     request_body(content = String, content_type = "application/yaml", description = "A job file in YAML, JSON or TOML"),
@@ -141,105 +201,108 @@ pub(super) async fn submit_jobs(
     IdempotencyKey(key): IdempotencyKey,
     file: JobFileBody,
 ) -> Result<Json<SubmitReply>, ProblemResponse> {
-    let bytes = file.body.len();
-    let (jobs, ignored) = file.jobs(&context, project(query.project.as_deref())?).await?;
+    let of_file =
+        JobSubmission::of_file(&context, file, project(query.project.as_deref())?).await?;
+    let submission = JobSubmission { pull: query.pull, if_version: query.if_version, ..of_file };
+    Ok(Json(submit(&context, &caller, key, submission).await?))
+}
+
+/// What is known of a job before its submission.
+struct JobPreview {
+    warnings: Vec<String>,
+    new_volumes: Vec<String>,
+}
+
+fn preview(
+    caller: &Caller,
+    state: &ClusterState,
+    jobs: &[JobSpec],
+) -> Result<Vec<JobPreview>, Problem> {
+    if let Some(circle) = state.find_cycle(&Vec::from_iter(jobs)) {
+        return Err(Problem::invalid(cycle_message(&circle)));
+    }
+    let of_job = |job: &JobSpec| JobPreview {
+        warnings: [
+            workflow_warnings::warnings(state, job, jobs),
+            network_warnings::warnings(state, job, jobs),
+            volume_warnings::warnings(state, job, jobs),
+            rename_warnings(caller, state, job, jobs),
+        ]
+        .concat(),
+        new_volumes: unused_data::new_volumes(state, job),
+    };
+    Ok(jobs.iter().map(of_job).collect())
+}
+
+/// Checks and submits the jobs of a request. Warnings that concern no single job are with the first.
+pub(super) async fn submit(
+    context: &Context,
+    caller: &Caller,
+    key: Option<String>,
+    submission: JobSubmission,
+) -> Result<SubmitReply, Problem> {
+    let submission = Arc::new(submission);
+    let jobs = &submission.jobs;
+    let bytes = submission.bytes;
     // What they are checked against may have been written just now, at another server.
-    let is_limited = !caller.may_all();
     let takes = |job: &JobSpec| {
         job.has_identity() || job.secrets().next().is_some() || job.workflow.is_some()
     };
-    let state = if is_limited || jobs.iter().any(takes) {
+    let state = if submission.is_release() || !caller.may_all() || jobs.iter().any(takes) {
         context.newest().await?.state
     } else {
         context.consensus.views().borrow().state.clone()
     };
-    let admitted = admit(&context, &caller, &state, jobs.clone(), MissingSecret::Refuse).await?;
-    if query.if_version.is_some() && jobs.len() > 1 {
+    let admitted = admit(context, caller, &state, jobs.clone(), MissingSecret::Refuse).await?;
+    submission.check_removals(caller, Verb::Write)?;
+    if submission.if_version.is_some() && jobs.len() > 1 {
         return Err(Problem::bad_request(
             "?if_version= requires a job file with one job; this one has several",
-        )
-        .into());
+        ));
     }
-    let reader = caller.clone();
-    let checked = context.work.parse(bytes, move || {
-        match state.find_cycle(&jobs.iter().collect::<Vec<_>>()) {
-            Some(circle) => Err(Problem::invalid(cycle_message(&circle))),
-            None => {
-                let of_job = |job| {
-                    [
-                        workflow_warnings::warnings(&state, job, &jobs),
-                        network_warnings::warnings(&state, job, &jobs),
-                        volume_warnings::warnings(&state, job, &jobs),
-                        rename_warnings(&reader, &state, job, &jobs),
-                    ]
-                    .concat()
-                };
-                let of_file: Vec<_> = jobs.iter().map(of_job).collect();
-                let new_volumes: Vec<_> =
-                    jobs.iter().map(|job| unused_data::new_volumes(&state, job)).collect();
-                Ok((jobs, of_file, new_volumes))
-            }
-        }
-    });
-    let (mut jobs, of_file, new_volumes) = checked.await??;
-    let several = jobs.len() > 1;
-    if several {
-        // What their projects refuse is found before the first is submitted.
-        let state = context.newest().await?.state;
-        let checked = context.work.parse(bytes, move || {
-            jobs.iter().try_for_each(|job| state.check_job(&Arc::new(job.clone()))).map(|()| jobs)
-        });
-        jobs = checked.await??;
-    }
-    let images = if query.pull || jobs.iter().any(JobSpec::is_compose) {
-        images::changes(&context, &context.newest().await?.state, &jobs, query.pull).await?
+    let previews = {
+        let caller = caller.clone();
+        let state = state.clone();
+        let submission = submission.clone();
+        context.work.parse(bytes, move || preview(&caller, &state, &submission.jobs)).await??
+    };
+    let of_removals = submission.removal_warnings(&state, context.consensus.state_time());
+    let images = if submission.pull || jobs.iter().any(JobSpec::is_compose) {
+        images::changes(context, &context.newest().await?.state, jobs, submission.pull).await?
     } else {
         vec![ImageChanges::default(); jobs.len()]
     };
-    let order = topological_ranks(&jobs);
-    let mut jobs: Vec<_> = admitted.into_iter().enumerate().collect();
-    jobs.sort_by_key(|(_, spec)| order.get(&spec.id()).copied());
-    let mut submitted = Vec::with_capacity(jobs.len());
-    for (i, job) in jobs {
-        let admitted = [job.with_image_update(images[i].effective())];
-        let spec = Arc::clone(&admitted[0]);
-        let key = key.as_ref().map(|key| if several { key_of_part(key, i) } else { key.clone() });
-        let command = Command::SubmitJob { spec: spec.clone(), if_version: query.if_version };
-        let outcome = context.propose_jobs(&caller, key, command, &admitted).await.map_err(
-            |mut problem| {
-                let done: Vec<&str> =
-                    submitted.iter().map(|(_, job): &(_, SubmittedJob)| job.job.as_str()).collect();
-                if !done.is_empty() {
-                    let done = done.join(", ");
-                    problem.detail = format!("{}; already submitted: {done}", problem.detail);
-                }
-                problem
-            },
-        )?;
-        let Reply::Job { version, changed } = outcome.reply else {
-            return Err(Problem::internal("unexpected reply from the state machine (bug)").into());
+    let updated = admitted.into_iter().zip(&images);
+    let admitted: Vec<_> =
+        updated.map(|(job, images)| job.with_image_update(images.effective())).collect();
+    let proposal =
+        JobProposal { context, caller, key, submission: submission.clone(), admitted: &admitted };
+    let mut proposed = proposal.run(state).await?;
+    let mut of_all = [proposed.warnings, of_removals].concat();
+    let mut submitted = Vec::with_capacity(admitted.len());
+    for (i, known) in previews.into_iter().enumerate() {
+        let spec = Arc::clone(&admitted[i]);
+        let Some(job) = proposed.jobs.remove(&spec.id()) else {
+            return Err(Problem::internal("the state machine has lost a job (bug)"));
         };
-        let id = spec.id();
-        let job = SubmittedJob {
+        submitted.push(SubmittedJob {
             project: spec.project.to_string(),
             job: spec.name.to_string(),
-            version,
-            changed,
+            version: job.version,
+            changed: job.changed,
             warnings: [
-                ignored[i].clone(),
-                of_file[i].clone(),
+                std::mem::take(&mut of_all),
+                submission.ignored[i].clone(),
+                known.warnings,
                 images[i].warnings.clone(),
-                withdrawals::of_reply(&context, &id, &outcome.reply).await,
-                warn(&context, spec, bytes).await?,
+                job.warnings,
+                warn(context, spec, bytes).await?,
             ]
             .concat(),
-            new_volumes: new_volumes[i].clone(),
-        };
-        submitted.push((i, job));
+            new_volumes: known.new_volumes,
+        });
     }
-    // As in the file.
-    submitted.sort_by_key(|(i, _)| *i);
-    Ok(Json(SubmitReply { jobs: submitted.into_iter().map(|(_, job)| job).collect() }))
+    Ok(SubmitReply { jobs: submitted, releases: proposed.releases, stopped: proposed.stopped })
 }
 
 /// Warnings need no linearizable read: nodes change at any time.
@@ -265,10 +328,4 @@ async fn warn(context: &Context, spec: Arc<JobSpec>, bytes: usize) -> Result<Vec
         }
         warnings => warnings,
     }
-}
-
-/// The limit applies to the client's key only; the state accepts longer ones.
-fn key_of_part(key: &str, part: usize) -> String {
-    debug_assert!(key.len() <= IDEMPOTENCY_KEY_CHARS_MAX);
-    format!("{key} {part}")
 }

@@ -1,28 +1,34 @@
 //! The warnings that name the versions that are withdrawn when a batch job goes back.
 
-use crate::control::{Context, Problem};
+use super::value_changes::may_read;
+use crate::control::{Caller, Context, Problem};
 use crate::model::job::JobKind;
 use crate::model::name::JobId;
 use crate::model::work::WorkMeter;
 use crate::state::migrations::Withdrawal;
 use crate::state::{Reply, State};
 
-/// Leaves out the jobs of other projects, which the caller may not see.
-fn warnings(id: &JobId, withdrawals: &[Withdrawal]) -> Vec<String> {
+/// They name only the jobs that the caller may read.
+pub(crate) fn warnings(caller: &Caller, withdrawals: &[Withdrawal]) -> Vec<String> {
     let warning = |Withdrawal { job, version, to }: &Withdrawal| {
+        if !may_read(caller, job) {
+            return "a version of another job has not started and is withdrawn".to_owned();
+        }
         let result = to.map_or("is stopped".to_owned(), |to| format!("reverts to version {to}"));
         format!(
             "version {version} of {job} has not started and is withdrawn: {job} {result}; to \
              deploy that version, submit it again"
         )
     };
-    withdrawals.iter().filter(|one| one.job.project == id.project).map(warning).collect()
+    let mut all = Vec::from_iter(withdrawals.iter().map(warning));
+    all.dedup();
+    all
 }
 
 /// Those for a version of the job `id`.
-pub(super) fn of_version(state: &State, id: &JobId, version: u64) -> Vec<String> {
+pub(super) fn of_version(caller: &Caller, state: &State, id: &JobId, version: u64) -> Vec<String> {
     let known = state.job(id).and_then(|job| job.version(version));
-    known.map(|known| warnings(id, &known.withdrawn)).unwrap_or_default()
+    known.map(|known| warnings(caller, &known.withdrawn)).unwrap_or_default()
 }
 
 /// Whether this server knows `id` as a batch job, so that a read of the newest state is of use.
@@ -31,15 +37,20 @@ fn is_batch(state: &State, id: &JobId) -> bool {
 }
 
 /// Those for the version that a command has created.
-pub(super) async fn of_reply(context: &Context, id: &JobId, reply: &Reply) -> Vec<String> {
+pub(super) async fn of_reply(
+    context: &Context,
+    caller: &Caller,
+    id: &JobId,
+    reply: &Reply,
+) -> Vec<String> {
     let Reply::Job { version, changed: true } = *reply else { return Vec::new() };
     let state = context.consensus.views().borrow().state.clone();
     let is_applied = state.job(id).is_some_and(|job| job.current().version >= version);
     if is_applied || !is_batch(&state, id) {
-        return of_version(&state, id, version);
+        return of_version(caller, &state, id, version);
     }
     match context.newest().await {
-        Ok(view) => of_version(&view.state, id, version),
+        Ok(view) => of_version(caller, &view.state, id, version),
         // The command is applied, so that the request must not look refused.
         Err(_) => {
             vec!["versions that waited for it may be withdrawn; see: orch status".to_owned()]
@@ -48,7 +59,11 @@ pub(super) async fn of_reply(context: &Context, id: &JobId, reply: &Reply) -> Ve
 }
 
 /// Those for a purge that is about to be proposed: afterwards, the job may be gone.
-pub(super) async fn of_purge(context: &Context, id: &JobId) -> Result<Vec<String>, Problem> {
+pub(super) async fn of_purge(
+    context: &Context,
+    caller: &Caller,
+    id: &JobId,
+) -> Result<Vec<String>, Problem> {
     let known = context.consensus.views().borrow().state.clone();
     if !is_batch(&known, id) {
         return Ok(Vec::new());
@@ -57,5 +72,5 @@ pub(super) async fn of_purge(context: &Context, id: &JobId) -> Result<Vec<String
     if !state.purge_withdraws(id) {
         return Ok(Vec::new());
     }
-    Ok(warnings(id, &state.withdrawals(id, &WorkMeter::unlimited())))
+    Ok(warnings(caller, &state.withdrawals(id, &WorkMeter::unlimited())))
 }

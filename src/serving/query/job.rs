@@ -375,6 +375,7 @@ pub fn status(state: &State, now: Timestamp, id: &JobId, job: &Job) -> JobStatus
             .chain(crate::volumes::unused_data::of_job(state, id, job))
             .chain(volume_warnings)
             .chain(standby(state, id, job))
+            .chain(crate::release::warnings(state, id))
             .chain(outdated_nodes(state, job))
             .chain(crate::network_warnings::of_replicas(state, job.spec()))
             .chain(incident::scrape_warning(state, id))
@@ -390,7 +391,7 @@ pub fn status(state: &State, now: Timestamp, id: &JobId, job: &Job) -> JobStatus
     }
 }
 
-fn blocking_job(state: &State, job: &Job) -> Option<BlockingJob> {
+pub(crate) fn blocking_job(state: &State, job: &Job) -> Option<BlockingJob> {
     if !job.active() {
         return None;
     }

@@ -7,6 +7,7 @@ mod drain;
 mod endpoints;
 mod events;
 mod output;
+mod releases;
 mod requests;
 mod routes;
 mod streams;
@@ -115,8 +116,12 @@ struct TestApi {
 
 impl TestApi {
     async fn start() -> Self {
+        Self::start_with(Tuning::default()).await
+    }
+
+    async fn start_with(tuning: Tuning) -> Self {
         let directory = tempfile::tempdir().unwrap();
-        let consensus = within(one_server(directory.path())).await;
+        let consensus = within(one_server(directory.path(), tuning)).await;
         let (opened, sessions) = mpsc::unbounded_channel();
         let agents = MadeUpAgents { opened: Arc::new(Mutex::new(Some(opened))) };
         let metrics = Metrics::new().unwrap();
@@ -259,7 +264,7 @@ impl TestApi {
     }
 }
 
-async fn one_server(directory: &Path) -> Consensus {
+async fn one_server(directory: &Path, tuning: Tuning) -> Consensus {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let config = Config {
         data_dir: directory.to_owned(),
@@ -267,7 +272,7 @@ async fn one_server(directory: &Path) -> Consensus {
         rpc_addr: listener.local_addr().unwrap().to_string(),
         api_addr: "127.0.0.1:7400".into(),
         join: Vec::new(),
-        tuning: Tuning::default(),
+        tuning,
     };
     let env = Env::machine();
     let metrics = Metrics::new().unwrap();

@@ -16,6 +16,7 @@ const WITHOUT: &[&str] = &[
     "POST /v1/login",
     "POST /v1/login/device",
     "POST /v1/plan",
+    "POST /v1/plan/release",
     "POST /v1/plan/volumes",
     "POST /v1/policy-tests",
     "POST /v1/rule-tests",
@@ -97,6 +98,8 @@ fn requests(authority: &str, host: &str) -> Vec<(&'static str, &'static str, Val
         ("PUT /v1/jobs/{name}/scale", "web", json!({ "replicas": 3 }), "replicas=3"),
         ("POST /v1/jobs/{name}/rollback", "web", json!({ "version": 1 }), "to=1"),
         ("POST /v1/deployments/{id}/abort", "d1", json!({ "revert": true }), "revert=true"),
+        ("POST /v1/releases", "", json!({ "files": [{ "name": "a", "text": "job: site\ncommand: sleep 9" }], "atomic": true }), "releases=1 submits=site"),
+        ("POST /v1/releases/{number}/undo", "1", json!({}), "releases=2 undoes=1"),
         ("POST /v1/jobs", "", json!(FLOW), "job=flow"),
         ("POST /v1/runs", "", json!({ "job": "flow", "inputs": { "key": "hush-3" } }), "inputs=key job=flow project=default run=1"),
         ("POST /v1/runs/{id}/answer", "flow.1", answer, "answers=key approved=true job=flow"),
@@ -119,7 +122,7 @@ fn requests(authority: &str, host: &str) -> Vec<(&'static str, &'static str, Val
 }
 
 fn send(http: &Http, (method, route): (&str, &str), name: &str, body: &Value) -> String {
-    let path = ["{name}", "{id}", "{path}"]
+    let path = ["{name}", "{id}", "{path}", "{number}"]
         .iter()
         .fold(route.to_owned(), |path, part| path.replace(part, name));
     let (kind, bytes) = match (body, route) {

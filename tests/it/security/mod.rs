@@ -17,6 +17,7 @@ mod origins;
 mod people;
 mod projects;
 mod providers;
+mod releases;
 mod roles;
 mod routes;
 mod secrets;

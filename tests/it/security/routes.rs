@@ -89,6 +89,8 @@ const EXPECTED: &[(&str, &[&str])] = &[
             "GET /v1/projects/{name}",
             "GET /v1/projects/{name}/usage",
             "GET /v1/proxies",
+            "GET /v1/releases",
+            "GET /v1/releases/{number}",
             "GET /v1/routes",
             "GET /v1/costs",
             "GET /v1/runs",
@@ -124,6 +126,7 @@ const EXPECTED: &[(&str, &[&str])] = &[
             "POST /prometheus/api/v1/query_range",
             "POST /prometheus/api/v1/series",
             "POST /v1/plan",
+            "POST /v1/plan/release",
             "POST /v1/plan/volumes",
             "POST /v1/policy-tests",
             "POST /v1/rule-tests",
@@ -166,6 +169,7 @@ const EXPECTED: &[(&str, &[&str])] = &[
             "POST /v1/deployments/{id}/resume",
             "POST /v1/jobs/{name}/restart",
             "POST /v1/jobs/{name}/rollback",
+            "POST /v1/releases/{number}/undo",
             "POST /v1/sources/{name}/sync",
             "POST /v1/sources/{name}/suspend",
             "POST /v1/sources/{name}/resume",
@@ -209,6 +213,7 @@ const EXPECTED: &[(&str, &[&str])] = &[
             "POST /v1/volumes/{name}/use",
             "POST /v1/config/rollback/{path}",
             "POST /v1/jobs",
+            "POST /v1/releases",
             "POST /v1/jobs/{name}/adopt",
             "POST /v1/jobs/{name}/hook",
             "PUT /v1/sources/{name}",
@@ -318,6 +323,7 @@ fn harmless(route: &str) -> String {
         .replace("{name}", "nothing")
         .replace("{host}", "no.such")
         .replace("{id}", "a999")
+        .replace("{number}", "999")
         .replace("{path}", "no/such");
     let query = match route {
         "/v1/events" => "?follow=false",

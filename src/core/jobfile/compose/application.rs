@@ -144,13 +144,14 @@ pub(super) fn application(
         None => Default::default(),
     };
     let networks = tree.get("networks").map(Node::entries).unwrap_or_default();
+    let flags = extension::top_flags(&fields, &mut notes, report);
     let mut model = ComposeModel {
         tree,
         compose_project,
         shared_project,
         active: active.iter().map(|entry| entry.key.as_str()).collect(),
         completed: active.iter().flat_map(|entry| awaited_completions(entry)).collect(),
-        spread: spread::is_set(&fields, &mut notes, report) || choice.spread,
+        spread: flags.spread || choice.spread,
         groups: BTreeMap::new(),
         links: links::read(&active, &mut notes),
         network_names: network::distinct_names(networks, all, &mut notes),
@@ -197,6 +198,7 @@ pub(super) fn application(
         secrets,
         builds,
         unbuilt: model.unbuilt.into_inner(),
+        atomic: flags.atomic,
     })
 }
 

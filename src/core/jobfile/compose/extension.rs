@@ -1,10 +1,12 @@
-//! `x-orch` of a service: keys of a job file, which are merged into the job that it has become.
+//! `x-orch`. Of a service: keys of a job file, which are merged into the job that it has become. At
+//! the top of a file: flags of `orch run`.
 
+use super::keys::ServiceNotes;
 use super::merge::merged;
 use super::service::{ComposeService, MapBuilder};
 use crate::keys;
 use crate::model::problem::nearest;
-use crate::reader::{Diagnostics, Fields};
+use crate::reader::{Diagnostics, Fields, Item};
 use crate::tree::{Entry, Node, Value};
 
 /// Keys of a job file that a service takes. Most others have a key in Compose, from which names,
@@ -33,6 +35,31 @@ const KEYS: [&str; 22] = [
     "timeout",
     "retries",
 ];
+
+/// The flags at the top of a file.
+#[derive(Default)]
+pub(super) struct TopFlags {
+    pub(super) spread: bool,
+    pub(super) atomic: bool,
+}
+
+/// Other keys are no error: an extension may hold YAML anchors.
+pub(super) fn top_flags(
+    top: &Fields<'_>,
+    notes: &mut ServiceNotes,
+    report: &mut Diagnostics,
+) -> TopFlags {
+    let Some(extension) = top.get("x-orch") else { return TopFlags::default() };
+    let entries = extension.node.entries();
+    if entries.is_empty() || entries.iter().any(|one| one.key != "spread" && one.key != "atomic") {
+        notes.add("", "of x-orch, only the keys spread and atomic have an effect");
+    }
+    let mut is_set = |key: &str| {
+        let item = extension.node.get(key).map(|node| Item { node, path: format!("x-orch.{key}") });
+        item.and_then(|item| item.boolean(report)).unwrap_or(false)
+    };
+    TopFlags { spread: is_set("spread"), atomic: is_set("atomic") }
+}
 
 pub(super) fn get<'s>(service: &ComposeService<'s>, key: &str) -> Option<&'s Node> {
     service.fields.get("x-orch")?.node.get(key)

@@ -34,8 +34,6 @@ pub use build::Build;
 pub use files::{DEFAULT_NAMES, OVERRIDES, dot_env, is_compose};
 pub use project::normalize_name;
 
-use self::application::application;
-use self::load::ComposeLoader;
 use crate::loader::{DotEnvLoader, FileLoader};
 use crate::model::job::JobSpec;
 use crate::model::name::{JobName, ProjectName};
@@ -90,6 +88,8 @@ pub struct Application {
     pub builds: Vec<Build>,
     /// The images that only a build provides, if none is asked for.
     pub unbuilt: Vec<String>,
+    /// Whether the failure of one service undoes the others: `x-orch: { atomic: true }`.
+    pub atomic: bool,
 }
 
 /// The value of a secret that is to be uploaded to the cluster.
@@ -130,10 +130,10 @@ pub fn read(
     if let Some((message, kind)) = problem {
         report.add_as(kind, Position::default(), ".env", message);
     }
-    let mut loader = ComposeLoader::new(&mut report);
+    let mut loader = load::ComposeLoader::new(&mut report);
     let tree = loader.load(given);
     let files = loader.files;
-    let found = tree.and_then(|tree| application(tree, named, choice, &mut report));
+    let found = tree.and_then(|tree| application::application(tree, named, choice, &mut report));
     for (i, file) in (0..).zip(&files) {
         report.explain_spaces(i, &file.text);
     }

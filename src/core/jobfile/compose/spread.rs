@@ -22,17 +22,6 @@ const SYSTEM_PATHS: [&str; 8] = [
 /// Levels of a path in which a mounted parent is searched.
 const PARENT_LEVELS: usize = 32;
 
-/// Reads `x-orch: { spread: true }`. Other keys are no error: an extension may hold YAML anchors.
-pub(super) fn is_set(top: &Fields<'_>, notes: &mut ServiceNotes, report: &mut Diagnostics) -> bool {
-    let Some(extension) = top.get("x-orch") else { return false };
-    let spread = extension.node.get("spread");
-    if spread.is_none() || extension.node.entries().len() > 1 {
-        notes.add("", "of x-orch, only the key spread has an effect");
-    }
-    let item = spread.map(|node| Item { node, path: "x-orch.spread".to_owned() });
-    item.and_then(|item| item.boolean(report)).unwrap_or(false)
-}
-
 /// Refuses a key that cluster networks can't honour.
 pub(super) fn refuse(item: &Item<'_>, why: &str, report: &mut Diagnostics) {
     item.invalid(report, format!("is not possible with spread: {why}; remove one of them"));

@@ -12,6 +12,7 @@ mod status;
 mod submit;
 mod table;
 mod undo;
+mod unfinished;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

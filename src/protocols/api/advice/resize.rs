@@ -50,7 +50,7 @@ pub(super) async fn plan_resize(
     let state = context.newest().await?.state;
     let (spec, command) = prepare(&state, &id, &request)?;
     check_jobs(&caller, &state, Verb::Read, std::slice::from_ref(&*spec))?;
-    Ok(Json(plan_change(&context, &state, spec, command).await?))
+    Ok(Json(plan_change(&context, &caller, &state, spec, command).await?))
 }
 
 /// Changes CPU and memory of a service or system job. Needs the permissions of its submission.

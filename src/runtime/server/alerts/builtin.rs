@@ -14,6 +14,7 @@ mod evaluator;
 mod jobs;
 mod measured;
 mod outdated_values;
+mod releases;
 mod returned_copies;
 mod shares;
 mod topics;
@@ -251,6 +252,18 @@ pub const RULES: &[BuiltinRule] = {
             0,
             State(outdated_values::jobs),
             "a job runs on an earlier secret or variable, since the deployment of the current one did not succeed",
+        ),
+        warning(
+            "RemovalLeftUndone",
+            0,
+            State(releases::removals_left_undone),
+            "a release has ended without stopping a job that was to leave with it",
+        ),
+        warning(
+            "ReleaseNotUndone",
+            0,
+            State(releases::refused_undos),
+            "an atomic release has failed, and its undo was refused",
         ),
         warning(
             "TriggerPaused",

@@ -5,6 +5,15 @@ use super::*;
 const SPREAD: &str = "x-orch: { spread: true }\n";
 
 #[test]
+fn the_extension_asks_for_an_atomic_release() {
+    let text = with_keys("init: true");
+    let found = good(&format!("x-orch: {{ atomic: true, spread: true }}\n{text}"));
+    assert!(found.atomic && !good(&text).atomic);
+    assert!(found.notes.iter().all(|note| !note.contains("of x-orch")), "{:?}", found.notes);
+    assert!(problems(&format!("x-orch: {{ atomic: maybe }}\n{text}"))[0].contains("x-orch.atomic"));
+}
+
+#[test]
 fn the_flag_and_the_extension_make_cluster_networks() {
     let text = with_keys("networks: { default: { aliases: [sql] } }")
         + "networks: { default: { driver: overlay, name: n, driver_opts: { encrypted: 'true' } } }";

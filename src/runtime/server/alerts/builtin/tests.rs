@@ -7,6 +7,7 @@ mod dropped_volumes;
 mod jobs;
 mod measured;
 mod outdated_values;
+mod releases;
 mod returned_copies;
 mod shares;
 mod topics;

@@ -1,0 +1,284 @@
+//! Converts releases to the API's JSON types, and words what they mean for single jobs.
+
+use crate::model::deployment::DeploymentStatus;
+use crate::model::name::{JobId, JobName, ProjectName};
+use crate::model::release::{JobRemoval, Release, ReleaseEnd, ReleasedJob, RemovalStatus};
+use crate::model::time::Timestamp;
+use crate::query::{deployment, job};
+use crate::state::releases::{ReleaseDecision, ReleaseStatus, ReleasedJobStatus};
+use crate::state::{Job, State};
+use crate::view::reason::Render;
+use crate::view::release::{
+    ReleaseJobRow, ReleaseJobState, ReleaseRow, ReleaseState, RemovalRow, RemovalState,
+};
+
+/// Whether the caller may learn of a job.
+pub type MayRead<'a> = &'a dyn Fn(&JobId) -> bool;
+
+/// A command of `orch release` for this one.
+fn command(verb: &str, release: &Release) -> String {
+    let project = &release.id.project;
+    let is_default = *project == ProjectName::default();
+    let flag = if is_default { String::new() } else { format!(" --project {project}") };
+    format!("orch release {verb} {}{flag}", release.id.number)
+}
+
+/// A release with the jobs that the caller may read; none if there is no such job.
+pub fn row(
+    state: &State,
+    now: Timestamp,
+    release: &Release,
+    may_read: MayRead<'_>,
+) -> Option<ReleaseRow> {
+    let is_shown = |name: &JobName| may_read(&release.id.job(name));
+    let hidden = release.names().filter(|name| !is_shown(name)).count();
+    if hidden > 0 && hidden == release.names().count() {
+        return None;
+    }
+    let mut jobs = Vec::new();
+    for ((name, status), entry) in state.released_jobs(release).zip(release.jobs.values()) {
+        if is_shown(name) {
+            jobs.push(job_row(state, now, release, name, *entry, status));
+        }
+    }
+    let left = state.removals_left_undone(release);
+    let removes = release.removes.iter().filter(|(name, _)| is_shown(name));
+    let removals = removes.map(|(name, removal)| removal_row(state, release, name, removal, &left));
+    let decision = release.end.is_none().then(|| state.release_decision(release));
+    let blocked = jobs.iter().find_map(|job| job.blocked_by.as_ref());
+    let status = match state.release_status(release) {
+        ReleaseStatus::Deploying if blocked.is_some() => ReleaseStatus::Blocked,
+        status => status,
+    };
+    let cause = release.ended_by.as_ref().filter(|name| is_shown(name));
+    let cause = cause.map_or_else(|| "one of its jobs".to_owned(), ToString::to_string);
+    let message = match status {
+        ReleaseStatus::Deploying => awaited(&jobs),
+        ReleaseStatus::Blocked if decision == Some(ReleaseDecision::AwaitRuns) => {
+            format!("{}; it is undone when its batch jobs have ended", failure(&jobs))
+        }
+        ReleaseStatus::Blocked => failure(&jobs),
+        ReleaseStatus::Ended(ReleaseEnd::Succeeded) => String::new(),
+        ReleaseStatus::Ended(ReleaseEnd::Failed) => format!("{cause} has failed or was stopped"),
+        ReleaseStatus::Ended(ReleaseEnd::Superseded) if release.ended_by.is_some() => {
+            format!("{cause} was changed before its end")
+        }
+        ReleaseStatus::Ended(ReleaseEnd::Superseded) if release.undone_by.is_some() => {
+            "it was undone before its end".to_owned()
+        }
+        ReleaseStatus::Ended(ReleaseEnd::Superseded) => {
+            "the cluster was restored before its end".to_owned()
+        }
+    };
+    // The reason names a job, which may be a hidden one.
+    let refusal = |why: &String| {
+        if hidden == 0 { why.clone() } else { "a job can't return to its earlier version".into() }
+    };
+    Some(ReleaseRow {
+        project: release.id.project.to_string(),
+        number: release.id.number,
+        at: release.at.into(),
+        by: release.by.clone(),
+        atomic: release.atomic,
+        state: ReleaseState::from(status.as_str()),
+        message,
+        undoing: matches!(decision, Some(ReleaseDecision::AwaitRuns | ReleaseDecision::Undo(_))),
+        undoes: release.undoes,
+        undone_by: release.undone_by,
+        undo_refusal: release.undo_refusal.as_ref().map(refusal),
+        jobs,
+        removals: removals.collect(),
+        hidden: hidden as u64,
+    })
+}
+
+/// What a release that is being deployed waits for.
+fn awaited(jobs: &[ReleaseJobRow]) -> String {
+    let mut waiting = jobs.iter().filter(|job| job.state != ReleaseJobState::Up);
+    let Some(first) = waiting.next() else { return String::new() };
+    match waiting.count() {
+        0 => format!("waits for {}", first.job),
+        more => format!("waits for {} and {more} more", first.job),
+    }
+}
+
+/// What blocks a release.
+fn failure(jobs: &[ReleaseJobRow]) -> String {
+    let has_failed = |job: &&ReleaseJobRow| {
+        matches!(job.state, ReleaseJobState::Failed | ReleaseJobState::Reverted)
+    };
+    let failed = jobs.iter().find(has_failed).map(|job| format!("{} has failed", job.job));
+    let blocked = || jobs.iter().find_map(|job| Some(job.blocked_by.as_ref()?.message.clone()));
+    failed.or_else(blocked).unwrap_or_else(|| "one of its jobs has failed".to_owned())
+}
+
+fn job_row(
+    state: &State,
+    now: Timestamp,
+    release: &Release,
+    name: &JobName,
+    entry: ReleasedJob,
+    status: ReleasedJobStatus,
+) -> ReleaseJobRow {
+    let id = release.id.job(name);
+    let mut row = ReleaseJobRow {
+        job: name.to_string(),
+        r#type: None,
+        before: entry.before,
+        after: entry.after,
+        version: None,
+        state: match status {
+            ReleasedJobStatus::Up => ReleaseJobState::Up,
+            ReleasedJobStatus::Deploying => ReleaseJobState::Deploying,
+            ReleasedJobStatus::Failed => ReleaseJobState::Failed,
+            ReleasedJobStatus::Reverted => ReleaseJobState::Reverted,
+            ReleasedJobStatus::Stopped => ReleaseJobState::Stopped,
+            ReleasedJobStatus::Redefined => ReleaseJobState::Redefined,
+        },
+        healthy_new: 0,
+        healthy_other: 0,
+        message: String::new(),
+        blocked_by: None,
+    };
+    if release.deleted.contains_key(name) {
+        return row;
+    }
+    let Some(known) = state.job(&id) else { return row };
+    row.r#type = Some(known.spec().kind.as_str().to_owned());
+    row.version = Some(known.current().version);
+    let is_released =
+        |version: u64| known.version(version).is_some_and(|one| one.submitted_as() == entry.after);
+    for alloc in state.live_of(&id).filter(|alloc| alloc.available()) {
+        if is_released(alloc.version) {
+            row.healthy_new += 1;
+        } else {
+            row.healthy_other += 1;
+        }
+    }
+    match status {
+        ReleasedJobStatus::Deploying => {
+            row.message = progress(state, now, &id, known);
+            row.blocked_by = job::blocking_job(state, known);
+        }
+        ReleasedJobStatus::Failed | ReleasedJobStatus::Reverted => {
+            let failed = state
+                .deployments_of(known)
+                .filter(|one| one.status == DeploymentStatus::Failed && is_released(one.version))
+                .max_by_key(|one| one.id);
+            row.message = match failed {
+                Some(failed) => failed.reason.sentence(),
+                None => job::row(state, now, &id, known).message,
+            };
+        }
+        ReleasedJobStatus::Up | ReleasedJobStatus::Stopped | ReleasedJobStatus::Redefined => {}
+    }
+    row
+}
+
+/// What keeps a job from being up.
+fn progress(state: &State, now: Timestamp, id: &JobId, known: &Job) -> String {
+    let latest = state.latest_deployment(known);
+    let waits = latest.and_then(|latest| deployment::row(state, now, latest).waits);
+    waits.map_or_else(
+        || job::row(state, now, id, known).message,
+        |wait| format!("waiting for {}", wait.what),
+    )
+}
+
+/// `left` are the jobs that the release has not stopped before its end.
+fn removal_row(
+    state: &State,
+    release: &Release,
+    name: &JobName,
+    removal: &JobRemoval,
+    left: &[JobId],
+) -> RemovalRow {
+    let id = release.id.job(name);
+    let row = |state: RemovalState, message: String| RemovalRow {
+        job: name.to_string(),
+        state,
+        cause: None,
+        message,
+    };
+    let is_present =
+        !release.deleted.contains_key(name) && state.job(&id).is_some_and(|job| !job.stopped);
+    match removal.status {
+        RemovalStatus::Stopped(cause) => RemovalRow {
+            cause: Some(<&'static str>::from(cause).to_owned()),
+            ..row(RemovalState::Stopped, format!("stopped, because {}", cause.in_words()))
+        },
+        RemovalStatus::Pending if release.end.is_none() && is_present => {
+            row(RemovalState::Pending, "stops when the other jobs are up".to_owned())
+        }
+        RemovalStatus::Pending if left.contains(&id) => row(
+            RemovalState::LeftUndone,
+            format!("not stopped, since the release has ended; to stop it: orch stop {id}"),
+        ),
+        RemovalStatus::Pending | RemovalStatus::Cancelled => {
+            row(RemovalState::Cancelled, "no longer leaves with this release".to_owned())
+        }
+    }
+}
+
+/// The warnings for the status of a job. They name no other job.
+pub(crate) fn warnings(state: &State, id: &JobId) -> Vec<String> {
+    let Some(release) = state.releases().of_job(id).next() else { return Vec::new() };
+    let number = release.id.number;
+    let mut warnings = Vec::new();
+    if state.releases().is_leaving(id) && state.removals_left_undone(release).contains(id) {
+        warnings.push(format!(
+            "release {number} has ended without stopping this job, which was to leave with it; see: \
+             {}; to stop it: orch stop {id}",
+            command("status", release)
+        ));
+    }
+    if state.awaits_undo(release).is_some() {
+        warnings.push(format!(
+            "release {number} has failed, and its jobs could not all return to their earlier \
+             versions; see: {}",
+            command("status", release)
+        ));
+    }
+    warnings
+}
+
+/// The note for a rollback that takes one job out of its release, and leaves others in it.
+pub fn rollback_note(
+    state: &State,
+    id: &JobId,
+    to: Option<u64>,
+    may_read: MayRead<'_>,
+) -> Option<String> {
+    let known = state.job(id)?;
+    let definition = known.definition();
+    let release = state.releases().of_job(id).next()?;
+    let is_in_release = release.jobs.get(&id.name)?.after == definition;
+    if !is_in_release || known.rollback_target(to)?.submitted_as() == definition {
+        return None;
+    }
+    let mut names = Vec::new();
+    for (name, entry) in &release.jobs {
+        let other = release.id.job(name);
+        let runs_release = state.job(&other).is_some_and(|job| {
+            let earlier = entry.before.and_then(|version| job.version(version));
+            job.active()
+                && job.spec().is_long_running()
+                && job.definition() == entry.after
+                && earlier.is_none_or(|earlier| earlier.submitted_as() != entry.after)
+        });
+        if runs_release && other != *id && !release.deleted.contains_key(name) && may_read(&other) {
+            names.push(name.as_str());
+        }
+    }
+    let verb = match names.len() {
+        0 => return None,
+        1 => "runs",
+        _ => "run",
+    };
+    Some(format!(
+        "{} still {verb} release {}; to take all of it back: {}",
+        names.join(", "),
+        release.id.number,
+        command("undo", release)
+    ))
+}
