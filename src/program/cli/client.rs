@@ -637,6 +637,7 @@ pub(super) fn parse_error(
     failure.details = problem_lines("", None, &problem.problems);
     let sent = problem.reason_code.as_deref();
     failure.reason_code = sent.or_else(|| legacy::rejection_code(&problem.detail)).map(Box::from);
+    failure.is_unknown_route = problem.code == "unknown_route";
     if problem.code == "no_leader" {
         failure.has_no_leader = true;
         failure.hint = "orch server ls; a majority of the servers must be running".to_owned();

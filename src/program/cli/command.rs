@@ -21,7 +21,9 @@ use crate::cluster::{
     snapshot, start,
 };
 use crate::config::{BenchArgs, ConfigFileError, DevFlags};
-use crate::jobs::{advise, deploy, noun, plan, rollback, run, runs, scale, source, stop, topic};
+use crate::jobs::{
+    advise, deploy, noun, plan, release, rollback, run, runs, scale, source, stop, topic,
+};
 use crate::migration::{migrate, zk};
 use crate::observe::{
     alert, cp, endpoints, events, exec, graph, history, inspect, logs, port_forward, ps, status,
@@ -80,7 +82,10 @@ pub(super) struct Globals {
 
 /// The commands of `orch --help`, grouped by purpose.
 pub(super) const GROUPS: &[(&str, &str)] = &[
-    ("Run jobs", "run plan jobs scale stop start restart deploy rollback var secret volume"),
+    (
+        "Run jobs",
+        "run plan jobs scale stop start restart deploy rollback release var secret volume",
+    ),
     ("Automate", "runs source topic"),
     ("See what runs", "status ps logs top endpoints events alert history inspect graph advise"),
     ("Reach what runs", "exec cp port-forward proxy certificate network"),
@@ -129,6 +134,8 @@ enum Command {
     Topic(topic::TopicArgs),
     /// Return a job to an earlier version
     Rollback(rollback::RollbackArgs),
+    /// Manage releases of several jobs: list, show, undo
+    Release(release::ReleaseArgs),
     /// Recommend reservations from past use, and forecast capacity
     Advise(advise::AdviseArgs),
     /// Replace all replicas of a job, a few at a time
@@ -361,6 +368,7 @@ async fn run_client_command(command: Command, context: Context, backends: &Backe
         Command::Source(args) => source::run(args, &context).await,
         Command::Topic(args) => topic::run(args, &context).await,
         Command::Rollback(args) => rollback::rollback(args, &context).await,
+        Command::Release(args) => release::run(args, &context).await,
         Command::Restart(args) => rollback::restart(args, &context).await,
         Command::Runs(args) => runs::run(args, &context).await,
         Command::Endpoints(args) => endpoints::run(args, &context).await,
@@ -515,6 +523,10 @@ mod tests {
             "orch deploy abort web --no-revert",
             "orch rollback web --to 3 -d",
             "orch restart web",
+            "orch run a.yaml --atomic",
+            "orch plan --remove-orphans",
+            "orch release status 4 -p shop",
+            "orch release undo --except a,b --yes",
             "orch endpoints web --port http -f -o json",
             "orch inspect web --version 2",
             "orch run release.yaml -i tag=1.4 -i size=",

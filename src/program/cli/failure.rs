@@ -35,6 +35,8 @@ pub(super) struct Failure {
     pub(super) retryable: bool,
     /// Whether a server has answered `no_leader`.
     pub(super) has_no_leader: bool,
+    /// Whether a server has answered `unknown_route`, as one of an older release does.
+    pub(super) is_unknown_route: bool,
 }
 
 impl Failure {
@@ -47,6 +49,7 @@ impl Failure {
             reason_code: None,
             retryable: false,
             has_no_leader: false,
+            is_unknown_route: false,
         }
     }
 

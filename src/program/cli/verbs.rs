@@ -98,8 +98,8 @@ mod tests {
         assert_eq!(
             found.join(", "),
             "audit (), bench (), ca (ls), config (), deploy (ls), migrate (), network (ls), \
-             node (ls rm), proxy (ls rm), runs (), server (ls rm), snapshot (), volume (ls rm), \
-             zk migrate (ls), zk sessions (ls rm)"
+             node (ls rm), proxy (ls rm), release (ls), runs (), server (ls rm), snapshot (), \
+             volume (ls rm), zk migrate (ls), zk sessions (ls rm)"
         );
     }
 

@@ -13,7 +13,7 @@ use serde_json::Value;
 
 pub(crate) use self::discovery::discover;
 use self::discovery::{DiscoveredFiles, override_of};
-pub(crate) use self::prepare::{Submission, prepare, preview};
+pub(crate) use self::prepare::{prepare, preview};
 use super::job_file::{JobFile, LocalFiles, problem_lines, text_of};
 use super::stop::{JobActivity, has_job_file, jobs_in};
 use super::value_changes::ValueWaitFlags;
@@ -162,16 +162,21 @@ pub(crate) fn print_differences(application: &Application) {
     }
 }
 
-/// Lists the services that are no longer in the files, or stops them.
-pub(crate) async fn handle_orphans(
+/// The services that are no longer in the files, if they are to be removed; otherwise it only names
+/// them.
+pub(crate) async fn orphans(
     application: &Application,
+    files: &[JobFile],
     remove: bool,
     context: &Context,
-) -> Result<(), Failure> {
+) -> Result<Vec<JobId>, Failure> {
     let jobs = jobs_in(&application.project, has_job_file, context).await?;
     let has_left = |(id, now): &(JobId, JobActivity)| {
-        *now == JobActivity::Running && !application.names.contains(&id.name)
+        *now == JobActivity::Running
+            && !application.names.contains(&id.name)
+            && files.iter().flat_map(|file| &file.jobs).all(|job| job.id() != *id)
     };
+    let mut removes = Vec::new();
     for (id, _) in jobs.into_iter().filter(has_left) {
         if !spec_of(&id, context).await?["labels"][COMPOSE_SERVICE_LABEL].is_string() {
             continue;
@@ -179,17 +184,16 @@ pub(crate) async fn handle_orphans(
         if let Err(failure) = warn_of_anonymous_volumes(&id, context).await {
             warn(&format!("can't check whether {id} has anonymous volumes: {}", failure.message));
         }
-        if !remove {
+        if remove {
+            removes.push(id);
+        } else {
             let name = printable(id.name.as_str());
             note(&format!(
                 "{name} still runs, but is not in the file; stop it with --remove-orphans"
             ));
-            continue;
         }
-        stop(&id, context).await?;
-        note(&format!("{id} is stopping: not in the file"));
     }
-    Ok(())
+    Ok(removes)
 }
 
 /// Names the anonymous volumes of an orphan, since a renamed service starts without them.
@@ -223,7 +227,7 @@ async fn warn_of_anonymous_volumes(id: &JobId, context: &Context) -> Result<(), 
     }
 }
 
-async fn stop(id: &JobId, context: &Context) -> Result<(), Failure> {
+pub(super) async fn stop(id: &JobId, context: &Context) -> Result<(), Failure> {
     let query = StopJob { project: Some(id.project.to_string()), purge: false };
     let call = ApiCall::new(Method::DELETE, ["jobs", id.name.as_str()]).query(&query);
     context.client.json::<JobChanged>(call).await.map(drop)

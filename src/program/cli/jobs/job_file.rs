@@ -19,7 +19,7 @@ use crate::target::ProjectFlag;
 use crate::view::problem::FieldProblem;
 
 /// A valid job file.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct JobFile {
     /// The file's name in messages.
     pub(crate) name: String,

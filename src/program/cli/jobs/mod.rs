@@ -9,6 +9,7 @@ pub(crate) mod noun;
 pub(crate) mod plan;
 pub(crate) mod progress;
 mod proxy_warnings;
+pub(crate) mod release;
 pub(crate) mod rollback;
 pub(crate) mod run;
 pub(crate) mod runs;

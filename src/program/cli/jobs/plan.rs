@@ -3,20 +3,21 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use serde::Serialize;
 
-use super::compose::{ComposeFlags, preview, print_differences, print_project};
-use super::job_file::{JobFile, JobFiles, read_all};
+use super::compose::{ComposeFlags, orphans, preview, print_differences, print_project};
+use super::job_file::{JobFiles, read_all};
+use super::release::submit::Submission;
 use super::unused_data::new_volume_line;
-use crate::client::ApiCall;
 use crate::context::Context;
-use crate::failure::{Exit, Failure, Outcome};
+use crate::failure::{Exit, Outcome};
 use crate::observe::status::why_unplaced;
 use crate::output::Output;
 use crate::output::format::{count, job_name, ports, printable, replica_name};
 use crate::target::ProjectFlag;
 use crate::view::job::FieldChange;
-use crate::view::plan::{JobPlan, PlanReply};
-use crate::view::query::PlanQuery;
+use crate::view::plan::JobPlan;
+use crate::view::release::PlannedRemoval;
 
 mod secrets;
 
@@ -40,43 +41,59 @@ pub(crate) struct PlanArgs {
     /// Show what orch run --pull would change
     #[arg(long)]
     pull: bool,
+    /// Show what orch run --remove-orphans would change
+    #[arg(long)]
+    remove_orphans: bool,
+}
+
+/// An item of a plan, for programs.
+#[derive(Serialize)]
+#[serde(untagged)]
+enum PlanItem<'p> {
+    Job(&'p JobPlan),
+    Removal {
+        /// Always `stop`.
+        action: &'static str,
+        #[serde(flatten)]
+        removal: &'p PlannedRemoval,
+    },
 }
 
 pub(crate) async fn run(args: PlanArgs, context: &Context) -> Outcome {
     let paths = if args.file.is_empty() { &args.files } else { &args.file };
     let JobFiles { files, application } = read_all(paths, &args.project, &args.compose)?;
+    let mut removes = Vec::new();
     if let Some(application) = &application {
         print_project(application);
         preview(application, context).await?;
+        if args.remove_orphans {
+            removes = orphans(application, &files, true, context).await?;
+        }
     }
-    let mut plans = Vec::new();
-    for file in &files {
-        plans.extend(request_plans(file, &args.project, args.pull, context).await?);
-    }
+    let submission = Submission {
+        files: &files,
+        project: &args.project,
+        removes: &removes,
+        atomic: application.as_ref().is_some_and(|application| application.atomic),
+        pull: args.pull,
+        if_version: None,
+    };
+    let mut plan = submission.plan(context).await?;
     if let Some(application) = &application {
-        secrets::add_changes(&mut plans, application, context).await;
+        secrets::add_changes(&mut plan.jobs, application, context).await;
     }
-    context.output.value(&plans, || {
-        let texts: Vec<_> = plans.iter().map(|plan| describe(plan, &context.output)).collect();
-        texts.join("\n")
-    })?;
+    let removals =
+        plan.removals.iter().map(|removal| PlanItem::Removal { action: "stop", removal });
+    let items: Vec<_> = plan.jobs.iter().map(PlanItem::Job).chain(removals).collect();
+    let text = |item: &PlanItem<'_>| match item {
+        PlanItem::Job(plan) => describe(plan, &context.output),
+        PlanItem::Removal { removal, .. } => {
+            printable(&format!("{}: {}", job_name(&removal.project, &removal.job), removal.message))
+        }
+    };
+    context.output.value(&items, || Vec::from_iter(items.iter().map(text)).join("\n"))?;
     application.iter().for_each(print_differences);
     Ok(Exit::DONE)
-}
-
-/// Requests the plans of a file's jobs, in the order of the file.
-pub(crate) async fn request_plans(
-    file: &JobFile,
-    project: &ProjectFlag,
-    pull: bool,
-    context: &Context,
-) -> Result<Vec<JobPlan>, Failure> {
-    let query = PlanQuery { pull, project: project.name(), consistency: context.consistency };
-    let call = ApiCall::new(reqwest::Method::POST, ["plan"])
-        .query(&query)
-        .body(file.text.clone(), file.format.content_type());
-    let reply: PlanReply = context.client.json(call).await?;
-    Ok(reply.jobs)
 }
 
 pub(super) fn describe(plan: &JobPlan, output: &Output) -> String {

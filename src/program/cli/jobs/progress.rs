@@ -6,6 +6,7 @@ use indicatif::{MultiProgress, ProgressBar, ProgressStyle};
 use tokio::sync::mpsc;
 
 use super::proxy_warnings;
+use super::release::follow::stranded;
 use super::verdict::{JobVerdict, evaluate, version_without_output};
 use crate::client::ApiCall;
 use crate::client::lines::ResponseLines;
@@ -13,6 +14,7 @@ use crate::context::Context;
 use crate::failure::{Exit, Failure};
 use crate::follow::read_through_outage;
 use crate::model::name::JobId;
+use crate::model::release::ReleaseId;
 use crate::model::time::Millis;
 use crate::observe::logs::last_lines;
 use crate::observe::status::{fetch, output_of};
@@ -50,6 +52,10 @@ pub(crate) struct WaitTarget {
     pub(crate) scaled: bool,
     /// Whether to give up if a job that it depends on does not exist.
     pub(crate) needs_existing: bool,
+    /// Its release, if that removes jobs, which this one may have to wait for.
+    pub(crate) release: Option<ReleaseId>,
+    /// Whether its failure undoes a release. Only the cluster's own decision on that counts then.
+    pub(crate) is_atomic: bool,
 }
 
 impl WaitTarget {
@@ -62,6 +68,8 @@ impl WaitTarget {
             wait_for_promotion: false,
             scaled: false,
             needs_existing: false,
+            release: None,
+            is_atomic: false,
         }
     }
 
@@ -136,6 +144,11 @@ pub(super) async fn wait_with_warnings(
                         read_through_outage("the job", || fetch(&goal.id, context)).await?;
                     goal.pin_deployment(&status);
                     *verdict = evaluate(goal, &status, context);
+                    if !verdict.is_final()
+                        && let Some(why) = stranded(goal, &status, context).await
+                    {
+                        *verdict = JobVerdict::Failed(why);
+                    }
                     if let JobVerdict::Failed(why) = verdict
                         && let Some(version) = version_without_output(goal, &status)
                     {
@@ -229,10 +242,9 @@ pub(crate) fn report(
 }
 
 fn exit_of(verdicts: &[JobVerdict]) -> Exit {
-    if verdicts
-        .iter()
-        .any(|verdict| matches!(verdict, JobVerdict::Failed(_) | JobVerdict::TimedOut))
-    {
+    if verdicts.iter().any(|verdict| {
+        matches!(verdict, JobVerdict::Failed(_) | JobVerdict::TimedOut | JobVerdict::Undone)
+    }) {
         Exit::FAILED
     } else if verdicts.iter().all(JobVerdict::is_final) {
         Exit::DONE
@@ -301,8 +313,8 @@ impl ProgressDisplay {
                 format!("{} version {}: {how}", goal.id, goal.version)
             }
             JobVerdict::Failed(_) => format!("{} version {}: failed", goal.id, goal.version),
-            // Printed by `wait_with_warnings`.
-            JobVerdict::TimedOut => return,
+            // These are given after the wait.
+            JobVerdict::TimedOut | JobVerdict::Undone => return,
         };
         let Some(shown) = self.shown.get_mut(i).filter(|shown| **shown != text) else { return };
         if self.live {

@@ -24,7 +24,8 @@ use crate::view::query::ProjectWrite;
   orch rollback web            to the last healthy version that differs from the current one
   orch rollback web --to 3     to version 3; orch history web lists the versions
 A rollback is deployed as a new version. The number of replicas stays the same.
-A batch job runs its earlier version again; versions that still wait for it are withdrawn.")]
+A batch job runs its earlier version again; versions that still wait for it are withdrawn.
+To take back all jobs of a release, use orch release undo.")]
 pub(crate) struct RollbackArgs {
     /// The job
     #[arg(value_name = "JOB")]

@@ -5,17 +5,16 @@ use std::path::PathBuf;
 use clap::Args;
 use serde::Serialize;
 
-use super::compose::{
-    ComposeFlags, Submission, handle_orphans, prepare, print_differences, print_project,
-};
+use super::compose::{ComposeFlags, orphans, prepare, print_differences, print_project};
 use super::job_file::{JobFile, JobFiles, read_all};
 use super::progress::{self, WaitTarget};
+use super::release::follow::{WaitDeadline, conclude, note_unfinished};
+use super::release::submit::Submission;
 use super::runs::{self, NameValue};
 use super::source::warnings::ManualChange;
 use super::unused_data::{confirm_unused_data, new_volume_line};
 use super::value_changes::add_targets;
 use super::verdict::JobVerdict;
-use crate::client::ApiCall;
 use crate::context::Context;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::jobfile::writer;
@@ -23,20 +22,22 @@ use crate::model::dependency::topological_ranks;
 use crate::model::expression::LongNumbers;
 use crate::model::job::JobSpec;
 use crate::model::name::JobId;
+use crate::model::release::ReleaseId;
 use crate::model::time::Millis;
 use crate::observe::status::{exists, fetch};
 use crate::output::format::{job_name, printable};
 use crate::output::{note, warn, yaml};
 use crate::target::ProjectFlag;
 use crate::verbs::check_new;
-use crate::view::job::{SubmitReply, SubmittedJob};
-use crate::view::query::Submit;
+use crate::view::job::SubmittedJob;
+use crate::view::release::SubmittedRelease;
 
 /// Flags of `orch run`.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   orch run web.yaml                start or update a job and wait until it is up
-  orch run web.yaml db.yaml        several files; all are checked before any is submitted
+  orch run web.yaml db.yaml        several jobs are one release, accepted whole or not at all
+  orch run shop.yaml --atomic      undo the whole release if one of its jobs fails
   generate | orch run - --detach   from standard input, without waiting
   orch run compose.yaml            the services of a Compose file; see orch help compose
   orch run --build --only app      build and run one service of the Compose file here
@@ -61,9 +62,12 @@ pub(crate) struct RunArgs {
     /// Compose files: build the images with the local docker first
     #[arg(long, conflicts_with = "dry_run")]
     build: bool,
-    /// Compose files: stop the project's services that are not in them any more
+    /// Compose files: stop the services that are not in them any more, once the others are up
     #[arg(long)]
     remove_orphans: bool,
+    /// Undo the whole release if one of its jobs fails, also after --detach or Ctrl-C
+    #[arg(long, conflicts_with_all = ["dry_run", "if_version"])]
+    atomic: bool,
     /// Print the job files that would be submitted, with values of variables and files
     #[arg(long, conflicts_with_all = ["detach", "timeout", "if_version", "remove_orphans"])]
     dry_run: bool,
@@ -104,11 +108,14 @@ struct SubmitResult {
     /// The run that was started.
     #[serde(skip_serializing_if = "Option::is_none")]
     run: Option<u32>,
+    /// The number of the release in the job's project.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    release: Option<u64>,
 }
 
 impl SubmitResult {
     fn new(submitted: SubmittedJob, outcome: &str) -> Self {
-        Self { submitted, outcome: outcome.to_owned(), run: None }
+        Self { submitted, outcome: outcome.to_owned(), run: None, release: None }
     }
 }
 
@@ -137,55 +144,64 @@ pub(crate) async fn run(args: RunArgs, context: &Context) -> Outcome {
     } else {
         confirm_unused_data(&files, &args.project, context).await?
     };
-    let mut of_secrets = Vec::new();
-    if let Some(application) = &application {
-        let project = &args.project;
-        let timeout = args.timeout;
-        let is_conditional = args.if_version.is_some();
-        of_secrets = prepare(
-            application,
-            Submission { files: &files, project, timeout, is_conditional },
-            context,
-        )
-        .await?;
-    }
+    let removes = match &application {
+        Some(application) => orphans(application, &files, args.remove_orphans, context).await?,
+        None => Vec::new(),
+    };
+    let submission = Submission {
+        files: &files,
+        project: &args.project,
+        removes: &removes,
+        atomic: args.atomic || application.as_ref().is_some_and(|application| application.atomic),
+        pull: args.pull,
+        if_version: args.if_version,
+    };
+    let of_secrets = match &application {
+        Some(application) => prepare(application, submission, args.timeout, context).await?,
+        None => Vec::new(),
+    };
+    let reply = submission.send(context).await?;
+    let releases = reply.releases.iter().map(release_id).collect::<Result<Vec<_>, _>>()?;
     let mut submitted = Vec::new();
     // Workflows are never up: they have runs.
     let mut flows = Vec::new();
     let mut goals = Vec::new();
-    for file in &files {
-        let jobs = submit(file, &args, context).await.map_err(|failure| {
-            failure.after(goals.iter().map(|goal: &WaitTarget| goal.id.to_string()))
-        })?;
-        for job in jobs {
-            for warning in job.warnings.iter().filter(|text| !confirmed.contains(text)) {
-                warn(warning);
-            }
-            for name in &job.new_volumes {
-                note(&format!("{}: {}", job_name(&job.project, &job.job), new_volume_line(name)));
-            }
-            let goal = WaitTarget::new(id_of(&job)?, job.version);
-            let spec = file.jobs.iter().find(|spec| spec.id() == goal.id);
-            match spec.and_then(|spec| spec.workflow.clone()) {
-                Some(workflow) => flows.push((job, goal.id, workflow)),
-                None => {
-                    goals.push(goal);
-                    submitted.push(job);
-                }
-            }
+    for job in reply.jobs {
+        for warning in job.warnings.iter().filter(|text| !confirmed.contains(text)) {
+            warn(warning);
         }
+        for name in &job.new_volumes {
+            note(&format!("{}: {}", job_name(&job.project, &job.job), new_volume_line(name)));
+        }
+        let id = id_of(&job)?;
+        let spec = files.iter().flat_map(|file| &file.jobs).find(|spec| spec.id() == id);
+        if let Some(workflow) = spec.and_then(|spec| spec.workflow.clone()) {
+            flows.push((job, id, workflow));
+            continue;
+        }
+        let own = releases.iter().find(|release| release.project == id.project);
+        let release = if removes.is_empty() { None } else { own.cloned() };
+        let goal = WaitTarget::new(id, job.version);
+        goals.push(WaitTarget { release, is_atomic: submission.atomic, ..goal });
+        submitted.push(job);
     }
-    if let Some(application) = &application {
-        handle_orphans(application, args.remove_orphans, context).await?;
+    for name in &reply.stopped {
+        note(&format!("{} is stopping: not in the file", printable(name)));
     }
     let mut rows = Vec::new();
     let mut outcome = Exit::DONE;
+    let mut is_undone = false;
     if args.detach {
         rows.extend(submitted.into_iter().map(|job| SubmitResult::new(job, "submitted")));
-    } else if !goals.is_empty() {
+        if reply.stopped.is_empty() {
+            removes.iter().for_each(|id| note(&format!("{id} stops once the other jobs are up")));
+        }
+        releases.iter().for_each(note_unfinished);
+    } else if !goals.is_empty() || !releases.is_empty() {
+        let deadline = WaitDeadline::after(args.timeout);
         add_targets(&mut goals, &submitted, &of_secrets, !args.remove_orphans)?;
         progress::add_dependents(&mut goals, context).await?;
-        let (verdicts, of_proxies) =
+        let (mut verdicts, of_proxies) =
             progress::wait_with_warnings(&goals, args.timeout, context).await?;
         for (job, warnings) in submitted.iter_mut().zip(of_proxies) {
             for text in warnings {
@@ -195,9 +211,12 @@ pub(crate) async fn run(args: RunArgs, context: &Context) -> Outcome {
                 }
             }
         }
-        outcome = progress::report(&goals, &verdicts, context)?;
+        let result = conclude(&releases, &goals, &mut verdicts, deadline, context).await?;
+        outcome = result.exit;
+        is_undone = result.is_undone;
         for ((job, goal), verdict) in submitted.iter().zip(&goals).zip(&verdicts) {
             if !job.changed
+                && !is_undone
                 && matches!(verdict, JobVerdict::Failed(_))
                 && fetch(&goal.id, context).await.is_ok_and(|status| status.blocked_by.is_none())
             {
@@ -210,7 +229,10 @@ pub(crate) async fn run(args: RunArgs, context: &Context) -> Outcome {
         );
     }
     for (job, id, workflow) in flows {
-        let (row, exit) = if started.contains(&id) {
+        // A run would be one of the earlier definition.
+        let (row, exit) = if is_undone {
+            (SubmitResult::new(job, "failed"), Exit::FAILED)
+        } else if started.contains(&id) {
             start(job, &id, &args, context).await?
         } else if workflow.triggers.is_empty() {
             if context.output.is_text() && !args.detach {
@@ -225,6 +247,10 @@ pub(crate) async fn run(args: RunArgs, context: &Context) -> Outcome {
             outcome = exit;
         }
         rows.push(row);
+    }
+    for row in &mut rows {
+        let own = reply.releases.iter().find(|release| release.project == row.submitted.project);
+        row.release = own.map(|release| release.number);
     }
     if args.detach || !context.output.is_text() {
         print(&rows, context)?;
@@ -344,19 +370,9 @@ fn id_of(job: &SubmittedJob) -> Result<JobId, Failure> {
     })
 }
 
-async fn submit(
-    file: &JobFile,
-    args: &RunArgs,
-    context: &Context,
-) -> Result<Vec<SubmittedJob>, Failure> {
-    let query =
-        Submit { pull: args.pull, if_version: args.if_version, project: args.project.name() };
-    let call = ApiCall::new(reqwest::Method::POST, ["jobs"])
-        .query(&query)
-        .body(file.text.clone(), file.format.content_type());
-    let reply: SubmitReply = context.client.json(call).await.map_err(|mut failure| {
-        failure.message = format!("{}: {}", file.name, failure.message);
-        failure
+fn release_id(release: &SubmittedRelease) -> Result<ReleaseId, Failure> {
+    let project = release.project.parse().map_err(|_| {
+        Failure::failed(format!("the server returned an invalid project: {:?}", release.project))
     })?;
-    Ok(reply.jobs)
+    Ok(ReleaseId { project, number: release.number })
 }

@@ -24,6 +24,8 @@ pub(crate) enum JobVerdict {
     Waiting(String),
     /// The timeout expired while the job was waiting.
     TimedOut,
+    /// The job was up, but its release is undone.
+    Undone,
 }
 
 impl JobVerdict {
@@ -37,7 +39,7 @@ impl JobVerdict {
         match self {
             Self::Up(_) => "up",
             Self::NeedsPromotion(_) => "needs_promotion",
-            Self::Failed(_) => "failed",
+            Self::Failed(_) | Self::Undone => "failed",
             Self::Waiting(_) | Self::TimedOut => "waiting",
         }
     }
@@ -147,7 +149,7 @@ fn evaluate_active(
     }
     // Without an earlier version to revert to, the job needs intervention. A patient goal waits for
     // the deployment's own deadline instead.
-    let first = deployment.from.is_none() && !goal.wait_for_promotion;
+    let first = deployment.from.is_none() && !goal.wait_for_promotion && !goal.is_atomic;
     if let Some(unplaced) = status.unplaced.as_ref()
         && first
         && unplaced.never_fits
@@ -210,8 +212,22 @@ fn up_state(status: &JobStatus) -> &'static str {
     if by_image || tasks.chain([&status.spec]).any(checked) { "healthy" } else { "running" }
 }
 
+/// The status counts the failing replicas of all versions. While replicas of an earlier one are left,
+/// only the deployment can say whether the new version fails.
 fn is_failing(status: &JobStatus) -> bool {
-    status.row.failing > 0 && matches!(status.row.state, JobState::Failed | JobState::Degraded)
+    let placed = status.allocations.iter().filter(|one| one.id.is_some()).map(|one| one.version);
+    let mut versions = placed.chain(status.failures.iter().map(|failure| failure.version));
+    status.row.failing > 0
+        && matches!(status.row.state, JobState::Failed | JobState::Degraded)
+        && !versions.any(|version| is_being_replaced(status, version))
+}
+
+/// Whether a version belongs to a deployment before the one in progress.
+fn is_being_replaced(status: &JobStatus, version: u64) -> bool {
+    match status.deployments.as_slice() {
+        [newest, earlier, ..] => !is_finished(newest) && version <= earlier.version,
+        _ => false,
+    }
 }
 
 fn format_progress(status: &JobStatus, waits_for: Option<&str>) -> String {
@@ -227,6 +243,10 @@ fn format_progress(status: &JobStatus, waits_for: Option<&str>) -> String {
 /// The version whose output would show why its deployment failed, if the status has none of it:
 /// its replicas were never ready, and may still be stopping.
 pub(crate) fn version_without_output(goal: &WaitTarget, status: &JobStatus) -> Option<u64> {
+    // An atomic undo replaces a failed batch job at once, and with it the status of its run.
+    if goal.is_atomic && status.row.r#type == "batch" && status.row.version > goal.version {
+        return Some(goal.version);
+    }
     let failed = status.deployments.iter().find(|known| {
         Some(&known.id) == goal.deployment.as_ref() && known.status == DeploymentState::Failed
     })?;
@@ -242,16 +262,19 @@ fn evaluate_failed(failed: &DeploymentRow, status: &JobStatus, context: &Context
         .reverted_by
         .as_ref()
         .and_then(|id| status.deployments.iter().find(|known| known.id == *id));
-    let Some(back) = back else {
-        // The failed replicas still run: their errors are added.
-        if failed.reverted_by.is_none() {
-            reason = format!("{reason}\n{}", reasons(status, context));
-        }
-        return JobVerdict::Failed(reason);
-    };
     let row = &status.row;
     let why = |failure| why_failed(&row.project, &row.job, failure, &context.output);
     let failures: String = failed.failures.iter().map(why).collect();
+    let Some(back) = back else {
+        // The failed replicas still run, unless an undo has stopped them: their errors are added.
+        if failed.reverted_by.is_none() {
+            reason = format!("{reason}\n{}", reasons(status, context));
+            if status.failures.is_empty() {
+                reason.push_str(&failures);
+            }
+        }
+        return JobVerdict::Failed(reason);
+    };
     let version = back.from.unwrap_or(back.version);
     let ready = row.up_to_date;
     let desired = row.desired;
@@ -291,6 +314,7 @@ fn pending_reason(status: &JobStatus) -> Option<String> {
         .find(|copy| {
             copy.health != "healthy"
                 && !copy.message.is_empty()
+                && !is_being_replaced(status, copy.version)
                 && matches!(
                     copy.state,
                     AllocationState::Pending | AllocationState::Starting | AllocationState::Running
@@ -466,6 +490,23 @@ mod tests {
         let stays = json!({"status": "failed", "reason": "aborted by a user"});
         let verdict = service("degraded", stays, json!({}));
         assert!(matches!(&verdict, JobVerdict::Failed(why) if why.contains("aborted by a user")));
+    }
+
+    #[test]
+    fn the_crash_of_an_earlier_version_does_not_fail_its_fix() {
+        let with_crash_of = |version: u64| {
+            let crash = json!({
+                "id": "a0", "index": 0, "version": version, "node": "n1", "task": "web",
+                "state": "failed", "error": "exit code 1", "oom_killed": false, "restarts": 3,
+                "output_tail": "FATAL"
+            });
+            let first = json!({"id": "d1", "version": 1, "from": null, "status": "failed"});
+            let deployments = [deployment(json!({"from": null})), deployment(first)];
+            let more = json!({"failing": 1, "failures": [crash], "deployments": deployments});
+            judged("service", "failed", more)
+        };
+        assert!(matches!(with_crash_of(1), JobVerdict::Waiting(_)));
+        assert!(matches!(with_crash_of(2), JobVerdict::Failed(_)));
     }
 
     #[test]

@@ -9,45 +9,42 @@ use crate::client::ApiCall;
 use crate::context::Context;
 use crate::failure::Failure;
 use crate::jobfile::compose::Application;
-use crate::jobs::job_file::JobFile;
-use crate::jobs::plan;
+use crate::jobs::release::submit::{Submission, refuse_atomic};
 use crate::jobs::stop::wait_until_stopped;
 use crate::model::name::JobId;
 use crate::model::time::Millis;
 use crate::observe::graph::dependents_first;
 use crate::output::{note, warn};
-use crate::target::ProjectFlag;
 use crate::view::Page;
 use crate::view::proxy::ProxyRow;
 use crate::view::value_change::ValueDeployment;
-
-/// How the jobs are going to be submitted.
-pub(crate) struct Submission<'s> {
-    pub(crate) files: &'s [JobFile],
-    pub(crate) project: &'s ProjectFlag,
-    pub(crate) timeout: Option<Millis>,
-    /// Whether it has `--if-version`.
-    pub(crate) is_conditional: bool,
-}
 
 /// Builds images, stores secrets, and stops the services of changed networks. Returns the
 /// deployments of the secrets.
 pub(crate) async fn prepare(
     application: &Application,
     submission: Submission<'_>,
+    timeout: Option<Millis>,
     context: &Context,
 ) -> Result<Vec<ValueDeployment>, Failure> {
     let changed = networks::changed(application, context).await?;
     if let Some(ChangedNetwork { description, .. }) = changed.first() {
-        if submission.is_conditional {
+        if submission.if_version.is_some() {
             return Err(Failure::failed(format!(
                 "--if-version: {description}, so that its services have to stop first; leave out the flag"
             )));
         }
-        // Nothing is stopped for jobs that the cluster would refuse.
-        for file in submission.files {
-            plan::request_plans(file, submission.project, false, context).await?;
+        if submission.atomic {
+            return Err(refuse_atomic(&format!(
+                "{description}, so that its services have to stop first, and an undo would leave \
+                 them stopped"
+            )));
         }
+    }
+    // Nothing is stopped for jobs that the cluster would refuse, and no secret is written for a
+    // release that can't be atomic.
+    if submission.atomic || !changed.is_empty() {
+        Submission { pull: false, ..submission }.plan(context).await?;
     }
     build::build_all(application).await?;
     let deployments = store_secrets(application, context).await?;
@@ -62,7 +59,7 @@ pub(crate) async fn prepare(
         stop(id, context).await?;
     }
     let notice = "the services continue to stop; run the file again to start them";
-    let limit = submission.timeout.map_or(std::time::Duration::MAX, Millis::as_duration);
+    let limit = timeout.map_or(std::time::Duration::MAX, Millis::as_duration);
     let ended = tokio::time::timeout(limit, wait_until_stopped(&jobs, notice, context)).await;
     ended.map_err(|_| Failure::failed(format!("timed out; {notice}")))??;
     Ok(deployments)

@@ -1,0 +1,175 @@
+//! Sends the files of `orch run` and `orch plan`: as one release, or one by one where there can be
+//! none.
+
+use std::collections::BTreeSet;
+
+use reqwest::Method;
+use serde::de::DeserializeOwned;
+
+use super::{OLD_SERVER, explain_lost_reply};
+use crate::client::ApiCall;
+use crate::context::Context;
+use crate::failure::{Exit, Failure};
+use crate::jobfile::{Format, writer};
+use crate::jobs::compose::stop;
+use crate::jobs::job_file::JobFile;
+use crate::limits::{API_BODY_BYTES_MAX, RELEASE_JOBS_MAX};
+use crate::model::job::JobSpec;
+use crate::model::name::JobId;
+use crate::output::format::job_name;
+use crate::output::warn;
+use crate::target::ProjectFlag;
+use crate::view::job::{SubmitReply, SubmittedJob};
+use crate::view::plan::PlanReply;
+use crate::view::query::{PlanQuery, ProjectRead, ProjectWrite, Submit};
+use crate::view::release::{PlannedRemoval, ReleaseFile, ReleasePlan, ReleaseRequest};
+
+/// The files of one command, and how they are submitted.
+#[derive(Clone, Copy)]
+pub(crate) struct Submission<'s> {
+    pub(crate) files: &'s [JobFile],
+    pub(crate) project: &'s ProjectFlag,
+    /// The jobs that leave.
+    pub(crate) removes: &'s [JobId],
+    pub(crate) atomic: bool,
+    pub(crate) pull: bool,
+    pub(crate) if_version: Option<u64>,
+}
+
+impl Submission<'_> {
+    /// Submits the jobs, and has those stopped that leave.
+    pub(crate) async fn send(self, context: &Context) -> Result<SubmitReply, Failure> {
+        let call = ApiCall::new(Method::POST, ["releases"])
+            .query(&ProjectWrite { project: self.project.name() });
+        if let Some(reply) = self.as_release(call, context).await.map_err(explain_lost_reply)? {
+            return Ok(reply);
+        }
+        let mut all = SubmitReply { jobs: Vec::new(), releases: Vec::new(), stopped: Vec::new() };
+        let query =
+            Submit { pull: self.pull, if_version: self.if_version, project: self.project.name() };
+        for file in in_dependency_order(self.files) {
+            let call = ApiCall::new(Method::POST, ["jobs"])
+                .query(&query)
+                .body(file.text, file.format.content_type());
+            let reply: SubmitReply = context.client.json(call).await.map_err(|mut failure| {
+                failure.message = format!("{}: {}", file.name, failure.message);
+                failure.after(names(&all.jobs))
+            })?;
+            all.jobs.extend(reply.jobs);
+            all.releases.extend(reply.releases);
+        }
+        for id in self.removes {
+            stop(id, context).await.map_err(|failure| failure.after(names(&all.jobs)))?;
+            all.stopped.push(id.to_string());
+        }
+        Ok(all)
+    }
+
+    /// What [`Self::send`] would change. It is refused where that would be.
+    pub(crate) async fn plan(self, context: &Context) -> Result<ReleasePlan, Failure> {
+        let consistency = context.consistency;
+        let call = ApiCall::new(Method::POST, ["plan", "release"])
+            .query(&ProjectRead { project: self.project.name(), consistency });
+        if let Some(plan) = self.as_release(call, context).await? {
+            return Ok(plan);
+        }
+        let query = PlanQuery { pull: self.pull, project: self.project.name(), consistency };
+        let mut jobs = Vec::new();
+        for file in self.files {
+            let call = ApiCall::new(Method::POST, ["plan"])
+                .query(&query)
+                .body(file.text.clone(), file.format.content_type());
+            jobs.extend(context.client.json::<PlanReply>(call).await?.jobs);
+        }
+        let removal = |id: &JobId| PlannedRemoval {
+            project: id.project.to_string(),
+            job: id.name.to_string(),
+            early: true,
+            message: "would stop at once".to_owned(),
+        };
+        Ok(ReleasePlan { jobs, removals: self.removes.iter().map(removal).collect() })
+    }
+
+    /// Sends everything in one request; none if the files have to be sent one by one.
+    async fn as_release<T: DeserializeOwned>(
+        self,
+        call: ApiCall,
+        context: &Context,
+    ) -> Result<Option<T>, Failure> {
+        let jobs: usize = self.files.iter().map(|file| file.jobs.len()).sum();
+        if jobs <= 1 && self.removes.is_empty() && !self.atomic {
+            return Ok(None);
+        }
+        let body = serde_json::to_vec(&self.request())
+            .map_err(|error| Failure::failed(format!("can't write JSON: {error}")))?;
+        let obstacle = if self.if_version.is_some() {
+            "--if-version is checked for each job by itself"
+        } else if body.len() > API_BODY_BYTES_MAX || jobs + self.removes.len() > RELEASE_JOBS_MAX {
+            "the files are too large for one request"
+        } else {
+            match context.client.json(call.body(body, "application/json")).await {
+                Err(failure) if failure.is_unknown_route && self.atomic => OLD_SERVER,
+                Err(failure) if failure.is_unknown_route => return Ok(None),
+                reply => return reply.map(Some),
+            }
+        };
+        if self.atomic {
+            return Err(refuse_atomic(obstacle));
+        }
+        warn(&format!("{obstacle}; the files are submitted one by one, not as one release"));
+        Ok(None)
+    }
+
+    fn request(self) -> ReleaseRequest {
+        let file = |file: &JobFile| ReleaseFile {
+            name: file.name.clone(),
+            text: file.text.clone(),
+            content_type: Some(file.format.content_type().to_owned()),
+        };
+        ReleaseRequest {
+            files: self.files.iter().map(file).collect(),
+            removes: self.removes.iter().map(ToString::to_string).collect(),
+            atomic: self.atomic,
+            pull: self.pull,
+        }
+    }
+}
+
+/// The refusal of a release that can't be atomic.
+pub(crate) fn refuse_atomic(why: &str) -> Failure {
+    Failure::new(Exit::REFUSED, format!("the release can't be atomic: {why}; nothing was changed"))
+        .hint("the same without --atomic, and without atomic under x-orch")
+}
+
+fn names(jobs: &[SubmittedJob]) -> impl Iterator<Item = String> {
+    jobs.iter().map(|job| job_name(&job.project, &job.job))
+}
+
+/// Each file after those that it depends on, since a version that is sent before its migration does
+/// not wait for it. Files that depend on each other become one, whose jobs the server orders.
+pub(super) fn in_dependency_order(files: &[JobFile]) -> Vec<JobFile> {
+    let mut left = files.to_vec();
+    let mut ordered = Vec::new();
+    while !left.is_empty() {
+        let unsent: BTreeSet<JobId> =
+            left.iter().flat_map(|file| &file.jobs).map(JobSpec::id).collect();
+        let is_ready = |file: &JobFile| {
+            let own: BTreeSet<JobId> = file.jobs.iter().map(JobSpec::id).collect();
+            let mut needed = file.jobs.iter().flat_map(JobSpec::needs);
+            needed.all(|id| own.contains(id) || !unsent.contains(id))
+        };
+        match left.iter().position(is_ready) {
+            Some(next) => ordered.push(left.remove(next)),
+            None => ordered.push(merged(std::mem::take(&mut left))),
+        }
+    }
+    ordered
+}
+
+fn merged(files: Vec<JobFile>) -> JobFile {
+    let name = Vec::from_iter(files.iter().map(|file| file.name.as_str())).join(", ");
+    let jobs: Vec<JobSpec> = files.into_iter().flat_map(|file| file.jobs).collect();
+    let documents: Vec<_> = jobs.iter().map(writer::with_secrets).collect();
+    let text = serde_json::Value::from(documents).to_string();
+    JobFile { name, text, format: Format::Json, jobs }
+}
