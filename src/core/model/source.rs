@@ -145,6 +145,10 @@ impl ItemKey {
         }
     }
 
+    pub fn job_name(&self) -> Option<&JobName> {
+        if let Self::Job(name) = self { Some(name) } else { None }
+    }
+
     pub fn name(&self) -> String {
         match self {
             Self::Policy(name) => name.to_string(),

@@ -128,7 +128,7 @@ impl CommitTrial {
         let orphans =
             if self.reader.is_some() { self.earlier_orphans(&pending) } else { Vec::new() };
         let added = pending.iter().filter(|write| !self.source.items.contains_key(&write.key));
-        let pruned = pending.iter().filter(|write| write.action == WriteAction::Prune);
+        let pruned = pending.iter().filter(|write| is_pruned(write));
         if self.source.items.len() + added.count() > SOURCE_OWNED_MAX + pruned.count() {
             return Err(Problem::too_large(format!(
                 "source {} would own more than {SOURCE_OWNED_MAX} things; divide or prune it",
@@ -152,6 +152,7 @@ impl CommitTrial {
                 pending.push(write);
             }
         }
+        self.try_last_removals(contents);
         if let Some((key, message)) = networks::first_change(&before, &self.id, &self.plan.writes) {
             self.plan.problems.push(contents.problem(key, message));
         }
@@ -172,6 +173,23 @@ impl CommitTrial {
         let shown = self.plan.writes.iter().chain(&orphans);
         let rows = shown.filter_map(|write| self.row(&before, contents, write));
         Ok(SyncPlan { rows: rows.collect(), ..std::mem::take(&mut self.plan) })
+    }
+
+    /// Brings the copy to the end of the commit, so that a removal that would be refused then is a
+    /// problem now.
+    fn try_last_removals(&mut self, contents: &CommitContents) {
+        // A refused write may have been meant to free the item.
+        let is_complete = self.plan.problems.is_empty();
+        let Some(source) = self.state.sources().get(&self.id).cloned() else { return };
+        let gone = source.leaving.keys().rev().filter(|key| !contents.positions.contains_key(*key));
+        for key in gone {
+            let mut write = ItemWrite::removal(key.clone(), WriteAction::Prune);
+            if let Err(problem) = self.try_write(&mut write)
+                && is_complete
+            {
+                self.plan.problems.push(contents.problem(&write.key, problem.detail));
+            }
+        }
     }
 
     /// Puts the warnings about data first, since only some warnings are kept.
@@ -233,11 +251,10 @@ impl CommitTrial {
         let items = self.source.items.iter();
         items
             .filter(|(key, item)| item.orphaned && !written.contains(*key))
-            .map(|(key, _)| ItemWrite {
-                key: key.clone(),
-                action: WriteAction::Orphan,
-                digest: 0,
-                checked: None,
+            .map(|(key, _)| {
+                let is_leaving = self.source.leaving.contains_key(key);
+                let action = if is_leaving { WriteAction::Prune } else { WriteAction::Orphan };
+                ItemWrite::removal(key.clone(), action)
             })
             .collect()
     }
@@ -246,6 +263,15 @@ impl CommitTrial {
         let stamp = Stamp { index: self.state.stamp().index + 1, at: self.now };
         self.state.apply_to_completion(stamp, &command.into()).reply?;
         Ok(())
+    }
+
+    /// Submits a job, beside those that leave.
+    fn submit(&mut self, spec: &Arc<JobSpec>) -> Result<(), Problem> {
+        if self.state.sources().get(&self.id).is_none_or(|source| source.leaving.is_empty()) {
+            return self.apply(Command::SubmitJob { spec: spec.clone(), if_version: None });
+        }
+        let write = ItemWrite::put(ItemContent::Job(spec.clone()));
+        Ok(self.state.try_item_write(&self.id, &write)?)
     }
 
     fn try_write(&mut self, write: &mut ItemWrite) -> Result<(), Problem> {
@@ -264,6 +290,9 @@ impl CommitTrial {
         if let WriteAction::Put(ItemContent::Job(spec)) = &write.action {
             write.action = self.try_job((**spec).clone())?;
             return Ok(());
+        }
+        if matches!(write.action, WriteAction::Leave(_)) {
+            return Ok(self.state.try_item_write(&self.id, write)?);
         }
         let Some(mut command) = write.command(&self.state, &self.id) else { return Ok(()) };
         if let Command::ChangeVariable(change) = &mut command {
@@ -287,8 +316,7 @@ impl CommitTrial {
         let has_ended = matches!(spec.kind, JobKind::Batch { .. })
             && self.state.job(&id).is_some_and(|job| job.outcome.is_some());
         let before = has_ended.then(|| self.state.clone());
-        let submit = Command::SubmitJob { spec: spec.clone(), if_version: None };
-        match self.apply(submit.clone()) {
+        match self.submit(&spec) {
             Err(problem) if problem.code == UNCHECKED => {
                 for scan in self.state.scans_for(&spec) {
                     let allowed = ScanVerdict {
@@ -304,7 +332,7 @@ impl CommitTrial {
                     }
                 }
                 self.plan.unscanned.push(spec.clone());
-                self.apply(submit)?;
+                self.submit(&spec)?;
             }
             applied => applied?,
         }
@@ -344,7 +372,7 @@ impl CommitTrial {
         let is_gone = |key: &&ItemKey| {
             !wanted.contains(key) && self.state.item_content(&self.id, key).is_some()
         };
-        let pruned = planned.writes.iter().filter(|write| write.action == WriteAction::Prune);
+        let pruned = planned.writes.iter().filter(|write| is_pruned(write));
         let blocked =
             self.source.items.iter().filter(|(_, item)| planned.blocked && !item.orphaned);
         let blocked = blocked.map(|(key, _)| key);
@@ -375,7 +403,7 @@ impl CommitTrial {
         let action = match &write.action {
             WriteAction::Orphan => "orphan",
             _ if live == new => owned.is_none().then_some("adopt")?,
-            WriteAction::Prune => "prune",
+            WriteAction::Prune | WriteAction::Leave(_) => "prune",
             _ if old.is_none() => "create",
             _ if live.is_none() => "start",
             _ => "update",
@@ -395,6 +423,11 @@ impl CommitTrial {
             changes: new.map(compare).unwrap_or_default(),
         })
     }
+}
+
+/// Whether a write removes its item, now or last.
+fn is_pruned(write: &ItemWrite) -> bool {
+    matches!(write.action, WriteAction::Prune | WriteAction::Leave(_))
 }
 
 /// What permissions call it.

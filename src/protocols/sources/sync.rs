@@ -22,10 +22,11 @@ use crate::model::source::{
     ItemKey, SourceCommit, SourceSpec, SyncCause, SyncProblem, SyncRecord, SyncState,
 };
 use crate::planner::sources::{
-    NextSync, WorkDecision, ended_wait, health_step, is_repeated_failure, next_sync, wait_for_work,
+    NextSync, WorkDecision, due_pruning, ended_wait, health_step, is_repeated_failure, next_sync,
+    wait_for_work,
 };
 use crate::state::format::Rule;
-use crate::state::sources::{ItemWrite, Source, SyncStep};
+use crate::state::sources::{ItemWrite, Source, SyncStep, WriteAction};
 use crate::state::{Command, Reply, codec};
 use crate::view::audit::AuditedJob;
 use crate::view::source::SourceDiffRow;
@@ -110,7 +111,7 @@ impl SyncLoop {
         });
         drop(state);
         let (commit, cause) = match next {
-            NextSync::Idle => return Ok(()),
+            NextSync::Idle => return prune(&self.worker, &source).await,
             NextSync::Decline(why) => {
                 return self.worker.step(&source, SyncStep::Decline(why)).await.map(drop);
             }
@@ -212,6 +213,33 @@ impl SyncLoop {
         }
         Ok(record.state)
     }
+}
+
+/// Goes on with the pruning of the applied commit. That needs no repository.
+async fn prune(worker: &SourceWorker, source: &Source) -> Result<(), Problem> {
+    let now = worker.context.consensus.state_time();
+    let writes = due_pruning(&worker.state(), &worker.id, source, now);
+    if writes.is_empty() {
+        return Ok(());
+    }
+    let record = SyncRecord {
+        number: source.last_sync(),
+        commit: source.current.clone().unwrap_or_default(),
+        state: SyncState::Applied,
+        ..SyncRecord::default()
+    };
+    let none: &[AdmittedJob] = &[];
+    let Err(why) = write_batch(worker, source, &record, (&writes[..], none)).await else {
+        return Ok(());
+    };
+    let key = &writes[0].key;
+    if !why.status.is_server_error() && key.job_name().is_none() {
+        // Another job has begun to read the variable. As an orphan, it is the next sync's problem.
+        let orphan = ItemWrite::removal(key.clone(), WriteAction::Orphan);
+        worker.step(source, SyncStep::Write(record.number, vec![orphan])).await?;
+        tracing::warn!(source = %worker.id, "{key} is not pruned: {}", why.detail);
+    }
+    Err(why)
 }
 
 /// Plans on the newest state; if that needs verdicts of scanners, again with those.

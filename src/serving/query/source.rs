@@ -5,7 +5,7 @@ use crate::model::role::Subject;
 use crate::model::source::{ItemKey, OwnedItem, SourceId, SourceSpec, SyncRecord, short_commit};
 use crate::model::time::Timestamp;
 use crate::model::variable::VariableKey;
-use crate::planner::sources::{ReleaseProgress, health, job_health, progress};
+use crate::planner::sources::{ReleaseProgress, health, job_health, progress, removal_notice};
 use crate::query::preview;
 use crate::state::State;
 use crate::state::sources::{Source, variable_item};
@@ -15,8 +15,19 @@ use crate::view::source::{
 };
 use crate::view::time::Time;
 
-/// Its state, and the reason.
+/// Its state, and the reason with the removals that wait.
 pub fn condition(
+    state: &State,
+    now: Timestamp,
+    id: &SourceId,
+    source: &Source,
+) -> (SourceRowState, String) {
+    let mut found = sync_condition(state, now, id, source);
+    found.1.extend(removal_notice(state, id, source).map(|notice| format!("; {notice}")));
+    found
+}
+
+fn sync_condition(
     state: &State,
     now: Timestamp,
     id: &SourceId,
@@ -127,7 +138,11 @@ pub fn row(state: &State, now: Timestamp, id: &SourceId, source: &Source) -> Sou
         requested: source.request.is_some(),
         declined: source.declined.clone(),
         working: matches!(work, ReleaseProgress::Running(_)),
-        work_error: if let ReleaseProgress::Failed(why) = work { Some(why) } else { None },
+        work_error: match (work, removal_notice(state, id, source)) {
+            (ReleaseProgress::Failed(why), Some(notice)) => Some(format!("{why}; {notice}")),
+            (ReleaseProgress::Failed(why), None) => Some(why),
+            _ => None,
+        },
     }
 }
 
@@ -211,9 +226,19 @@ pub fn status(state: &State, now: Timestamp, id: &SourceId, source: &Source) -> 
 /// The source that owns a job.
 pub fn of_job(state: &State, now: Timestamp, job: &JobId) -> Option<JobSource> {
     let owner = state.sources().owner(&job.project, &ItemKey::Job(job.name.clone()));
-    let (id, item) = owner.filter(|(_, item)| !item.orphaned)?;
-    let undoes_changes = state.sources().get(id)?.is_automatic(now) && item.reverted.is_none();
-    let warning = drift_warning(&format!("job {job}"), id, undoes_changes);
+    let is_leaving = state.sources().is_leaving(job) && state.job(job)?.active();
+    let (id, item) = owner.filter(|(_, item)| is_leaving || !item.orphaned)?;
+    let undoes_changes =
+        state.sources().get(id)?.is_automatic(now) && item.reverted.is_none() && !is_leaving;
+    let warning = if is_leaving {
+        format!(
+            "job {job} has left source {}, which stops it once the commit's jobs are healthy; to \
+             keep it, commit it again",
+            id.name
+        )
+    } else {
+        drift_warning(&format!("job {job}"), id, undoes_changes)
+    };
     let written = state.job(job).and_then(|job| job.version(item.version));
     let commit = written.and_then(|version| version.commit.as_deref()).map(Into::into);
     Some(JobSource { name: id.name.to_string(), commit, undoes_changes, warning })

@@ -69,9 +69,43 @@ fn pruning_is_optional_and_waits_above_a_third() {
     shop.orch("source diff shop").ok().says(&["orphan job b", "orphan job c"]);
     assert_eq!(stopped(), [true, false, false, false]);
     shop.orch("source sync shop --prune").ok();
+    shop.push("synced");
     assert_eq!(stopped(), [true, true, true, false]);
     // Only purging a job removes volumes.
     assert_eq!(shop.job("b")["purged"], false);
+}
+
+#[test]
+fn a_renamed_service_and_its_variable_stay_until_the_successor_is_healthy() {
+    let shop = Fixture::new(Cluster::single("process"));
+    let file = |name: &str, replicas: u32, release: &str| {
+        service(name, replicas, release)
+            + "ports: { http: auto }\nexpose: { http: { host: shop.example } }\n"
+    };
+    let others = ["a", "b", "c", "d"].map(|name| service(name, 0, "one")).join("---\n");
+    let web = file("web", 0, "one") + "environment: { LEVEL: { var: level } }\n";
+    let files = [
+        ("others.yaml", others.as_str()),
+        ("app.yaml", web.as_str()),
+        ("values.yaml", "variables: { level: info }"),
+    ];
+    shop.git.commit("First", &files);
+    shop.put("shop", "--prune");
+    shop.wait_for("shop", "health", |status| status["health"] == "healthy");
+
+    shop.git.git(&["rm", "values.yaml"]);
+    let unplaced = file("site", 1, "two") + "resources: { memory: 9000Gi }\n";
+    shop.git.commit("Rename", &[("app.yaml", unplaced.as_str())]);
+    let status = shop.push("deploying");
+    contains(&status["message"], "job site is not healthy yet; pruning of web waits");
+    assert_ne!(shop.job("web")["state"], "stopped");
+    shop.orch("var get level").ok();
+    shop.orch("source diff shop").ok().says(&["prune job web", "prune variable level"]);
+
+    shop.git.commit("Fix", &[("app.yaml", file("site", 0, "three").as_str())]);
+    shop.push("synced");
+    assert_eq!(shop.job("web")["state"], "stopped");
+    shop.orch("var get level").code(3);
 }
 
 #[test]

@@ -6,8 +6,8 @@ use proptest::prelude::*;
 
 use super::golden::golden;
 use super::{bytes_of, id, run, service};
-use crate::model::source::{SourceCommit, SourceId, SourceSpec, SyncRecord, SyncState};
-use crate::sources::{ItemContent, ItemWrite, SourceAction, SyncFence, SyncStep};
+use crate::model::source::{ItemKey, SourceCommit, SourceId, SourceSpec, SyncRecord, SyncState};
+use crate::sources::{ItemContent, ItemWrite, SourceAction, SyncFence, SyncStep, WriteAction};
 use crate::testing;
 use crate::{Command, State, snapshot};
 
@@ -39,6 +39,13 @@ pub(super) fn later_changes(epoch: u64) -> Vec<Command> {
     let source = SourceId::parse_relative(&Default::default(), "shop").unwrap();
     let all = [SyncStep::Wait(vec!["web".parse().unwrap()]), SyncStep::Revoke("gone".into())];
     all.map(|step| SourceAction::Step(SyncFence { term: 1, epoch }, step).on(&source)).into()
+}
+
+/// Marks a job as one that is pruned last.
+pub(super) fn leave() -> Command {
+    let source = SourceId::parse_relative(&Default::default(), "shop").unwrap();
+    let write = ItemWrite::removal(ItemKey::Job(id("web").name), WriteAction::Leave(None));
+    SourceAction::Step(SyncFence { term: 1, epoch: 3 }, SyncStep::Write(1, vec![write])).on(&source)
 }
 
 pub(super) fn arb_change() -> impl Strategy<Value = Command> {

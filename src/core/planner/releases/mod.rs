@@ -95,16 +95,23 @@ fn leaving_with(state: &State, release: &Release) -> Vec<JobId> {
     leaving
 }
 
-/// The jobs that leave with the releases of a job. Those of a release that has ended count too, since
-/// they keep what they have until an operator stops them.
+/// The jobs that leave with the releases of a job, or leave its source. Those of a release that has
+/// ended count too, since they keep what they have until an operator stops them.
 fn predecessors(state: &State, job: &Job) -> Vec<JobId> {
     let has_started = || job.stable.is_some_and(|stable| job.runs_current(stable));
-    if state.releases().is_empty() || !job.active() || has_started() {
+    if (state.releases().is_empty() && state.sources().is_empty()) || !job.active() || has_started()
+    {
         return Vec::new();
     }
     let id = job.spec().id();
     let own = state.releases().of_job(&id).filter(|release| release.jobs.contains_key(&id.name));
-    own.flat_map(|release| leaving_with(state, release)).collect()
+    let mut leaving = Vec::from_iter(own.flat_map(|release| leaving_with(state, release)));
+    if let Some((owner, source)) = state.sources().pruning_owner(&id)
+        && !state.sources().is_leaving(&id)
+    {
+        leaving.extend(source.leaving_jobs().map(|name| owner.job(name)));
+    }
+    leaving
 }
 
 /// Why a job waits for the end of one of its [`predecessors`].
@@ -122,5 +129,10 @@ pub(super) fn predecessors_stopped_at(state: &State, job: &Job) -> Option<Timest
 /// The jobs that may wait for a job that is stopped.
 pub(super) fn successors(state: &State, id: &JobId) -> Vec<JobId> {
     let own = state.releases().of_job(id).filter(|release| release.removes.contains_key(&id.name));
-    own.flat_map(|release| release.jobs.keys().map(|name| release.id.job(name))).collect()
+    let own = own.flat_map(|release| release.jobs.keys().map(|name| release.id.job(name)));
+    let mut waiting = Vec::from_iter(own);
+    if let Some((owner, source)) = state.sources().pruning_owner(id) {
+        waiting.extend(source.declared_jobs().map(|name| owner.job(name)));
+    }
+    waiting
 }

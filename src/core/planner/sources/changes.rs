@@ -3,16 +3,20 @@
 //! A definition is compared with the one that the source has last written, not with what runs. So
 //! a batch job is not started again, and what autoscaling or a workflow has set stays.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::removals::readiness;
+use super::work::ReleaseProgress;
 use crate::model::dependency::topological_ranks;
 use crate::model::job::JobKind;
 use crate::model::privileges::host_privileges;
+use crate::model::release::RemovalCause;
 use crate::model::source::{ItemKey, SourceId};
 use crate::model::workflow::{JobStep, StepAction};
-use crate::state::State;
+use crate::state::format::Rule;
 use crate::state::sources::{ItemContent, ItemWrite, Source, WriteAction};
+use crate::state::{Job, State};
 
 #[derive(Debug)]
 pub struct SyncChanges {
@@ -62,12 +66,16 @@ pub fn changes(
 
     let kept: BTreeSet<_> = wanted.iter().map(|write| &write.key).collect();
     let exists = |key: &ItemKey| state.item_content(id, key).is_some();
-    let live: Vec<&ItemKey> = source.items.keys().filter(|key| exists(key)).collect();
+    // The removal of these was decided by an earlier sync.
+    let is_leaving = |key: &ItemKey| source.leaving.contains_key(key) && !kept.contains(key);
+    let items = source.items.iter().filter(|(key, _)| !is_leaving(key));
+    let items = Vec::from_iter(items);
+    let live: Vec<&ItemKey> = items.iter().map(|(key, _)| *key).filter(|key| exists(key)).collect();
     let is_too_much = |only_jobs: bool| {
         let all = live.iter().filter(|key| !only_jobs || matches!(key, ItemKey::Job(_)));
         all.clone().filter(|key| !kept.contains(**key)).count() * 3 > all.count()
     };
-    let gone: Vec<_> = source.items.iter().filter(|(key, _)| !kept.contains(*key)).collect();
+    let gone: Vec<_> = items.into_iter().filter(|(key, _)| !kept.contains(*key)).collect();
     // What a later commit adds must not make the share small enough.
     let still_waits = source.blocked && gone.iter().any(|(key, item)| item.orphaned && exists(key));
     let is_confirmed = source.request.as_ref().is_some_and(|request| request.prune);
@@ -76,13 +84,73 @@ pub fn changes(
         && !is_confirmed
         && (still_waits || is_too_much(true) || is_too_much(false));
     let prunes = is_confirmed || (source.spec.prune && !blocked);
+    let mut remaining = Vec::from_iter(source.leaving.keys().filter(|key| is_leaving(key)));
+    if prunes && !gone.is_empty() && prunes_last(state, id, (source, commit), &writes) {
+        remaining.extend(gone.iter().map(|(key, _)| *key));
+    }
+    // A workflow goes at once, since this commit or its schedule would start it beside its successor.
+    let services = remaining.into_iter().filter_map(|key| {
+        let job = state.job(&id.job(key.job_name()?))?;
+        (job.active() && job.spec().is_long_running()).then_some((key, &**job))
+    });
+    let services = BTreeMap::from_iter(services);
+    let mut first = Vec::new();
     for (key, item) in gone.into_iter().rev() {
+        if prunes && let Some(action) = leave_action(state, id, key, &services) {
+            first.push(ItemWrite::removal(key.clone(), action));
+            continue;
+        }
         let action = if prunes || !exists(key) { WriteAction::Prune } else { WriteAction::Orphan };
         if action == WriteAction::Prune || !item.orphaned {
-            writes.push(ItemWrite { key: key.clone(), action, digest: 0, checked: None });
+            writes.push(ItemWrite::removal(key.clone(), action));
         }
     }
-    SyncChanges { writes, blocked }
+    // Successors are stored with the knowledge of what leaves.
+    first.append(&mut writes);
+    SyncChanges { writes: first, blocked }
+}
+
+/// Whether pruning has anything to wait for after `puts`.
+fn prunes_last(
+    state: &State,
+    id: &SourceId,
+    (source, commit): (&Source, &str),
+    puts: &[ItemWrite],
+) -> bool {
+    let starts_pipeline = source.synced() != Some(commit)
+        && source.applied.last().is_some_and(|last| !last.pipeline.is_empty());
+    state.has(Rule::JobReleases)
+        && (!puts.is_empty()
+            || starts_pipeline
+            || readiness(state, id, source) != ReleaseProgress::Done)
+}
+
+/// The action for one of the `services` that are pruned last, or for what they use until then.
+fn leave_action(
+    state: &State,
+    id: &SourceId,
+    key: &ItemKey,
+    services: &BTreeMap<&ItemKey, &Job>,
+) -> Option<WriteAction> {
+    if services.is_empty() {
+        return None;
+    }
+    let is_used = match state.item_content(id, key)? {
+        ItemContent::Job(spec) => {
+            let job = services.get(key)?;
+            let was_up =
+                job.stable.is_some() || state.live_of(&spec.id()).any(|alloc| alloc.available());
+            // The commit could give it what it waits for.
+            return Some(WriteAction::Leave((!was_up).then_some(RemovalCause::NeverUp)));
+        }
+        ItemContent::Variable { key, .. } => {
+            services.values().any(|job| state.reads_variable(job.spec(), &key))
+        }
+        ItemContent::Rules(_) => true,
+        // It may refuse the jobs of the commit.
+        ItemContent::Policy(_) => false,
+    };
+    is_used.then_some(WriteAction::Leave(None))
 }
 
 /// Leaves a job the values that were deployed, as long as a workflow of the commit sets their keys.

@@ -2,6 +2,7 @@
 
 mod migrations;
 mod releases;
+mod removals;
 
 use std::sync::Arc;
 

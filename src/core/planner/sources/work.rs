@@ -1,5 +1,6 @@
 //! Batch jobs and runs: those that a commit has started, and those that the next one would cut off.
 
+use super::removals::{readiness, removal_notice};
 use crate::limits::SYNC_WRITES_MAX;
 use crate::model::allocation::AllocStatus;
 use crate::model::job::JobKind;
@@ -17,7 +18,7 @@ use crate::state::{JobOutcome, State};
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ReleaseProgress {
     Done,
-    /// A run is paused, or at a gate, which may take days.
+    /// A run is paused or at a gate, or a removal waits for a service. That may take days.
     Waiting(String),
     Running(String),
     Failed(String),
@@ -80,8 +81,18 @@ fn run_progress(
     }
 }
 
-/// That of its worst batch job or run.
+/// That of its worst batch job or run. While a job leaves, its services count too.
 pub fn progress(state: &State, id: &SourceId, source: &Source) -> ReleaseProgress {
+    if removal_notice(state, id, source).is_none() {
+        return work_progress(state, id, source);
+    }
+    match readiness(state, id, source) {
+        ReleaseProgress::Done => ReleaseProgress::Waiting("its jobs are healthy".to_owned()),
+        open => open,
+    }
+}
+
+pub(super) fn work_progress(state: &State, id: &SourceId, source: &Source) -> ReleaseProgress {
     let batch = source.items.iter().filter_map(|(key, item)| match key {
         ItemKey::Job(name) if !item.orphaned => Some(batch_progress(state, &id.job(name), item)),
         _ => None,

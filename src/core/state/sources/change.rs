@@ -36,6 +36,11 @@ impl Change for SourceChange {
                 Rule::SourceOptions
             }
             SourceAction::Step(_, SyncStep::Write(_, writes))
+                if writes.iter().any(|write| matches!(write.action, WriteAction::Leave(_))) =>
+            {
+                Rule::JobReleases
+            }
+            SourceAction::Step(_, SyncStep::Write(_, writes))
                 if writes.iter().any(|write| has_job(&write.action, JobSpec::needs_format_5)) =>
             {
                 Rule::ConnectionKeys
@@ -196,6 +201,9 @@ impl ApplyContext<'_> {
         }
         if (&old.path, old.prune, &old.signed_by) != (&spec.path, spec.prune, &spec.signed_by) {
             self.leave_commit(source);
+        }
+        if old.prune && !spec.prune {
+            source.leaving.clear();
         }
         if source.request.take().is_some() {
             source.declined = Some(format!("source {id} was changed by {}", spec.put_by));

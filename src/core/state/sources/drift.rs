@@ -161,9 +161,10 @@ impl ApplyContext<'_> {
                 self.emit_source(&id, SourceEvent::Drifted, &format!("{key} was changed by {by}"));
             }
         }
-        if item.orphaned {
+        // An operator may have to scale or repair a job that leaves, since it still serves.
+        if item.orphaned && !(change.is_some() && source.leaving.contains_key(key)) {
             // The caller has taken it over.
-            source.items.remove(key);
+            source.disown(key);
         } else {
             source.items.insert(key.clone(), item);
         }

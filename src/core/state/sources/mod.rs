@@ -8,6 +8,7 @@ mod change;
 mod drift;
 mod previews;
 mod releases;
+mod removals;
 mod runs;
 mod sync;
 mod table;
@@ -79,7 +80,8 @@ pub enum SyncStep {
     Decline(String),
     /// Adds the next sync, or ends the running one.
     Record(Arc<SyncRecord>),
-    /// Writes of the running sync with this number. The reply has how many of the first were made.
+    /// Writes of the running sync with this number, or the pruning that follows the last sync. The
+    /// reply has how many of the first were made.
     Write(u64, Vec<ItemWrite>),
     /// Whether the applied commit with this ID is healthy.
     Health(String, bool),

@@ -32,7 +32,10 @@ impl ApplyContext<'_> {
                     && [source.target(), source.synced()].contains(&Some(record.commit.id.as_str()))
             }
             SyncStep::Record(record) => running == Some(record.number),
-            SyncStep::Write(number, _) => running == Some(*number),
+            SyncStep::Write(number, writes) => {
+                running == Some(*number)
+                    || (*number == source.last_sync() && source.continues_pruning(writes, now))
+            }
             SyncStep::Health(commit, _) => source.synced() == Some(commit.as_str()),
         };
         if !is_valid || fence.epoch != source.epoch || fence.term < source.term {

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::model::certificate::RawBytes;
 use crate::model::name::{ProjectName, SourceName};
 use crate::model::preview::PreviewBranch;
+use crate::model::release::RemovalCause;
 use crate::model::source::{
     AppliedCommit, ItemKey, OwnedItem, SourceCommit, SourceId, SourceReport, SourceSpec,
     SourceSuspension, SyncRecord, SyncRequest, SyncState, SyncWait,
@@ -72,6 +73,12 @@ pub struct Source {
     /// `SyncRecord::files` of `current`; none if that is not known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub files: Option<Arc<BTreeSet<u64>>>,
+    /// The orphaned items that are pruned last; for a job that it has stopped before, with the cause.
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    pub leaving: OrdMap<ItemKey, Option<RemovalCause>>,
+    /// When the last of those has left the repository.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub leaving_since: Option<Timestamp>,
     /// Rows of their own in a snapshot.
     #[serde(skip)]
     pub items: OrdMap<ItemKey, OwnedItem>,
@@ -126,6 +133,12 @@ impl Source {
             self.hold = if synced == self.head { None } else { synced };
             self.failure = None;
         }
+    }
+
+    /// Ends its ownership of an item.
+    pub(super) fn disown(&mut self, key: &ItemKey) {
+        self.items.remove(key);
+        self.leaving.remove(key);
     }
 
     /// Starts an epoch. With the log's index, it differs from those of a removed source.
@@ -231,6 +244,7 @@ impl Table for SourceTable {
             let previews =
                 Arc::make_mut(&mut source.branches).values_mut().map(|one| &mut one.since);
             let waiting = source.waiting.iter_mut().map(|one| &mut one.until);
+            let waiting = waiting.chain(source.leaving_since.iter_mut());
             let all = until.chain(since).chain(previews).flatten().chain(waiting);
             all.for_each(|time| *time = by.apply(*time));
         });

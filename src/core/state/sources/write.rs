@@ -13,7 +13,8 @@ use crate::model::certificate::RawBytes;
 use crate::model::job::JobSpec;
 use crate::model::name::ProjectName;
 use crate::model::policy::Policy;
-use crate::model::source::{ItemKey, OwnedItem, SourceCommit, SourceId};
+use crate::model::release::RemovalCause;
+use crate::model::source::{ItemKey, OwnedItem, SourceCommit, SourceEvent, SourceId};
 use crate::model::variable::{Layer, VariableKey};
 use crate::policies::PolicyChange;
 use crate::variables::{VariableChange, VariableEdit};
@@ -76,6 +77,15 @@ pub enum WriteAction {
     /// Stops a job, which keeps its volumes; removes anything else.
     Prune,
     Orphan,
+    /// Orphans it until it is pruned last. With a cause, a job is stopped now.
+    Leave(Option<RemovalCause>),
+}
+
+impl WriteAction {
+    /// Whether it is for something that the repository no longer has.
+    pub(super) fn is_removal(&self) -> bool {
+        matches!(self, Self::Prune | Self::Orphan | Self::Leave(_))
+    }
 }
 
 impl ItemWrite {
@@ -95,7 +105,7 @@ impl ItemWrite {
         let policy = |change| Command::ChangeRules(Box::new(change));
         let live = state.item_content(id, &self.key);
         Some(match &self.action {
-            WriteAction::Claim | WriteAction::Orphan => return None,
+            WriteAction::Claim | WriteAction::Orphan | WriteAction::Leave(None) => return None,
             WriteAction::Put(content) => match content.clone() {
                 ItemContent::Job(spec) => Command::SubmitJob { spec, if_version: None },
                 _ if live.as_ref() == Some(content) => return None,
@@ -105,7 +115,7 @@ impl ItemWrite {
                     variable(key, VariableEdit::Put { value: value.0, json, lock: Some(locked) })
                 }
             },
-            WriteAction::Prune => match live? {
+            WriteAction::Prune | WriteAction::Leave(Some(_)) => match live? {
                 ItemContent::Job(spec) => Command::StopJob { job: spec.id(), purge: false },
                 ItemContent::Policy(old) => policy(PolicyChange::Remove(old.id())),
                 ItemContent::Rules(file) => AlertChange::Remove(file.id()).into(),
@@ -156,7 +166,7 @@ impl State {
             Some((owner, item)) if !item.orphaned => Err(conflict(format!(
                 "{key} belongs to source {owner}; remove it from one of the two"
             ))),
-            _ if matches!(write.action, WriteAction::Prune | WriteAction::Orphan) => {
+            _ if write.action.is_removal() => {
                 Err(conflict(format!("{key} no longer belongs to source {id}")))
             }
             _ => Ok(()),
@@ -189,7 +199,7 @@ impl ApplyContext<'_> {
         Ok(Reply::Written { count })
     }
 
-    fn write_item(&mut self, id: &SourceId, write: &ItemWrite) -> Result<(), Rejected> {
+    pub(super) fn write_item(&mut self, id: &SourceId, write: &ItemWrite) -> Result<(), Rejected> {
         let key = &write.key;
         self.work.add(cost::ROW + PROJECT_SOURCES_MAX as u64 * cost::LOOKUP);
         self.state.check_item_owner(id, write)?;
@@ -201,7 +211,7 @@ impl ApplyContext<'_> {
             return Err(Rejected::new(RejectedCode::TooLarge, message));
         }
         if let ItemKey::Job(name) = key
-            && matches!(write.action, WriteAction::Prune | WriteAction::Orphan)
+            && write.action.is_removal()
             && let Some(commit) = self.commit.clone()
         {
             self.record_successors(&id.job(name), &|job| {
@@ -209,13 +219,36 @@ impl ApplyContext<'_> {
                 first.is_some_and(|own| own.id == commit.id)
             });
         }
+        let was_leaving =
+            self.state.sources.get(id).is_some_and(|one| one.leaving.contains_key(key));
         if let Some(command) = write.command(self.state, id) {
-            self.execute(&command)?;
+            if let Command::SubmitJob { spec, .. } = &command {
+                self.submit_successor(id, spec, &command)?;
+            } else {
+                self.execute(&command)?;
+            }
+            let cause = match write.action {
+                WriteAction::Leave(cause) => cause,
+                _ => was_leaving.then_some(RemovalCause::Replaced),
+            };
+            if let (Command::StopJob { .. }, Some(cause)) = (&command, cause) {
+                let message = format!("stopped {key}, because {}", cause.in_words());
+                self.emit_source(id, SourceEvent::Applied, &message);
+            }
         }
         let known = self.state.sources.get(id).and_then(|one| one.items.get(key).cloned());
         let OwnedItem { deployed, releases, has_failed, .. } = known.unwrap_or_default();
         if let Some(owner) = owner {
-            self.state.sources.edit(&owner, |source| drop(source.items.remove(key)));
+            self.state.sources.edit(&owner, |source| source.disown(key));
+        }
+        if let WriteAction::Leave(cause) = write.action {
+            let now = self.stamp.at;
+            self.state.sources.edit(id, |source| {
+                source.leaving.insert(key.clone(), cause);
+                if !was_leaving {
+                    source.leaving_since = Some(now);
+                }
+            });
         }
         if write.action != WriteAction::Prune {
             let job = if let ItemKey::Job(name) = key {
@@ -226,7 +259,7 @@ impl ApplyContext<'_> {
             let item = OwnedItem {
                 digest: write.digest,
                 version: job.map_or(0, |job| job.current().version),
-                orphaned: write.action == WriteAction::Orphan,
+                orphaned: write.action.is_removal(),
                 deployed: deployed.and_then(|old| old.updated(job?.spec(), None)).map(Arc::new),
                 releases,
                 has_failed: has_failed && write.action == WriteAction::Claim,

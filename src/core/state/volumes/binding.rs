@@ -621,10 +621,13 @@ impl State {
         let mut others = self.holders(&mount.id, copy).filter(|alloc| {
             alloc.job != *replica.job && alloc.grant_of(&mount.id).is_some_and(|grant| grant.writes)
         });
-        // A job that is meant to stay is not waited for, since that wait would never end.
+        // A job that is meant to stay is not waited for, since that wait would never end. Nor is one
+        // that is pruned last: the planner holds back the successors that can't write beside it.
         let found = others.find(|alloc| {
             self.job(&alloc.job).is_none_or(|job| !job.active())
-                || (is_new && self.leaves_source(&alloc.job))
+                || (is_new
+                    && self.leaves_source(&alloc.job)
+                    && !self.sources.is_leaving(&alloc.job))
         });
         found.map(|alloc| &alloc.job)
     }

@@ -254,6 +254,7 @@ fn synced_jobs(step: &SyncStep) -> Vec<&Arc<JobSpec>> {
                 )
                 | WriteAction::Claim
                 | WriteAction::Prune
+                | WriteAction::Leave(_)
                 | WriteAction::Orphan => None,
             });
             jobs.collect()

@@ -22,7 +22,7 @@ pub(super) fn fixture() -> Fixture {
 }
 
 impl Fixture {
-    fn answer(&mut self, run: &str, yes: bool) {
+    pub(super) fn answer(&mut self, run: &str, yes: bool) {
         let run = run.parse().unwrap();
         let step = "test".into();
         let answers = Default::default();

@@ -11,7 +11,7 @@ use crate::model::node::NodeState;
 use crate::model::project::ProjectState;
 use crate::model::time::{Millis, Timestamp};
 use crate::planner::MassLoss;
-use crate::planner::sources::{ReleaseProgress, progress};
+use crate::planner::sources::{ReleaseProgress, is_removal_overdue, progress};
 use crate::series::names::INSTANCE;
 use crate::state::State;
 use crate::state::certificates::CoveredHosts;
@@ -145,7 +145,9 @@ pub(super) fn failing_sources(input: &RuleInput) -> Vec<Condition> {
         } else if source.items.values().any(|item| item.reverted.is_some()) {
             "has a job that was reverted"
         } else if matches!(progress(&input.state, id, source), ReleaseProgress::Failed(_)) {
-            "has a batch job or a pipeline that has failed"
+            "has a job or a pipeline that has failed"
+        } else if is_removal_overdue(&input.state, id, source, input.now) {
+            "has waited for an hour to prune a job"
         } else if source.blocked {
             "waits for a confirmation to prune"
         } else {

@@ -1,0 +1,127 @@
+//! Prunes last: a service that has left the repository runs until the commit is up, unless a job of
+//! the commit can't start beside it.
+
+use super::work::{ReleaseProgress, work_progress};
+use crate::model::name::{JobId, JobName};
+use crate::model::release::RemovalCause;
+use crate::model::source::{ItemKey, OwnedItem, SourceId};
+use crate::model::time::{Millis, Timestamp};
+use crate::releases::due_removals;
+use crate::state::State;
+use crate::state::releases::ReleasedJobStatus;
+use crate::state::sources::{ItemWrite, Source, WriteAction};
+
+/// After this time, a removal that still waits is worth an alert, even if nothing has failed.
+const REMOVAL_OVERDUE: Millis = Millis::from_secs(3600);
+/// Jobs in one message.
+const JOBS_LISTED: usize = 5;
+
+fn job_readiness(state: &State, id: &JobId, item: &OwnedItem) -> ReleaseProgress {
+    let name = &id.name;
+    if item.reverted.is_some() {
+        return ReleaseProgress::Failed(format!("job {name} was reverted"));
+    }
+    if item.drift.is_some() {
+        return ReleaseProgress::Waiting(format!("job {name} was changed by hand"));
+    }
+    if state.job(id).is_none() {
+        // A batch job has expired, and its item has the result.
+        return ReleaseProgress::Done;
+    }
+    match state.job_progress(id) {
+        ReleasedJobStatus::Up => ReleaseProgress::Done,
+        ReleasedJobStatus::Deploying => {
+            ReleaseProgress::Waiting(format!("job {name} is not healthy yet"))
+        }
+        ReleasedJobStatus::Stopped => ReleaseProgress::Failed(format!("job {name} is stopped")),
+        ReleasedJobStatus::Failed | ReleasedJobStatus::Reverted | ReleasedJobStatus::Redefined => {
+            ReleaseProgress::Failed(format!("job {name} has failed"))
+        }
+    }
+}
+
+/// How far all jobs and the pipeline of a commit are from taking over. A job may run a placeholder
+/// until the pipeline has ended.
+pub(super) fn readiness(state: &State, id: &SourceId, source: &Source) -> ReleaseProgress {
+    let declared = source.items.iter().filter(|(_, item)| !item.orphaned);
+    let each = declared
+        .filter_map(|(key, item)| Some(job_readiness(state, &id.job(key.job_name()?), item)));
+    let of_jobs = each.max().unwrap_or(ReleaseProgress::Done);
+    match (work_progress(state, id, source), of_jobs) {
+        // The services that wait for that work would hide the cause.
+        (work @ ReleaseProgress::Failed(_), _)
+        | (work @ ReleaseProgress::Waiting(_), ReleaseProgress::Waiting(_)) => work,
+        (work, of_jobs) => work.max(of_jobs),
+    }
+}
+
+/// The jobs that leave and are not stopped yet.
+fn remaining<'s>(state: &State, id: &SourceId, source: &'s Source) -> Vec<&'s JobName> {
+    let is_active = |name: &&JobName| state.job(&id.job(name)).is_some_and(|job| job.active());
+    source.leaving_jobs().filter(is_active).collect()
+}
+
+/// The writes that are due between two syncs.
+pub fn due_pruning(
+    state: &State,
+    id: &SourceId,
+    source: &Source,
+    now: Timestamp,
+) -> Vec<ItemWrite> {
+    if !source.may_prune(now) || state.inactive_block(&id.project).is_some() {
+        return Vec::new();
+    }
+    let prune = |key: &ItemKey| ItemWrite::removal(key.clone(), WriteAction::Prune);
+    // Jobs go before the variables that they read.
+    let keys = source.leaving.keys().rev();
+    if readiness(state, id, source) == ReleaseProgress::Done {
+        return keys.map(prune).collect();
+    }
+    if remaining(state, id, source).is_empty() {
+        // The jobs stay listed, since a successor may wait for the end of their replicas.
+        return keys.filter(|key| key.job_name().is_none()).map(prune).collect();
+    }
+    let mut starting = Vec::from_iter(source.declared_jobs().map(|name| id.job(name)));
+    starting.retain(|successor| {
+        let Some(job) = state.job(successor) else { return false };
+        // A job that was only scaled outside of a sync must not displace one that serves.
+        let is_own = job.current().commit.is_some()
+            || job.stable.is_none_or(|stable| !job.runs_current(stable));
+        is_own && state.job_progress(successor) != ReleasedJobStatus::Up
+    });
+    if starting.is_empty() {
+        return Vec::new();
+    }
+    let leaving = Vec::from_iter(source.leaving_jobs().map(|name| id.job(name)));
+    let due = due_removals(state, now, &leaving, &starting).into_iter();
+    due.map(|(job, cause)| ItemWrite::stop(job.name, cause)).collect()
+}
+
+/// Which jobs wait for their removal, or else which has made way for a successor that is not up yet.
+pub fn removal_notice(state: &State, id: &SourceId, source: &Source) -> Option<String> {
+    let names = remaining(state, id, source);
+    if names.is_empty() {
+        return source.leaving.iter().find_map(|(key, cause)| match (*cause)? {
+            RemovalCause::NeverUp => None,
+            cause => Some(format!("{key} was stopped, because {}", cause.in_words())),
+        });
+    }
+    let shown = Vec::from_iter(names.iter().take(JOBS_LISTED).map(|name| name.as_str()));
+    let more = match names.len() - shown.len() {
+        0 => String::new(),
+        count => format!(" and {count} more"),
+    };
+    Some(format!(
+        "pruning of {}{more} waits until the commit's jobs are healthy; to go on without that: \
+         orch stop {} -p {}",
+        shown.join(", "),
+        shown.join(" "),
+        id.project
+    ))
+}
+
+/// Whether a job has waited too long for its removal.
+pub fn is_removal_overdue(state: &State, id: &SourceId, source: &Source, now: Timestamp) -> bool {
+    source.leaving_since.is_some_and(|since| since + REMOVAL_OVERDUE <= now)
+        && !remaining(state, id, source).is_empty()
+}

@@ -1,0 +1,184 @@
+//! Pruning last: renames, failed successors, returns, and the jobs that have to stop first.
+
+use super::*;
+use crate::dependencies::waits_for;
+use crate::model::allocation::AllocStatus;
+use crate::model::project::SettingsPatch;
+use crate::model::quota::Measure;
+use crate::model::source::ItemKey;
+use crate::state::projects::ProjectChange;
+use crate::state::sources::WriteAction;
+
+const MIGRATE: &str = "{ job: migrate, image: x, retries: 0 }";
+const WEB: &str = "{ job: web, image: x, replicas: 0, ports: { http: 80 }, \
+                   expose: { http: { host: shop.example } } }";
+
+fn site() -> String {
+    WEB.replace("job: web", "job: site")
+}
+
+impl Fixture {
+    /// A source of format 5 whose first commit has these services, which are deployed.
+    fn serving(files: &[&str]) -> Self {
+        let mut f = super::releases::fixture();
+        f.apply(Command::RaiseFormat { format: 5 }).unwrap();
+        f.commit("1", files);
+        for name in Vec::from_iter(f.source().declared_jobs().map(ToString::to_string)) {
+            f.deployed(&name, true);
+        }
+        f
+    }
+
+    /// Adds two services, so that a removal needs no confirmation.
+    fn commit(&mut self, head: &str, files: &[&str]) -> String {
+        let others = ["{ job: b, image: x, replicas: 0 }", "{ job: c, image: x, replicas: 0 }"];
+        self.push(head, &[files, &others[..]].concat())
+    }
+
+    fn deployed(&mut self, name: &str, succeeds: bool) {
+        let latest = self.state.latest_deployment(self.job(name)).unwrap();
+        let deployment = latest.id;
+        if latest.active() {
+            let reason = Default::default();
+            let fail = Command::FailDeployment { deployment, reason, revert: true };
+            let end = if succeeds { Command::CompleteDeployment { deployment } } else { fail };
+            self.apply(end).unwrap();
+        }
+    }
+
+    /// Makes the writes that are due, and returns their names.
+    fn prune(&mut self) -> String {
+        let writes = due_pruning(&self.state, &self.id, &self.source(), self.now);
+        let names = Vec::from_iter(writes.iter().map(|write| write.key.name()));
+        if !writes.is_empty() {
+            self.step(SyncStep::Write(self.source().last_sync(), writes)).unwrap();
+        }
+        names.join(" ")
+    }
+
+    fn notice(&self) -> String {
+        removal_notice(&self.state, &self.id, &self.source()).unwrap_or_default()
+    }
+
+    fn failure(&self) -> String {
+        match progress(&self.state, &self.id, &self.source()) {
+            ReleaseProgress::Failed(why) => why,
+            _ => String::new(),
+        }
+    }
+}
+
+#[test]
+fn a_renamed_service_keeps_its_host_name_until_the_successor_is_up() {
+    let mut f = Fixture::serving(&[WEB]);
+    assert_eq!(f.commit("2", &[&site()]), "web site");
+    assert!(f.job("site").spec().expose.values().all(|exposed| exposed.standby.is_some()));
+    assert_eq!(f.prune(), "");
+    assert!(f.job("web").active() && f.notice().contains("orch stop web"));
+    // Neither a later commit nor a change by hand makes the source forget the removal.
+    assert_eq!(f.commit("3", &[&site()]), "");
+    f.apply(Command::ScaleJob { job: "web".parse().unwrap(), replicas: 2 }).unwrap();
+    f.deployed("site", true);
+    f.act(SourceAction::Suspend { by: "ann".into(), duration: None });
+    assert_eq!(f.prune(), "");
+    f.act(SourceAction::Resume);
+    assert_eq!(f.prune(), "web");
+    assert!(f.job("web").stopped && f.source().leaving.is_empty());
+    assert_eq!(f.due(), NextSync::Idle);
+    assert_eq!(f.job("site").current().version, 1);
+}
+
+#[test]
+fn a_failed_migration_or_successor_leaves_the_old_service_and_a_return_keeps_it() {
+    for failing in ["migrate", "site"] {
+        let mut f = Fixture::serving(&[WEB]);
+        f.commit("2", &[&site(), MIGRATE]);
+        f.start_migration();
+        f.report(if failing == "site" { AllocStatus::Complete } else { AllocStatus::Failed });
+        if failing == "site" {
+            f.deployed("site", false);
+        }
+        assert_eq!(f.prune(), "");
+        assert!(f.failure().starts_with(&format!("job {failing} has failed")), "{}", f.failure());
+        f.act(SourceAction::Rollback { by: "ann".into(), to: Some("1".into()) });
+        f.commit("2", &[WEB]);
+        assert_eq!(f.prune(), "site");
+        assert!(f.job("site").stopped && f.job("web").active());
+        assert_eq!(f.job("web").current().version, 1);
+    }
+}
+
+#[test]
+fn a_reverted_job_holds_the_removal_until_an_operator_stops_the_old_one() {
+    let idle = "{ job: a, image: x, replicas: 0 }";
+    let mut f = Fixture::serving(&[WEB, idle]);
+    f.commit("2", &[&idle.replace("image: x", "image: bad")]);
+    f.deployed("a", false);
+    f.deployed("a", true);
+    assert_eq!(f.prune(), "");
+    assert_eq!(f.failure(), "job a was reverted");
+    f.apply(Command::StopJob { job: "web".parse().unwrap(), purge: false }).unwrap();
+    assert_eq!(f.notice(), "");
+}
+
+#[test]
+fn a_pipeline_holds_the_removal_and_that_is_overdue_after_an_hour() {
+    let ci = "{ job: ci, trigger: { push: one }, steps: { test: { gate: approve } } }";
+    let mut f = Fixture::serving(&[WEB]);
+    f.commit("2", &[&site(), ci]);
+    f.deployed("site", true);
+    assert_eq!(f.prune(), "");
+    let later = f.now + Millis::from_secs(3600);
+    let overdue = [f.now, later].map(|now| is_removal_overdue(&f.state, &f.id, &f.source(), now));
+    assert_eq!(overdue, [false, true]);
+    f.answer("ci.1", true);
+    assert_eq!(f.prune(), "web");
+}
+
+#[test]
+fn a_successor_gets_the_volume_only_after_its_migration() {
+    let old = "{ job: web, image: x, replicas: 0, volumes: ['data:/d'] }";
+    let new = "{ job: site, image: x, replicas: 1, volumes: ['data:/d'], \
+               update: { order: stop-first }, depends_on: { migrate: completed } }";
+    let mut f = Fixture::serving(&[old]);
+    f.commit("2", &[new, MIGRATE]);
+    f.start_migration();
+    assert_eq!(f.prune(), "");
+    f.report(AllocStatus::Complete);
+    assert_eq!(f.prune(), "web");
+    assert_eq!(f.notice(), "job web was stopped, because a successor needs its volume");
+    assert_eq!(waits_for(&f.state, f.job("site")), None);
+}
+
+#[test]
+fn a_full_quota_of_jobs_stops_the_old_one_in_the_sync() {
+    let mut f = Fixture::serving(&[WEB]);
+    let max = [(Measure::Jobs, Some(3))].into();
+    let change = ProjectChange::Set(Box::new(SettingsPatch { max, ..SettingsPatch::default() }));
+    f.apply(Command::ChangeProject { project: f.id.project.clone(), change }).unwrap();
+    assert_eq!(f.commit("2", &[&site()]), "web site");
+    assert!(f.job("web").stopped && f.job("site").active());
+}
+
+#[test]
+fn turning_pruning_off_keeps_what_was_about_to_leave() {
+    let mut f = Fixture::serving(&[WEB]);
+    f.commit("2", &[&site()]);
+    f.select("one", false);
+    f.commit("2", &[&site()]);
+    f.deployed("site", true);
+    assert_eq!(f.prune(), "");
+    let key = ItemKey::Job("web".parse().unwrap());
+    let late = vec![ItemWrite::removal(key, WriteAction::Prune)];
+    assert!(f.step(SyncStep::Write(f.source().last_sync(), late)).is_err());
+    assert!(f.job("web").active());
+}
+
+#[test]
+fn an_older_format_prunes_at_once() {
+    let mut f = super::releases::fixture();
+    f.push("1", &[A, B, C]);
+    f.end_deployment(false);
+    assert_eq!(f.push("2", &[&A.replace("job: a", "job: z"), B, C]), "z a");
+    assert!(f.job("a").stopped);
+}
