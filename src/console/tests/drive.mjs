@@ -8,11 +8,12 @@ import { chromium } from 'playwright-core';
 import { alerts } from './alerts.mjs';
 import { incident } from './incident.mjs';
 import { moves } from './moves.mjs';
+import { releases } from './releases.mjs';
 import { scenarios as others } from './scenarios.mjs';
 import { sources } from './sources.mjs';
 import { spending } from './spending.mjs';
 
-const scenarios = { ...others, alerts, incident, moves, sources, spending };
+const scenarios = { ...others, alerts, incident, moves, releases, sources, spending };
 const name = process.argv[2] ?? '';
 const scenario = scenarios[name];
 if (!scenario) throw new Error(`no scenario ${name}; there are ${Object.keys(scenarios)}`);

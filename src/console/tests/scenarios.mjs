@@ -56,7 +56,7 @@ export async function submit(page, name, fields, command, confirm) {
   await button(dialog, confirm).click();
 }
 
-async function write(page, text) {
+export async function write(page, text) {
   const editor = page.getByRole('textbox', { name: 'Job file' });
   await editor.click();
   await page.keyboard.press('Control+a');
@@ -351,7 +351,9 @@ async function proxies(page) {
   await page.getByText('No job exposes a port').waitFor();
   await page.goto('/ui/proxies?project=default');
   await page.getByRole('row', { name: /^p1 / }).waitFor();
-  await page.getByRole('row', { name: /^web:http web\.example\/ 2 http access_log/ }).waitFor();
+  await page
+    .getByRole('row', { name: /^web:http http:\/\/web\.example(:\d+)?\/ 2 http access_log/ })
+    .waitFor();
   await page.getByRole('row', { name: /^web\.example given Test CA in \d+d/ }).waitFor();
   await page.getByText('new.example: rate limited').waitFor();
   await accessible(page);

@@ -141,6 +141,15 @@ names! {
     BackupName;
 }
 
+impl PortName {
+    /// What follows the word "port" in a sentence: `8000` for `port-8000`, the name of an unnamed port.
+    pub fn label(&self) -> &str {
+        let rest = self.as_str().strip_prefix("port-");
+        let number = rest.filter(|rest| rest.starts_with(|first: char| first.is_ascii_digit()));
+        number.unwrap_or(self.as_str())
+    }
+}
+
 impl NodeName {
     /// Bytes to hash: equal for equal names, and faster to get than the text.
     pub fn padded_bytes(&self) -> &[u8] {
@@ -276,6 +285,13 @@ impl FromStr for AllocId {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_sentence_calls_an_unnamed_port_by_its_number() {
+        for (name, label) in [("port-8000", "8000"), ("http", "http"), ("port-a", "port-a")] {
+            assert_eq!(name.parse::<PortName>().unwrap().label(), label);
+        }
+    }
 
     #[test]
     fn names_are_checked() {

@@ -179,9 +179,10 @@ impl ApplyContext<'_> {
         }
     }
 
-    /// Counts the replacement of a failed allocation as a restart.
-    pub(super) fn record_reschedule(&mut self, failed: &Allocation) {
-        if self.state.has(Rule::Incidents) {
+    /// Counts the replacement of a failed allocation as a restart, unless it is an update.
+    pub(super) fn record_reschedule(&mut self, failed: &Allocation, is_same_version: bool) {
+        let is_restart = is_same_version || !self.state.has(Rule::RestartsOfOneVersion);
+        if is_restart && self.state.has(Rule::Incidents) {
             self.update_failure_history(failed, |history, job| {
                 history.add_restarts(job, failed, 1)
             });

@@ -1,5 +1,7 @@
 //! Jobs: rows of the list, status, versions, and requests that change them.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;
@@ -192,6 +194,9 @@ pub struct ExposedPort {
     pub port: String,
     /// The places where the port is exposed: a host name with a path, or `port 10000`.
     pub places: Vec<String>,
+    /// The URLs of the places that have a host name, by place, while a proxy serves them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub urls: BTreeMap<String, String>,
     /// The keys of the rules that apply to the port, such as `auth`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rules: Vec<String>,

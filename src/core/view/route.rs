@@ -1,5 +1,7 @@
 //! The routes of proxies.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -16,6 +18,9 @@ pub struct RouteRow {
     pub mode: String,
     /// The places where the port is exposed: a host name with a path, or `port 10000`.
     pub places: Vec<String>,
+    /// The URLs of the places that have a host name, by place, while a proxy serves them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub urls: BTreeMap<String, String>,
     /// The groups of proxies that serve the route, beside the proxies without a group.
     pub groups: Vec<String>,
     /// The job-file keys of the rules that the route uses, for example `rate_limit`.

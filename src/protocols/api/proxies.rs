@@ -95,7 +95,7 @@ pub(super) async fn remove_proxy(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Adds the problems of proxies to a job's exposed ports.
+/// Adds what proxies report to a job's exposed ports: their problems and URLs.
 pub(super) fn add_port_problems(
     exposed: &mut [ExposedPort],
     job: &JobSpec,
@@ -107,6 +107,7 @@ pub(super) fn add_port_problems(
             continue;
         };
         one.problems.extend(reach.of_port(job, name));
+        one.urls = reach.urls(spec);
         one.awaited_proxies = reach.awaited(&job.id(), spec);
     }
 }

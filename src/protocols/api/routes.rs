@@ -67,6 +67,7 @@ fn row(
         port: port.port,
         mode: exposed.mode.as_str().to_owned(),
         places: port.places,
+        urls: port.urls,
         groups: exposed.groups.iter().map(ToString::to_string).collect(),
         rules: exposed.rules.keys().into_iter().map(str::to_owned).collect(),
         ready: ready.count() as u32,

@@ -1,5 +1,7 @@
 //! Exposed ports, and warnings about rules that are valid but may not do what was meant.
 
+use std::collections::BTreeMap;
+
 use crate::model::expose::{ExposeSpec, Mode};
 use crate::model::job::JobSpec;
 use crate::model::name::PortName;
@@ -11,6 +13,7 @@ pub fn port(state: &State, spec: &JobSpec, name: &PortName, exposed: &ExposeSpec
     ExposedPort {
         port: name.to_string(),
         places: exposed.route_keys().map(|place| place.to_string()).collect(),
+        urls: BTreeMap::new(),
         rules: passthrough.into_iter().chain(exposed.rules.keys()).map(str::to_owned).collect(),
         problems: problems(state, spec, exposed),
         awaited_proxies: Vec::new(),

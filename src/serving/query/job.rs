@@ -618,6 +618,7 @@ fn standby(state: &State, id: &JobId, job: &Job) -> Vec<String> {
     let sentences = waiting.filter_map(|(port, how)| {
         how.route_keys().find_map(|place| {
             let other = state.jobs_ahead(id, how, &place).next()?;
+            let port = port.label();
             Some(format!("port {port} waits for {place} on the proxies, which job {other} has"))
         })
     });

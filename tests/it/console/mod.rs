@@ -3,6 +3,7 @@
 
 mod browser;
 mod features;
+mod releases;
 mod types;
 
 use std::sync::atomic::{AtomicBool, Ordering};

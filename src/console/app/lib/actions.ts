@@ -1,7 +1,7 @@
 /** What can be done to jobs, projects and nodes, each with its command. */
 import { type Schemas, get, send } from './api';
 import type { Action } from './ask.svelte';
-import { jobName } from './words';
+import { count, jobName } from './words';
 
 type Job = { project: string; job: string };
 
@@ -231,7 +231,7 @@ export function rebalance(): Action {
     run: async () => {
       const reply = await send('POST', '/v1/rebalance', { json: {} });
       const { moves } = (await reply.json()) as Schemas['RebalanceReply'];
-      return moves.length === 0 ? 'nothing to move' : `moving ${moves.length} replicas`;
+      return moves.length === 0 ? 'nothing to move' : `moving ${count(moves.length, 'replica')}`;
     },
   };
 }

@@ -16,6 +16,8 @@ export interface Action {
   fields?: Field[];
   /** Lines that show what `run` would do; they come before it can be confirmed. */
   dryRun?: (values: Values) => Promise<string[]>;
+  /** Whether the dry run starts as the dialog opens. */
+  dryRunsAtOnce?: boolean;
   /** Answers what has been done. */
   run: (values: Values) => Promise<string | Credential>;
 }

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { type EventRow, fold, oncePerRestart, outcome } from './events';
+import { type EventRow, detailOf, fold, oncePerRestart, outcome } from './events';
 import { iso } from './range';
 
 const event = (minute: number, change: string): EventRow => ({
@@ -26,6 +26,10 @@ test('repeats are folded unless they are far apart', () => {
 
 test('each restart has one mark', () => {
   expect(minutes(oncePerRestart(events))).toEqual([1, 2, 60]);
+});
+
+test('the number of a release is not shown as a version', () => {
+  expect(detailOf({ ...event(1, 'started'), kind: 'release', version: 3 })).toBe('');
 });
 
 test('a row shows what has changed', () => {

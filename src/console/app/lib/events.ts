@@ -47,6 +47,8 @@ export function oncePerRestart(events: EventRow[]): EventRow[] {
 
 /** An event's message. That of an alert is its labels, which are put into words. */
 export function detailOf({ kind, message, version }: EventRow): string {
+  // The subject of a release has its number.
+  if (kind === 'release') return message ?? '';
   if (kind !== 'alert' || !message?.startsWith('{'))
     return message || (version ? `version ${version}` : '');
   const labels = new Map(

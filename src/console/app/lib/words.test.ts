@@ -9,6 +9,7 @@ import {
   jobName,
   jobPath,
   localTimes,
+  portLabel,
   quoted,
   replicaName,
   runPath,
@@ -83,4 +84,8 @@ test('times in sentences are local', () => {
 
 test('empty options are left out', () => {
   expect(flags({ project: '', node: undefined, allow: 'a b' })).toBe(" --allow 'a b'");
+});
+
+test('an unnamed port is called by its number', () => {
+  expect(['port-8000', 'http', 'port-a'].map(portLabel)).toEqual(['8000', 'http', 'port-a']);
 });

@@ -85,6 +85,16 @@ export function jobName(of: { project: string; job: string }): string {
   return of.project === 'default' ? of.job : `${of.project}/${of.job}`;
 }
 
+/** A job's state. One that runs between its crashes must not look healthy. */
+export function jobWord({ state, incident }: { state: string; incident?: string | null }): string {
+  return incident && state === 'running' ? 'unstable' : state;
+}
+
+/** What follows the word "port": `8000` for `port-8000`, the name of an unnamed port. */
+export function portLabel(name: string): string {
+  return name.replace(/^port-(?=\d)/, '');
+}
+
 export function replicaName(of: { project: string; job: string; index: number }): string {
   return `${jobName(of)}.${of.index}`;
 }

@@ -7,7 +7,17 @@
   import { controlAll, inputs, start } from '../lib/runs';
   import { range } from '../lib/range.svelte';
   import { session } from '../lib/session.svelte';
-  import { age, backupAge, count, jobName, jobPath, localTimes, sourcePath } from '../lib/words';
+  import {
+    age,
+    backupAge,
+    count,
+    jobName,
+    jobPath,
+    jobWord,
+    localTimes,
+    portLabel,
+    sourcePath,
+  } from '../lib/words';
   import Command from '../parts/Command.svelte';
   import Deployment from '../parts/Deployment.svelte';
   import EventSearch from '../parts/EventSearch.svelte';
@@ -17,6 +27,7 @@
   import JobAlerts from '../parts/JobAlerts.svelte';
   import JobFile from '../parts/JobFile.svelte';
   import Logs from '../parts/Logs.svelte';
+  import Places from '../parts/Places.svelte';
   import Replicas from '../parts/Replicas.svelte';
   import Runs from '../parts/Runs.svelte';
   import Schedules from '../parts/Schedules.svelte';
@@ -69,9 +80,7 @@
   <div class="row apart">
     <h1 tabindex="-1">
       {name}
-      {#if status}<State
-          word={status.incident && status.state === 'running' ? 'unstable' : status.state}
-        />{/if}
+      {#if status}<State word={jobWord(status)} />{/if}
     </h1>
     {#if status && session.may('control:job')}
       <div class="row">
@@ -200,10 +209,10 @@
           {#if dns_name || status.exposed}
             <dt>Addresses</dt>
             <dd>
-              {#each status.exposed ?? [] as { port, places, rules, problems }, index (index)}
+              {#each status.exposed ?? [] as { port, places, urls, rules, problems }, index (index)}
                 <p>
-                  <code>{places.join(', ')}</code>
-                  <span class="quiet">at the proxies, for port {port}</span>
+                  <code><Places {places} {urls} /></code>
+                  <span class="quiet">at the proxies, for port {portLabel(port)}</span>
                   {#if rules?.length}<span class="quiet">with {rules.join(', ')}</span>{/if}
                 </p>
                 {#each problems ?? [] as problem, index (index)}<p class="callout">

@@ -4,7 +4,7 @@
   import { now } from '../lib/now.svelte';
   import { choose, place } from '../lib/place.svelte';
   import { session } from '../lib/session.svelte';
-  import { age, bytes, cores, count, jobName, jobPath, localTimes } from '../lib/words';
+  import { age, bytes, cores, count, jobName, jobPath, jobWord, localTimes } from '../lib/words';
   import Commands from '../parts/Commands.svelte';
   import Heading from '../parts/Heading.svelte';
   import State from '../parts/State.svelte';
@@ -14,19 +14,16 @@
   const view = look('jobs', { project: session.project });
   const all = $derived(Object.values(view.data?.jobs ?? {}));
   const [text, state] = $derived([place.query.get('find') ?? '', place.query.get('state') ?? '']);
-  /** A job that runs between its crashes must not look healthy. */
-  const word = (row: Line): string =>
-    row.incident && row.state === 'running' ? 'unstable' : row.state;
   const rows = $derived(
     all.filter(
       (row) =>
         jobName(row).includes(text.toLowerCase()) &&
-        (!state || [row.state, word(row)].includes(state)),
+        (!state || [row.state, jobWord(row)].includes(state)),
     ),
   );
-  const states = $derived([...new Set([state, ...all.map(word)])].filter(Boolean).sort());
+  const states = $derived([...new Set([state, ...all.map(jobWord)])].filter(Boolean).sort());
   const about = $derived(
-    states.map((one) => `${all.filter((row) => word(row) === one).length} ${one}`).join(' · ') ||
+    states.map((one) => `${all.filter((row) => jobWord(row) === one).length} ${one}`).join(' · ') ||
       'Services, system jobs, batch jobs and workflows.',
   );
 </script>
@@ -61,7 +58,7 @@
       empty={all.length ? 'No job fits.' : 'No jobs yet.'}
       columns={[
         { title: 'Job', value: jobName },
-        { title: 'State', value: word },
+        { title: 'State', value: jobWord },
         { title: 'Ready', value: (row) => row.healthy / (row.desired || 1), number: true },
         { title: 'Restarts', value: (row) => row.restarts ?? 0, number: true, wide: true },
         { title: 'CPU', value: (row) => row.used.cpu, number: true, wide: true },
@@ -73,7 +70,7 @@
     >
       {#snippet cells(row: Line)}
         <td><a href={jobPath(row)}>{jobName(row)}</a></td>
-        <td><State word={word(row)} /></td>
+        <td><State word={jobWord(row)} /></td>
         <td class="number">
           {row.type === 'workflow' ? '–' : `${row.healthy} of ${row.desired}`}
         </td>

@@ -9,6 +9,8 @@
   import { age, count, jobPath, localTimes } from '../lib/words';
   import Hours from '../parts/Hours.svelte';
   import Meter from '../parts/Meter.svelte';
+  import Releases from '../parts/Releases.svelte';
+  import Services from '../parts/Services.svelte';
   import State from '../parts/State.svelte';
   import Table from '../parts/Table.svelte';
 
@@ -18,13 +20,14 @@
   const view = look('project', { project: name });
   const status = $derived(view.problem ? undefined : view.data?.status);
   const used: Partial<Record<Resource, number>> = $derived(view.data?.used ?? {});
+  const isLimited = (quota?: Schemas['QuotaRow']) =>
+    typeof (quota?.guaranteed ?? quota?.max) === 'number';
+  const hasQuota = $derived(Object.values(status?.quota ?? {}).some(isLimited));
   /** CPU and memory, and others that are reserved or limited. */
   const resources = $derived(
     (Object.keys(RESOURCES) as Resource[]).filter((one) => {
       const quota = status && quotaOf(status, one);
-      return (
-        one in used || quota?.reserved || typeof (quota?.guaranteed ?? quota?.max) === 'number'
-      );
+      return one in used || quota?.reserved || isLimited(quota);
     }),
   );
   const listed = $derived(status?.waiting_jobs.reduce((sum, one) => sum + one.replicas, 0) ?? 0);
@@ -38,7 +41,9 @@
     const by = status.created_by && ` by ${status.created_by}`;
     return Object.entries({
       Created: `${age(now.ms, status.created_at)} ago${by}`,
-      Share: `${percent(status.share)} at weight ${status.weight}`,
+      Usage: !hasQuota && `${amount('cpu', used.cpu)} CPU, ${amount('memory', used.memory)} memory`,
+      Share:
+        (hasQuota || status.weight !== 1) && `${percent(status.share)} at weight ${status.weight}`,
       Labels: pairs(status.labels, (key, value) => `${key}=${value}`),
       Members: pairs(status.members, (token, role) => `${token} (${role})`),
       Priority: status.max_priority < 100 && `at most ${status.max_priority}`,
@@ -68,8 +73,11 @@
     <p>{view.problem}. <a href="/ui/projects?project=">All projects</a></p>
   {:else if status}
     {#if status.message}<p class="card warn">▲ {localTimes(status.message)}</p>{/if}
-    <div class="card stack tight">
-      {#if status.description}<p class="about">{status.description}</p>{/if}
+    {#if status.description}<p class="about">{status.description}</p>{/if}
+    <Services project={name} />
+    <Releases project={name} />
+
+    <div class="card">
       <dl class="facts">
         <dt>State</dt>
         <dd>{status.state} for {age(now.ms, status.state_since)}</dd>
@@ -84,70 +92,72 @@
       </dl>
     </div>
 
-    <section class="stack tight">
-      <h2>Quota</h2>
-      <Table
-        label="Quota"
-        rows={resources}
-        id={(one: Resource) => one}
-        empty=""
-        columns={[
-          { title: 'Resource' },
-          { title: 'Used', number: true, wide: true },
-          { title: 'Reserved', number: true },
-          { title: 'Borrowed', number: true, wide: true },
-          { title: 'Guaranteed', number: true },
-          { title: 'Max', number: true },
-          { title: 'Reserved of quota', wide: true },
-        ]}
-      >
-        {#snippet cells(one: Resource)}
-          {@const quota = quotaOf(status, one)}
-          <td>{RESOURCES[one]}</td>
-          <td class="number wide">{amount(one, used[one])}</td>
-          <td class="number" class:bad={isOver(quota)}>{amount(one, quota.reserved)}</td>
-          <td class="number wide">{amount(one, quota.borrowed)}</td>
-          <td class="number">
-            {amount(one, quota.guaranteed_now)}
-            {#if quota.guaranteed_now !== quota.guaranteed}
-              <span class="quiet">of {amount(one, quota.guaranteed)}</span>
-            {/if}
-          </td>
-          <td class="number">{amount(one, quota.max)}</td>
-          <td class="wide meter">
-            <Meter {quota} used={used[one]} />
-            {#if isOver(quota)}<span class="bad">over the max</span>{/if}
-          </td>
-        {/snippet}
-      </Table>
-      {#if resources.some((one) => quotaOf(status, one).borrowed)}
-        <p class="quiet">
-          A replica that does not fit into the guarantee is borrowed as a whole, and can be
-          preempted for the guarantee of another project.
-        </p>
-      {/if}
-    </section>
-
-    <section class="card stack tight" aria-labelledby="waiting">
-      <h2 id="waiting">Waiting</h2>
-      {#each status.waiting_jobs as one (one.job)}
-        <div class="waits">
-          <p>
-            <a href={jobPath({ project: name, job: one.job })}>{one.job}</a>
-            <span class="quiet">
-              {count(one.replicas, 'replica')}, priority {one.priority}, submitted
-              {age(now.ms, one.since)} ago
-            </span>
+    {#if hasQuota}
+      <section class="stack tight">
+        <h2>Quota</h2>
+        <Table
+          label="Quota"
+          rows={resources}
+          id={(one: Resource) => one}
+          empty=""
+          columns={[
+            { title: 'Resource' },
+            { title: 'Used', number: true, wide: true },
+            { title: 'Reserved', number: true },
+            { title: 'Borrowed', number: true, wide: true },
+            { title: 'Guaranteed', number: true },
+            { title: 'Max', number: true },
+            { title: 'Reserved of quota', wide: true },
+          ]}
+        >
+          {#snippet cells(one: Resource)}
+            {@const quota = quotaOf(status, one)}
+            <td>{RESOURCES[one]}</td>
+            <td class="number wide">{amount(one, used[one])}</td>
+            <td class="number" class:bad={isOver(quota)}>{amount(one, quota.reserved)}</td>
+            <td class="number wide">{amount(one, quota.borrowed)}</td>
+            <td class="number">
+              {amount(one, quota.guaranteed_now)}
+              {#if quota.guaranteed_now !== quota.guaranteed}
+                <span class="quiet">of {amount(one, quota.guaranteed)}</span>
+              {/if}
+            </td>
+            <td class="number">{amount(one, quota.max)}</td>
+            <td class="wide meter">
+              <Meter {quota} used={used[one]} />
+              {#if isOver(quota)}<span class="bad">over the max</span>{/if}
+            </td>
+          {/snippet}
+        </Table>
+        {#if resources.some((one) => quotaOf(status, one).borrowed)}
+          <p class="quiet">
+            A replica that does not fit into the guarantee is borrowed as a whole, and can be
+            preempted for the guarantee of another project.
           </p>
-          <p>{localTimes(one.reason)}</p>
-        </div>
-      {:else}
-        <p class="quiet">No job waits.</p>
-      {/each}
-      {#if status.waiting > listed}
-        <p class="quiet">and {count(status.waiting - listed, 'replica')} of other jobs</p>
-      {/if}
-    </section>
+        {/if}
+      </section>
+    {/if}
+
+    {#if status.waiting > 0 || status.waiting_jobs.length > 0}
+      <section class="card stack tight" aria-labelledby="waiting">
+        <h2 id="waiting">Waiting</h2>
+        {#each status.waiting_jobs as one (one.job)}
+          <div class="waits">
+            <p>
+              <a href={jobPath({ project: name, job: one.job })}>{one.job}</a>
+              <span class="quiet">
+                {count(one.replicas, 'replica')}, priority {one.priority}, submitted
+                {age(now.ms, one.since)} ago
+              </span>
+            </p>
+            <p>{localTimes(one.reason)}</p>
+          </div>
+        {/each}
+        {#if status.waiting > listed}
+          <p class="quiet">and {count(status.waiting - listed, 'replica')} of other jobs</p>
+        {/if}
+      </section>
+    {/if}
 
     {#if status.names?.length}
       <section class="stack tight">

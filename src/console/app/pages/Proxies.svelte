@@ -8,6 +8,7 @@
   import ActionButton from '../parts/ActionButton.svelte';
   import Heading from '../parts/Heading.svelte';
   import State from '../parts/State.svelte';
+  import Places from '../parts/Places.svelte';
   import Table from '../parts/Table.svelte';
 
   type ProxyRow = Schemas['ProxyRow'];
@@ -117,7 +118,7 @@
     >
       {#snippet cells(row: Route)}
         <td><a href={jobPath(row)}>{service(row)}</a></td>
-        <td title={row.places.join(', ')}>{row.places.join(', ')}</td>
+        <td title={row.places.join(', ')}><Places places={row.places} urls={row.urls} /></td>
         <td class="number" class:bad={row.ready === 0}>{row.ready}</td>
         <td class="wide">{row.mode}</td>
         <td class="wide" title={row.rules.join(', ')}>{row.rules.join(', ')}</td>

@@ -1,5 +1,6 @@
 <!-- Asks before something is done, and shows the command that does the same. -->
 <script lang="ts">
+  import { onMount } from 'svelte';
   import { message } from '../lib/api';
   import { type Action, type Credential, type Values, talk } from '../lib/ask.svelte';
   import { localTimes } from '../lib/words';
@@ -20,8 +21,12 @@
 
   $effect(() => dialog.showModal());
 
-  async function run(event: SubmitEvent): Promise<void> {
-    event.preventDefault();
+  onMount(() => {
+    if (action.dryRunsAtOnce) void run();
+  });
+
+  async function run(event?: SubmitEvent): Promise<void> {
+    event?.preventDefault();
     works = true;
     problem = '';
     try {

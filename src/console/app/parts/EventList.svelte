@@ -34,7 +34,7 @@
       );
     }
     if (kind === 'backup') return '/ui/volumes';
-    if (kind === 'project' && project) return projectPath(project);
+    if (['project', 'release'].includes(kind) && project) return projectPath(project);
     if (project && job && !path) return range.link(jobPath({ project, job }));
     return node ? range.link(nodePath(node)) : undefined;
   }
@@ -65,7 +65,9 @@
               : event.kind === 'anomaly' && word === 'started'
                 ? 'notice'
                 : word}
-            text={['allocation', 'alert'].includes(event.kind) ? word : `${event.kind} ${word}`}
+            text={['allocation', 'alert', 'release'].includes(event.kind)
+              ? word
+              : `${event.kind} ${word}`}
           />
           <span>
             <span class:quiet={!event.failure}>

@@ -5,7 +5,9 @@
   import { Refused, type Schemas, message, send } from '../lib/api';
   import { talk } from '../lib/ask.svelte';
   import { go } from '../lib/place.svelte';
-  import { count, jobName, jobPath } from '../lib/words';
+  import { submitted } from '../lib/releases';
+  import { session } from '../lib/session.svelte';
+  import { count, jobPath, projectPath } from '../lib/words';
   import Plan from './Plan.svelte';
 
   let { project, text }: { project?: string; text: string } = $props();
@@ -64,12 +66,10 @@
     const done = await ask<Schemas['SubmitReply']>('/v1/jobs');
     const job = done?.jobs[0];
     if (!done || !job) return;
-    talk.say(
-      job.changed
-        ? `${jobName(job)} runs as version ${job.version}`
-        : `${jobName(job)} is as it was`,
-    );
-    go(done.jobs.length > 1 ? '/ui/jobs' : jobPath(job));
+    talk.say(submitted(done, plan?.jobs.flatMap((one) => one.warnings) ?? []));
+    const [release, other] = done.releases ?? [];
+    if (release && !other && session.may('read:project')) go(projectPath(release.project));
+    else go(done.jobs.length > 1 ? '/ui/jobs' : jobPath(job));
   }
 </script>
 

@@ -230,7 +230,7 @@ impl ApplyContext<'_> {
         self.state.put_alloc(alloc);
         self.emit_alloc(id, AllocChange::Placed, &Reason::NONE);
         if let Some(failed) = previous.filter(|previous| previous.status == AllocStatus::Failed) {
-            self.record_reschedule(&failed);
+            self.record_reschedule(&failed, job.runs_alike(failed.version, version.version));
         }
         Some(id)
     }

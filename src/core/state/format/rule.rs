@@ -392,5 +392,7 @@ rules! {
         /// A version records its submission, a rollback waits for no batch job, and the versions
         /// that wait for one are withdrawn when it goes back.
         Migrations,
+        /// Replacing a failed allocation with another version does not count as a restart.
+        RestartsOfOneVersion,
     }
 }

@@ -34,7 +34,7 @@ const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 
 /// A failed scrape, with the path and the port of the job file.
 #[derive(Debug, thiserror::Error)]
-#[error("GET {path} on port {port}: {cause}")]
+#[error("GET {path} on port {}: {cause}", .port.label())]
 pub(super) struct ScrapeError {
     path: String,
     port: PortName,

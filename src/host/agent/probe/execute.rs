@@ -71,6 +71,7 @@ pub(super) async fn run_check(target: &ProbeTarget, check: &HealthCheck) -> Resu
 fn describe_probe(probe: &Probe) -> String {
     match probe {
         Probe::Http { path, .. } => format!("GET {path}"),
+        Probe::Tcp { port: CheckPort::Named(name) } => format!("port {}", name.label()),
         Probe::Tcp { port } => format!("port {port}"),
         Probe::Command { command } => {
             let words = command.join(" ");

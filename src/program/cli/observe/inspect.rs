@@ -41,11 +41,14 @@ pub(crate) fn limits(spec: &Value) -> String {
         let reserved = amounts(task, "resources");
         let limits = amounts(task, "limits");
         if limits.is_empty() {
-            String::new()
-        } else {
-            let text = format!("{name} reserves {reserved}; limits: {limits}");
-            format!("{}\n", printable(&text))
+            return String::new();
         }
+        let text = if reserved.is_empty() {
+            format!("{name} has limits: {limits}")
+        } else {
+            format!("{name} reserves {reserved}; limits: {limits}")
+        };
+        format!("{}\n", printable(&text))
     };
     match spec["tasks"].as_object() {
         Some(tasks) => tasks.iter().map(|(name, task)| line(name, task)).collect(),
@@ -82,5 +85,11 @@ mod tests {
         assert_eq!(limits(&task), format!("Each replica {reserved}"));
         let several = json!({ "tasks": { "web": task, "side": { "resources": { "cpu": 1 } } } });
         assert_eq!(limits(&several), format!("web {reserved}"));
+    }
+
+    #[test]
+    fn limits_without_reservations_are_a_whole_sentence() {
+        let task = json!({ "limits": { "memory": "128Mi" } });
+        assert_eq!(limits(&task), "Each replica has limits: memory 128Mi\n");
     }
 }

@@ -8,3 +8,4 @@ pub(crate) mod reach;
 pub(crate) mod reports;
 mod route_problems;
 pub(crate) mod service;
+mod urls;

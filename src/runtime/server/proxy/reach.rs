@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::reports::{ProxyReports, ReceivedReport};
-use super::route_problems;
+use super::{route_problems, urls};
 use crate::env::fault;
 use crate::limits::PROXY_CONFIRM_MS;
 use crate::model::cluster_network::{HOST_ATTRIBUTE, PROXY_ATTRIBUTE};
@@ -16,8 +16,9 @@ use crate::model::expose::ExposeSpec;
 use crate::model::job::JobSpec;
 use crate::model::name::{GroupName, JobId, PortName};
 use crate::model::node::{Node, NodeState};
-use crate::model::proxy::ProxyStatus;
+use crate::model::proxy::{PortReport, ProxyStatus};
 use crate::model::time::Timestamp;
+use crate::state::certificates::CoveredHosts;
 use crate::state::{Event, State};
 
 /// The number of jobs that one warning names.
@@ -110,6 +111,7 @@ impl ProxyKnowledge {
 pub struct ProxyReach<'s> {
     state: &'s State,
     proxies: Vec<ProxyKnowledge>,
+    certified: CoveredHosts<'s>,
 }
 
 impl<'s> ProxyReach<'s> {
@@ -167,7 +169,7 @@ impl<'s> ProxyReach<'s> {
                 pending: if is_lost { Confirmation::Overdue } else { after(reports.age()) },
             });
         }
-        Self { state, proxies }
+        Self { state, proxies, certified: state.certificates().all().collect() }
     }
 
     fn serving(&self, exposed: &ExposeSpec) -> Vec<&ProxyKnowledge> {
@@ -237,6 +239,13 @@ impl<'s> ProxyReach<'s> {
         let mut proxies = self.serving(exposed);
         proxies.retain(|proxy| proxy.confirmation(job) == Confirmation::Awaited);
         proxies.iter().map(|proxy| proxy.name.clone()).collect()
+    }
+
+    /// The URLs of a port's routes that have a host name, by the route's text.
+    pub fn urls(&self, exposed: &ExposeSpec) -> BTreeMap<String, String> {
+        let reports = self.serving(exposed).into_iter().filter_map(|proxy| proxy.report.as_ref());
+        let ports: Vec<&PortReport> = reports.flat_map(|report| &report.ports).collect();
+        urls::of_routes(exposed, &ports, &self.certified)
     }
 
     /// By proxy, a sentence for each kind of problem with the jobs that run.

@@ -3,6 +3,7 @@
 
 use crate::model::capability::Capability;
 use crate::model::expose::{ExposeSpec, Mode};
+use crate::model::name::PortName;
 use crate::model::proxy::{PortReport, ProxyStatus};
 
 /// A sentence for each problem of `route`, which is `PROJECT/JOB:PORT`. `exposed` may be that of a
@@ -55,9 +56,11 @@ fn needs_port(route: &str, exposed: &ExposeSpec, port: &PortReport) -> bool {
 pub(super) fn unshared(proxy: &ProxyStatus, route: &str) -> Option<String> {
     let replicas = proxy.unshared.get(route)?;
     let (job, port_name) = route.split_once(':')?;
+    let port: PortName = port_name.parse().ok()?;
+    let label = port.label();
     let names: Vec<_> = replicas.iter().map(|index| format!("{job}.{index}")).collect();
     Some(format!(
-        "{}: connections to port {port_name} of {} are no longer reused, after a response with \
+        "{}: connections to port {label} of {} are no longer reused, after a response with \
          wrong framing; fix the program, or set reuse_connections: false",
         proxy.name,
         names.join(", ")

@@ -126,6 +126,25 @@ fn restarts_on_an_older_agent_count_from_format_3_on() {
 }
 
 #[test]
+fn a_new_version_after_a_failure_is_no_restart_from_format_5_on() {
+    for (format, restarts, verb) in [(4, 1, "restarted"), (5, 0, "failed")] {
+        let mut cluster = Cluster::new(1);
+        cluster.apply(Command::RaiseFormat { format });
+        let id = cluster.submit("job: migrate\nimage: shop:1\n");
+        cluster.plan();
+        cluster.report(AllocStatus::Running, Health::Unknown, "");
+        cluster.crash(1, "exit code 3", AllocStatus::Failed);
+        cluster.plan();
+        cluster.submit("job: migrate\nimage: shop:2\n");
+        cluster.plan();
+        assert_eq!(cluster.state.live_of(&id).map(|alloc| alloc.version).max(), Some(2));
+        let status = cluster.status_of(&id);
+        let summary = format!("{verb} once; last: exit code 3 (version 1)");
+        assert_eq!((status.row.restarts, &status.incidents[0].summary), (restarts, &summary));
+    }
+}
+
+#[test]
 fn a_failed_scrape_is_a_warning_while_it_lasts() {
     let (mut cluster, id) = running(3);
     cluster.report_task(AllocStatus::Running, |task| {
