@@ -203,8 +203,9 @@ pub fn seed(plan: &RunOptions) -> Result<SeedOutcome, SeedFailure> {
         (_, 1) => Setup::Tokens,
         _ => Setup::Insecure,
     };
+    let scenario = plan.scenario.or(ShortScenario::instead_of_storm(seed));
     let ran = catch_unwind(AssertUnwindSafe(|| {
-        tracing::subscriber::with_default(subscriber, || match (plan.probe, plan.scenario) {
+        tracing::subscriber::with_default(subscriber, || match (plan.probe, scenario) {
             (Some(probe), _) => probes::run(probe, plan.storm, &trace),
             (None, Some(scenario)) => {
                 let counts = scenario.run(seed, &trace).collect();

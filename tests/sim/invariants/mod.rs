@@ -1,6 +1,7 @@
 //! The invariants, one file each with its reason.
 
 mod agreement;
+pub mod application;
 mod autoscale;
 pub mod backups;
 mod batches;
@@ -48,6 +49,8 @@ pub struct Invariants {
     import: ImportChecker,
     jobs: JobHistory,
     pub alerts: FiredAlerts,
+    /// Only the scenario of releases has it.
+    pub application: Option<application::ApplicationHistory>,
     /// A restore reverts jobs, which their invariants forbid.
     has_restores: bool,
     /// Takes the place of the invariants that need one log, if a disk is rolled back.
@@ -75,6 +78,7 @@ impl Invariants {
             self.entries += 1;
             znodes::check(index, state);
             self.import.check(index, state);
+            self.application.iter_mut().for_each(|history| history.applied(index, state));
         }
         if !self.has_restores {
             self.jobs.applied(index, state);

@@ -3,6 +3,7 @@
 
 mod lasting_fault;
 mod recovery;
+mod releases;
 mod rollback;
 mod volumes;
 
@@ -26,6 +27,7 @@ pub enum ShortScenario {
     Recovery,
     Volumes,
     Backups,
+    Releases,
 }
 
 impl ShortScenario {
@@ -40,6 +42,11 @@ impl ShortScenario {
             .chain(backups)
     }
 
+    /// The one that a seed runs alone, so that CI has it without the time of another storm.
+    pub fn instead_of_storm(seed: u64) -> Option<Self> {
+        (seed % 16 == 9).then_some(Self::Releases)
+    }
+
     /// Runs it; returns the kinds of events that have happened. The seed's remainder chooses the
     /// main kind, so that a few seeds have them all.
     pub fn run(self, seed: u64, trace: &Trace) -> impl Iterator<Item = (String, u64)> + use<> {
@@ -49,6 +56,7 @@ impl ShortScenario {
             Self::Recovery => recovery::run(seed, trace),
             Self::Volumes => volumes::run(seed, trace),
             Self::Backups => volumes::backups::run(trace),
+            Self::Releases => releases::run(trace),
         };
         happened.into_iter().map(|what| (what.to_owned(), 1))
     }
@@ -62,6 +70,7 @@ pub fn expected() -> impl Iterator<Item = &'static str> {
         .chain(recovery::EXPECTED)
         .chain(volumes::EXPECTED)
         .chain(volumes::backups::EXPECTED)
+        .chain(releases::EXPECTED)
 }
 
 /// Starts the servers, and waits until all of them vote.
