@@ -62,6 +62,7 @@ mod projects;
 mod proxy;
 mod registries;
 mod release;
+mod releases;
 mod renamed;
 mod rest;
 mod rollouts;

@@ -2,6 +2,7 @@
 //! this one (`fixtures`, which `make` makes), and a cluster is upgraded a server at a time while
 //! clients go on (`rolling`), also by `orch server upgrade` (`program`).
 
+mod command_lines;
 mod fixtures;
 mod kept;
 mod make;
