@@ -54,7 +54,7 @@ impl S3Refusal {
             | (_, "InvalidRegion" | "InvalidRegionName") => "check --region",
             (401 | 403, "" | "AccessDenied") if is_plain => "check the access key's permissions",
             (407, _) => "check the user and password in HTTP_PROXY",
-            (300..400, _) | (200..300 | 404, "") => "check the URL",
+            (300..=399, _) | (200..=299 | 404, "") => "check the URL",
             _ => return None,
         })
     }
