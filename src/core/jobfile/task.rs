@@ -428,7 +428,7 @@ pub(super) fn text_map(
                         None
                     }
                     // See `templates` and `secrets`.
-                    (Value::Map(_), MapKind::Environment) if !report.is_interpolated => None,
+                    (Value::Map(_), MapKind::Environment) => None,
                     _ => item.text(report, "a string"),
                 };
                 let Some(text) = text else { continue };

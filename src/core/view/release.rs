@@ -105,7 +105,8 @@ pub struct ReleaseRow {
     /// The number of the last release that has undone it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub undone_by: Option<u64>,
-    /// Why it was not undone, although it is atomic and has failed.
+    /// Why it was not undone, although it is atomic and has failed; of an undo, why a job could not
+    /// return.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub undo_refusal: Option<String>,
     /// The jobs that it has changed, and the unchanged ones that were not up yet.

@@ -59,6 +59,11 @@ pub fn row(
         }
         ReleaseStatus::Blocked => failure(&jobs),
         ReleaseStatus::Ended(ReleaseEnd::Succeeded) => String::new(),
+        ReleaseStatus::Ended(ReleaseEnd::Failed)
+            if release.undoes.is_some() && release.undo_refusal.is_some() =>
+        {
+            format!("{cause} could not return to its earlier version")
+        }
         ReleaseStatus::Ended(ReleaseEnd::Failed) => format!("{cause} has failed or was stopped"),
         ReleaseStatus::Ended(ReleaseEnd::Superseded) if release.ended_by.is_some() => {
             format!("{cause} was changed before its end")
@@ -146,14 +151,25 @@ fn job_row(
     let Some(known) = state.job(&id) else { return row };
     row.r#type = Some(known.spec().kind.as_str().to_owned());
     row.version = Some(known.current().version);
-    let is_released =
-        |version: u64| known.version(version).is_some_and(|one| one.submitted_as() == entry.after);
+    let definition_of = |version: u64| known.version(version).map(|one| one.submitted_as());
+    // Until a deferred job has returned, its entry has the definition that is being undone.
+    let deferred = release.deferred.get(name).copied();
+    let after = deferred.map_or(entry.after, |to| definition_of(to).unwrap_or(to));
+    let is_released = |version: u64| definition_of(version) == Some(after);
     for alloc in state.live_of(&id).filter(|alloc| alloc.available()) {
         if is_released(alloc.version) {
             row.healthy_new += 1;
         } else {
             row.healthy_other += 1;
         }
+    }
+    if let Some(to) = deferred {
+        row.message = if status == ReleasedJobStatus::Deploying {
+            format!("returns to version {to} when the jobs that get its routes are up")
+        } else {
+            format!("was not returned to version {to}")
+        };
+        return row;
     }
     match status {
         ReleasedJobStatus::Deploying => {
@@ -252,7 +268,8 @@ pub fn rollback_note(
     let known = state.job(id)?;
     let definition = known.definition();
     let release = state.releases().of_job(id).next()?;
-    let is_in_release = release.jobs.get(&id.name)?.after == definition;
+    let is_in_release =
+        release.jobs.get(&id.name)?.after == definition && !release.deferred.contains_key(&id.name);
     if !is_in_release || known.rollback_target(to)?.submitted_as() == definition {
         return None;
     }
@@ -264,6 +281,7 @@ pub fn rollback_note(
             job.active()
                 && job.spec().is_long_running()
                 && job.definition() == entry.after
+                && !release.deferred.contains_key(name)
                 && earlier.is_none_or(|earlier| earlier.submitted_as() != entry.after)
         });
         if runs_release && other != *id && !release.deleted.contains_key(name) && may_read(&other) {

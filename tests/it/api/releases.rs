@@ -121,3 +121,22 @@ async fn a_rollback_names_the_rest_of_its_release_and_an_undo_returns_that_once(
     assert!(!api.is_running("cache"));
     api.send("POST", path, &[], "").await.problem(409, "conflict");
 }
+
+#[tokio::test]
+async fn a_job_that_keeps_its_routes_in_an_undo_is_not_shown_as_returned() {
+    let api = TestApi::with_application().await;
+    api.release(&json!({ "files": [file("worker", "a:2", HOST)], "removes": ["web"] })).await.ok();
+    api.settle(|_| Some(ready())).await;
+    assert!(!api.is_running("web"));
+    for _ in 0..2 {
+        let key = [("idempotency-key", "k")];
+        let done = api.send("POST", "/v1/releases/2/undo", &key, "").await.ok().value();
+        let deferred = json!({ "job": "worker", "type": "service", "to": 1 });
+        assert!(done["returns"].as_array().unwrap().contains(&deferred), "{done}");
+        assert!(done["warnings"].to_string().contains("worker has not returned yet"), "{done}");
+    }
+    let open = api.get("/v1/releases/3").await.ok().value();
+    let worker = &open["jobs"][1];
+    assert_eq!((&worker["healthy_new"], &worker["healthy_other"]), (&json!(0), &json!(1)));
+    assert_eq!(worker["state"], "deploying");
+}

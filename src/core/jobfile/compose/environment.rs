@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::keys::ServiceNotes;
 use super::service::{ComposeService, MapBuilder, is_empty};
 use crate::loader::env_files;
-use crate::reader::Diagnostics;
+use crate::reader::{Diagnostics, Item};
 use crate::tree::{Entry, Node, Value};
 
 /// Writes both as `environment`. A variable without a value there removes that of a file.
@@ -18,7 +18,12 @@ pub(super) fn write(service: &ComposeService<'_>, job: &mut MapBuilder, report: 
         }
         item => item.map_or(&[][..], |item| item.node.entries()),
     };
-    let is_set = |entry: &&Entry| !matches!(entry.value.value, Value::Null);
+    for entry in own.iter().filter(|entry| matches!(entry.value.value, Value::Map(_))) {
+        let path = format!("{}.{}", service.fields.path_of("environment"), entry.key);
+        let item = Item { node: &entry.value, path };
+        item.invalid(report, "is a map; use a string, or move it to x-orch.environment");
+    }
+    let is_set = |entry: &&Entry| !matches!(entry.value.value, Value::Null | Value::Map(_));
     let mut all: Vec<Entry> = own.iter().filter(is_set).cloned().collect();
     if let Some(item) = given("env_file") {
         let text = |entry: &Entry| match entry.value.value {

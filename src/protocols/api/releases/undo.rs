@@ -81,16 +81,24 @@ pub(super) async fn undo_release(
     // The undo is applied, so that the request must not look refused.
     let state = context.newest().await.map_or(state, |view| view.state);
     reply.release = applied.releases.first().map(|release| release.number);
+    let mut versions =
+        Vec::from_iter(applied.jobs.iter().map(|one| (one.job.clone(), Some(one.version))));
     if let Some(record) = applied.releases.first().and_then(|id| state.releases().get(id)) {
         reply.stops = record.removes.keys().map(ToString::to_string).collect();
+        for name in record.deferred.keys() {
+            versions.push((record.id.job(name), None));
+            reply.warnings.push(format!(
+                "job {name} has not returned yet: it keeps its routes until the jobs that get them \
+                 are up"
+            ));
+        }
     }
-    for one in &applied.jobs {
-        let Some(to) = undone.before(&one.job.name) else { continue };
-        let job = one.job.name.to_string();
-        let version = Some(one.version);
+    for (id, version) in versions {
+        let Some(to) = undone.before(&id.name) else { continue };
+        let job = id.name.to_string();
         if let Some(planned) = reply.returns.iter_mut().find(|planned| planned.job == job) {
             planned.version = version;
-        } else if let Some(known) = state.job(&one.job) {
+        } else if let Some(known) = state.job(&id) {
             let kind = known.spec_of(to).kind.as_str().to_owned();
             reply.returns.push(UndoReturn { job, r#type: kind, to, version });
         }

@@ -5,6 +5,7 @@
 //! for each job that has changed since, whether it is cut off or follows a server that is behind.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use super::reports::{ProxyReports, ReceivedReport};
@@ -111,7 +112,8 @@ impl ProxyKnowledge {
 pub struct ProxyReach<'s> {
     state: &'s State,
     proxies: Vec<ProxyKnowledge>,
-    certified: CoveredHosts<'s>,
+    /// Only URLs need it.
+    certified: OnceLock<CoveredHosts<'s>>,
 }
 
 impl<'s> ProxyReach<'s> {
@@ -169,7 +171,7 @@ impl<'s> ProxyReach<'s> {
                 pending: if is_lost { Confirmation::Overdue } else { after(reports.age()) },
             });
         }
-        Self { state, proxies, certified: state.certificates().all().collect() }
+        Self { state, proxies, certified: OnceLock::new() }
     }
 
     fn serving(&self, exposed: &ExposeSpec) -> Vec<&ProxyKnowledge> {
@@ -245,7 +247,9 @@ impl<'s> ProxyReach<'s> {
     pub fn urls(&self, exposed: &ExposeSpec) -> BTreeMap<String, String> {
         let reports = self.serving(exposed).into_iter().filter_map(|proxy| proxy.report.as_ref());
         let ports: Vec<&PortReport> = reports.flat_map(|report| &report.ports).collect();
-        urls::of_routes(exposed, &ports, &self.certified)
+        let state = self.state;
+        let certified = self.certified.get_or_init(|| state.certificates().all().collect());
+        urls::of_routes(exposed, &ports, certified)
     }
 
     /// By proxy, a sentence for each kind of problem with the jobs that run.

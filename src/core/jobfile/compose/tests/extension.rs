@@ -41,6 +41,17 @@ fn keys_are_merged_with_those_of_compose() {
 }
 
 #[test]
+fn only_the_extension_gives_a_secret_to_a_variable() {
+    let secret = "environment: { X: { secret: s } }";
+    for own in ["[A=1, X=2]", "{ A: 1 }"] {
+        let job = service(&format!("environment: {own}, x-orch: {{ {secret} }}"));
+        assert_eq!(Vec::from_iter(job.tasks[0].environment.keys()), ["A"]);
+        assert!(job.tasks[0].options.secrets.environment.contains_key("X"));
+    }
+    assert!(problems(&with_keys(secret))[0].contains("environment.X: is a map"));
+}
+
+#[test]
 fn only_a_wrong_value_of_a_known_key_is_an_error() {
     for other in ["x-orch: 5", "x-orch: { job: c, image: y, exposed: 1 }"] {
         assert_eq!(service(other), service(""));
