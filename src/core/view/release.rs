@@ -147,6 +147,10 @@ pub struct ReleaseJobRow {
     pub version: Option<u64>,
     /// Where the job stands with the release's definition.
     pub state: ReleaseJobState,
+    /// Whether an undo has not returned it yet, since it keeps its routes until another job is up.
+    /// `after` and `version` are then still those that are undone.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub deferred: bool,
     /// Healthy replicas with the release's definition.
     pub healthy_new: u32,
     /// Healthy replicas with another definition.

@@ -140,6 +140,7 @@ fn job_row(
             ReleasedJobStatus::Stopped => ReleaseJobState::Stopped,
             ReleasedJobStatus::Redefined => ReleaseJobState::Redefined,
         },
+        deferred: release.deferred.contains_key(name),
         healthy_new: 0,
         healthy_other: 0,
         message: String::new(),
