@@ -55,7 +55,8 @@ pub(crate) async fn run(args: ReleaseArgs, context: &Context) -> Outcome {
         ReleaseVerb::Ls { project } => {
             let rows = list(project.name(), context).await?;
             let headers = ["PROJECT", "RELEASE", "STATE", "AGE", "BY", "JOBS", "NOTE"];
-            let nothing = "no releases; orch run makes one of several jobs";
+            let nothing =
+                "no releases; orch run makes one of several jobs, if all servers are upgraded";
             output.rows(&rows, &headers, nothing, |row| cells(row, output))?;
         }
         ReleaseVerb::Status { number, project } => {

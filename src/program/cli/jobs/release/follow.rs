@@ -96,16 +96,38 @@ pub(crate) async fn conclude(
     Ok(ReleaseResult { exit, is_undone: rows.iter().any(|(_, row)| is_undone(row)) })
 }
 
-/// Follows an undo to its end.
+/// Follows an undo to its end. A deferred job gets its version when others are up, so it is waited
+/// for in a later round.
 pub(super) async fn follow(id: &ReleaseId, deadline: WaitDeadline, context: &Context) -> Outcome {
-    let row = read(&mut follower(id)?, id, context).await?;
-    // No batch job runs, and a workflow is never up.
-    let deployed =
-        |job: &&ReleaseJobRow| matches!(job.r#type.as_deref(), Some("service" | "system"));
-    let goals = targets(id, row.jobs.iter().filter(deployed));
-    let mut verdicts = progress::wait(&goals, deadline.remaining(), context).await?;
-    let result = conclude(std::slice::from_ref(id), &goals, &mut verdicts, deadline, context).await;
-    Ok(result?.exit)
+    let mut follower = follower(id)?;
+    loop {
+        let row = read(&mut follower, id, context).await?;
+        let awaits_return = row.state == ReleaseState::Deploying
+            && row.hidden == 0
+            && row.jobs.iter().any(|job| job.deferred)
+            && !deadline.has_passed();
+        if awaits_return && row.jobs.iter().all(|job| job.deferred || is_up(job)) {
+            continue;
+        }
+        let goals = targets(id, row.jobs.iter().filter(|job| is_awaited(job)));
+        let mut verdicts = progress::wait(&goals, deadline.remaining(), context).await?;
+        if !awaits_return || !are_up(&verdicts) {
+            let ids = std::slice::from_ref(id);
+            return Ok(conclude(ids, &goals, &mut verdicts, deadline, context).await?.exit);
+        }
+    }
+}
+
+/// Whether an undo deploys a job. It runs no batch job, but one may still run from before.
+fn is_awaited(job: &ReleaseJobRow) -> bool {
+    match job.r#type.as_deref() {
+        Some("service" | "system") => true,
+        _ => job.state == ReleaseJobState::Deploying,
+    }
+}
+
+fn is_up(job: &ReleaseJobRow) -> bool {
+    job.state == ReleaseJobState::Up
 }
 
 /// Says how to find out what becomes of a release that is not waited for.
@@ -161,8 +183,7 @@ async fn settle(
         if deadline.has_passed() || (!row.undoing && row.state != ReleaseState::Deploying) {
             return Ok(row);
         }
-        let unfinished =
-            Vec::from_iter(row.jobs.iter().filter(|job| job.state != ReleaseJobState::Up));
+        let unfinished = Vec::from_iter(row.jobs.iter().filter(|job| !is_up(job)));
         if row.undoing {
             let title = title(&row.project, row.number);
             follower.show(format!(
@@ -173,6 +194,7 @@ async fn settle(
                 return Ok(row);
             }
             // The removals wait for a job that was restarted, or has crashed, since its verdict.
+            follower.show(headline(&row));
             let goals = targets(id, unfinished.into_iter());
             let verdicts = progress::wait(&goals, deadline.remaining(), context).await?;
             may_succeed = are_up(&verdicts);
@@ -183,13 +205,14 @@ async fn settle(
     }
 }
 
+/// A deferred job is left out, since its version is still the one that is undone.
 fn targets<'r>(id: &ReleaseId, jobs: impl Iterator<Item = &'r ReleaseJobRow>) -> Vec<WaitTarget> {
     let target = |job: &ReleaseJobRow| {
         let name = job.job.parse().ok()?;
         let target = WaitTarget::new(JobId { project: id.project.clone(), name }, job.version?);
         Some(WaitTarget { release: Some(id.clone()), needs_existing: true, ..target })
     };
-    jobs.filter_map(target).collect()
+    jobs.filter(|job| !job.deferred).filter_map(target).collect()
 }
 
 fn are_up(verdicts: &[JobVerdict]) -> bool {
@@ -219,10 +242,12 @@ pub(super) fn retract(row: &ReleaseRow, goals: &[WaitTarget], verdicts: &mut [Jo
 
 /// Whether the command has not done what it was asked, whatever the verdicts of its jobs.
 pub(super) fn is_failure(row: &ReleaseRow, awaits_operator: bool) -> bool {
+    let is_unfinished = has_removal(row, &RemovalState::Pending)
+        || (row.undoes.is_some() && row.state != ReleaseState::Succeeded);
     is_undone(row)
         || row.state == ReleaseState::Failed
         || has_removal(row, &RemovalState::LeftUndone)
-        || (has_removal(row, &RemovalState::Pending) && !awaits_operator)
+        || (is_unfinished && !awaits_operator)
 }
 
 /// The state of a release, which of its jobs run it, its removals, and the way back.
@@ -237,6 +262,10 @@ pub(super) fn summary(id: &ReleaseId, row: &ReleaseRow) -> String {
                 lines.push(format!("{label}: {}", printable(&names)));
             }
         }
+    }
+    for job in row.jobs.iter().filter(|job| job.deferred) {
+        let name = job_name(&row.project, &job.job);
+        lines.push(printable(&format!("{name} has not returned to its earlier version")));
     }
     for removal in &row.removals {
         let name = job_name(&row.project, &removal.job);
@@ -266,9 +295,8 @@ const BOTH: &str = "on both releases";
 const NEITHER: &str = "not up";
 
 fn label_of(job: &ReleaseJobRow) -> &'static str {
-    let is_up = job.state == ReleaseJobState::Up;
     match (job.healthy_new, job.healthy_other) {
-        _ if is_up => NEW,
+        _ if is_up(job) => NEW,
         // A batch job is only up once it has completed.
         _ if job.r#type.as_deref() == Some("batch") => NEITHER,
         (0, 0) => NEITHER,

@@ -123,6 +123,19 @@ fn a_removal_that_was_not_done_is_no_success_unless_a_canary_waits() {
 }
 
 #[test]
+fn an_undo_that_has_not_returned_all_jobs_is_no_success() {
+    let jobs = json!([{
+        "job": "web", "after": 2, "state": "failed", "deferred": true, "healthy_new": 1,
+        "healthy_other": 0, "message": ""
+    }]);
+    let row = release(&json!({"undoes": 3, "state": "superseded", "jobs": jobs}));
+    assert!(is_failure(&row, false));
+    let text = summary(&ReleaseId { project: "shop".parse().unwrap(), number: 4 }, &row);
+    assert!(text.contains("shop/web has not returned"), "{text}");
+    assert!(!is_failure(&release(&json!({"undoes": 3})), false));
+}
+
+#[test]
 fn a_job_of_an_undone_release_is_not_reported_as_up() {
     let goals = ["shop/web", "shop/db"].map(|id| WaitTarget::new(id.parse().unwrap(), 2));
     let mut verdicts = [JobVerdict::Up(String::new()), JobVerdict::Up(String::new())];
