@@ -148,7 +148,7 @@ pub struct ReleaseJobRow {
     /// Where the job stands with the release's definition.
     pub state: ReleaseJobState,
     /// Whether an undo has not returned it yet, since it keeps its routes until another job is up.
-    /// `after` and `version` are then still those that are undone.
+    /// `version` is then still the one that is undone.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub deferred: bool,
     /// Healthy replicas with the release's definition.
