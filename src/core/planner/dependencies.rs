@@ -48,11 +48,23 @@ fn applies(state: &State, job: &Job, needed: &Dependency) -> bool {
         // Otherwise a failed migration would block the way back.
         return false;
     }
+    if outlives(state, job, needed) {
+        return false;
+    }
     match job.plan() {
         // In Marathon, dependencies ordered only what one deployment changed.
         Some(plan) if needed.optional => state.marathon().holder(&needed.job) == Some(plan),
         _ => true,
     }
+}
+
+/// Whether a service that is pruned last needs a batch job or workflow that is gone or has ended.
+/// It still has to restart, but a definition that was never up must not start for this reason.
+fn outlives(state: &State, job: &Job, needed: &Dependency) -> bool {
+    let stable = job.stable.and_then(|stable| job.version(stable));
+    state.job(&needed.job).is_none_or(|other| !other.active() && !other.spec().is_long_running())
+        && stable.is_some_and(|stable| stable.submitted_as() == job.definition())
+        && state.sources().is_leaving(&job.spec().id())
 }
 
 /// Why a dependency will not be met without an operator.

@@ -123,19 +123,105 @@ impl CommitTrial {
         {
             return Ok(SyncPlan { problems: vec![problem], ..std::mem::take(&mut self.plan) });
         }
-        let mut pending = planned.writes;
+        let writes = planned.writes;
         // A diff lists all that `sync --prune` would remove.
         let orphans =
-            if self.reader.is_some() { self.earlier_orphans(&pending) } else { Vec::new() };
-        let added = pending.iter().filter(|write| !self.source.items.contains_key(&write.key));
-        let pruned = pending.iter().filter(|write| is_pruned(write));
-        if self.source.items.len() + added.count() > SOURCE_OWNED_MAX + pruned.count() {
+            if self.reader.is_some() { self.earlier_orphans(&writes) } else { Vec::new() };
+        let added = writes.iter().filter(|write| !self.source.items.contains_key(&write.key));
+        let pruned = writes.iter().filter(|write| is_pruned(write)).count()
+            + self.left_earlier(contents).count();
+        if self.source.items.len() + added.count() > SOURCE_OWNED_MAX + pruned {
             return Err(Problem::too_large(format!(
                 "source {} would own more than {SOURCE_OWNED_MAX} things; divide or prune it",
                 self.id
             )));
         }
         (self.plan.blocked, self.plan.warnings) = (planned.blocked, contents.warnings.clone());
+        let refused = self.try_commit(&before, contents, &writes, cancellation)?;
+        for collision in collisions::find(&before, contents) {
+            if collision.is_applied {
+                self.plan.warnings.insert(0, collision.message);
+            } else {
+                self.plan.problems.push(contents.problem(&collision.key, collision.message));
+            }
+        }
+        if self.plan.blocked && !refused.is_empty() {
+            let sync = self.id.command("sync");
+            let note = format!("more than a third would be pruned; confirm with: {sync} --prune");
+            self.plan.problems.push(note.into());
+        }
+        self.warn_of_unused_data(&before, contents);
+        self.warn_of_references();
+        let shown = self.plan.writes.iter().chain(&orphans);
+        let rows = shown.filter_map(|write| self.row(&before, contents, write));
+        Ok(SyncPlan { rows: rows.collect(), ..std::mem::take(&mut self.plan) })
+    }
+
+    /// What earlier commits have left to be pruned last, unless this one has it again.
+    fn left_earlier(&self, contents: &CommitContents) -> impl Iterator<Item = &ItemKey> {
+        self.source.leaving.keys().filter(move |key| !contents.positions.contains_key(*key))
+    }
+
+    /// Tries the writes, and returns those that are refused. If what is pruned last may be the cause,
+    /// it prunes that with the sync instead: first only what the refusals point to, and then all.
+    fn try_commit(
+        &mut self,
+        before: &State,
+        contents: &CommitContents,
+        writes: &[ItemWrite],
+        cancellation: &Cancellation,
+    ) -> Result<Vec<ItemWrite>, Problem> {
+        let mut refused = self.try_writes(before, contents, writes.to_vec(), cancellation)?;
+        let Some(problem) = self.plan.problems.first() else { return Ok(refused) };
+        let why = problem.message.clone();
+        let new = writes.iter().filter(|write| matches!(write.action, WriteAction::Leave(_)));
+        let leaving = new.map(|write| &write.key).chain(self.left_earlier(contents));
+        let leaving = BTreeSet::from_iter(leaving.cloned());
+        let mut suspects = leaving.clone();
+        suspects.retain(|key| refused.iter().any(|write| self.may_block(before, key, write)));
+        let mut attempts = vec![suspects, leaving];
+        attempts.dedup();
+        attempts.retain(|early| !early.is_empty());
+        for early in attempts {
+            let mut changed = writes.to_vec();
+            changed.retain(|write| !early.contains(&write.key));
+            let prune = |key: &ItemKey| ItemWrite::removal(key.clone(), WriteAction::Prune);
+            changed.extend(early.iter().rev().map(prune));
+            self.state = before.clone();
+            self.plan.writes.clear();
+            self.plan.unscanned.clear();
+            self.plan.warnings.clone_from(&contents.warnings);
+            refused = self.try_writes(before, contents, changed, cancellation)?;
+            if self.plan.problems.is_empty() {
+                let warning =
+                    |key| format!("{key} is pruned at once, or the commit would fail: {why}");
+                self.plan.warnings.splice(..0, early.iter().rev().map(warning));
+                break;
+            }
+        }
+        Ok(refused)
+    }
+
+    /// Whether something that leaves is a likely cause for the refusal of a write.
+    fn may_block(&self, before: &State, leaving: &ItemKey, refused: &ItemWrite) -> bool {
+        let WriteAction::Put(content) = &refused.action else { return false };
+        match (before.item_content(&self.id, leaving), content) {
+            (Some(ItemContent::Job(spec)), ItemContent::Variable { key, .. }) => {
+                before.reads_variable(&spec, key)
+            }
+            (Some(ItemContent::Rules(_)), ItemContent::Rules(_)) => true,
+            _ => false,
+        }
+    }
+
+    /// Makes the writes on the copy, and returns those that are refused.
+    fn try_writes(
+        &mut self,
+        before: &State,
+        contents: &CommitContents,
+        mut pending: Vec<ItemWrite>,
+        cancellation: &Cancellation,
+    ) -> Result<Vec<ItemWrite>, Problem> {
         for _ in 0..ROUNDS {
             self.plan.problems.clear();
             for mut write in std::mem::take(&mut pending) {
@@ -153,26 +239,10 @@ impl CommitTrial {
             }
         }
         self.try_last_removals(contents);
-        if let Some((key, message)) = networks::first_change(&before, &self.id, &self.plan.writes) {
+        if let Some((key, message)) = networks::first_change(before, &self.id, &self.plan.writes) {
             self.plan.problems.push(contents.problem(key, message));
         }
-        for collision in collisions::find(&before, contents) {
-            if collision.is_applied {
-                self.plan.warnings.insert(0, collision.message);
-            } else {
-                self.plan.problems.push(contents.problem(&collision.key, collision.message));
-            }
-        }
-        if self.plan.blocked && !pending.is_empty() {
-            let sync = self.id.command("sync");
-            let note = format!("more than a third would be pruned; confirm with: {sync} --prune");
-            self.plan.problems.push(note.into());
-        }
-        self.warn_of_unused_data(&before, contents);
-        self.warn_of_references();
-        let shown = self.plan.writes.iter().chain(&orphans);
-        let rows = shown.filter_map(|write| self.row(&before, contents, write));
-        Ok(SyncPlan { rows: rows.collect(), ..std::mem::take(&mut self.plan) })
+        Ok(pending)
     }
 
     /// Brings the copy to the end of the commit, so that a removal that would be refused then is a
@@ -271,7 +341,7 @@ impl CommitTrial {
             return self.apply(Command::SubmitJob { spec: spec.clone(), if_version: None });
         }
         let write = ItemWrite::put(ItemContent::Job(spec.clone()));
-        Ok(self.state.try_item_write(&self.id, &write)?)
+        Ok(self.state.try_item_write(&self.id, &write, self.now)?)
     }
 
     fn try_write(&mut self, write: &mut ItemWrite) -> Result<(), Problem> {
@@ -292,7 +362,7 @@ impl CommitTrial {
             return Ok(());
         }
         if matches!(write.action, WriteAction::Leave(_)) {
-            return Ok(self.state.try_item_write(&self.id, write)?);
+            return Ok(self.state.try_item_write(&self.id, write, self.now)?);
         }
         let Some(mut command) = write.command(&self.state, &self.id) else { return Ok(()) };
         if let Command::ChangeVariable(change) = &mut command {
@@ -455,10 +525,12 @@ fn fields(content: ItemContent) -> Value {
 mod tests {
     use super::*;
     use crate::jobfile::{Format, read};
+    use crate::model::certificate::RawBytes;
+    use crate::model::source::SourceSpec;
+    use crate::state::sources::SourceAction;
 
-    #[test]
-    fn a_refused_job_has_its_file_and_line() {
-        let mut trial = CommitTrial {
+    fn trial() -> CommitTrial {
+        CommitTrial {
             state: State::default(),
             now: Timestamp(1),
             id: SourceId::parse_relative(&Default::default(), "git").unwrap(),
@@ -466,7 +538,54 @@ mod tests {
             caller: Caller::internal(None, Vec::new()),
             reader: None,
             plan: SyncPlan::default(),
-        };
+        }
+    }
+
+    /// The variable `level`, a service that reads it if `has_old`, and others.
+    fn commit(level: &[u8], has_old: bool) -> CommitContents {
+        let mut contents = CommitContents::default();
+        let key = (Layer::Project(Default::default()), "level".parse().unwrap());
+        let value = RawBytes(level.to_vec());
+        let variable = ItemContent::Variable { key, value, json: false, locked: false };
+        contents.add(variable, "values.yaml".into(), 1);
+        let old = ["web, environment: { LEVEL: { var: level } }", "worker"];
+        let count = if has_old { old.len() } else { 0 };
+        for keys in ["a", "b", "c", "d"].iter().chain(&old[..count]) {
+            let text = format!("{{ job: {keys}, image: x, replicas: 0 }}");
+            let spec = read(&text, Format::Yaml).unwrap().remove(0);
+            contents.add(ItemContent::Job(spec.into()), "jobs.yaml".into(), 1);
+        }
+        contents
+    }
+
+    #[test]
+    fn only_the_service_that_would_make_a_commit_fail_is_pruned_at_once() {
+        let mut trial = trial();
+        trial.apply(Command::RaiseFormat { format: 5 }).unwrap();
+        let spec = SourceSpec { prune: true, ..SourceSpec::default() };
+        trial.apply(SourceAction::Put(spec.into()).on(&trial.id)).unwrap();
+        for write in &commit(b"info", true).wanted {
+            trial.state.try_item_write(&trial.id, write, trial.now).unwrap();
+        }
+        for name in ["web", "worker"] {
+            let job = trial.state.job(&name.parse().unwrap()).unwrap();
+            let latest = trial.state.latest_deployment(job).unwrap().clone();
+            if latest.active() {
+                trial.apply(Command::CompleteDeployment { deployment: latest.id }).unwrap();
+            }
+        }
+        trial.source = trial.state.sources().get(&trial.id).unwrap().clone();
+        // No environment can have this value.
+        let plan = trial.run(&commit(b"a\0", false), &Cancellation::default()).unwrap();
+        assert!(plan.problems.is_empty(), "{:?}", plan.problems);
+        let actions = Vec::from_iter(plan.writes.iter().map(|write| &write.action));
+        assert_eq!(actions[..2], [&WriteAction::Leave(None), &WriteAction::Prune]);
+        assert!(plan.warnings[0].starts_with("job web is pruned at once"), "{:?}", plan.warnings);
+    }
+
+    #[test]
+    fn a_refused_job_has_its_file_and_line() {
+        let mut trial = trial();
         trial.apply(Command::RaiseFormat { format: 3 }).unwrap();
         let mut contents = CommitContents::default();
         for (line, text) in [(1, "job: a\nimage: x"), (4, "job: b\nimage: x\nproject: other")] {

@@ -36,6 +36,13 @@ pub(super) fn first_change<'a>(
     let mut members = BTreeMap::<ClusterName, BTreeSet<String>>::new();
     let mut change = None;
     for (job_id, job) in state.jobs_of(&id.project).filter(|(_, job)| job.active()) {
+        let is_pruned = |write: &ItemWrite| {
+            write.action == WriteAction::Prune && write.key.job_name() == Some(&job_id.name)
+        };
+        if state.sources().is_leaving(job_id) && writes.iter().any(is_pruned) {
+            // An earlier commit has asked for its stop.
+            continue;
+        }
         for (name, key, old) in networks(job.spec()) {
             let Some(&(item, new)) = wanted.get(&name) else { continue };
             let scope = (new.cluster != old.cluster).then_some("scope");

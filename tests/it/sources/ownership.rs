@@ -109,6 +109,27 @@ fn a_renamed_service_and_its_variable_stay_until_the_successor_is_healthy() {
 }
 
 #[test]
+fn a_service_of_a_separate_application_is_pruned_last() {
+    // Without a node, no replica becomes healthy.
+    let shop = Fixture::new(Cluster::start(1));
+    let commit = |name: &str, scale: u32| {
+        let all = [("a", 0), ("b", 0), (name, scale)]
+            .map(|(name, scale)| format!("  {name}: {{ image: 'app:1', scale: {scale} }}\n"));
+        let file = format!("services:\n{}", all.concat());
+        shop.git.commit(name, &[("wiki/compose.yaml", file.as_str())]);
+    };
+    commit("web", 0);
+    shop.put("shop", "--prune --separate");
+    shop.wait_for("shop", "health", |status| status["health"] == "healthy");
+    commit("site", 1);
+    contains(&shop.push("deploying")["message"], "pruning of wiki-web waits");
+    assert_ne!(shop.job("wiki-web")["state"], "stopped");
+    commit("site", 0);
+    shop.push("synced");
+    assert_eq!(shop.job("wiki-web")["state"], "stopped");
+}
+
+#[test]
 fn writing_a_variable_of_a_source_warns() {
     let shop = Fixture::new(Cluster::start(1));
     shop.git.commit("Variables", &[("variables.yaml", "variables: { level: info }")]);

@@ -6,6 +6,7 @@ use crate::jobfile::{Format, read};
 use crate::model::allocation::{AllocStatus, Desired};
 use crate::model::job::JobSpec;
 use crate::model::node::NodeState;
+use crate::model::source::ItemKey;
 use crate::model::time::Timestamp;
 use crate::model::volume::VolumeId;
 use crate::sources::{
@@ -208,6 +209,15 @@ fn a_job_that_a_commit_may_have_renamed_waits_for_the_old_one() {
         state.data_node(&id("new"), &spec, 0).map(|node| node.unwrap().to_string())
     };
     assert!(matches!(node(&state), Err(VolumeWait::InUse { .. })));
+    // A job that is pruned last would wait for the new one, so only its stop is waited for.
+    let mut leaving = state.clone();
+    let key = ItemKey::Job(id("old").name);
+    let leave = SyncStep::Write(1, vec![ItemWrite::removal(key, WriteAction::Leave(None))]);
+    let leave = SourceAction::Step(SyncFence { term: 1, epoch }, leave).on(&previews::parent());
+    apply(&mut leaving, [Command::RaiseFormat { format: 5 }, leave]);
+    assert!(!matches!(node(&leaving), Err(VolumeWait::InUse { .. })));
+    apply(&mut leaving, [Command::StopJob { job: id("old"), purge: false }]);
+    assert!(matches!(node(&leaving), Err(VolumeWait::InUse { .. })));
     // The commit has both.
     apply(&mut state, [sources::changes(epoch).remove(4)]);
     assert_eq!(node(&state), Ok("n1".to_owned()));

@@ -9,7 +9,7 @@ use crate::model::name::{JobId, JobName};
 use crate::model::release::RemovalCause;
 use crate::model::source::{ItemKey, SourceId};
 use crate::model::time::Timestamp;
-use crate::{ApplyContext, Command, Rejected, State, cost};
+use crate::{ApplyContext, Command, Rejected, Stamp, State, cost};
 
 impl Source {
     /// The jobs that leave, also those that are stopped already.
@@ -67,9 +67,18 @@ impl State {
     ///
     /// # Errors
     /// The write is refused.
-    pub fn try_item_write(&mut self, id: &SourceId, write: &ItemWrite) -> Result<(), Rejected> {
-        let stamp = self.last;
-        ApplyContext::new(self, stamp).write_item(id, write)
+    pub fn try_item_write(
+        &mut self,
+        id: &SourceId,
+        write: &ItemWrite,
+        now: Timestamp,
+    ) -> Result<(), Rejected> {
+        let stamp = Stamp { index: self.last.index + 1, at: now.max(self.last.at) };
+        self.last = stamp;
+        let mut context = ApplyContext::new(self, stamp);
+        context.write_item(id, write)?;
+        context.follow_up();
+        self.apply_to_completion(stamp, &Command::Continue.into()).reply.map(drop)
     }
 }
 

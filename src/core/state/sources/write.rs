@@ -227,9 +227,12 @@ impl ApplyContext<'_> {
             } else {
                 self.execute(&command)?;
             }
+            // A sync that prunes it at once gives the cause in its warnings.
+            let is_last = was_leaving
+                && self.state.sources.get(id).is_some_and(|one| one.running().is_none());
             let cause = match write.action {
                 WriteAction::Leave(cause) => cause,
-                _ => was_leaving.then_some(RemovalCause::Replaced),
+                _ => is_last.then_some(RemovalCause::Replaced),
             };
             if let (Command::StopJob { .. }, Some(cause)) = (&command, cause) {
                 let message = format!("stopped {key}, because {}", cause.in_words());

@@ -3,6 +3,7 @@
 use super::*;
 use crate::dependencies::waits_for;
 use crate::model::allocation::AllocStatus;
+use crate::model::preview::PreviewOrigin;
 use crate::model::project::SettingsPatch;
 use crate::model::quota::Measure;
 use crate::model::source::ItemKey;
@@ -172,6 +173,37 @@ fn turning_pruning_off_keeps_what_was_about_to_leave() {
     let late = vec![ItemWrite::removal(key, WriteAction::Prune)];
     assert!(f.step(SyncStep::Write(f.source().last_sync(), late)).is_err());
     assert!(f.job("web").active());
+}
+
+#[test]
+fn a_service_that_leaves_restarts_without_its_migration_unless_its_version_waited_for_that() {
+    let web = "{ job: web, image: x, replicas: 1, depends_on: { migrate: completed } }";
+    for (image, waits) in [("image: x", false), ("image: new", true)] {
+        let mut f = Fixture::serving(&[web]);
+        let others = ["{ job: d, image: x, replicas: 0 }", "{ job: e, image: x, replicas: 0 }"];
+        f.commit("2", &[&web.replace("image: x", image), MIGRATE, others[0], others[1]]);
+        f.commit("3", &[&site(), others[0], others[1]]);
+        assert!(f.job("migrate").stopped && f.job("web").active());
+        f.apply(Command::RestartJob { job: "web".parse().unwrap() }).unwrap();
+        assert_eq!(waits_for(&f.state, f.job("web")).is_some(), waits);
+    }
+}
+
+#[test]
+fn a_preview_prunes_last_too_and_needs_no_confirmation() {
+    let f = Fixture::serving(&[WEB]);
+    let origin = PreviewOrigin {
+        parent: f.id.clone(),
+        branch: "pr/1".into(),
+        domain: "pr.example".into(),
+        schedules: false,
+    };
+    let spec = SourceSpec { prune: true, preview_of: Some(origin), ..SourceSpec::default() };
+    let source = Source { spec: spec.into(), ..(*f.source()).clone() };
+    let site = ItemContent::Job(read(&site(), Format::Yaml).unwrap().remove(0).into());
+    let planned = changes(&f.state, &f.id, &source, "2", &[ItemWrite::put(site)]);
+    let actions = Vec::from_iter(planned.writes.into_iter().map(|write| write.action));
+    assert!(actions[..3].iter().all(|action| *action == WriteAction::Leave(None)), "{actions:?}");
 }
 
 #[test]
