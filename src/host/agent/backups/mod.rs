@@ -144,8 +144,7 @@ impl AgentSession {
         project: String,
     ) -> Result<VolumeOperation, SessionFailure> {
         let EngineAccess { docker, owner, tasks, .. } = self.engine().await?;
-        let output = self.output.clone();
-        let clock = self.clock.clone();
+        let Self { output, clock, .. } = self.clone();
         Ok(VolumeOperation { docker, owner, name, project, tasks, output, clock })
     }
 }
