@@ -8,8 +8,8 @@ use super::links::{self, Links};
 use super::load::{normalize_path, texts};
 use super::merge::as_map;
 use super::{
-    Application, Build, ComposeOptions, SecretValue, command, defaults, network, normalize_name,
-    selection, service, spread,
+    Application, Build, ComposeOptions, SecretValue, command, defaults, extension, network,
+    normalize_name, selection, service,
 };
 use crate::job;
 use crate::limits::JOB_FILE_DOCUMENTS_MAX;
