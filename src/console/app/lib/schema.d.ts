@@ -675,6 +675,20 @@ export interface components {
              */
             total: number;
         };
+        /** @description A volume that was read while it was in use, and whose snapshot may be torn. */
+        BackupChangedRow: {
+            /**
+             * Format: int64
+             * @description The number of files that changed, appeared or vanished; null if the agent can't check that.
+             */
+            count?: number | null;
+            /** @description The volume's node. */
+            node: string;
+            /** @description The first of their paths. */
+            paths: string[];
+            /** @description The volume's name in the engine. */
+            volume: string;
+        };
         /** @description A volume that has lost most of its data. Its last full snapshot does not expire. */
         BackupLossRow: {
             /**
@@ -695,6 +709,18 @@ export interface components {
             snapshot_at: components["schemas"]["Time"];
             /** @description The volume's name in the engine. */
             volume: string;
+        };
+        /** @description The expired snapshots that a run has removed. */
+        BackupRemovedRow: {
+            /**
+             * Format: int64
+             * @description The number of snapshots.
+             */
+            count: number;
+            /** @description The time of the newest one. */
+            newest_at: components["schemas"]["Time"];
+            /** @description The time of the oldest one. */
+            oldest_at: components["schemas"]["Time"];
         };
         /** @description A restore from a backup that has begun. */
         BackupRestoreStarted: components["schemas"]["OperationRow"] & {
@@ -719,6 +745,10 @@ export interface components {
         };
         /** @description A backup. */
         BackupRow: {
+            /** @description The caller that has last put the backup with its password; none if that is not known. */
+            author?: string | null;
+            /** @description The warnings about other clusters and held snapshots; each is in `warnings` too. */
+            expiry_warnings?: string[];
             last_success_at?: components["schemas"]["Time"] | null;
             /** @description The volumes that have lost most of their data; each is in `warnings` too. */
             losses?: components["schemas"]["BackupLossRow"][];
@@ -751,6 +781,8 @@ export interface components {
              * @description The size of the saved data, in bytes.
              */
             bytes: number;
+            /** @description The first of the live volumes whose snapshots may be torn. */
+            changed?: components["schemas"]["BackupChangedRow"][];
             ended_at?: components["schemas"]["Time"] | null;
             /** @description The run's first errors. */
             errors: string[];
@@ -764,6 +796,7 @@ export interface components {
              * @description The longest pause of a job, in milliseconds.
              */
             pause_ms: number;
+            removed?: components["schemas"]["BackupRemovedRow"] | null;
             /**
              * Format: int64
              * @description The number of copies of volumes that the run has saved, or 1 for the cluster.
@@ -801,6 +834,11 @@ export interface components {
                 [key: string]: string;
             };
             /**
+             * @description The longest duration of a job's command in `before` [default: `timeout`].
+             * @default null
+             */
+            before_timeout: string | null;
+            /**
              * @description Whether to save the cluster's state and keyring, and no volumes.
              * @default false
              */
@@ -816,6 +854,11 @@ export interface components {
              */
             every: string | null;
             /**
+             * @description The volumes that are left out.
+             * @default []
+             */
+            exclude_volumes: string[];
+            /**
              * @description How long snapshots are kept [default: 14d].
              * @default null
              */
@@ -827,10 +870,34 @@ export interface components {
              */
             keep_last: number | null;
             /**
+             * Format: int32
+             * @description For how many months with snapshots the last one of each is kept; needs format 5.
+             * @default null
+             */
+            keep_monthly: number | null;
+            /**
+             * Format: int32
+             * @description For how many weeks with snapshots the last one of each is kept; needs format 5.
+             * @default null
+             */
+            keep_weekly: number | null;
+            /**
+             * Format: int32
+             * @description For how many years with snapshots the last one of each is kept; needs format 5.
+             * @default null
+             */
+            keep_yearly: number | null;
+            /**
              * @description Whether to read volumes while they are in use, without a local copy or a pause.
              * @default false
              */
             live: boolean;
+            /**
+             * @description The volumes that are read in that way, each into a snapshot of its own. With
+             *     `all_projects`, a name can be `PROJECT/NAME`.
+             * @default []
+             */
+            live_volumes: string[];
             /**
              * @description The longest pause of a job [default: 30s].
              * @default null
@@ -871,6 +938,8 @@ export interface components {
              * @description The size of the snapshot's contents, in bytes.
              */
             bytes: number;
+            /** @description The ID of the cluster that has made the snapshot; absent if an agent before 0.5.0 has. */
+            cluster_id?: string | null;
             /** @description The names of the snapshot's volumes, or `cluster`. */
             contents: string[];
             /** @description Whether the snapshot is of a copy that was reset or removed, or of another cluster. */
@@ -879,6 +948,10 @@ export interface components {
             host: string;
             /** @description The first digits of the snapshot's ID, as restic shows them. */
             id: string;
+            /** @description Whether files changed while a live run read them. Agents before 0.5.0 don't record that. */
+            may_be_torn?: boolean;
+            /** @description In a backup's list, whether that is this cluster. */
+            own?: boolean;
         };
         /** @description The snapshots in a backup's repository. */
         BackupSnapshots: {
@@ -894,7 +967,7 @@ export interface components {
          * @description The state of a backup.
          * @enum {string}
          */
-        BackupState: "pending" | "running" | "paused" | "failed" | "late" | "succeeded";
+        BackupState: "pending" | "running" | "paused" | "suspended" | "failed" | "late" | "succeeded";
         /** @description The copy of a volume that a backup saves. */
         BackupVolumeRow: {
             last_backup_at?: components["schemas"]["Time"] | null;
@@ -911,9 +984,17 @@ export interface components {
         BackupWritten: {
             /**
              * Format: int64
+             * @description After a `PUT`, the number of snapshots that a run would expire now, and that stay until
+             *     `accept_expiry`; absent if it is not known.
+             */
+            held_snapshots?: number | null;
+            /**
+             * Format: int64
              * @description The ID of the run that has begun.
              */
             run?: number | null;
+            /** @description After a `PUT`, the warnings about its retention. */
+            warnings?: string[];
         };
         /** @description The holder of a role. */
         BindingRow: {
@@ -1644,7 +1725,7 @@ export interface components {
          * @description What an event is about.
          * @enum {string}
          */
-        EventRowKind: "job" | "deployment" | "allocation" | "run" | "node" | "variable" | "secret" | "project" | "policy" | "access" | "alert" | "anomaly" | "pool" | "source" | "volume" | "backup" | "marathon" | "time" | "restored";
+        EventRowKind: "job" | "deployment" | "allocation" | "run" | "node" | "variable" | "secret" | "project" | "policy" | "access" | "alert" | "anomaly" | "pool" | "source" | "volume" | "backup" | "release" | "marathon" | "time" | "restored";
         /**
          * @description The state that an event reports for an allocation or a node.
          * @enum {string}
@@ -1706,6 +1787,10 @@ export interface components {
             problems?: string[];
             /** @description The keys of the rules that apply to the port, such as `auth`. */
             rules?: string[];
+            /** @description The URLs of the places that have a host name, by place, while a proxy serves them. */
+            urls?: {
+                [key: string]: string;
+            };
         };
         /** @description The last failure of a replica. */
         Failure: {
@@ -2102,7 +2187,10 @@ export interface components {
              * @description The job's current version.
              */
             version: number;
-            /** @description Warnings about what the change means for the job's volumes. */
+            /**
+             * @description Warnings about what the change means for the job's volumes, and for the other jobs of its
+             *     release.
+             */
             warnings?: string[];
         };
         /** @description A job in a list. */
@@ -3401,6 +3489,10 @@ export interface components {
         Page_BackupRow: {
             /** @description The rows, in the list's order. */
             items: {
+                /** @description The caller that has last put the backup with its password; none if that is not known. */
+                author?: string | null;
+                /** @description The warnings about other clusters and held snapshots; each is in `warnings` too. */
+                expiry_warnings?: string[];
                 last_success_at?: components["schemas"]["Time"] | null;
                 /** @description The volumes that have lost most of their data; each is in `warnings` too. */
                 losses?: components["schemas"]["BackupLossRow"][];
@@ -4071,11 +4163,64 @@ export interface components {
             next_cursor?: string | null;
         };
         /** @description One page of a list. */
+        Page_ReleaseRow: {
+            /** @description The rows, in the list's order. */
+            items: {
+                /** @description The time of the submission. */
+                at: components["schemas"]["Time"];
+                /** @description Whether the failure of one job undoes the others. */
+                atomic: boolean;
+                /** @description The caller that has made it. */
+                by: string;
+                /**
+                 * Format: int64
+                 * @description The number of its jobs that are left out, since the caller may not read them.
+                 */
+                hidden: number;
+                /** @description The jobs that it has changed, and the unchanged ones that were not up yet. */
+                jobs: components["schemas"]["ReleaseJobRow"][];
+                /** @description The reason for the state, in one line; may be empty. */
+                message: string;
+                /**
+                 * Format: int64
+                 * @description The release's number in its project.
+                 */
+                number: number;
+                /** @description The owning project. */
+                project: string;
+                /** @description The jobs that leave with it. */
+                removals: components["schemas"]["RemovalRow"][];
+                /** @description `deploying` or `blocked` while it is open; then `succeeded`, `failed` or `superseded`. */
+                state: components["schemas"]["ReleaseState"];
+                /**
+                 * @description Why it was not undone, although it is atomic and has failed; of an undo, why a job could not
+                 *     return.
+                 */
+                undo_refusal?: string | null;
+                /**
+                 * Format: int64
+                 * @description The number of the release that it undoes.
+                 */
+                undoes?: number | null;
+                /** @description Whether it is about to be undone, because it is atomic and one of its jobs has failed. */
+                undoing: boolean;
+                /**
+                 * Format: int64
+                 * @description The number of the last release that has undone it.
+                 */
+                undone_by?: number | null;
+            }[];
+            /** @description The `?cursor=` of the next page; absent on the last page. */
+            next_cursor?: string | null;
+        };
+        /** @description One page of a list. */
         Page_Revision: {
             /** @description The rows, in the list's order. */
             items: {
                 /** @description The time when the revision was written. */
                 at: components["schemas"]["Time"];
+                /** @description After a rollback, the deployments that bring the value to jobs; absent if there are none. */
+                deployments?: components["schemas"]["ValueDeployments"];
                 /**
                  * Format: int64
                  * @description The index of the write that created the revision.
@@ -4140,6 +4285,10 @@ export interface components {
                 ready: number;
                 /** @description The job-file keys of the rules that the route uses, for example `rate_limit`. */
                 rules: string[];
+                /** @description The URLs of the places that have a host name, by place, while a proxy serves them. */
+                urls?: {
+                    [key: string]: string;
+                };
             }[];
             /** @description The `?cursor=` of the next page; absent on the last page. */
             next_cursor?: string | null;
@@ -4386,6 +4535,26 @@ export interface components {
                 work_error?: string | null;
                 /** @description Whether batch jobs or runs of `commit` are under way, other than at a gate. */
                 working?: boolean;
+            }[];
+            /** @description The `?cursor=` of the next page; absent on the last page. */
+            next_cursor?: string | null;
+        };
+        /** @description One page of a list. */
+        Page_StandingOrderRow: {
+            /** @description The rows, in the list's order. */
+            items: {
+                /** @description The order's author; none if it was put before release 0.5.0, or without a token. */
+                author?: string | null;
+                /** @description What the author has lost since, in words. */
+                loss?: string | null;
+                /** @description The order's kind and name, in words. */
+                order: string;
+                /** @description The order's project; none if it belongs to the cluster. */
+                project?: string | null;
+                /** @description Whether that loss suspends the order. */
+                suspended: boolean;
+                /** @description The command that makes its caller the order's author. */
+                takeover: string;
             }[];
             /** @description The `?cursor=` of the next page; absent on the last page. */
             next_cursor?: string | null;
@@ -4808,6 +4977,19 @@ export interface components {
              */
             to?: string | null;
         };
+        /** @description The paused work of one kind. */
+        PausedWork: {
+            kind: components["schemas"]["PausedWorkKind"];
+            /** @description The kind and its first names, in words. */
+            message: string;
+            /** @description The names of the paused objects; empty for a kind without names. */
+            names: string[];
+        };
+        /**
+         * @description A kind of work that acts on the outside.
+         * @enum {string}
+         */
+        PausedWorkKind: "receivers" | "backups" | "pools" | "sources" | "workflows" | "batch_jobs" | "zk_migrations" | "certificates" | "exports";
         /** @description The image that an image name resolved to in a version. */
         PinnedImage: {
             /** @description Whether the image's `HEALTHCHECK` is run. */
@@ -4841,6 +5023,17 @@ export interface components {
             };
             /** @description The allocation that it would replace. */
             replaces?: string | null;
+        };
+        /** @description A job that a release would stop. */
+        PlannedRemoval: {
+            /** @description Whether it would stop before the other jobs are up. */
+            early: boolean;
+            /** @description The job's name in its project. */
+            job: string;
+            /** @description When it would stop, and why, for example `would stop when the other jobs are up`. */
+            message: string;
+            /** @description The owning project. */
+            project: string;
         };
         /** @description An allocation that would be stopped. */
         PlannedStop: {
@@ -5393,6 +5586,8 @@ export interface components {
             password?: string | null;
             /** @description S3's secret access key. */
             secret_access_key?: string | null;
+            /** @description The session token of a temporary access key. Runs fail once it has expired. */
+            session_token?: string | null;
             /** @description The backup's settings. */
             settings: components["schemas"]["BackupSettings"];
         };
@@ -5725,7 +5920,7 @@ export interface components {
          * @description Whether notifications reach a receiver.
          * @enum {string}
          */
-        ReceiverState: "unused" | "healthy" | "failing";
+        ReceiverState: "unused" | "healthy" | "failing" | "paused";
         /**
          * @description The type of a receiver of notifications.
          * @enum {string}
@@ -5848,6 +6043,157 @@ export interface components {
              */
             versions: number;
         };
+        /** @description A job file of a release. */
+        ReleaseFile: {
+            /** @description `application/yaml`, `application/json` or `application/toml` [default: detected]. */
+            content_type?: string | null;
+            /** @description The file's name in messages. */
+            name: string;
+            /** @description The file's contents. */
+            text: string;
+        };
+        /** @description A job of a release. */
+        ReleaseJobRow: {
+            /**
+             * Format: int64
+             * @description The version that first had the definition which the release has given the job.
+             */
+            after: number;
+            /**
+             * Format: int64
+             * @description The version to which an undo returns; absent if the job was new or stopped.
+             */
+            before?: number | null;
+            blocked_by?: components["schemas"]["BlockingJob"] | null;
+            /**
+             * @description Whether an undo has not returned it yet, since it keeps its routes until another job is up.
+             *     `version` is then still the one that is undone.
+             */
+            deferred?: boolean;
+            /**
+             * Format: int32
+             * @description Healthy replicas with the release's definition.
+             */
+            healthy_new: number;
+            /**
+             * Format: int32
+             * @description Healthy replicas with another definition.
+             */
+            healthy_other: number;
+            /** @description The job's name in the release's project. */
+            job: string;
+            /** @description What the job waits for, or why it has failed, in one line; may be empty. */
+            message: string;
+            /** @description Where the job stands with the release's definition. */
+            state: components["schemas"]["ReleaseJobState"];
+            /** @description The job's type; absent if it was deleted. */
+            type?: string | null;
+            /**
+             * Format: int64
+             * @description The job's current version; absent if it was deleted.
+             */
+            version?: number | null;
+        };
+        /**
+         * @description Where a job stands with the definition of a release. A batch job is `up` once it has
+         *     completed. A job is `reverted` if it has gone back by itself, and `redefined` if a caller or
+         *     an undo has given it another definition.
+         * @enum {string}
+         */
+        ReleaseJobState: "up" | "deploying" | "failed" | "reverted" | "stopped" | "redefined";
+        /** @description What submitting a release would change. */
+        ReleasePlan: {
+            /** @description The plans of the jobs, in the order of the files. */
+            jobs: components["schemas"]["JobPlan"][];
+            /** @description The jobs that would be stopped. */
+            removals: components["schemas"]["PlannedRemoval"][];
+        };
+        /** @description The job files of a release, and the jobs that leave with it. */
+        ReleaseRequest: {
+            /** @description Whether the failure of one job undoes the others. */
+            atomic?: boolean;
+            /** @description The job files; at least one. */
+            files: components["schemas"]["ReleaseFile"][];
+            /**
+             * @description Whether to resolve image names again, at their registry, and replace the replicas whose
+             *     image has changed.
+             */
+            pull?: boolean;
+            /** @description The jobs to stop once the others are up, as `PROJECT/JOB`, or `JOB` in the project `default`. */
+            removes?: string[];
+        };
+        /** @description A release, with where its jobs stand now. */
+        ReleaseRow: {
+            /** @description The time of the submission. */
+            at: components["schemas"]["Time"];
+            /** @description Whether the failure of one job undoes the others. */
+            atomic: boolean;
+            /** @description The caller that has made it. */
+            by: string;
+            /**
+             * Format: int64
+             * @description The number of its jobs that are left out, since the caller may not read them.
+             */
+            hidden: number;
+            /** @description The jobs that it has changed, and the unchanged ones that were not up yet. */
+            jobs: components["schemas"]["ReleaseJobRow"][];
+            /** @description The reason for the state, in one line; may be empty. */
+            message: string;
+            /**
+             * Format: int64
+             * @description The release's number in its project.
+             */
+            number: number;
+            /** @description The owning project. */
+            project: string;
+            /** @description The jobs that leave with it. */
+            removals: components["schemas"]["RemovalRow"][];
+            /** @description `deploying` or `blocked` while it is open; then `succeeded`, `failed` or `superseded`. */
+            state: components["schemas"]["ReleaseState"];
+            /**
+             * @description Why it was not undone, although it is atomic and has failed; of an undo, why a job could not
+             *     return.
+             */
+            undo_refusal?: string | null;
+            /**
+             * Format: int64
+             * @description The number of the release that it undoes.
+             */
+            undoes?: number | null;
+            /** @description Whether it is about to be undone, because it is atomic and one of its jobs has failed. */
+            undoing: boolean;
+            /**
+             * Format: int64
+             * @description The number of the last release that has undone it.
+             */
+            undone_by?: number | null;
+        };
+        /**
+         * @description The state of a release. It is `blocked` while a job has failed or waits for an operator; a
+         *     retry can still make it succeed. It is `superseded` if a job was redefined before its end.
+         * @enum {string}
+         */
+        ReleaseState: "deploying" | "blocked" | "succeeded" | "failed" | "superseded";
+        /** @description A job that leaves with a release. */
+        RemovalRow: {
+            /**
+             * @description Why it was stopped: `replaced` or `never_up`; or before its successors were up, for their
+             *     `port`, `volume`, `host_path`, `device`, `host_name`, `quota` or `capacity`.
+             */
+            cause?: string | null;
+            /** @description The job's name in the release's project. */
+            job: string;
+            /** @description The state in words, with the remedy for a removal that was left undone. */
+            message: string;
+            /** @description Whether the release has stopped the job. */
+            state: components["schemas"]["RemovalState"];
+        };
+        /**
+         * @description The state of a removal. It is `left_undone` if the release has ended and the job still runs,
+         *     and `cancelled` if the job was submitted again or stopped by other means, or after an undo.
+         * @enum {string}
+         */
+        RemovalState: "pending" | "stopped" | "left_undone" | "cancelled";
         /** @description New CPU and memory for tasks of a job. */
         ResizeRequest: {
             if_created_at?: components["schemas"]["Time"] | null;
@@ -5902,8 +6248,19 @@ export interface components {
             /** @description The volume's name in the engine, or in a job's file. */
             volume: string;
         };
+        /** @description What restores have paused, until `POST /v1/snapshot/resume`. */
+        RestorePauseStatus: {
+            /** @description The paused work, by kind; empty if nothing is paused. */
+            items: components["schemas"]["PausedWork"][];
+            /** @description The reason for the pause, as a clause; empty if nothing is paused. */
+            message: string;
+            /** @description Whether the cluster is a rehearsal, in which a new agent resumes nothing. */
+            rehearsal: boolean;
+        };
         /** @description What a restore would do, apart from ZooKeeper's tree. */
         RestorePlan: {
+            /** @description What is paused after the restore. */
+            paused?: components["schemas"]["RestorePauseStatus"];
             /**
              * Format: int64
              * @description The number of topics that stay as they are now.
@@ -5926,6 +6283,8 @@ export interface components {
             index: number;
             /** @description The secrets that no key of this cluster opens. */
             lost_secrets?: string[];
+            /** @description What is paused after the restore. */
+            paused?: components["schemas"]["RestorePauseStatus"];
             /** @description Warnings about topics that the restore has left as they are, although the snapshot differs. */
             warnings?: string[];
             /**
@@ -5960,6 +6319,8 @@ export interface components {
         Revision: {
             /** @description The time when the revision was written. */
             at: components["schemas"]["Time"];
+            /** @description After a rollback, the deployments that bring the value to jobs; absent if there are none. */
+            deployments?: components["schemas"]["ValueDeployments"];
             /**
              * Format: int64
              * @description The index of the write that created the revision.
@@ -6038,6 +6399,10 @@ export interface components {
             ready: number;
             /** @description The job-file keys of the rules that the route uses, for example `rate_limit`. */
             rules: string[];
+            /** @description The URLs of the places that have a host name, by place, while a proxy serves them. */
+            urls?: {
+                [key: string]: string;
+            };
         };
         /** @description A rule file that was stored or tested. */
         RuleFileReport: {
@@ -6243,6 +6608,8 @@ export interface components {
         SecretWritten: {
             /** @description Whether the write has created a new version. */
             changed: boolean;
+            /** @description The deployments that bring the value to jobs; absent if there are none. */
+            deployments?: components["schemas"]["ValueDeployments"];
             /** @description The jobs whose replicas are replaced. */
             restarted: string[];
             /** @description The jobs whose replicas get a signal. */
@@ -6650,6 +7017,21 @@ export interface components {
             /** @description The step; empty for all. */
             step: string;
         };
+        /** @description A setting that goes on acting for its author, such as a backup, a receiver or a webhook. */
+        StandingOrderRow: {
+            /** @description The order's author; none if it was put before release 0.5.0, or without a token. */
+            author?: string | null;
+            /** @description What the author has lost since, in words. */
+            loss?: string | null;
+            /** @description The order's kind and name, in words. */
+            order: string;
+            /** @description The order's project; none if it belongs to the cluster. */
+            project?: string | null;
+            /** @description Whether that loss suspends the order. */
+            suspended: boolean;
+            /** @description The command that makes its caller the order's author. */
+            takeover: string;
+        };
         /** @description A request to start a backfill. */
         StartBackfill: {
             /** @description The first day or time, in the zone of the schedule, for example `2026-06-01`. */
@@ -6746,6 +7128,13 @@ export interface components {
         SubmitReply: {
             /** @description The jobs, one per document of the job file, in order. */
             jobs: components["schemas"]["SubmittedJob"][];
+            /**
+             * @description The release of each project. There is none for a single job, if nothing is left to do, or if
+             *     the jobs were submitted one by one.
+             */
+            releases?: components["schemas"]["SubmittedRelease"][];
+            /** @description The jobs that leave and were stopped at once, since the others were submitted one by one. */
+            stopped?: string[];
         };
         /** @description A submitted job. */
         SubmittedJob: {
@@ -6767,6 +7156,18 @@ export interface components {
             version: number;
             /** @description Warnings, for example that no node fits the job. */
             warnings: string[];
+        };
+        /** @description The release that a submission has made or continues. */
+        SubmittedRelease: {
+            /** @description Whether the submission has made it; otherwise an earlier one of the same jobs has. */
+            created: boolean;
+            /**
+             * Format: int64
+             * @description The release's number in its project.
+             */
+            number: number;
+            /** @description The owning project. */
+            project: string;
         };
         /** @description A subscription of a topic. */
         SubscriptionRow: {
@@ -7201,6 +7602,62 @@ export interface components {
             /** @description The reason why the node did not answer. */
             reason: string;
         };
+        /** @description What an undo has changed, or would change. */
+        UndoReply: {
+            /** @description What an undo does not return, in words: data and secrets. */
+            note: string;
+            /** @description The owning project. */
+            project: string;
+            /**
+             * Format: int64
+             * @description The number of the new release; absent in a dry run.
+             */
+            release?: number | null;
+            /** @description The jobs that return to an earlier version. */
+            returns: components["schemas"]["UndoReturn"][];
+            /** @description The jobs that the release has added, which stop when the others are up. */
+            stops: string[];
+            /** @description The jobs that have their earlier definition already. */
+            unchanged: string[];
+            /**
+             * Format: int64
+             * @description The number of the release that is undone.
+             */
+            undoes: number;
+            /** @description Warnings, for example about a secret that has changed since. */
+            warnings: string[];
+        };
+        /** @description A request to undo a release. */
+        UndoRequest: {
+            /**
+             * @description Whether to only return what would change.
+             * @default false
+             */
+            dry_run: boolean;
+            /**
+             * @description The names of the release's jobs that stay as they are.
+             * @default []
+             */
+            except: string[];
+        };
+        /** @description A job that returns to an earlier version. */
+        UndoReturn: {
+            /** @description The job's name in the release's project. */
+            job: string;
+            /**
+             * Format: int64
+             * @description The version to which it returns.
+             */
+            to: number;
+            /** @description The job's type. A `batch` job gets its earlier definition without a run. */
+            type: string;
+            /**
+             * Format: int64
+             * @description The new version, which has the definition of `to`; absent in a dry run, and if the job keeps
+             *     its routes until another one can take them.
+             */
+            version?: number | null;
+        };
         /** @description Why replicas of a job are not placed. */
         Unplaced: {
             /** @description The explanation in one sentence. */
@@ -7280,6 +7737,33 @@ export interface components {
              */
             memory: number;
         };
+        /** @description The deployment that brings a written value to one job. */
+        ValueDeployment: {
+            /** @description The job's name. */
+            job: string;
+            /** @description The job's project. */
+            project: string;
+            /**
+             * @description Whether this request has started the deployment; otherwise an earlier change of a value has,
+             *     and it is still in progress or has failed.
+             */
+            restarted: boolean;
+            /**
+             * Format: int64
+             * @description The version of the job that is deployed.
+             */
+            version: number;
+        };
+        /** @description The deployments that bring a written value to the jobs that use it. */
+        ValueDeployments: {
+            /**
+             * Format: int64
+             * @description The number of other jobs.
+             */
+            hidden: number;
+            /** @description The jobs that the caller may read. */
+            jobs: components["schemas"]["ValueDeployment"][];
+        };
         /** @description A variable in a list, without its value. */
         VariableRow: {
             /** @description The job, if the variable belongs to one. */
@@ -7312,6 +7796,8 @@ export interface components {
         };
         /** @description The result of writing a variable. */
         VariableWritten: {
+            /** @description The deployments that bring the value to jobs; absent if there are none. */
+            deployments?: components["schemas"]["ValueDeployments"];
             /**
              * Format: int64
              * @description The index of this write, for the next `?if_index=`.
