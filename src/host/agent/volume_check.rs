@@ -12,7 +12,7 @@ mod scan;
 pub(crate) use self::probe::{DiskLayout, ProbeMoment, VolumeProbe};
 pub(crate) use self::records::DirectoryRecords;
 pub(crate) use self::scan::{
-    KERNEL_TYPES, RECOVERED_FILES, directory_key, has_files, is_reachable, mounts_in,
+    KERNEL_TYPES, MountEntry, RECOVERED_FILES, directory_key, has_files, is_reachable, mounts_in,
 };
 use super::launch_spec::{LaunchSpec, TaskOwner};
 use super::runtime::{Runtime, RuntimeError};

@@ -154,7 +154,7 @@ fn a_process_waits_for_the_disk_to_which_its_files_were_moved() {
     has_starts(4);
 
     // An overlay is a disk too, although programs also mount those for themselves.
-    shell.run(&format!("orch stop db --wait; orch volume ls; mkdir lower {volume}/sub")).ok();
+    shell.run(&format!("orch stop db --wait; mkdir lower {volume}/sub")).ok();
     let store = tempfile::tempdir().unwrap();
     let _store = SmallDisk::mount(store.path(), "1m");
     let store = store.path().display();

@@ -109,6 +109,9 @@ pub(super) struct TaskJob {
     pub(super) scope: Option<(TaskGroups, CgroupLimits)>,
     #[serde(default)]
     pub(super) bounds: ProcessBounds,
+    /// The names of its volumes; none from agents up to release 0.4.
+    #[serde(default)]
+    pub(super) volumes: Option<Vec<String>>,
 }
 
 /// The running process.

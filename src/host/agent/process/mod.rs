@@ -18,6 +18,7 @@ mod inherited;
 mod init;
 mod launcher;
 pub(super) mod log;
+mod mounts;
 mod pause;
 mod pid;
 mod runtime;

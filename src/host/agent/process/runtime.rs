@@ -136,6 +136,7 @@ impl ProcessRuntime {
             });
             (cgroups, None)
         };
+        let volumes = spec.volumes.iter().filter_map(|mount| spec.volume_of(mount, None));
         Ok(TaskJob {
             key: order.key.clone(),
             owner: order.owner.clone(),
@@ -154,6 +155,7 @@ impl ProcessRuntime {
             cgroups,
             scope,
             bounds: ProcessBounds::of(&spec.options),
+            volumes: Some(volumes.map(|volume| volume.name).collect()),
         })
     }
 
@@ -592,7 +594,7 @@ impl Runtime for ProcessRuntime {
         name: &'a str,
         sizes: bool,
     ) -> RuntimeFuture<'a, Vec<EngineVolume>> {
-        async move { self.volumes.list(name, sizes).await.map_err(failed) }.boxed()
+        async move { self.volumes.list(&self.dir, name, sizes).await.map_err(failed) }.boxed()
     }
 
     fn start<'a>(&'a self, order: &'a LaunchSpec, _: Option<&'a str>) -> RuntimeFuture<'a, String> {

@@ -8,11 +8,12 @@ use std::path::{Path, PathBuf};
 use parking_lot::Mutex;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
+use super::mounts::may_be_of_task;
 use super::{remove_tree, size_of};
 use crate::agent::launch_spec::TaskOwner;
 use crate::agent::runtime::RuntimeFuture;
 use crate::agent::sandbox::create_dir;
-use crate::agent::volume_check::{DirectoryRecords, directory_key};
+use crate::agent::volume_check::{DirectoryRecords, MountEntry, directory_key};
 use crate::agent::volume_staging;
 use crate::agent::volume_store::{VolumeDirectory, VolumeStore, blocking, check_removable};
 use crate::archive::volume_directory;
@@ -112,15 +113,23 @@ impl ProcessVolumes {
         Ok(())
     }
 
-    /// The volume with this name; all if it is empty.
-    pub(super) async fn list(&self, name: &str, sizes: bool) -> io::Result<Vec<EngineVolume>> {
+    /// The volume with this name; all if it is empty. `tasks` has the directories of the tasks.
+    pub(super) async fn list(
+        &self,
+        tasks: &Path,
+        name: &str,
+        sizes: bool,
+    ) -> io::Result<Vec<EngineVolume>> {
         let volumes = self.clone();
         let name = name.to_owned();
         let mut listed = tokio::task::spawn_blocking(move || volumes.read(&name, sizes)).await??;
         let records = DirectoryRecords::new(self.0.parent().unwrap_or(&self.0), Offload::Threads);
         for volume in &mut listed {
             let directory = self.path(&volume.name);
-            records.identify(volume, directory, true).await?;
+            let tasks = tasks.to_owned();
+            let path = directory.clone();
+            let of_task = move |mount: &MountEntry| may_be_of_task(mount, &tasks, &path);
+            records.identify(volume, directory, true, of_task).await?;
         }
         Ok(listed)
     }

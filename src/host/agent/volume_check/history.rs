@@ -183,9 +183,17 @@ impl DirectoryHistory {
         self.versions.is_empty() && self.marks == MarkRecord::default() && !self.has_unread_mounts
     }
 
-    /// Whether it is known that no task has had the volume since its last listing.
-    pub(super) fn is_idle(&self) -> bool {
-        self.versions.last().is_some_and(|current| !current.is_in_use)
+    /// The paths that have another directory than in the version whose files the current one lacks.
+    pub(super) fn replaced_paths(&self, label: &VolumeIdentity) -> Vec<&str> {
+        let (Some(current), Some(index)) = (self.current(label), self.with_data(label)) else {
+            return Vec::new();
+        };
+        let known = &self.versions[index].directories;
+        let replaced = current
+            .directories
+            .iter()
+            .filter(|(path, now)| known.get(*path).is_none_or(|last| last.key != now.key));
+        replaced.map(|(path, _)| path.as_str()).collect()
     }
 
     /// The directories that a scan has to include.
@@ -482,6 +490,16 @@ mod tests {
         assert_eq!(identities(&[mounted, "=top+ pg=A", "=top+"]), "aba");
         assert_eq!(identities(&["=top+", "=top pg=new", "=top+ pg=A+"]), "aba");
         assert_eq!(identities(&["=top+", "=top+ share=new", "=top+ share=A"]), "aaa");
+    }
+
+    #[test]
+    fn the_directory_whose_disk_is_missing_is_named() {
+        let label = VolumeIdentity::assigned("data");
+        let mut history = DirectoryHistory::default();
+        observe(&mut history, "=top+ pg=disk+ wal=disk2+");
+        assert!(history.replaced_paths(&label).is_empty());
+        observe(&mut history, "=top+ pg=A wal=disk2+");
+        assert_eq!(history.replaced_paths(&label), ["pg"]);
     }
 
     #[test]

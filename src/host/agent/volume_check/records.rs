@@ -11,7 +11,7 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use super::history::DirectoryHistory;
 use super::probe::{DiskLayout, ProbeMoment, VolumeProbe};
-use super::scan::{MountedBy, global_key, has_entry_before, scan};
+use super::scan::{MountEntry, global_key, has_entry_before, scan};
 use crate::agent::locks::{self, LockKey};
 use crate::env::Offload;
 use crate::env::disk::{replace, sync_directory};
@@ -89,7 +89,8 @@ impl DirectoryRecords {
     }
 
     /// Gives a listed volume the identity of its directory, or the last one if that is out of reach.
-    /// Only with `may_record` does a volume get its first record.
+    /// Only with `may_record` does a volume get its first record. `may_be_of_task` says whether a
+    /// task may have made a mount for its own run; it may block.
     ///
     /// # Errors
     /// Its record can't be read, so that an emptied directory could pass for the data.
@@ -98,30 +99,32 @@ impl DirectoryRecords {
         volume: &mut EngineVolume,
         directory: PathBuf,
         may_record: bool,
+        may_be_of_task: impl Fn(&MountEntry) -> bool + Send + 'static,
     ) -> io::Result<()> {
         let id = VolumeId { name: volume.name.clone(), is_process: volume.process };
         let label = VolumeIdentity(volume.identity.clone());
         let scanned_label = label.clone();
         // A move may have exchanged the directory, and not yet have recorded that.
         let is_staged = !volume.staged.is_empty();
-        let is_process = volume.process;
         let observe = move |history: &mut DirectoryHistory| {
-            let mounted_by = if is_process && !history.is_idle() {
-                MountedBy::OperatorOrTask
-            } else {
-                MountedBy::Operator
-            };
             if !is_staged
                 && (may_record || !history.is_empty())
-                && let Ok(found) = scan(&directory, &history.paths(), mounted_by)
+                && let Ok(found) = scan(&directory, &history.paths(), may_be_of_task)
             {
                 if let Ok(store) = global_key(directory.ancestors().nth(2).unwrap_or(&directory)) {
                     history.observe_store(store);
                 }
+                let was_whole = history.replaced_paths(&scanned_label).is_empty();
                 // Files that can't be read, as those of a rootless engine, are not known to be new.
                 history.observe(&scanned_label, found, |path, time| {
                     has_entry_before(&directory.join(path), time).unwrap_or(true)
                 });
+                if was_whole {
+                    for path in history.replaced_paths(&scanned_label) {
+                        let path = directory.join(path);
+                        tracing::warn!("the disk of {} may not be mounted", path.display());
+                    }
+                }
             }
         };
         let history = self.change(&id, observe).await?;
@@ -234,7 +237,10 @@ mod tests {
         let mut volume =
             EngineVolume { name: "db".into(), identity: LABEL.into(), ..EngineVolume::default() };
         let records = DirectoryRecords::new(dir, Offload::Inline);
-        records.identify(&mut volume, dir.join("db/_data"), may_record).await.map(|()| volume)
+        records
+            .identify(&mut volume, dir.join("db/_data"), may_record, |_| false)
+            .await
+            .map(|()| volume)
     }
 
     #[tokio::test]
@@ -310,7 +316,7 @@ mod tests {
 
         let records = DirectoryRecords::new(dir, Offload::Inline);
         volume.staged.push(crate::rpc::v1::StagedCopy::default());
-        records.identify(&mut volume, data, true).await.unwrap();
+        records.identify(&mut volume, data, true, |_| false).await.unwrap();
         assert_eq!(volume.identity, LABEL);
         records.accept_replacement(&VolumeId { name: "db".into(), is_process: false }).await;
         assert_eq!(listed(dir, true).await.unwrap().identity, LABEL);

@@ -17,8 +17,9 @@ pub(super) const TOP: &str = "";
 const ENTRIES_SEARCHED: usize = 4096;
 /// The types of file systems that never have a volume's data.
 pub(crate) const KERNEL_TYPES: [&str; 4] = ["proc", "sysfs", "devtmpfs", "devpts"];
+const FUSE_TYPE: &str = "fuse";
 /// The types of file systems that an operator mounts as disks, and programs for their own run.
-const AMBIGUOUS_TYPES: [&str; 3] = ["overlay", "fuse", "squashfs"];
+const AMBIGUOUS_TYPES: [&str; 3] = ["overlay", FUSE_TYPE, "squashfs"];
 const MEMORY_TYPE: &str = "tmpfs";
 /// What `fsck` has recovered does not show that a disk is the one with the data.
 pub(crate) const RECOVERED_FILES: &str = "lost+found";
@@ -55,12 +56,24 @@ pub(crate) struct MountEntry {
     upper: Option<PathBuf>,
 }
 
-/// Who may have mounted the file systems in a volume that no scan has found before.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum MountedBy {
-    /// No process has the volume, and what a container mounts does not reach the host.
-    Operator,
-    OperatorOrTask,
+impl MountEntry {
+    /// Whether it works only while a process serves it.
+    pub(crate) fn is_fuse(&self) -> bool {
+        self.kind == FUSE_TYPE
+    }
+
+    /// Whether it is an overlay that stores its changes below a directory.
+    pub(crate) fn is_stored_in(&self, directory: &Path) -> bool {
+        self.upper.as_ref().is_some_and(|upper| upper.starts_with(directory))
+    }
+
+    /// Whether it is still mounted, and answers. FUSE caches the facts of a directory, but not
+    /// those of the file system.
+    fn is_working(&self) -> bool {
+        let device = |path: &Path| path.metadata().ok().map(|facts| facts.dev());
+        rustix::fs::statvfs(&self.point).is_ok()
+            && device(&self.point) != self.point.parent().and_then(device)
+    }
 }
 
 /// The file systems at or below a path that has no links.
@@ -149,7 +162,7 @@ pub(super) fn has_entry_before(directory: &Path, time: Duration) -> io::Result<b
 
 /// Whether the agent can scan a volume's directory.
 pub(crate) fn is_reachable(path: &Path) -> bool {
-    scan(path, &BTreeSet::new(), MountedBy::OperatorOrTask).is_ok()
+    scan(path, &BTreeSet::new(), |_| true).is_ok()
 }
 
 /// Like [`directory_key`], but also among file systems: the top directories of two new ones can have
@@ -162,13 +175,14 @@ pub(super) fn global_key(path: &Path) -> io::Result<String> {
 }
 
 /// The volume's own directory, the disks in it, and those of the `known` directories that exist.
+/// `may_be_of_task` says whether a task may have made a mount for its own run.
 ///
 /// # Errors
 /// The agent can't reach them, as in a container or without root.
 pub(super) fn scan(
     path: &Path,
     known: &BTreeSet<String>,
-    mounted_by: MountedBy,
+    may_be_of_task: impl Fn(&MountEntry) -> bool,
 ) -> io::Result<DirectoryMap> {
     let top = match path.canonicalize() {
         // The disk that is missing may be that of the parent, or the target of a link.
@@ -183,12 +197,15 @@ pub(super) fn scan(
     let mut roots = BTreeSet::from([TOP.to_owned()]);
     let mut in_memory = BTreeSet::new();
     let mounts = mounts_in(Path::new("/"))?;
-    for MountEntry { point, kind, upper } in &mounts {
+    // The second question covers a task that has started, and mounted it again, since the first.
+    let is_of_operator =
+        |mount: &MountEntry| !may_be_of_task(mount) && mount.is_working() && !may_be_of_task(mount);
+    for mount in &mounts {
+        let MountEntry { point, kind, .. } = mount;
         let Some(relative) = point.strip_prefix(&top).ok().and_then(Path::to_str) else { continue };
         let is_disk = if AMBIGUOUS_TYPES.contains(&kind.as_str()) {
             // The data of such an overlay is in the volume, also if a crashed task has left it.
-            let is_stored_inside = upper.as_ref().is_some_and(|upper| upper.starts_with(&top));
-            !is_stored_inside && (mounted_by == MountedBy::Operator || known.contains(relative))
+            !mount.is_stored_in(&top) && (known.contains(relative) || is_of_operator(mount))
         } else {
             !KERNEL_TYPES.contains(&kind.as_str())
         };

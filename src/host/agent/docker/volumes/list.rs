@@ -182,10 +182,11 @@ impl Docker {
         let records = DirectoryRecords::new(&self.settings.data_dir, Offload::Threads);
         // Volumes of other programs need no record. Those of early releases have no labels.
         let may_record = is_requested || volume.cluster_id != 0 || volume.mounted;
+        // What a container mounts does not reach the host.
+        let identify = records.identify(volume, directory, may_record, |_| false);
         let identified = if is_requested {
-            Ok(records.identify(volume, directory, may_record).await)
+            Ok(identify.await)
         } else {
-            let identify = records.identify(volume, directory, may_record);
             tokio::time::timeout(DIRECTORY_TIMEOUT, identify).await
         };
         let Ok(identified) = identified else {
