@@ -26,8 +26,8 @@ use crate::model::source::{SourceEvent, SourceId};
 use crate::model::time::Timestamp;
 
 /// Why something does not start in a rehearsal, as a clause.
-pub const REHEARSAL_WAIT: &str =
-    "paused, since the cluster is a rehearsal; end that with: orch snapshot resume";
+pub const REHEARSAL_WAIT: &str = "paused, since the cluster is a rehearsal; only if the original \
+     cluster is gone for good, end that with: orch snapshot resume";
 
 /// An object that acts on the outside.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -25,7 +25,10 @@ impl StandingOrderRow {
     pub fn warning(&self) -> Option<String> {
         let Self { order, takeover, .. } = self;
         let loss = self.loss.as_ref()?;
-        let effect = if self.suspended { "is suspended" } else { "is still in effect" };
-        Some(format!("{order} {effect}: {loss}; remove it, or take it over: {takeover}"))
+        Some(if self.suspended {
+            format!("{order} is suspended: {loss}; check it, then take it over: {takeover}")
+        } else {
+            format!("{order} is still in effect: {loss}; remove it, or take it over: {takeover}")
+        })
     }
 }

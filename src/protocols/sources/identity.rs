@@ -42,8 +42,8 @@ pub(super) fn maker_loss(
 ) -> Option<String> {
     let by = &spec.put_by;
     let why = match state.source_loss(id, spec, now)? {
-        // The token may also have expired, since only its name is known.
-        AuthorLoss::Revoked if spec.maker.is_none() => {
+        // The token may also have expired, if only its name is known, or gone with its server.
+        AuthorLoss::Revoked if spec.maker.as_ref().is_none_or(|it| it.is_server_admin_token()) => {
             format!("token {by}, which has put it, no longer exists")
         }
         loss => loss.describe(by),

@@ -165,7 +165,12 @@ fn warnings(state: &State, plan: &BackupPlan, sources: &[BackupSource]) -> Vec<S
         }),
     );
     if spec.scope == BackupScope::AllProjects && sources.is_empty() {
-        all.push("there is no named volume to save yet".to_owned());
+        let why = if in_scope.is_empty() {
+            "there is no named volume to save yet"
+        } else {
+            "all volumes are excluded, so nothing is saved"
+        };
+        all.push(why.to_owned());
     }
     let jobs: Vec<_> = match spec.scope {
         BackupScope::AllProjects if spec.volumes.is_empty() => state.jobs().collect(),

@@ -12,7 +12,9 @@ pub fn row(state: &State, order: &StandingOrder, now: Timestamp) -> StandingOrde
     StandingOrderRow {
         order: order.to_string(),
         project: order.project().map(ToString::to_string),
-        loss: loss.zip(author.as_ref()).map(|(loss, author)| loss.describe(author)),
+        loss: loss
+            .zip(author.as_ref())
+            .map(|(loss, author)| state.describe_loss(order, loss, author)),
         author,
         suspended: loss.is_some() && state.is_suspended_by_loss(order),
         takeover: order.takeover_command(),

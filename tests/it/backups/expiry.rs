@@ -81,11 +81,24 @@ fn a_history_has_a_predecessor_until_its_successor_began_and_no_rehearsal() {
     ] {
         let all = written_by(clusters);
         let saved_at = saved_at.map(|at| ("a".to_owned(), Timestamp(at))).into_iter().collect();
-        let lineage =
-            SnapshotLineage { cluster: 1, former: former.into_iter().collect(), saved_at };
+        let former = former.into_iter().collect();
+        let lineage = SnapshotLineage { cluster: 1, former, saved_at, ..Default::default() };
         let history = String::from_iter(lineage.history(&all).into_iter().map(|one| one.id));
         assert_eq!(history, expected, "{clusters}");
         assert_eq!(!lineage.warnings(&all, &|_| true).is_empty(), warns, "{clusters}");
+    }
+}
+
+#[test]
+fn a_later_snapshot_without_an_id_is_taken_if_it_is_recorded_and_else_needs_a_choice() {
+    let all = written_by("-2-");
+    let ids = |all: Vec<BackupSnapshot>| String::from_iter(all.into_iter().map(|one| one.id));
+    for (at, history, open) in [(100, "012", ""), (99, "12", "0")] {
+        let recorded_at = [("a".to_owned(), Timestamp(at))].into();
+        let lineage =
+            SnapshotLineage { cluster: 1, former: [2].into(), recorded_at, ..Default::default() };
+        assert_eq!(ids(lineage.history(&all)), history);
+        assert_eq!(ids(lineage.unattributed(&all)), open);
     }
 }
 

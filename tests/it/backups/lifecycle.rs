@@ -70,8 +70,16 @@ fn the_last_backup_before_a_reset_stays() {
     let restore = format!("orch backup restore b data --snapshot {old} --replace");
     site.run(&format!("orch stop db --wait; {restore}; orch restart db")).ok();
     site.wait("orch exec db -- grep rows d/f");
-    site.run(&format!("orch backup rm b --snapshot {empty} -y; orch backup rm b -y")).ok();
-    site.run("put").ok().says(&["paused"]);
+    site.run(&format!("orch backup rm b --snapshot {empty} -y; orch backup rm b -y"))
+        .ok()
+        .says(&["its retention was"]);
+    let again = site
+        .run("put --keep 0s --keep-last 1")
+        .ok()
+        .says(&["paused", "is not known"])
+        .stderr
+        .clone();
+    assert!(!again.contains("--accept-expiry"), "{again}");
     site.run("R=$R-typo; put").code(4).says(&["has no repository"]);
     assert_eq!(site.snapshots(), [old]);
 }

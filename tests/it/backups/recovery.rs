@@ -32,4 +32,7 @@ fn a_recovery_shows_its_plan_and_starts_the_job_with_its_data() {
     site.run("orch volume recover db < /dev/null").code(2).says(&["--yes"]);
     site.run("test ! -e $V/data; orch volume recover db --yes").ok().says(&["is done"]);
     site.wait("orch exec db -- cat d/table | grep -x row");
+    site.run("orch backup put b --exclude-volume data; orch backup run b")
+        .code(1)
+        .says(&["are excluded", "--include-volume"]);
 }

@@ -141,6 +141,13 @@ fn backups_of_the_cluster_of_a_server_and_of_older_formats_are_not_suspended() {
 }
 
 #[test]
+fn a_server_s_token_that_has_gone_without_a_revocation_is_no_loss() {
+    let mut site = AuthorSite(testing::with_format(5));
+    site.put("server", true, BackupSpec::example());
+    assert_eq!(site.0.order_loss(&StandingOrder::Backup(backup()), Timestamp(2)), None);
+}
+
+#[test]
 fn a_restore_gives_each_order_the_author_of_its_settings() {
     let spec = PoolSpec::new("w".parse().unwrap(), "w".into(), 3, PoolProvider::Job(id("hosts")));
     let orders = [StandingOrder::Backup(backup()), StandingOrder::Pool(spec.name.clone())];

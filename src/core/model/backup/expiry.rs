@@ -15,8 +15,8 @@ use crate::model::time::Timestamp;
 /// What a backup may not remove yet.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExpiryGuard {
-    /// The retention that also applies until the present one is accepted, or a run finds that both
-    /// remove the same snapshots.
+    /// The union of the earlier retentions, which also applies until the present one is accepted.
+    /// If they are known, a run that finds nothing to hold back accepts it too.
     pub earlier: Option<BackupRetention>,
     /// Whether the backup has found snapshots that may be another cluster's, and has not taken the
     /// repository over.
@@ -56,7 +56,7 @@ impl ExpiryGuard {
         };
         let mut guard = known.expiry.clone();
         if known.spec.retention != spec.retention {
-            let earlier = guard.earlier.unwrap_or(known.spec.retention);
+            let earlier = known.spec.retention.union(guard.earlier.unwrap_or_default());
             guard.earlier = (!spec.retention.covers(earlier)).then_some(earlier);
             guard.changed = index;
             guard.found.unconfirmed = 0;
@@ -71,7 +71,8 @@ impl ExpiryGuard {
             return;
         }
         self.found = ExpiryOutcome { removed: None, ..found.clone() };
-        if run.report.errors.is_empty() && found.unconfirmed == 0 {
+        let is_known = self.earlier.is_none_or(|it| it.keep < BackupRetention::FOREVER.keep);
+        if is_known && run.report.errors.is_empty() && found.unconfirmed == 0 {
             self.earlier = None;
         }
         self.is_guest &= found.other.is_some();
@@ -81,15 +82,7 @@ impl ExpiryGuard {
 impl BackupPlan {
     /// The warnings about other clusters, and about snapshots that wait for an operator.
     pub fn expiry_warnings(&self) -> Vec<String> {
-        let Self { id, expiry, is_paused, .. } = self;
-        let mut all = expiry.found.warnings(id);
-        if expiry.earlier.is_some() && expiry.found.unconfirmed == 0 && !is_paused {
-            all.push(format!(
-                "if the new retention expires existing snapshots, they stay until: {}",
-                id.accept_expiry_command()
-            ));
-        }
-        all
+        self.expiry.found.warnings(&self.id)
     }
 }
 
@@ -169,10 +162,11 @@ pub struct OtherWriter {
 impl OtherWriter {
     pub fn remedy(id: &BackupId) -> String {
         format!(
-            "in a rehearsal, remove the backup: {}; in the cluster that stays, take the repository \
-             over, which lets the other's snapshots expire: {}",
-            id.command("rm"),
-            id.accept_expiry_command()
+            "in the cluster that stays, once it has all its volumes, take the repository over, \
+             which lets the other's snapshots expire: {}; if the other still runs, end its backup \
+             there: {}",
+            id.accept_expiry_command(),
+            id.command("rm")
         )
     }
 }

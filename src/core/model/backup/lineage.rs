@@ -18,6 +18,9 @@ pub struct SnapshotLineage {
     pub former: BTreeSet<u64>,
     /// The time at which it has last saved each series, where that is certain.
     pub saved_at: BTreeMap<String, Timestamp>,
+    /// The time of each series' last snapshot that the state records; later ones may be its own too.
+    #[serde(default)]
+    pub recorded_at: BTreeMap<String, Timestamp>,
 }
 
 impl SnapshotLineage {
@@ -59,13 +62,28 @@ impl SnapshotLineage {
                 }),
                 None => match self.saved_at.get(&item.series) {
                     Some(at) => one.at <= *at,
-                    None => starts.values().all(|at| one.at < *at),
+                    None => {
+                        self.recorded_at.get(&item.series).is_some_and(|at| one.at <= *at)
+                            || starts.values().all(|at| one.at < *at)
+                    }
                 },
             }
         };
         let mut history = all.to_vec();
         history.retain(|one| one.items.iter().all(|item| is_included(one, item)));
         history
+    }
+
+    /// The snapshots without an ID that are not in the history, although nothing shows that another
+    /// cluster has written them. Only an operator can choose between them and earlier ones.
+    pub fn unattributed(&self, all: &[BackupSnapshot]) -> Vec<BackupSnapshot> {
+        let history = BTreeSet::from_iter(self.history(all).into_iter().map(|one| one.id));
+        let open = all.iter().filter(|one| {
+            one.writer().is_none()
+                && !history.contains(&one.id)
+                && one.items.iter().all(|item| !self.saved_at.contains_key(&item.series))
+        });
+        open.cloned().collect()
     }
 
     /// The warning for a restore of this snapshot, if its cluster is not known to be related.

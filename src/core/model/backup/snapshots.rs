@@ -217,6 +217,19 @@ impl BackupRetention {
             && counts.all(|(own, others)| own >= others)
     }
 
+    /// The retention that keeps what either of the two keeps.
+    pub fn union(self, other: Self) -> Self {
+        let periods = KeptPeriods {
+            weekly: self.periods.weekly.max(other.periods.weekly),
+            monthly: self.periods.monthly.max(other.periods.monthly),
+            yearly: self.periods.yearly.max(other.periods.yearly),
+        };
+        Self {
+            periods,
+            ..Self::new(self.keep.max(other.keep), self.keep_last.max(other.keep_last))
+        }
+    }
+
     /// The snapshots that have expired. A series that is not `current` keeps its last snapshot
     /// forever. `all` is newest first.
     pub fn expired<'s>(

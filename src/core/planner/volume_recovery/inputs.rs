@@ -31,6 +31,8 @@ pub struct VolumeRecoveryScope {
 pub struct VolumeRecoveryInputs {
     /// A backup that is absent is one that the caller may not use here.
     pub repositories: BTreeMap<BackupId, RepositoryContents>,
+    /// For each backup, the snapshots that may be this cluster's or another's, newest first.
+    pub unattributed: BTreeMap<BackupId, Vec<BackupSnapshot>>,
     /// The nodes that have answered.
     pub nodes: BTreeMap<NodeName, NodeInventory>,
     /// The names in repositories that their projects may not give to a new volume.

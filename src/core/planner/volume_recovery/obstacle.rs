@@ -43,6 +43,11 @@ pub enum RecoveryObstacle {
     Unrecorded(NodeName),
     #[error("another copy of it has snapshots that may be the right ones; choose with: {restore}")]
     OtherSeries { restore: String },
+    #[error(
+        "its newest snapshot {id} has no cluster's ID, and may be this cluster's or another's; \
+         choose it or an earlier one with: {restore}"
+    )]
+    UnknownWriter { id: String, restore: String },
     #[error("it has a copy of unknown age on {node}; to continue with that: {command}")]
     SpareCopy { node: NodeName, command: String },
     #[error(

@@ -220,6 +220,30 @@ impl<'i> SourceSearch<'i> {
         Some(RecoveryObstacle::SpareCopy { node: copy.node.clone(), command })
     }
 
+    /// A snapshot of an unknown writer that is later than the `chosen` source.
+    fn unattributed(
+        &self,
+        one: &MissingVolume,
+        chosen: Option<&RecoverySource<'_>>,
+    ) -> Option<RecoveryObstacle> {
+        let series = self.record(one).and_then(VolumeCopy::series);
+        let is_wanted = |item: &&BackupItem| {
+            volume_of(item) == one.id
+                && series.map_or(item.project == one.project, |own| own == item.series)
+        };
+        for (backup, all) in &self.inputs.unattributed {
+            for snapshot in all.iter().filter(|it| chosen.is_none_or(|own| own.at() < it.at)) {
+                if let Some(item) = snapshot.items.iter().find(is_wanted) {
+                    let command = backup.command("restore");
+                    let restore = format!("{command} {} --node NODE --snapshot ID", item.name);
+                    let id = snapshot.short_id().to_owned();
+                    return Some(RecoveryObstacle::UnknownWriter { id, restore });
+                }
+            }
+        }
+        None
+    }
+
     /// Refuses a choice that something unread or ambiguous puts in doubt.
     fn check(
         &self,
@@ -252,6 +276,9 @@ impl<'i> SourceSearch<'i> {
                 Some(_) => {}
                 None => is_withheld |= may_have,
             }
+        }
+        if let Some(obstacle) = self.unattributed(one, chosen.as_ref()) {
+            return Err(obstacle);
         }
         let has_series = self.record(one).and_then(VolumeCopy::series).is_some();
         let others = self.snapshots(one, None);

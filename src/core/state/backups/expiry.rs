@@ -12,17 +12,22 @@ impl State {
     pub fn snapshot_lineage(&self, plan: &BackupPlan) -> SnapshotLineage {
         let lost_at = self.volumes.writes_lost_at();
         let copies = self.volumes.all().flat_map(|(_, volume)| volume.copies.values());
+        let records = Vec::from_iter(copies.filter_map(|copy| copy.backup.as_ref()));
+        let mut recorded =
+            Vec::from_iter(records.iter().map(|last| (last.series.clone(), last.at)));
         // The records of a paused backup, and those from before lost writes, may be outdated.
-        let certain = copies.filter_map(|copy| copy.backup.as_ref()).filter(|last| {
+        let certain = records.iter().filter(|last| {
             !plan.is_paused && !last.is_restored && lost_at.is_none_or(|at| at < last.at)
         });
         let mut saved = Vec::from_iter(certain.map(|last| (last.series.clone(), last.at)));
         // Copies from before format 5 can share a series, whose latest time counts.
         saved.sort();
+        recorded.sort();
         SnapshotLineage {
             cluster: self.cluster_id,
             former: self.volumes.former_clusters().iter().copied().collect(),
             saved_at: saved.into_iter().collect(),
+            recorded_at: recorded.into_iter().collect(),
         }
     }
 

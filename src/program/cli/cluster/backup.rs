@@ -155,13 +155,17 @@ pub(crate) async fn run(args: BackupArgs, context: &Context) -> Outcome {
         }
         BackupVerb::Rm { backup, snapshot: None, yes } => {
             let name = &backup.name;
-            let target = backup.fetch(context).await?.settings.to;
+            let row = backup.fetch(context).await?;
+            let target = &row.settings.to;
             confirm(
                 yes,
                 &format!("This ends backup {name}; then only its password opens {target}."),
             )?;
             context.client.send(backup.call(Method::DELETE, &[])).await?;
-            done(format!("removed backup {name}; its snapshots stay in {target}"))?;
+            done(format!(
+                "removed backup {name}; its snapshots stay in {target}\nits retention was: {}",
+                printable(&show::retention(&row))
+            ))?;
         }
     }
     Ok(Exit::DONE)

@@ -3,6 +3,7 @@
 use reqwest::Method;
 
 use crate::client::ApiCall;
+use crate::confirm::confirm;
 use crate::context::Context;
 use crate::failure::Failure;
 use crate::output::format::printable;
@@ -29,7 +30,17 @@ pub(crate) async fn warn_of_pause(context: &Context) {
     warn_of(&status.await.unwrap_or_default());
 }
 
-pub(super) async fn resume(context: &Context) -> Result<(), Failure> {
+pub(super) async fn resume(yes: bool, context: &Context) -> Result<(), Failure> {
+    let paused: RestorePauseStatus =
+        context.client.json(ApiCall::get(["snapshot", "pause"])).await?;
+    if paused.rehearsal {
+        let what = format!(
+            "This ends the rehearsal, and these then act on the outside:{}\nThe original cluster \
+             must be gone for good.",
+            lines(&paused)
+        );
+        confirm(yes, &what)?;
+    }
     let call = ApiCall::new(Method::POST, ["snapshot", "resume"]);
     let resumed: RestorePauseStatus = context.client.json(call).await?;
     context.output.value(&resumed, || {

@@ -124,7 +124,11 @@ enum SnapshotVerb {
         dry_run: bool,
     },
     /// Resume all that a restore has paused, and end a rehearsal
-    Resume,
+    Resume {
+        /// Don't ask for confirmation before a rehearsal ends
+        #[arg(long, short)]
+        yes: bool,
+    },
     /// Verify a snapshot and show a summary of it
     Inspect {
         /// The snapshot
@@ -167,7 +171,7 @@ pub(crate) async fn run(args: SnapshotArgs, context: &Context, backends: &Backen
                 RestoreSnapshot { project, without_keyring, keep_zk, replace_topics, rehearsal };
             restore(file, yes, dry_run, keyring, query, context, backends).await?;
         }
-        SnapshotVerb::Resume => restore_pause::resume(context).await?,
+        SnapshotVerb::Resume { yes } => restore_pause::resume(yes, context).await?,
         SnapshotVerb::Inspect { file } => {
             let summary = read(&file, backends.inspect_snapshot)?;
             context.output.value(&summary, || describe(&summary, context))?;

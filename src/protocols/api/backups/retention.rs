@@ -71,8 +71,17 @@ pub(super) fn review(
         );
     }
     let held = outcome.held();
-    if state.has(Rule::GuardedExpiry) {
+    if state.has(Rule::GuardedExpiry) && start {
         warnings.extend(outcome.warnings(id));
+    } else if state.has(Rule::GuardedExpiry) {
+        // Volumes may still have to be restored from a paused backup, so only its runs name remedies.
+        warnings.extend(outcome.other.map(|other| other.to_string()));
+        let held = outcome.describe_held().map(|held| format!("; the backup {held}"));
+        warnings.push(format!(
+            "the retention of the existing snapshots is not known, so none expires until you \
+             accept that{}",
+            held.unwrap_or_default()
+        ));
     } else if let Some(earlier) = earlier
         && (held > 0 || is_unknown)
     {

@@ -269,6 +269,20 @@ pub(crate) async fn restore_backup(
     let others = if offered.len() < all.len() { "; other clusters' need --snapshot" } else { "" };
     let choice = choose_restore(state.backup_sources(&plan), &offered, &request)
         .map_err(|why| refused(why + others))?;
+    if request.snapshot.is_none()
+        && let Some(later) = lineage.unattributed(all).into_iter().find(|one| {
+            choice.snapshot.at < one.at
+                && one.items.iter().any(|it| it.series == choice.item.series)
+        })
+    {
+        return Err(refused(format!(
+            "snapshot {} has no cluster's ID, and may be this cluster's or another's; choose it or \
+             the earlier {} with --snapshot",
+            later.short_id(),
+            choice.snapshot.short_id()
+        ))
+        .into());
+    }
     let origin = match request.snapshot {
         Some(_) => Vec::from_iter(lineage.stranger_warning(choice.snapshot)),
         None => lineage.warnings(all, &|item| item.name == choice.item.name),

@@ -199,6 +199,7 @@ async fn read_inputs(
     let state: &ClusterState = &catalog.state;
     let mut repositories = BTreeMap::new();
     let mut warnings = Vec::new();
+    let mut unattributed = BTreeMap::new();
     let mut refused_names = BTreeSet::new();
     let mut plans: Vec<Arc<BackupPlan>> = state.backup_plans().all().cloned().collect();
     plans.retain(|plan| {
@@ -228,6 +229,7 @@ async fn read_inputs(
                 |item: &BackupItem| scope.project.as_ref().is_none_or(|own| *own == item.project);
             let texts = lineage.warnings(snapshots, &is_in_scope).into_iter();
             warnings.extend(texts.map(|text| format!("backup {}: {text}", plan.id)));
+            unattributed.insert(plan.id.clone(), lineage.unattributed(snapshots));
             *snapshots = lineage.history(snapshots);
             let items = snapshots.iter().flat_map(|one| &one.items);
             let refused = items.filter(|it| !may_create(catalog, caller, &it.project, &it.name));
@@ -243,7 +245,7 @@ async fn read_inputs(
     }
     let answers: Vec<_> = futures::stream::iter(requests).buffered(NODES_IN_FLIGHT).collect().await;
     let nodes = answers.into_iter().flatten().collect();
-    VolumeRecoveryInputs { repositories, nodes, refused_names, warnings }
+    VolumeRecoveryInputs { repositories, unattributed, nodes, refused_names, warnings }
 }
 
 /// Lets a prompt retry have the names and nodes of the recovery that has failed.

@@ -53,6 +53,9 @@ enum BackupRunError {
     NotListed(NodeName),
     #[error("project {0} has no volume to save; see: orch volume ls")]
     NoVolumes(ProjectName),
+    /// With the command that changes the backup.
+    #[error("all its volumes are excluded; remove the backup, or: {0} --include-volume NAME")]
+    AllExcluded(String),
     /// `restore` is the command that brings the volume back.
     #[error("its node was removed; restore it: {restore}; or give it up: {reset}")]
     NodeRemoved { restore: String, reset: String },

@@ -107,21 +107,27 @@ pub(super) fn summary(row: &BackupRow, run: &BackupRunRow) -> String {
     )
 }
 
-pub(super) fn status(row: &BackupRow, context: &Context) -> Result<(), Failure> {
+/// What a backup keeps, in words.
+pub(super) fn retention(row: &BackupRow) -> String {
     let settings = &row.settings;
-    let now = context.output.now;
-    let next = row.next_run_at.map(|at| format!(", next at {at}")).unwrap_or_default();
     let keep = settings.keep.as_deref().unwrap_or_default();
     let counts = [settings.keep_weekly, settings.keep_monthly, settings.keep_yearly];
     let periods = counts.into_iter().zip(["weekly", "monthly", "yearly"]);
     let periods = periods.filter_map(|(kept, name)| Some(format!(", {} {name}", kept?)));
     let keep = periods.fold(keep.to_owned(), |text, period| text + &period);
+    format!("{keep}, and the last {}", settings.keep_last.unwrap_or_default())
+}
+
+pub(super) fn status(row: &BackupRow, context: &Context) -> Result<(), Failure> {
+    let settings = &row.settings;
+    let now = context.output.now;
+    let next = row.next_run_at.map(|at| format!(", next at {at}")).unwrap_or_default();
     let mut lines = vec![
         format!("  saves: {}{}", row.saves, if settings.live { ", live" } else { "" }),
         format!("  target: {}", settings.to),
         format!("  author: {}", row.author.as_deref().unwrap_or("unknown")),
         format!("  schedule: {}{next}", row.schedule),
-        format!("  keeps: {keep}, and the last {}", settings.keep_last.unwrap_or_default()),
+        format!("  keeps: {}", retention(row)),
     ];
     lines.extend(settings.max_pause.iter().map(|max| format!("  pauses jobs: at most {max}")));
     lines.extend(settings.live_volumes.iter().map(|name| format!("  live: {name}")));

@@ -276,7 +276,11 @@ impl BackupAttempt<'_> {
         }
         if series.saved.is_empty() && report.errors.is_empty() && spec.scope == BackupScope::Project
         {
-            let error = BackupRunError::NoVolumes(self.plan.id.project.clone());
+            let error = if !sources.is_empty() && state.included_sources(self.plan).is_empty() {
+                BackupRunError::AllExcluded(self.plan.id.command("put"))
+            } else {
+                BackupRunError::NoVolumes(self.plan.id.project.clone())
+            };
             add_error(report, &error.to_string());
         }
     }

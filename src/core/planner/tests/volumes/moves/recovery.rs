@@ -212,6 +212,9 @@ fn only_what_was_read_counts_as_no_source() {
     assert_eq!(obstacle(&inputs), RecoveryObstacle::WithheldRepository);
     let inputs = site.recovery_inputs(vec![saved("s", Timestamp(1), &[("rows", "another")])]);
     assert!(matches!(obstacle(&inputs), RecoveryObstacle::OtherSeries { .. }));
+    let mut inputs = site.recovery_inputs(vec![saved("old", Timestamp(1), &[("rows", "rows")])]);
+    inputs.unattributed.insert(nightly(), vec![saved("new", Timestamp(2), &[("rows", "rows")])]);
+    assert!(matches!(obstacle(&inputs), RecoveryObstacle::UnknownWriter { .. }));
 }
 
 #[test]

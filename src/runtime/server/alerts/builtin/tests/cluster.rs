@@ -3,7 +3,10 @@
 use super::super::cluster::{expiring_hosts, failing_servers};
 use super::*;
 use crate::consensus::{MemberFault, MemberStatus};
-use crate::model::backup::{BackupId, BackupReport, BackupSpec, ChangedFiles, CopyBackup, ExpiryOutcome, OtherWriter, VolumeLoss};
+use crate::model::backup::{
+    BackupId, BackupReport, BackupSpec, ChangedFiles, CopyBackup, ExpiryOutcome, OtherWriter,
+    VolumeLoss,
+};
 use crate::model::certificate::{Certificate, CertificateOrigin, IssuanceFailure, RawBytes};
 use crate::model::project::SettingsPatch;
 use crate::model::quota::Measure;
@@ -219,6 +222,35 @@ fn held_snapshots_and_a_second_writer_alert_until_the_expiry_is_accepted() {
     s.apply(BackupAction::AcceptExpiry.on(&id));
     s.quiet("BackupShared");
     s.quiet("BackupExpiryHeld");
+}
+
+#[test]
+fn each_earlier_retention_holds_and_an_unknown_one_outlasts_a_run_that_holds_nothing() {
+    use crate::model::backup::BackupRetention;
+    use crate::model::time::Millis;
+
+    let mut s = Scenario::new(&["n1"]);
+    s.apply(Command::RaiseFormat { format: 5 });
+    let id = BackupId { project: Default::default(), name: "nightly".parse().unwrap() };
+    let plan = |s: &Scenario| s.state.backup_plans().get(&id).unwrap().clone();
+    let put = |s: &mut Scenario, keep: u64, keep_last: u32, start: bool| {
+        let retention = BackupRetention::new(Millis(keep), keep_last);
+        let spec = BackupSpec { retention, ..BackupSpec::example() }.into();
+        s.apply(BackupAction::Put { spec, sealed: RawBytes(Vec::new()), start }.on(&id));
+    };
+    put(&mut s, 1, 4, true);
+    put(&mut s, 30, 1, true);
+    put(&mut s, 2, 1, true);
+    assert_eq!(plan(&s).expiry.earlier, Some(BackupRetention::new(Millis(30), 4)));
+
+    s.apply(BackupAction::Remove.on(&id));
+    put(&mut s, 2, 1, false);
+    s.apply(BackupAction::Run.on(&id));
+    let report = BackupReport { expiry: Some(Box::default()), ..Default::default() };
+    let run = plan(&s).runs[0].id;
+    s.apply(BackupAction::Report { run, report, saved: Vec::new(), has_ended: true }.on(&id));
+    assert_eq!(plan(&s).expiry.earlier, Some(BackupRetention::FOREVER));
+    assert!(plan(&s).expiry_warnings().is_empty());
 }
 
 #[test]
