@@ -1,1 +1,0 @@
-import{Dn as e}from"./index-yU6xQKRl.js";e();
