@@ -127,7 +127,7 @@ impl SimRepository {
         }
         let mut reply = WorkerReply::default();
         match task {
-            WorkerTask::Open { .. } | WorkerTask::List => {
+            WorkerTask::Open { .. } | WorkerTask::List | WorkerTask::Inventory(_) => {
                 reply.key = "simulated".to_owned();
                 reply.snapshots = self.listed();
             }

@@ -1,5 +1,6 @@
 //! Backups: what is saved to which restic repository and when, and how the last runs have ended.
 
+mod census;
 mod exceptions;
 mod expiry;
 mod lineage;
@@ -13,6 +14,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::census::SnapshotCensus;
 pub use self::exceptions::{ChangedFiles, VolumeException};
 pub use self::expiry::{
     ExpiryDecision, ExpiryGuard, ExpiryOutcome, ExpiryQuery, OtherWriter, RemovedSnapshots,

@@ -52,6 +52,14 @@ fn age(entry: &DirEntry) -> Option<Duration> {
     entry.metadata().ok()?.modified().ok()?.elapsed().ok()
 }
 
+/// The IDs of the snapshots that have copies in a repository's directory.
+pub(crate) fn snapshot_ids(directory: &Path) -> BTreeSet<String> {
+    BTreeSet::from_iter(entries(directory).filter_map(|entry| {
+        let name = entry.file_name().into_string().ok()?;
+        Some(name.strip_prefix("snapshots-")?.split_once('-')?.0.to_owned())
+    }))
+}
+
 impl FileCache {
     /// `top` has a directory for each repository. None if it can't be used.
     pub(crate) fn open(store: SharedStore, top: &Path, name: &str) -> Option<Self> {

@@ -22,8 +22,9 @@ mod store;
 mod tasks;
 mod trees;
 
+use std::collections::BTreeSet;
 use std::io;
-use std::sync::mpsc;
+use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use orch_rpc::backup::{
@@ -60,12 +61,21 @@ fn run() -> io::Result<WorkerReply> {
     }
     outcome::supervise(move || {
         let store = store::open(location.clone(), &credentials, &task)?;
-        let cache = match (location, cache) {
+        let place = match (location, cache) {
             (RepositoryLocation::S3(bucket), Some(top)) if tasks::uses_cache(&task) => {
-                cache::FileCache::open(store.clone(), &top, &cache_name(&bucket))
+                Some((top, cache_name(&bucket)))
             }
             _ => None,
         };
+        let mut known = match &task {
+            WorkerTask::Expire(query) => query.listed.clone(),
+            WorkerTask::Inventory(saved) => saved.clone(),
+            _ => BTreeSet::new(),
+        };
+        known.extend(place.iter().flat_map(|(top, name)| cache::snapshot_ids(&top.join(name))));
+        let store: store::SharedStore = Arc::new(store::CheckedStore::new(store, known));
+        let cache =
+            place.and_then(|(top, name)| cache::FileCache::open(store.clone(), &top, &name));
         tasks::run(&store, cache, &credentials.key, task)
     })
 }

@@ -47,6 +47,8 @@ const DESTINATION_BYTES: usize = 512;
 
 /// Names the first path that a restore may not be able to create.
 static LONG_PATH_WARNING: OnceLock<String> = OnceLock::new();
+/// Names the first file with an extended attribute that restic's format can't have.
+static ATTRIBUTE_WARNING: OnceLock<String> = OnceLock::new();
 
 #[derive(Clone)]
 pub(crate) enum SaveSource {
@@ -124,8 +126,16 @@ fn file_entry(
         ..Metadata::default()
     };
     for (name, value) in attributes {
+        let Ok(name) = String::from_utf8(name) else {
+            ATTRIBUTE_WARNING.get_or_init(|| {
+                format!(
+                    "extended attributes whose names are not UTF-8 are left out, first at {:.200}",
+                    PathBuf::from_iter(top.join(&path).components()).to_string_lossy()
+                )
+            });
+            continue;
+        };
         // Its type is not exported.
-        let name = String::from_utf8(name).map_err(io::Error::other)?;
         let empty = serde_json::from_value(serde_json::json!({ "name": name, "value": null }))?;
         meta.extended_attributes.push_mut(empty).value = Some(value);
     }
@@ -225,7 +235,8 @@ pub(crate) fn run(
     snapshot.id = file.id.to_hex().to_string();
     snapshot.bytes = file.summary.map_or(0, |summary| summary.total_bytes_processed);
     let uploaded_bytes = UPLOADED_BYTES.load(Ordering::Relaxed);
-    let warning = LONG_PATH_WARNING.get().cloned();
+    let warnings = [LONG_PATH_WARNING.get(), ATTRIBUTE_WARNING.get()].into_iter().flatten();
+    let warning = warnings.cloned().reduce(|first, second| format!("{first}; {second}"));
     let snapshots = vec![snapshot];
     let changed = Some(changed);
     Ok(WorkerReply { snapshots, uploaded_bytes, warning, changed, ..WorkerReply::default() })

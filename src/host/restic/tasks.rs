@@ -119,8 +119,32 @@ pub(crate) fn run(
             let trees = SnapshotTrees::new(repository, listed.by_id)?;
             reply.losses = losses::find(trees, &snapshots, &query)?;
         }
+        WorkerTask::Inventory(_) => {
+            let listed = list(store, &repository)?;
+            reply.snapshots = all_known(listed.reply)?;
+            reply.warning = lost_trees(&repository, &listed.by_id)?;
+        }
     }
     Ok(reply)
+}
+
+/// The warning on snapshots whose top directory the index lacks. It reads no tree.
+fn lost_trees(
+    repository: &OpenRepository,
+    by_id: &BTreeMap<String, SnapshotFile>,
+) -> io::Result<Option<String>> {
+    let mut lost = BTreeSet::from_iter(by_id.values().map(|file| file.tree.into_inner()));
+    for index in repository.stream_files::<IndexFile>().map_err(library_error)? {
+        let packs = index.map_err(library_error)?.1.packs;
+        for blob in packs.into_iter().flat_map(|pack| pack.blobs) {
+            lost.remove(&blob.id.into_inner());
+        }
+    }
+    let damaged = by_id.iter().filter(|(_, file)| lost.contains(&file.tree.into_inner()));
+    let damaged = Vec::from_iter(damaged.map(|(id, _)| id));
+    Ok(damaged.first().map(|id| {
+        format!("snapshot {id:.8} has lost its data ({} in all); {CHECK}", damaged.len())
+    }))
 }
 
 /// Fails unless all snapshots are known.

@@ -104,6 +104,9 @@ pub enum WorkerTask {
     Forget(String),
     /// Compares the snapshots of each volume. Only servers run it, since older agents can't.
     FindLosses(LossQuery),
+    /// Returns all snapshots before an expiry, and warns of those whose trees are gone. It fails if
+    /// the listing omits one of these IDs that exists. Only servers run it.
+    Inventory(BTreeSet<String>),
 }
 
 /// The snapshots that are compared to find losses.

@@ -53,6 +53,8 @@ pub(super) enum BucketDialect {
     DropsPacks,
     /// The packs disappear when a snapshot is written.
     LosesPacks,
+    /// Listings lack the snapshot whose ID begins with this number.
+    OmitsSnapshot(u32),
 }
 
 /// The bucket `bucket`.
@@ -190,6 +192,9 @@ impl TestBucket {
     fn page(&self, dialect: BucketDialect, url: &Url, prefix: &str) -> String {
         let mut objects = BTreeMap::new();
         add_objects(&self.directory.join(prefix), prefix, &mut objects);
+        if let BucketDialect::OmitsSnapshot(id) = dialect {
+            objects.retain(|key, _| !key.contains(&format!("/snapshots/{id:08x}")));
+        }
         let after = parameter(url, "continuation-token").or_else(|| parameter(url, "marker"));
         if let Some(after) = after
             && dialect != BucketDialect::EndlessListing

@@ -43,7 +43,27 @@ fn the_last_full_snapshot_stays_until_the_loss_is_accepted_or_repaired() {
     // The volume's disk is not mounted, so an empty directory is in its place.
     let volume = site.cluster.member("n1").data_dir.join("volumes/data");
     let _empty = SmallDisk::mount(&volume, "1m");
-    site.run("orch backup run b")
-        .code(1)
-        .says(&["volume data on n1: missing or replaced", "orch volume recover -p default"]);
+    site.run("orch backup run b").code(1).says(&[
+        "volume data on n1: missing or replaced",
+        "mount that",
+        "orch volume recover -p default",
+    ]);
+}
+
+#[test]
+fn a_run_warns_of_what_the_repository_lacks() {
+    let site = BackupSite::start();
+    let attribute = r"import os, sys; os.setxattr(sys.argv[1], b'user.\xff', b'1')";
+    site.run(&format!("seq 99 > $V/data/odd; python3 -c \"{attribute}\" $V/data/odd; put"))
+        .ok()
+        .says(&["not UTF-8", "/data/odd"]);
+    site.run("orch backup run b").ok();
+    site.run(&format!("orch backup rm b -y --snapshot {}", site.snapshots()[1])).ok();
+    let run = site.run("orch backup run b").ok();
+    assert!(!run.stderr.contains("has lost"), "{}", run.stderr);
+
+    site.run("rm $R/snapshots/*; orch backup run b").ok().says(&["has lost 2 snapshots"]);
+    site.run("rm $R/index/*; seq 999 > $V/data/odd; orch backup run b")
+        .ok()
+        .says(&["has lost 2 snapshots", "has lost its data (1 in all)"]);
 }

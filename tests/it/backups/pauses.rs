@@ -30,14 +30,14 @@ fn a_process_is_only_paused_for_a_pass_that_may_fit_and_resumes_without_its_agen
 
     let agent = site.cluster.process("n1").id();
     site.run(&format!(
-        "rm $V/data/f; orch backup put b --max-pause 400ms
+        "rm $V/data/f; orch backup put b --max-pause 900ms
          orch backup run b > log 2>&1 &
-         await_pause; kill -STOP {agent}"
+         await_pause; kill -STOP {agent}; sleep 0.5"
     ))
     .ok();
     site.wait("! is_paused");
     site.cluster.process("n1").signal(Signal::CONT);
-    site.wait("grep 'more than 400ms' log");
+    site.wait("grep 'agent stood still' log");
 
     site.run(&format!(
         "orch backup put b --max-pause 1h

@@ -1,7 +1,7 @@
 //! What a run costs: its requests to S3, and the figures of `orch bench backup`.
 
 use super::BackupSite;
-use super::bucket::TestBucket;
+use super::bucket::{BucketDialect, TestBucket};
 use crate::support::orch;
 
 #[test]
@@ -29,6 +29,13 @@ fn requests_do_not_grow_with_snapshots_and_the_cache_hides_no_damage() {
     let many = reads_of_a_run(3);
     // Without the cache, each further snapshot and its trees are read several times.
     assert!(many <= few + 4, "{few} reads with 1 snapshot, {many} with 3");
+
+    // The oldest snapshot would expire, and the data of the omitted one with it.
+    let omitted = site.snapshots().remove(0);
+    let number = u32::from_str_radix(&omitted[..8], 16).unwrap();
+    bucket.set_dialect(BucketDialect::OmitsSnapshot(number));
+    site.run("save 1").code(1).says(&["listing omits snapshot"]);
+    bucket.set_dialect(BucketDialect::Amazon);
 
     site.run("stat -c %a $V/../backup-cache | grep -x 700").ok();
     site.run("for index in $R/index/*; do echo damage | dd of=$index conv=notrunc; done").ok();

@@ -82,7 +82,9 @@ impl ExpiryGuard {
 impl BackupPlan {
     /// The warnings about other clusters, and about snapshots that wait for an operator.
     pub fn expiry_warnings(&self) -> Vec<String> {
-        self.expiry.found.warnings(&self.id)
+        let mut all = self.expiry.found.warnings(&self.id);
+        all.extend(self.losses.census.warning(&self.id));
+        all
     }
 }
 
@@ -128,7 +130,7 @@ impl ExpiryOutcome {
     }
 }
 
-fn snapshots(count: u64) -> String {
+pub(super) fn snapshots(count: u64) -> String {
     format!("{count} {}", if count == 1 { "snapshot" } else { "snapshots" })
 }
 
@@ -196,6 +198,8 @@ pub struct ExpiryQuery {
     pub cluster: u64,
     /// The nodes of the cluster whose agents may write snapshots without its ID.
     pub older_nodes: BTreeSet<String>,
+    /// The IDs that the leader has listed. No data is removed after a listing that omits one.
+    pub listed: BTreeSet<String>,
 }
 
 /// The IDs of the snapshots to remove, and the outcome once they are removed.

@@ -8,7 +8,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::BackupId;
+use super::{BackupId, SnapshotCensus};
 use crate::model::resources::ByteSize;
 use crate::model::time::Timestamp;
 
@@ -101,11 +101,13 @@ pub struct BackupLosses {
     pub open: Vec<VolumeLoss>,
     /// The time before which snapshots are no longer compared, by series.
     pub accepted: BTreeMap<String, Timestamp>,
+    #[serde(default, skip_serializing_if = "SnapshotCensus::is_empty")]
+    pub census: SnapshotCensus,
 }
 
 impl BackupLosses {
     pub fn is_empty(&self) -> bool {
-        self.open.is_empty() && self.accepted.is_empty()
+        self.open.is_empty() && self.accepted.is_empty() && self.census.is_empty()
     }
 
     /// Lets the snapshots from before a loss expire.

@@ -9,7 +9,7 @@ use crate::limits::{BACKUP_RETRIES_MAX, BACKUP_RUNS_KEPT, PROJECT_BACKUPS_MAX};
 use crate::model::access::KeyId;
 use crate::model::backup::{
     BackupEvent, BackupId, BackupPlan, BackupReport, BackupRun, BackupScope, BackupSpec,
-    CopyBackup, ExpiryGuard, VolumeLoss,
+    CopyBackup, ExpiryGuard, SnapshotCensus, VolumeLoss,
 };
 use crate::model::certificate::RawBytes;
 use crate::model::name::{BackupName, ProjectName};
@@ -68,6 +68,13 @@ pub enum BackupAction {
     Suspend,
     /// Like `Run`, after it has accepted the retention, and taken the repository over.
     AcceptExpiry,
+    /// A run has counted the snapshots that its expiry will leave.
+    Counted {
+        run: u64,
+        census: SnapshotCensus,
+    },
+    /// An operator is about to remove one of them.
+    Uncount,
 }
 
 /// A copy of a volume that is in the repository now.
@@ -104,9 +111,10 @@ impl Change for BackupChange {
             BackupAction::Report { report, .. } if report.expiry.is_some() => {
                 Rule::GuardedExpiry.format()
             }
-            BackupAction::Compared { .. } | BackupAction::AcceptLoss(_) => {
-                Rule::BackupLosses.format()
-            }
+            BackupAction::Compared { .. }
+            | BackupAction::AcceptLoss(_)
+            | BackupAction::Counted { .. }
+            | BackupAction::Uncount => Rule::BackupLosses.format(),
             BackupAction::Suspend => Rule::OrderAuthors.format(),
             BackupAction::Put { spec, .. } if spec.has_part_settings() => {
                 Rule::BackupParts.format()
@@ -179,6 +187,12 @@ impl Change for BackupChange {
                 repaired.iter().for_each(|loss| plan.losses.accept(loss));
                 plan.losses.open.clone_from(open);
             }
+            BackupAction::Counted { run, census } if running == Some(*run) => {
+                plan.losses.census = census.clone();
+            }
+            BackupAction::Uncount => {
+                plan.losses.census.count = plan.losses.census.count.saturating_sub(1);
+            }
             BackupAction::Due { after, retry } => {
                 let last = plan.runs.first().map(|run| run.id);
                 if !plan.is_paused && running.is_none() && last == *after {
@@ -209,6 +223,7 @@ impl Change for BackupChange {
             BackupAction::Put { .. }
             | BackupAction::Report { .. }
             | BackupAction::Reseal(..)
+            | BackupAction::Counted { .. }
             | BackupAction::Compared { .. } => {}
         }
         let run = plan.running().map(|run| run.id).filter(|run| *run == context.stamp.index);
@@ -274,6 +289,8 @@ impl ApplyContext<'_> {
         // It may have been paused below format 5.
         if plan.is_paused && self.state.has(Rule::GuardedExpiry) {
             plan.expiry = ExpiryGuard::of_guest();
+            // Snapshots have expired since the state was saved.
+            plan.losses.census = SnapshotCensus::default();
         }
         plan.is_paused = false;
         self.emit_backup(&plan.id, BackupEvent::Started, "");

@@ -2,12 +2,13 @@
 //! copy, and never for longer than the leader says.
 
 use std::path::{Path, PathBuf};
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use orch_copier::LocalCopy;
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use super::{PendingWorker, failed, local_copy};
@@ -24,6 +25,11 @@ use crate::model::backup::BackupItemKind;
 use crate::model::time::Millis;
 use crate::model::volume::VolumeIdentity;
 use crate::rpc::backup::{WorkerReply, WorkerTask};
+
+/// How often the agent notes during a pause that it runs.
+const STALL_PROBE: Duration = Duration::from_millis(50);
+/// A busy host delays the agent by less than this.
+const STALL_MIN: Duration = Duration::from_millis(250);
 
 struct VolumeGroup<'g> {
     session: &'g AgentSession,
@@ -84,6 +90,31 @@ pub(super) async fn run(
     saved
 }
 
+/// If the agent has stood still for most of a pause that fails, a longer limit is not the remedy.
+async fn explain_stall(
+    max: Millis,
+    pause: impl Future<Output = Result<Millis, SessionFailure>>,
+) -> Result<Millis, SessionFailure> {
+    let mut pause = pin!(pause);
+    let mut stall = Duration::ZERO;
+    loop {
+        let since = Instant::now();
+        let ended = timeout(STALL_PROBE, &mut pause).await;
+        stall = stall.max(since.elapsed());
+        match ended {
+            Ok(Err(_)) if stall > STALL_MIN.max(max.as_duration() / 2) => {
+                return Err(failed(format!(
+                    "its agent stood still for {}, and a pause may last {max}, so its jobs were \
+                     resumed; check whether the agent was stopped or its host is overloaded",
+                    Millis(stall.as_millis() as u64)
+                )));
+            }
+            Ok(result) => return result,
+            Err(_) => {}
+        }
+    }
+}
+
 impl VolumeGroup<'_> {
     /// Fails unless each volume is the one that the cluster knows.
     async fn directories(&self) -> Result<Vec<PathBuf>, SessionFailure> {
@@ -98,7 +129,10 @@ impl VolumeGroup<'_> {
             if found.is_none_or(|it| {
                 it.has_driver || expected.differs_from(&VolumeIdentity(it.identity))
             }) {
-                return Err(failed(format!("missing or replaced; see: orch volume status {name}")));
+                return Err(failed(format!(
+                    "missing or replaced; if a disk of it is not mounted, mount that; see: orch \
+                     volume status {name}"
+                )));
             }
             if self.simulated.is_none() {
                 directories.push(store.directory(Some(name)).await?.path);
@@ -156,7 +190,8 @@ impl VolumeGroup<'_> {
                 SessionFailure::from(pause_timeout(max))
             })
         };
-        let (pause, copied) = tokio::join!(self.while_paused(max, until_read), last_pass);
+        let paused = explain_stall(max, self.while_paused(max, until_read));
+        let (pause, copied) = tokio::join!(paused, last_pass);
         pause.and_then(|pause| copied.map(|_| pause))
     }
 

@@ -1,5 +1,6 @@
 //! The files of a repository, wherever they are.
 
+mod checked;
 mod directory;
 pub(crate) mod relay;
 mod s3;
@@ -12,6 +13,7 @@ use bytes::Bytes;
 use orch_rpc::backup::{RepositoryCredentials, RepositoryLocation, WorkerTask};
 use serde::{Deserialize, Serialize};
 
+pub(crate) use self::checked::CheckedStore;
 pub use self::s3::read_s3_answer;
 use crate::progress;
 

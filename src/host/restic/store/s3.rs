@@ -59,6 +59,7 @@ impl LongRetries {
             | WorkerTask::SaveVolumes(..)
             | WorkerTask::SaveCluster(..)
             | WorkerTask::Expire { .. }
+            | WorkerTask::Inventory(_)
             | WorkerTask::FindLosses(_) => Self::Always,
             WorkerTask::Restore { .. } => Self::ExceptLocks,
         }

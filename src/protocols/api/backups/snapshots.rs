@@ -120,6 +120,10 @@ pub(crate) async fn remove_backup_snapshot(
             .into());
         }
     }
+    if snapshot.backup == plan.id.to_string() && plan.losses.census.includes(snapshot) {
+        let command = BackupAction::Uncount.on(&plan.id);
+        context.propose_internal(command).await.map_err(Problem::from)?;
+    }
     repository
         .run(WorkerTask::Forget(snapshot.id.clone()), None)
         .await

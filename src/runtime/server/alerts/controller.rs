@@ -114,6 +114,9 @@ impl AlertController {
     }
 }
 
+/// The rules whose texts change at most with each run of a backup, so that the log can follow them.
+const RESTATED_RULES: [&str; 2] = ["BackupFailed", "BackupExpiryHeld"];
+
 /// With an error if alerts were left out.
 fn builtin_changes(
     rule: &BuiltinRule,
@@ -155,7 +158,11 @@ fn builtin_changes(
         } else if let Some(times) = while_true(known, rule.hold, now) {
             changed.activate(Alert { id, labels, annotations, rule: rule_id, ..times });
         } else if let Some(known) = known.filter(|known| known.firing_since.is_some()) {
-            changed.refresh(known, annotations);
+            if RESTATED_RULES.contains(&rule.name) {
+                changed.restate(known, annotations);
+            } else {
+                changed.refresh(known, annotations);
+            }
         }
     }
     (changed, error)

@@ -59,6 +59,15 @@ impl Transitions {
         self.refreshed.push(bounded(Alert { annotations, ..known.clone() }));
     }
 
+    /// Like `refresh`, and stores annotations that have changed.
+    pub(super) fn restate(&mut self, known: &Alert, annotations: LabelSet) {
+        let current = bounded(Alert { annotations, ..known.clone() });
+        if current.annotations != known.annotations {
+            self.activate(current.clone());
+        }
+        self.refreshed.push(current);
+    }
+
     /// Handles an alert whose condition no longer holds.
     pub(super) fn while_false(&mut self, known: &Alert, keep: Millis, now: Timestamp) {
         let since = known.kept_since.unwrap_or(now);
@@ -75,5 +84,21 @@ impl Transitions {
         let active =
             self.active.chunks(ALERT_UPDATES_MAX).map(|all| AlertChange::Activate(all.to_vec()));
         resolved.chain(active).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_restated_alert_is_stored_only_when_its_text_changes() {
+        let summary = |text: &str| LabelSet::from([("summary".to_owned(), text.to_owned())]);
+        let known = Alert { annotations: summary("first"), ..Alert::default() };
+        let mut changed = Transitions::default();
+        changed.restate(&known, summary("first"));
+        assert!(changed.active.is_empty());
+        changed.restate(&known, summary("second"));
+        assert_eq!(changed.active[0].annotations, summary("second"));
     }
 }

@@ -6,7 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::run::one_line;
 use super::{BackupController, BackupRepository, BackupRepositoryError};
 use crate::consensus::ProposeError;
-use crate::model::backup::{BackupPlan, BackupReport, BackupScope, BackupTarget};
+use crate::model::backup::{
+    BackupPlan, BackupReport, BackupScope, BackupSnapshot, BackupTarget, ExpiryQuery,
+};
 use crate::model::capability::Capability;
 use crate::model::name::NodeName;
 use crate::model::time::Timestamp;
@@ -58,11 +60,12 @@ impl<'a> BackupExpiry<'a> {
     }
 
     /// If the report has an error, only snapshots of the `saved` series expire. `node` is one that
-    /// has reached the repository.
+    /// has reached the repository, and `ids` has the snapshots that the run has written.
     pub(super) async fn run(
         &self,
         saved: BTreeSet<String>,
         node: Option<NodeName>,
+        ids: BTreeSet<String>,
         report: &mut BackupReport,
     ) -> Result<(), BackupExpiryError> {
         if saved.is_empty() {
@@ -75,6 +78,10 @@ impl<'a> BackupExpiry<'a> {
                 self.find_losses(&saved, report).await?
             }
         };
+        let listed = self.repository.run(WorkerTask::Inventory(ids), None).await;
+        let listed = listed.map_err(BackupExpiryError::Expire)?;
+        let warnings = listed.warning.into_iter().chain(report.warning.take());
+        report.warning = warnings.reduce(|first, second| one_line(&format!("{first}; {second}")));
         let state = self.controller.state();
         let node = match &spec.target {
             BackupTarget::Directory { node: own, .. } => node.and(Some(own.clone())),
@@ -92,6 +99,7 @@ impl<'a> BackupExpiry<'a> {
         query.only = (!report.errors.is_empty()).then_some(saved);
         let has_field = state.has(Rule::GuardedExpiry);
         drop(state);
+        self.count(&mut query, &listed.snapshots).await?;
         let task = WorkerTask::Expire(Box::new(query));
         let reply = self.repository.run(task, node.as_ref().map(|it| (it, VolumeStep::None))).await;
         let reply = reply.map_err(BackupExpiryError::Expire)?;
@@ -104,6 +112,27 @@ impl<'a> BackupExpiry<'a> {
         }
         report.warning = (!texts.is_empty()).then(|| one_line(&texts.join("; ")));
         Ok(())
+    }
+
+    /// Records how many snapshots will stay, and guards the expiry against a short listing.
+    async fn count(
+        &self,
+        query: &mut ExpiryQuery,
+        all: &[BackupSnapshot],
+    ) -> Result<(), BackupExpiryError> {
+        query.listed = all.iter().map(|one| one.id.clone()).collect();
+        let state = self.controller.state();
+        if !state.has(Rule::BackupLosses) {
+            return Ok(());
+        }
+        let consensus = self.controller.vault.consensus();
+        let known = state.backup_plans().get(&self.plan.id).ok_or(BackupExpiryError::Cancelled)?;
+        let census = known.losses.census.next(query, all, consensus.state_time());
+        if census.has_held_expiry {
+            query.only = Some(BTreeSet::new());
+        }
+        let command = BackupAction::Counted { run: self.run, census }.on(&self.plan.id);
+        consensus.propose(command.into()).await.map(drop).map_err(BackupExpiryError::Record)
     }
 
     /// Reports the volumes that have lost their data, and returns the snapshots that must stay.

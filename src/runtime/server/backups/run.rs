@@ -60,8 +60,8 @@ enum BackupRunError {
     #[error("its node was removed; restore it: {restore}; or give it up: {reset}")]
     NodeRemoved { restore: String, reset: String },
     #[error(
-        "missing or replaced; see: orch volume status {volume}; if its data is gone, restore it: \
-         {restore}"
+        "missing or replaced; if a disk of it is not mounted, mount that; see: orch volume status \
+         {volume}; only if its data is gone, restore it: {restore}"
     )]
     CopyLost { restore: String, volume: String },
     #[error("it was not made for project {0}; see: orch project claim --help")]
@@ -84,6 +84,8 @@ struct BackupAttempt<'a> {
     run: u64,
     /// When all that has not been saved fails.
     deadline: Instant,
+    /// That of the worker on this server.
+    progress: watch::Sender<WorkerProgress>,
 }
 
 /// A snapshot that a worker has written.
@@ -99,6 +101,16 @@ struct SavedSeries {
     saved: BTreeSet<String>,
     /// A node that has reached the repository.
     node: Option<NodeName>,
+    /// The IDs of the new snapshots.
+    ids: BTreeSet<String>,
+}
+
+/// Adds the error of S3 that a worker is retrying.
+fn with_cause(unfinished: &str, progress: &WorkerProgress) -> String {
+    match &progress.waiting {
+        Some(why) => format!("{unfinished} ({why})"),
+        None => unfinished.to_owned(),
+    }
 }
 
 pub(super) fn one_line(text: &str) -> String {
@@ -132,15 +144,19 @@ pub(super) async fn run(
     let mut report = BackupReport::default();
     let limit = plan.spec.timeout;
     let deadline = Instant::now() + limit.as_duration();
+    let (progress, worker) = watch::channel(WorkerProgress::default());
     let work = async {
         let repository = BackupRepository::of(plan, &controller.agents, &controller.vault).await?;
-        BackupAttempt { controller, repository, plan, run, deadline }.run(&mut report).await
+        BackupAttempt { controller, repository, plan, run, deadline, progress }
+            .run(&mut report)
+            .await
     };
     match timeout_at(deadline + EXPIRY_GRACE, work).await {
         Ok(Ok(())) => {}
         Ok(Err(error)) => add_error(&mut report, &error.to_string()),
         Err(_) => {
-            let unfinished = "the check of new snapshots, or the removal of old ones".to_owned();
+            let unfinished = "the check of new snapshots, or the removal of old ones";
+            let unfinished = with_cause(unfinished, &worker.borrow());
             add_error(&mut report, &BackupRunError::Timeout { limit, unfinished }.to_string());
         }
     }
@@ -152,17 +168,23 @@ impl BackupAttempt<'_> {
         let spec = &self.plan.spec;
         // No job is paused for a target that does not work.
         let check = WorkerTask::Check { read_data: self.plan.damaged_at.is_some() };
-        let checked = timeout_at(self.deadline, self.repository.run(check, None)).await;
-        checked.map_err(|_| self.timed_out("the check of the target".to_owned()))??;
+        let checked = timeout_at(self.deadline, self.run_here(check)).await;
+        checked.map_err(|_| self.timed_out("the check of the target"))??;
         let expiry = BackupExpiry::prepare(self.controller, &self.repository, self.plan, self.run);
-        let SavedSeries { saved, node } = match spec.scope {
+        let SavedSeries { saved, node, ids } = match spec.scope {
             BackupScope::Cluster => {
                 let saved = timeout_at(self.deadline, self.save_cluster(report)).await;
-                saved.map_err(|_| self.timed_out("the cluster's snapshot".to_owned()))??
+                saved.map_err(|_| self.timed_out("the cluster's snapshot"))??
             }
             BackupScope::Project | BackupScope::AllProjects => self.save_volumes(report).await?,
         };
-        Ok(expiry.run(saved, node, report).await?)
+        Ok(expiry.run(saved, node, ids, report).await?)
+    }
+
+    async fn run_here(&self, task: WorkerTask) -> Result<WorkerReply, BackupRepositoryError> {
+        let reply = self.repository.run_reporting(task, None, self.progress.clone()).await;
+        self.progress.send_replace(WorkerProgress::default());
+        reply
     }
 
     /// A gateway for S3 may lose what it has accepted. Writes to a directory are synced.
@@ -173,7 +195,7 @@ impl BackupAttempt<'_> {
     /// Has to succeed before new snapshots count as saved.
     async fn verify(&self) -> Result<(), BackupRunError> {
         if self.needs_verification() {
-            self.repository.run(WorkerTask::Verify, None).await?;
+            self.run_here(WorkerTask::Verify).await?;
         }
         Ok(())
     }
@@ -211,13 +233,15 @@ impl BackupAttempt<'_> {
         });
         let file = file.await??;
         let files = [file.into(), keyring.to_text().to_string().into()];
-        let reply = self.repository.run(WorkerTask::SaveCluster(snapshot, files), None).await?;
+        let reply = self.run_here(WorkerTask::SaveCluster(snapshot, files)).await?;
         self.verify().await?;
         add_snapshot(report, &reply);
-        Ok(SavedSeries { saved: [series].into(), node: None })
+        let ids = reply.snapshots.into_iter().map(|one| one.id).collect();
+        Ok(SavedSeries { saved: [series].into(), node: None, ids })
     }
 
-    fn timed_out(&self, unfinished: String) -> BackupRunError {
+    fn timed_out(&self, unfinished: &str) -> BackupRunError {
+        let unfinished = with_cause(unfinished, &self.progress.borrow());
         BackupRunError::Timeout { limit: self.plan.spec.timeout, unfinished }
     }
 

@@ -87,10 +87,10 @@ impl SaveQueue {
         self.skip_if_failed(self.last_id);
     }
 
-    /// A group is not saved if the command of one of its writers has failed.
+    /// A group is not saved if a command that it waits for has failed.
     fn skip_if_failed(&mut self, id: u64) {
         let Some(group) = self.groups.get_mut(&id) else { return };
-        let mut commands = group.writers.iter().filter_map(|job| self.commands.get(job));
+        let mut commands = group.commands.iter().filter_map(|job| self.commands.get(job));
         if group.phase == WorkPhase::Waiting && commands.any(|it| it.phase == WorkPhase::Failed) {
             group.phase = WorkPhase::Ended;
         }
@@ -220,6 +220,16 @@ mod tests {
             queue.add_group(group(job, node), BTreeSet::new());
         }
         assert_eq!(start_all(&mut queue), [1, 3, 5, 7]);
+    }
+
+    #[test]
+    fn a_volume_is_not_saved_after_the_failed_command_of_a_job_that_does_not_mount_it() {
+        let mut queue = SaveQueue::default();
+        let dumper: JobId = "dumper".parse().unwrap();
+        queue.add_group(group("db", "n1"), [dumper.clone()].into());
+        queue.add_group(group("web", "n1"), BTreeSet::new());
+        queue.end_command(&dumper, false);
+        assert_eq!(start_all(&mut queue), [2]);
     }
 
     #[test]

@@ -12,6 +12,7 @@ use tokio::time::{Instant, timeout_at};
 use super::queue::{SaveQueue, describe, writers_of};
 use super::{
     BackupAttempt, BackupRunError, SavedGroup, SavedSeries, add_error, add_snapshot, one_line,
+    with_cause,
 };
 use crate::backups::before::{self, BeforeCommandError};
 use crate::limits::BACKUP_CHANGES_KEPT;
@@ -130,8 +131,11 @@ impl BackupAttempt<'_> {
                 Ok(Some(EndedWork::Command(job, result))) => {
                     queue.end_command(&job, result.is_ok());
                     if let Err(why) = result {
-                        let what = format!("--before of {job} failed");
-                        add_error(report, &format!("{what}, so its volumes were not saved: {why}"));
+                        let skipped = self.describe_skipped(&job);
+                        add_error(
+                            report,
+                            &format!("--before of {job} failed, so {skipped}: {why}"),
+                        );
                     }
                 }
                 Ok(Some(EndedWork::Group(id, group, result))) => {
@@ -156,7 +160,11 @@ impl BackupAttempt<'_> {
                 Err(_) if progress_at >= self.deadline => {
                     let unfinished = queue.unfinished();
                     if !unfinished.is_empty() {
-                        add_error(report, &self.timed_out(enumerate(unfinished)).to_string());
+                        let running = workers.iter().filter(|it| it.has_changed().is_ok());
+                        let mut all = running.map(|it| WorkerProgress::clone(&it.borrow()));
+                        let waiting = all.find(|it| it.waiting.is_some()).unwrap_or_default();
+                        let unfinished = with_cause(&enumerate(unfinished), &waiting);
+                        add_error(report, &self.timed_out(&unfinished).to_string());
                     }
                     break;
                 }
@@ -224,6 +232,14 @@ impl BackupAttempt<'_> {
         }
     }
 
+    /// What the failure of a job's command means.
+    fn describe_skipped(&self, job: &JobId) -> String {
+        if writers_of(&self.controller.state().included_sources(self.plan)).contains(job) {
+            return "its volumes were not saved".to_owned();
+        }
+        format!("the volumes of project {}, which may get its dump, were not saved", job.project)
+    }
+
     /// The number of attempts before this one.
     fn retry(&self) -> usize {
         self.plan.running().map_or(0, |run| run.retry as usize)
@@ -238,6 +254,7 @@ impl BackupAttempt<'_> {
     ) -> Result<(), BackupRunError> {
         let SavedGroup { mut reply, copies: saved } = group;
         series.node = saved.first().map(|one| one.copy.node.clone());
+        series.ids.extend(reply.snapshots.iter().map(|one| one.id.clone()));
         // A copy that is saved again counts once.
         if saved.iter().all(|one| series.saved.contains(&one.backup.series)) {
             reply.snapshots.clear();
