@@ -11,9 +11,10 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::backlog::FollowUp;
+use super::bulk::JobAction;
 use super::format::Rule;
 use super::jobs::Reversion;
-use super::{ApplyContext, Job, JobChange, JobOutcome, JobVersion, State, cost};
+use super::{ApplyContext, Job, JobChange, JobOutcome, JobVersion, Rejected, State, cost};
 use crate::limits::CHECK_WORK_MS;
 use crate::model::allocation::{Allocation, Desired, StopReason};
 use crate::model::deployment::DeploymentStatus;
@@ -272,6 +273,40 @@ impl ApplyContext<'_> {
             // The old replicas have missed the restart for it.
             self.push_version(id, &mut job, spec, JobChange::SecretChanged, None);
         }
+    }
+
+    /// Lets `submit` return a job to an earlier definition. A batch job is then complete without a
+    /// run, since an old migration may refuse or damage a newer schema. Other jobs wait for none.
+    pub(crate) fn submit_past_migrations(
+        &mut self,
+        id: &JobId,
+        submit: impl FnOnce(&mut Self) -> Result<(), Rejected>,
+    ) -> Result<(), Rejected> {
+        let is_open =
+            |job: &Arc<Job>| is_batch(job.spec()) && job.outcome != Some(JobOutcome::Complete);
+        let was_open = self.state.jobs.get(id).is_some_and(is_open);
+        let waiting = if was_open { self.find_withdrawals(id) } else { Vec::new() };
+        let queued = self.follow_ups.len();
+        submit(self)?;
+        let mut job = self.require_job(id)?;
+        if is_batch(job.spec()) {
+            // Nothing runs, so no dependent is restarted.
+            let added = self.follow_ups.split_off(queued).into_iter();
+            self.follow_ups.extend(
+                added.filter(|one| {
+                    !matches!(**one, FollowUp::Jobs(_, JobAction::DependencyChanged))
+                }),
+            );
+            // If the earlier version has expired, the submission has passed for a fix.
+            if job.current().withdrawn.is_empty() {
+                self.withdraw(id, &waiting);
+            }
+            job.outcome = Some(JobOutcome::Complete);
+        } else if let Some(current) = job.versions.last_mut() {
+            current.skips_migrations = true;
+        }
+        self.state.put_job(id.clone(), Arc::new(job));
+        Ok(())
     }
 
     /// Gives the batch jobs that others wait for the definition and outcome that they have in the

@@ -91,6 +91,9 @@ pub struct RollbackSource {
     /// The start of the ID of an applied commit [default: the previous healthy release].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to: Option<String>,
+    /// Whether to prune what that commit does not have, however much would be removed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub prune: bool,
 }
 
 /// A commit.

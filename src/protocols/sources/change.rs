@@ -112,7 +112,7 @@ pub(super) async fn sync_source(
 }
 
 /// Applies an earlier commit, and holds it until a newer one arrives. It also needs the permissions
-/// that the source has beyond the role `developer`.
+/// that the source has beyond the role `developer`, and with `prune` write:job.
 #[utoipa::path(
     post, path = "/v1/sources/{name}/rollback", tag = "sources",
     params(("name" = String, Path, description = "The source's name"), ProjectWrite, WriteHeaders),
@@ -128,6 +128,9 @@ pub(super) async fn rollback_source(
     OptionalJsonBody(body): OptionalJsonBody<RollbackSource>,
 ) -> Result<Json<SourceRow>, ProblemResponse> {
     let id = source_id(query.project.as_deref(), name)?;
+    if body.prune {
+        caller.needs(Permission::new(Verb::Write, Kind::Job), Some(&id.project))?;
+    }
     let state = context.newest().await?.state;
     if let Some(source) = state.sources().get(&id) {
         let mut rules = Vec::from_iter(state.source_rules(&id, &source.spec));
@@ -137,7 +140,8 @@ pub(super) async fn rollback_source(
     }
     let by = caller.name().to_owned();
     let to = commit_prefix("to", body.to)?;
-    Ok(change(&context, &caller, key, &id, SourceAction::Rollback { by, to }).await?)
+    let action = SourceAction::Rollback { by, to, prune: body.prune };
+    Ok(change(&context, &caller, key, &id, action).await?)
 }
 
 /// Ends a running sync; until the source is resumed, it only syncs on request.

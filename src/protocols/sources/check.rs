@@ -20,7 +20,7 @@ use crate::limits::{SOURCE_OWNED_MAX, SYNC_DETAILS_KEPT};
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::job::{JobKind, JobSpec};
 use crate::model::policy::ScanVerdict;
-use crate::model::source::{ItemKey, SourceId, SyncProblem, SyncRecord};
+use crate::model::source::{ItemKey, SourceId, SyncProblem, SyncRecord, short_commit};
 use crate::model::time::Timestamp;
 use crate::model::variable::Layer;
 use crate::planner::sources::{SyncChanges, changes};
@@ -145,16 +145,38 @@ impl CommitTrial {
                 self.plan.problems.push(contents.problem(&collision.key, collision.message));
             }
         }
-        if self.plan.blocked && !refused.is_empty() {
-            let sync = self.id.command("sync");
-            let note = format!("more than a third would be pruned; confirm with: {sync} --prune");
-            self.plan.problems.push(note.into());
+        if !refused.is_empty()
+            && let Some(advice) = self.pruning_advice(&contents.commit.id, &writes)
+        {
+            // It comes first, since the other problems may advise to stop a job that serves.
+            self.plan.problems.insert(0, advice.into());
         }
         self.warn_of_unused_data(&before, contents);
         self.warn_of_references();
         let shown = self.plan.writes.iter().chain(&orphans);
         let rows = shown.filter_map(|write| self.row(&before, contents, write));
         Ok(SyncPlan { rows: rows.collect(), ..std::mem::take(&mut self.plan) })
+    }
+
+    /// How to confirm the pruning that a refused commit may need. A refused rollback ends its hold,
+    /// so a sync would confirm another commit.
+    fn pruning_advice(&self, commit: &str, writes: &[ItemWrite]) -> Option<String> {
+        let is_rollback =
+            self.source.hold.as_deref() == Some(commit) && self.source.synced() != Some(commit);
+        let command = if is_rollback {
+            format!("{} --to {}", self.id.command("rollback"), short_commit(commit))
+        } else {
+            self.id.command("sync")
+        };
+        if self.plan.blocked {
+            return Some(format!(
+                "more than a third would be pruned; confirm with: {command} --prune"
+            ));
+        }
+        let orphan = writes.iter().find(|write| write.action == WriteAction::Orphan)?;
+        is_rollback.then(|| {
+            format!("{} is not in this commit; to prune such items: {command} --prune", orphan.key)
+        })
     }
 
     /// What earlier commits have left to be pruned last, unless this one has it again.
@@ -359,6 +381,11 @@ impl CommitTrial {
         }
         if let WriteAction::Put(ItemContent::Job(spec)) = &write.action {
             write.action = self.try_job((**spec).clone())?;
+            if returns_complete(write) {
+                let key = &write.key;
+                let note = "counts as complete and does not run again; its changes to data stay";
+                self.plan.warnings.insert(0, format!("{key} gets its earlier definition, {note}"));
+            }
             return Ok(());
         }
         if matches!(write.action, WriteAction::Leave(_)) {
@@ -475,6 +502,7 @@ impl CommitTrial {
             _ if live == new => owned.is_none().then_some("adopt")?,
             WriteAction::Prune | WriteAction::Leave(_) => "prune",
             _ if old.is_none() => "create",
+            _ if returns_complete(write) => "update",
             _ if live.is_none() => "start",
             _ => "update",
         };
@@ -498,6 +526,12 @@ impl CommitTrial {
 /// Whether a write removes its item, now or last.
 fn is_pruned(write: &ItemWrite) -> bool {
     matches!(write.action, WriteAction::Prune | WriteAction::Leave(_))
+}
+
+/// Whether a write gives a batch job an earlier definition without running it.
+fn returns_complete(write: &ItemWrite) -> bool {
+    let WriteAction::Put(ItemContent::Job(spec)) = &write.action else { return false };
+    write.skips_migrations && matches!(spec.kind, JobKind::Batch { .. })
 }
 
 /// What permissions call it.
@@ -539,6 +573,16 @@ mod tests {
             reader: None,
             plan: SyncPlan::default(),
         }
+    }
+
+    #[test]
+    fn a_refused_rollback_names_its_own_confirmation() {
+        let mut trial = trial();
+        trial.plan.blocked = true;
+        trial.source = Arc::new(Source { hold: Some("abc".into()), ..Source::default() });
+        let advice = |commit| trial.pruning_advice(commit, &[]).unwrap();
+        assert!(advice("abc").ends_with("orch source rollback git -p default --to abc --prune"));
+        assert!(advice("def").ends_with("orch source sync git -p default --prune"));
     }
 
     /// The variable `level`, a service that reads it if `has_old`, and others.

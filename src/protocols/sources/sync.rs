@@ -1,6 +1,6 @@
 //! Applies the commits that the planner chooses, and records the health of the applied one.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -185,7 +185,7 @@ impl SyncLoop {
         let begins = plan.problems.is_empty() && !plan.writes.is_empty();
         if begins {
             record.changed = plan.rows.len() as u32;
-            record.changes = plan.rows.iter().take(SYNC_DETAILS_KEPT).map(summary).collect();
+            record.changes = summaries(&plan);
             worker.step(source, SyncStep::Record(Arc::new(record.clone()))).await?;
             let mut done = 0;
             while done < plan.writes.len() && plan.problems.is_empty() {
@@ -308,9 +308,18 @@ async fn write_batch(
     Ok(batch.len())
 }
 
-fn summary(row: &SourceDiffRow) -> String {
-    let by = row.changed_by.as_ref().map(|by| format!(" (changed by {by})")).unwrap_or_default();
-    format!("{} {} {}{by}", row.action, row.kind, row.name)
+/// The first changes of a plan, in words.
+fn summaries(plan: &SyncPlan) -> Vec<String> {
+    let last = plan.writes.iter().filter(|write| write.action == WriteAction::Leave(None));
+    let last = BTreeSet::from_iter(last.map(|write| write.key.to_string()));
+    let summary = |row: &SourceDiffRow| {
+        let item = format!("{} {}", row.kind, row.name);
+        let when = if last.contains(&item) { " once the commit's jobs are healthy" } else { "" };
+        let by =
+            row.changed_by.as_ref().map(|by| format!(" (changed by {by})")).unwrap_or_default();
+        format!("{} {item}{when}{by}", row.action)
+    };
+    plan.rows.iter().take(SYNC_DETAILS_KEPT).map(summary).collect()
 }
 
 pub(super) fn bounded(problem: SyncProblem) -> SyncProblem {

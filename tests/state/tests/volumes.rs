@@ -155,8 +155,7 @@ fn a_commit_that_renames_a_job_with_its_volume_leaves_a_record() {
         SourceAction::Step(SyncFence { term: 1, epoch }, step).on(&previews::parent())
     };
     let old = ItemWrite::put(ItemContent::Job(with_data("job: old, replicas: 1")));
-    let prune =
-        ItemWrite { key: old.key.clone(), action: WriteAction::Prune, digest: 0, checked: None };
+    let prune = ItemWrite::removal(old.key.clone(), WriteAction::Prune);
     apply(&mut state, sources::changes(epoch).drain(..3).chain([step(old)]));
     apply(&mut state, [place("old", 1, 0, "n1"), started("n1", 1, "old", AllocStatus::Running)]);
     let new = read("{ job: db, replicas: 1, image: a, volumes: ['new:/d'] }", Format::Yaml);

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use super::removals::readiness;
 use super::work::ReleaseProgress;
-use crate::model::dependency::topological_ranks;
+use crate::model::dependency::{DependencyCondition, topological_ranks};
 use crate::model::job::JobKind;
 use crate::model::privileges::host_privileges;
 use crate::model::release::RemovalCause;
@@ -55,6 +55,9 @@ pub fn changes(
     let mut writes: Vec<_> =
         wanted.iter().filter(|one| is_due(one) || is_restored(one)).cloned().collect();
     writes.iter_mut().for_each(|write| keep_deployed(state, (source, commit), wanted, write));
+    if source.hold.as_deref() == Some(commit) && state.has(Rule::JobReleases) {
+        skip_migrations(state, (source, commit), wanted, &mut writes);
+    }
     let ranks = topological_ranks(wanted.iter().filter_map(|write| match &write.action {
         WriteAction::Put(ItemContent::Job(spec)) => Some(&**spec),
         _ => None,
@@ -108,6 +111,44 @@ pub fn changes(
     // Successors are stored with the knowledge of what leaves.
     first.append(&mut writes);
     SyncChanges { writes: first, blocked }
+}
+
+/// Marks the writes of a rollback whose migrations have completed before. The health of the commit
+/// says so even if the batch job has expired since.
+fn skip_migrations(
+    state: &State,
+    (source, commit): (&Source, &str),
+    wanted: &[ItemWrite],
+    writes: &mut [ItemWrite],
+) {
+    let was_healthy = source.applied.iter().any(|one| one.commit.id == commit && one.was_healthy);
+    let mut awaited = BTreeSet::new();
+    let mut waiting = BTreeSet::new();
+    for write in wanted {
+        let WriteAction::Put(ItemContent::Job(spec)) = &write.action else { continue };
+        for needed in &spec.depends_on {
+            if needed.until == DependencyCondition::Completed {
+                awaited.insert(&needed.job);
+                waiting.insert(&spec.name);
+            }
+        }
+    }
+    for write in writes {
+        let WriteAction::Put(ItemContent::Job(spec)) = &write.action else { continue };
+        let id = spec.id();
+        let is_concerned = match spec.kind {
+            JobKind::Batch { .. } => awaited.contains(&id),
+            _ => spec.is_long_running() && waiting.contains(&spec.name),
+        };
+        let mut versions = state.job(&id).into_iter().flat_map(|job| &job.versions);
+        write.skips_migrations = is_concerned
+            && (was_healthy
+                || versions.any(|known| {
+                    let is_of_commit = known.commit.as_ref().is_some_and(|own| own.id == commit);
+                    (known.had_completed || known.was_healthy)
+                        && (is_of_commit || known.spec.runs_the_same_as(spec))
+                }));
+    }
 }
 
 /// Whether pruning has anything to wait for after `puts`.

@@ -112,8 +112,8 @@ pub fn removal_notice(state: &State, id: &SourceId, source: &Source) -> Option<S
         count => format!(" and {count} more"),
     };
     Some(format!(
-        "pruning of {}{more} waits until the commit's jobs are healthy; to go on without that: \
-         orch stop {} -p {}",
+        "pruning of {}{more} waits until the commit's jobs are healthy; to stop earlier, which \
+         can interrupt the service: orch stop {} -p {}",
         shown.join(", "),
         shown.join(" "),
         id.project

@@ -30,13 +30,16 @@ impl Change for SourceChange {
         };
         let rule = match &self.action {
             SourceAction::Put(spec) if spec.needs_format_4() => Rule::SourceOptions,
+            SourceAction::Rollback { prune: true, .. } => Rule::JobReleases,
             SourceAction::Step(_, SyncStep::Wait(_)) => Rule::WaitingSyncs,
             SourceAction::Step(_, SyncStep::Revoke(_)) => Rule::SourceMakers,
             SourceAction::Step(_, SyncStep::Record(record)) if record.files.is_some() => {
                 Rule::SourceOptions
             }
             SourceAction::Step(_, SyncStep::Write(_, writes))
-                if writes.iter().any(|write| matches!(write.action, WriteAction::Leave(_))) =>
+                if writes.iter().any(|write| {
+                    write.skips_migrations || matches!(write.action, WriteAction::Leave(_))
+                }) =>
             {
                 Rule::JobReleases
             }
@@ -123,7 +126,7 @@ impl ApplyContext<'_> {
                 source.awaits_poll = true;
                 self.request_sync(id, &mut source, request, "sync");
             }
-            SourceAction::Rollback { by, to } => {
+            SourceAction::Rollback { by, to, prune } => {
                 let needs_healthy = self.state.has(Rule::Releases);
                 let commit = rollback_target(id, &source, to.as_deref(), needs_healthy)?;
                 let release = source.current_release();
@@ -137,7 +140,7 @@ impl ApplyContext<'_> {
                 }
                 let what = format!("rollback to {}", short_commit(&commit));
                 (source.hold, source.failure) = (Some(commit.clone()), None);
-                let request = SyncRequest { by: by.clone(), commit: Some(commit), prune: false };
+                let request = SyncRequest { by: by.clone(), commit: Some(commit), prune: *prune };
                 self.request_sync(id, &mut source, request, &what);
             }
             SourceAction::Hook(sealed) => source.hook.clone_from(sealed),

@@ -49,6 +49,9 @@ pub enum SourceAction {
     Rollback {
         by: String,
         to: Option<String>,
+        /// See [`SyncRequest::prune`].
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        prune: bool,
     },
     /// Sets or removes the sealed secret of its webhook.
     Hook(Option<RawBytes>),

@@ -113,7 +113,7 @@ impl ApplyContext<'_> {
 impl ItemWrite {
     /// A write for something that the repository no longer has.
     pub fn removal(key: ItemKey, action: WriteAction) -> Self {
-        Self { key, action, digest: 0, checked: None }
+        Self { key, action, digest: 0, checked: None, skips_migrations: false }
     }
 
     /// Stops a job that leaves, before its successors are up.

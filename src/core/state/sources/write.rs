@@ -67,6 +67,10 @@ pub struct ItemWrite {
     pub digest: u64,
     /// See [`VariableChange::checked`].
     pub checked: Option<u64>,
+    /// Whether a rollback returns a job to a definition that is past its migrations: a batch job
+    /// counts as complete without a run, and any other job waits for none.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub skips_migrations: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -92,7 +96,13 @@ impl ItemWrite {
     pub fn put(content: ItemContent) -> Self {
         let key = content.key();
         let digest = content.digest();
-        Self { key, digest, action: WriteAction::Put(content), checked: None }
+        Self {
+            key,
+            digest,
+            action: WriteAction::Put(content),
+            checked: None,
+            skips_migrations: false,
+        }
     }
 
     /// Its command; none if it only changes ownership.
@@ -223,7 +233,12 @@ impl ApplyContext<'_> {
             self.state.sources.get(id).is_some_and(|one| one.leaving.contains_key(key));
         if let Some(command) = write.command(self.state, id) {
             if let Command::SubmitJob { spec, .. } = &command {
-                self.submit_successor(id, spec, &command)?;
+                let submit = |context: &mut Self| context.submit_successor(id, spec, &command);
+                if write.skips_migrations {
+                    self.submit_past_migrations(&spec.id(), submit)?;
+                } else {
+                    submit(self)?;
+                }
             } else {
                 self.execute(&command)?;
             }

@@ -74,6 +74,9 @@ enum SourceVerb {
         /// The start of an applied commit's ID [default: the previous one, a healthy one first]
         #[arg(long, value_name = "COMMIT")]
         to: Option<String>,
+        /// Prune what that commit does not have, however much that is
+        #[arg(long)]
+        prune: bool,
         #[command(flatten)]
         wait: SyncWaitFlags,
     },
@@ -141,9 +144,10 @@ pub(crate) async fn run(args: SourceArgs, context: &Context) -> Outcome {
             let call = request(Method::POST, &id, Some("sync")).json(&body)?;
             wait.follow(&id, context.client.json(call).await?, SyncWait::Request, context).await?;
         }
-        SourceVerb::Rollback { source, to, wait } => {
+        SourceVerb::Rollback { source, to, prune, wait } => {
             let id = source.id()?;
-            let call = request(Method::POST, &id, Some("rollback")).json(&RollbackSource { to })?;
+            let body = RollbackSource { to, prune };
+            let call = request(Method::POST, &id, Some("rollback")).json(&body)?;
             wait.follow(&id, context.client.json(call).await?, SyncWait::Request, context).await?;
         }
         SourceVerb::Suspend { source, duration } => {

@@ -209,7 +209,7 @@ impl AuditDetails for SourceChange {
             SourceAction::Request(request) => {
                 json!({ "commit": request.commit, "prune": flag(request.prune) })
             }
-            SourceAction::Rollback { to, .. } => json!({ "to": to }),
+            SourceAction::Rollback { to, prune, .. } => json!({ "to": to, "prune": flag(*prune) }),
             SourceAction::Remove
             | SourceAction::Resume
             | SourceAction::Hook(_)

@@ -343,7 +343,7 @@ fn syncs_and_previews(log: &mut Log) {
         SourceAction::Poll,
         SourceAction::Suspend { by: "ann".into(), duration: Some(Millis(9000)) },
         SourceAction::Resume,
-        SourceAction::Rollback { by: "ann".into(), to: Some("c1".into()) },
+        SourceAction::Rollback { by: "ann".into(), to: Some("c1".into()), prune: false },
         SourceAction::Request(SyncRequest { by: "ann".into(), commit: None, prune: true }),
     ];
     log.all(actions.map(|action| action.on(&source)));

@@ -4,6 +4,7 @@ use super::*;
 use crate::dependencies::waits_for;
 use crate::model::allocation::AllocStatus;
 use crate::model::source::ItemKey;
+use crate::state::JobOutcome;
 
 const MIGRATE_1: &str = "{ job: migrate, image: x, retries: 0 }";
 const MIGRATE_2: &str = "{ job: migrate, image: y, retries: 0 }";
@@ -46,5 +47,59 @@ fn a_migration_that_has_expired_counts_if_it_had_completed() {
         assert_eq!(f.state.jobs().count(), 0);
         assert_eq!(f.push("2", &[MIGRATE_1, WEB_1]), "a");
         assert_eq!(waits_for(&f.state, f.job("a")).is_some(), waits);
+    }
+}
+
+#[test]
+fn a_rollback_does_not_run_a_migration_that_had_completed() {
+    for (has_expired, second) in
+        [(false, AllocStatus::Complete), (false, AllocStatus::Failed), (true, AllocStatus::Failed)]
+    {
+        let mut f = fixture();
+        f.push("1", &[MIGRATE_1, WEB_1]);
+        f.start_migration();
+        f.report(AllocStatus::Complete);
+        f.end_deployment(false);
+        if has_expired {
+            f.step(SyncStep::Health("1".into(), true)).unwrap();
+            let allocs = Vec::from_iter(f.state.allocs().map(|alloc| alloc.id));
+            let jobs = vec!["migrate".parse().unwrap()];
+            f.apply(Command::CollectGarbage { allocs, jobs, replies_before: Timestamp(0) })
+                .unwrap();
+        }
+        f.push("2", &[MIGRATE_2, WEB_2]);
+        f.start_migration();
+        f.report(second);
+        f.act(SourceAction::Rollback { by: "ann".into(), to: Some("1".into()), prune: false });
+        assert_eq!(f.push("2", &[MIGRATE_1, WEB_1]), "migrate a");
+        assert_eq!(f.job("migrate").outcome, Some(JobOutcome::Complete));
+        assert_eq!(waits_for(&f.state, f.job("a")), None);
+        assert!(f.source().items.values().all(|item| item.reverted.is_none()));
+
+        f.act(SourceAction::Request(SyncRequest::default()));
+        assert_eq!(f.push("2", &[MIGRATE_2, WEB_2]), "migrate a");
+        assert!(f.job("migrate").active() && waits_for(&f.state, f.job("a")).is_some());
+    }
+}
+
+#[test]
+fn a_rollback_runs_a_migration_that_had_never_completed() {
+    let mut f = fixture();
+    f.push("1", &[MIGRATE_1, WEB_1]);
+    f.push("2", &[MIGRATE_2, WEB_2]);
+    f.act(SourceAction::Rollback { by: "ann".into(), to: Some("1".into()), prune: false });
+    f.push("2", &[MIGRATE_1, WEB_1]);
+    assert!(f.job("migrate").active() && waits_for(&f.state, f.job("a")).is_some());
+}
+
+#[test]
+fn a_rollback_can_confirm_its_pruning() {
+    for prune in [false, true] {
+        let mut f = fixture();
+        f.push("1", &[A]);
+        f.push("2", &[A, B]);
+        f.act(SourceAction::Rollback { by: "ann".into(), to: Some("1".into()), prune });
+        f.push("2", &[A]);
+        assert_eq!((f.source().synced(), f.source().blocked), (Some("1"), !prune));
     }
 }
