@@ -82,6 +82,14 @@ impl Release {
         existing.map(|name| (self.id.job(name), self.before(name))).collect()
     }
 
+    /// Why it stops a job, as a clause after "because". An undo may have no successors.
+    pub fn removal_reason(&self, cause: RemovalCause) -> String {
+        match (self.undoes, cause) {
+            (Some(undone), RemovalCause::Replaced) => format!("release {undone} had added it"),
+            _ => cause.in_words().to_owned(),
+        }
+    }
+
     /// The jobs that it has yet to stop. Once it has ended, it never will.
     pub fn pending_removals(&self) -> impl Iterator<Item = &JobName> {
         self.removes.iter().filter(|(_, removal)| removal.is_pending()).map(|(name, _)| name)

@@ -191,10 +191,10 @@ impl Job {
         self.versions.iter().find(|known| known.version == version)
     }
 
-    /// The version to which a rollback goes: `to`, or the last healthy one that runs something else
-    /// or has other rules for its routes; of a batch job, the last other one that has completed.
-    pub fn rollback_target(&self, to: Option<u64>) -> Option<&JobVersion> {
-        let is_target = |known: &&JobVersion| {
+    /// The versions that a rollback may choose, newest first: the healthy ones that run something
+    /// else or have other rules for their routes; of a batch job, the others that have completed.
+    pub(super) fn rollback_candidates(&self) -> impl Iterator<Item = &JobVersion> {
+        let is_target = move |known: &&JobVersion| {
             if known.had_completed {
                 return known.submitted_as() != self.current().submitted_as();
             }
@@ -202,7 +202,7 @@ impl Job {
                 && !(self.runs_current(known.version)
                     && known.spec.route_rules().eq(self.spec().route_rules()))
         };
-        to.map_or_else(|| self.versions.iter().rev().find(is_target), |to| self.version(to))
+        self.versions.iter().rev().filter(is_target)
     }
 
     /// Whether allocations of both versions are identical.
@@ -593,7 +593,7 @@ impl ApplyContext<'_> {
         self.state.check_not_framework(id)?;
         let mut job = self.require_job(id)?;
         let refused = |code, message: String| Err(Rejected::new(code, message));
-        let target = job.rollback_target(to);
+        let target = self.state.rollback_target(&job, to);
         let Some(target) = target else {
             return match to {
                 Some(to) => refused(
@@ -602,6 +602,15 @@ impl ApplyContext<'_> {
                         "version {to} of job {id} is not kept; its history lists those that are"
                     ),
                 ),
+                None if self.state.releases().of_job(id).any(|one| one.undone_by.is_some()) => {
+                    refused(
+                        RejectedCode::Conflict,
+                        format!(
+                            "job {id} has no healthy earlier version to go back to; those of a \
+                         release that failed and was undone don't count, see: orch release ls"
+                        ),
+                    )
+                }
                 None => refused(
                     RejectedCode::Conflict,
                     format!(

@@ -142,7 +142,7 @@ impl Default for AbortRequest {
 #[serde(deny_unknown_fields)]
 pub struct RollbackRequest {
     /// The version to roll back to [default: the last healthy one that differs from the current
-    /// one].
+    /// one, and is not of a release that failed and was undone].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<u64>,
 }

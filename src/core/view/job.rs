@@ -283,6 +283,10 @@ pub struct SubmitReply {
     /// The jobs that leave and were stopped at once, since the others were submitted one by one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub stopped: Vec<String>,
+    /// The jobs, as `PROJECT/JOB`, that were to leave with an earlier release of these jobs, and keep
+    /// running since that has ended.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub left_undone: Vec<String>,
 }
 
 /// A submitted job.
@@ -348,6 +352,13 @@ pub struct JobVersionRow {
     /// Whether all replicas of the version were ready once, so that a rollback may choose it.
     #[serde(default)]
     pub was_healthy: bool,
+    /// Whether a rollback that names no version goes to this one.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_rollback_target: bool,
+    /// What speaks against a rollback to it: its release was undone, or its migration may not have
+    /// run.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub rollback_warnings: Vec<String>,
     /// The commit, if a source has created the version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub commit: Option<CommitRow>,

@@ -4,6 +4,7 @@ use axum::extract::State;
 use axum::{Extension, Json};
 
 use super::jobs::job_changed_reply;
+use super::submit::removals_left;
 use super::value_changes::may_read;
 use super::view::Page;
 use super::view::deployment::{AbortRequest, DeploymentRow, RollbackRequest};
@@ -212,20 +213,31 @@ pub(super) async fn rollback_job(
         let state = context.newest().await?.state;
         // An earlier version may be the caller's own, from before the roles were bound.
         check_identity(&caller, &state, &job)?;
-        if let Some(to) = state.job(&job).and_then(|known| known.rollback_target(ask.version)) {
+        if let Some(to) =
+            state.job(&job).and_then(|known| state.rollback_target(known, ask.version))
+        {
             check_rollback(&caller, &state, &to.spec)?;
         }
     }
     let state = context.consensus.views().borrow().state.clone();
-    let target = state.job(&job).and_then(|known| known.rollback_target(ask.version));
-    let warnings = target.map(|to| of_redeployment(&state, &to.spec));
+    let warnings = state.job(&job).and_then(|known| {
+        let to = state.rollback_target(known, ask.version)?;
+        Some(
+            [release::rollback_warnings(&state, known, to), of_redeployment(&state, &to.spec)]
+                .concat(),
+        )
+    });
     let note = release::rollback_note(&state, &job, ask.version, &|id| may_read(&caller, id));
     let command = Command::RollbackJob { job: job.clone(), to: ask.version };
     let applied = context.propose(&caller, key, command).await?.reply;
     let withdrawn = withdrawals::of_reply(&context, &caller, &job, &applied).await;
+    let left = removals_left(&context, &caller, &state, std::slice::from_ref(&job)).await;
     let mut reply = job_changed_reply(job, applied)?;
     reply.warnings = [warnings.unwrap_or_default(), withdrawn].concat();
     reply.warnings.extend(note);
+    reply
+        .warnings
+        .extend(left.iter().map(|(id, number)| release::left_undone_warning(id, *number)));
     Ok(reply)
 }
 

@@ -14,6 +14,7 @@ use self::propose::JobProposal;
 pub(crate) use self::propose::ReleaseObstacle;
 use super::images::{self, ImageChanges};
 use super::plan::rename_warnings;
+use super::value_changes::may_read;
 use super::view::job::{SubmitReply, SubmittedJob};
 use super::view::query::{ConsistencyChoice, Submit, WriteHeaders};
 use crate::control::admission::{MissingSecret, admit};
@@ -30,7 +31,7 @@ use crate::model::policy::Policy;
 use crate::model::time::Timestamp;
 use crate::query::job::warnings;
 use crate::query::volumes::{submission as volume_warnings, unused_data};
-use crate::query::{expose, network_warnings, source, workflow_warnings};
+use crate::query::{expose, network_warnings, release, source, workflow_warnings};
 use crate::server::ProxyReach;
 use crate::server::alerts::read_rule_file;
 use crate::state::State as ClusterState;
@@ -277,8 +278,11 @@ pub(super) async fn submit(
         updated.map(|(job, images)| job.with_image_update(images.effective())).collect();
     let proposal =
         JobProposal { context, caller, key, submission: submission.clone(), admitted: &admitted };
-    let mut proposed = proposal.run(state).await?;
+    let mut proposed = proposal.run(state.clone()).await?;
+    let named = Vec::from_iter(proposed.jobs.keys().chain(&submission.removes).cloned());
+    let left = removals_left(context, caller, &state, &named).await;
     let mut of_all = [proposed.warnings, of_removals].concat();
+    of_all.extend(left.iter().map(|(id, number)| release::left_undone_warning(id, *number)));
     let mut submitted = Vec::with_capacity(admitted.len());
     for (i, known) in previews.into_iter().enumerate() {
         let spec = Arc::clone(&admitted[i]);
@@ -302,7 +306,32 @@ pub(super) async fn submit(
             new_volumes: known.new_volumes,
         });
     }
-    Ok(SubmitReply { jobs: submitted, releases: proposed.releases, stopped: proposed.stopped })
+    Ok(SubmitReply {
+        jobs: submitted,
+        releases: proposed.releases,
+        stopped: proposed.stopped,
+        left_undone: left.iter().map(|(id, _)| id.to_string()).collect(),
+    })
+}
+
+/// The removals that the releases of `jobs` leave undone, after a write that has followed `before`.
+pub(super) async fn removals_left(
+    context: &Context,
+    caller: &Caller,
+    before: &Arc<ClusterState>,
+    jobs: &[JobId],
+) -> Vec<(JobId, u64)> {
+    let has_removals = |id: &JobId| {
+        before.releases().of_job(id).any(|one| one.pending_removals().next().is_some())
+    };
+    if !jobs.iter().any(has_removals) {
+        return Vec::new();
+    }
+    // The write is applied, so that the request must not look refused.
+    let state = context.newest().await.map_or_else(|_| before.clone(), |view| view.state);
+    let mut left = state.removals_left_beside(jobs);
+    left.retain(|(id, _)| may_read(caller, id));
+    left
 }
 
 /// Warnings need no linearizable read: nodes change at any time.

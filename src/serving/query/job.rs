@@ -364,7 +364,7 @@ pub fn status(state: &State, now: Timestamp, id: &JobId, job: &Job) -> JobStatus
         incidents: job.incidents().map(|one| incident::row(now, id, job, one)).collect(),
         anomalies: anomalies.map(|one| crate::view::anomaly::row(one)).collect(),
         autoscale,
-        can_roll_back: job.rollback_target(None).is_some(),
+        can_roll_back: state.rollback_target(job, None).is_some(),
         exposed: exposed(state, job),
         runs,
         schedules: run::schedules(state, now, id, job),
@@ -719,6 +719,7 @@ pub fn versions(state: &State, job: &Job) -> Vec<JobVersionRow> {
         let mut known = state.deployments_of(job).rev();
         known.find(|known| known.version == version)
     };
+    let target = state.rollback_target(job, None).map(|target| target.version);
     let mut before = None;
     let mut rows: Vec<_> = job
         .versions
@@ -729,6 +730,8 @@ pub fn versions(state: &State, job: &Job) -> Vec<JobVersionRow> {
             change: change_name(version.change).to_owned(),
             current: version.version == job.current().version,
             was_healthy: version.was_healthy,
+            is_rollback_target: target == Some(version.version),
+            rollback_warnings: super::release::rollback_warnings(state, job, version),
             commit: version.commit.as_deref().map(Into::into),
             same_as: (version.runs_as != version.version).then_some(version.runs_as),
             deployment: deployment(version.version).map(|known| VersionDeployment {

@@ -1,12 +1,14 @@
 //! Converts releases to the API's JSON types, and words what they mean for single jobs.
 
+use crate::model::dependency::DependencyCondition;
 use crate::model::deployment::DeploymentStatus;
 use crate::model::name::{JobId, JobName, ProjectName};
 use crate::model::release::{JobRemoval, Release, ReleaseEnd, ReleasedJob, RemovalStatus};
 use crate::model::time::Timestamp;
 use crate::query::{deployment, job};
 use crate::state::releases::{ReleaseDecision, ReleaseStatus, ReleasedJobStatus};
-use crate::state::{Job, State};
+use crate::state::{Job, JobVersion, State};
+use crate::view::allocation::AllocationState;
 use crate::view::reason::Render;
 use crate::view::release::{
     ReleaseJobRow, ReleaseJobState, ReleaseRow, ReleaseState, RemovalRow, RemovalState,
@@ -187,6 +189,16 @@ fn job_row(
                 None => job::row(state, now, &id, known).message,
             };
         }
+        // An undo replaces a failed version at once, and with it the job's own message.
+        ReleasedJobStatus::Redefined if release.undone_by.is_some() => {
+            let last = known.versions.iter().rfind(|one| one.submitted_as() == after);
+            if let Some(last) = last.filter(|last| !last.had_completed) {
+                let failures = job::failures_of_version(state, &id, known, last.version);
+                let failed = failures.iter().find(|one| one.state == AllocationState::Failed);
+                let error = failed.and_then(|failed| failed.error.lines().next());
+                row.message = error.unwrap_or_default().to_owned();
+            }
+        }
         ReleasedJobStatus::Up | ReleasedJobStatus::Stopped | ReleasedJobStatus::Redefined => {}
     }
     row
@@ -222,7 +234,10 @@ fn removal_row(
     match removal.status {
         RemovalStatus::Stopped(cause) => RemovalRow {
             cause: Some(<&'static str>::from(cause).to_owned()),
-            ..row(RemovalState::Stopped, format!("stopped, because {}", cause.in_words()))
+            ..row(
+                RemovalState::Stopped,
+                format!("stopped, because {}", release.removal_reason(cause)),
+            )
         },
         RemovalStatus::Pending if release.end.is_none() && is_present => {
             row(RemovalState::Pending, "stops when the other jobs are up".to_owned())
@@ -259,6 +274,40 @@ pub(crate) fn warnings(state: &State, id: &JobId) -> Vec<String> {
     warnings
 }
 
+/// The warning for a job that the release with this number has not stopped before its end.
+pub fn left_undone_warning(id: &JobId, number: u64) -> String {
+    format!(
+        "job {id} was to leave with release {number}, which has ended before that; it keeps running, \
+         and keeps its host names; to stop it: orch stop {id}"
+    )
+}
+
+/// What speaks against a rollback to `target`.
+pub fn rollback_warnings(state: &State, known: &Job, target: &JobVersion) -> Vec<String> {
+    let version = target.version;
+    let mut warnings = Vec::new();
+    if version == known.current().version {
+        return warnings;
+    }
+    if let Some(release) = state.undone_release(known, target) {
+        let failed = if release.end == Some(ReleaseEnd::Failed) { "has failed and " } else { "" };
+        let number = release.id.number;
+        warnings
+            .push(format!("version {version} is of release {number}, which {failed}was undone"));
+    }
+    let mut alike = known.versions.iter().filter(|one| one.submitted_as() == target.submitted_as());
+    let was_up = alike.any(|one| one.was_healthy || one.had_completed);
+    let mut needs = target.spec.depends_on.iter();
+    if !was_up && let Some(needed) = needs.find(|one| one.until == DependencyCondition::Completed) {
+        warnings.push(format!(
+            "version {version} was never up, and would start at once, even if its migration {} has \
+             failed or was undone; to deploy it after its migration, submit their job files again",
+            needed.job
+        ));
+    }
+    warnings
+}
+
 /// The note for a rollback that takes one job out of its release, and leaves others in it.
 pub fn rollback_note(
     state: &State,
@@ -271,7 +320,7 @@ pub fn rollback_note(
     let release = state.releases().of_job(id).next()?;
     let is_in_release =
         release.jobs.get(&id.name)?.after == definition && !release.deferred.contains_key(&id.name);
-    if !is_in_release || known.rollback_target(to)?.submitted_as() == definition {
+    if !is_in_release || state.rollback_target(known, to)?.submitted_as() == definition {
         return None;
     }
     let mut names = Vec::new();

@@ -93,6 +93,9 @@ async fn a_renamed_service_is_planned_and_leaves_last_or_is_reported() {
     assert_eq!(rest["items"][0]["state"], "succeeded", "{rest}");
     let status = api.get("/v1/jobs/web").await.ok().text();
     assert!(status.contains("release 2 has ended without stopping this job"), "{status}");
+    let fix = api.release(&json!({ "files": [file("site", "a:2", "")] })).await.ok().value();
+    assert_eq!(fix["left_undone"], json!(["web"]));
+    assert!(fix["jobs"][0]["warnings"].to_string().contains("orch stop web"), "{fix}");
 }
 
 #[tokio::test]

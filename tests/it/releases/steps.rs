@@ -68,6 +68,8 @@ pub fn undone_releases(shop: &impl Shop, client: &ShopClient) {
     client.wait_for(2);
     shop.orch(&["release", "undo", "3", "--yes"]).ok().says(&["secrets"]);
     is_undone_by(4, "1\n2\n3\n");
+    let history = shop.orch(&["history", "web", "-o", "json"]).ok();
+    history.says(&["release 3, which has failed and was undone", "even if its migration"]);
 
     shop.orch(&["run", "--atomic", &shop.file(5, "worker")]).code(1).says(&["worker"]);
     assert_eq!(shop.definitions(), good, "the command ends after the undo");

@@ -351,7 +351,9 @@ fn a_redefined_job_supersedes_its_release_which_then_removes_and_undoes_nothing(
         shop.run(vec![app("web", "a"), app("worker", "a")], &[]);
         shop.submit(vec![app("site", "b"), app("worker", "slow")], &["web"], true);
         shop.settle();
+        assert!(shop.0.state.removals_left_beside(&[id("worker")]).is_empty());
         overlap(&mut shop);
+        assert_eq!(shop.0.state.removals_left_beside(&[id("worker")]), [(id("web"), 2)]);
         shop.settle();
         assert_eq!(shop.release(2).end, Some(ReleaseEnd::Superseded));
         assert_eq!(shop.left_undone(2), [id("web")]);
@@ -427,5 +429,24 @@ fn a_release_waits_for_its_canary_and_fails_with_its_abort() {
         assert_eq!(shop.serving(), ["old a", "web a", worker]);
         assert_eq!(shop.release(2).end, Some(ReleaseEnd::Failed));
         assert_eq!(shop.left_undone(2).is_empty(), atomic);
+    }
+}
+
+#[test]
+fn a_rollback_skips_only_what_the_undo_of_a_failed_release_has_taken_back() {
+    for (worker, except, target) in
+        [("crash", &[][..], None), ("crash", &["web"][..], Some(2)), ("b", &[][..], Some(2))]
+    {
+        let mut shop = Shop::new(2);
+        shop.run(application("a", "a", "a"), &[]);
+        shop.run(application("b", "b", worker), &[]);
+        shop.undo(2, except);
+        shop.settle();
+        if !except.is_empty() {
+            shop.run(vec![app("web", "c")], &[]);
+        }
+        let state = &shop.0.state;
+        let found = state.rollback_target(state.job(&id("web")).unwrap(), None);
+        assert_eq!(found.map(|known| known.version), target);
     }
 }

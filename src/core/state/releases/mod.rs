@@ -8,6 +8,7 @@
 mod deferred;
 mod end;
 mod removals;
+mod rollback;
 mod status;
 mod submit;
 mod table;

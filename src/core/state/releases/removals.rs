@@ -121,7 +121,7 @@ impl ApplyContext<'_> {
         removal.status = RemovalStatus::Stopped(cause);
         // Nothing refuses to stop a job that exists.
         drop(self.stop_job(&id, false));
-        let message = format!("stopped job {name}, because {}", cause.in_words());
+        let message = format!("stopped job {name}, because {}", release.removal_reason(cause));
         self.emit_release(&release.id, ReleaseEvent::Removed, message);
         if release.undoes.is_none() && !self.exceeds_work(RELEASE_WORK_MS) {
             let is_new = |job: &Job| {

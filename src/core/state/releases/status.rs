@@ -1,5 +1,7 @@
 //! Derives the progress of a release from its jobs.
 
+use std::collections::BTreeMap;
+
 use crate::model::deployment::DeploymentStatus;
 use crate::model::job::JobKind;
 use crate::model::name::{JobId, JobName};
@@ -183,6 +185,26 @@ impl State {
         if release.end.is_none() {
             return Vec::new();
         }
+        self.unstopped(release)
+    }
+
+    /// The same for all releases that name one of `jobs`, each job with the number of its release.
+    /// A release counts as soon as its end is certain.
+    pub fn removals_left_beside(&self, jobs: &[JobId]) -> Vec<(JobId, u64)> {
+        let named = jobs.iter().flat_map(|id| self.releases.of_job(id));
+        let releases = BTreeMap::from_iter(named.map(|release| (&release.id, release)));
+        let mut left = Vec::new();
+        for release in releases.into_values() {
+            let is_over = release.end.is_some()
+                || matches!(self.release_decision(release), ReleaseDecision::End(_, Some(_)));
+            if is_over {
+                left.extend(self.unstopped(release).into_iter().map(|id| (id, release.id.number)));
+            }
+        }
+        left
+    }
+
+    fn unstopped(&self, release: &Release) -> Vec<JobId> {
         let pending = release.pending_removals().map(|name| release.id.job(name));
         let left = pending.filter(|id| {
             self.job(id).is_some_and(|job| !job.stopped)

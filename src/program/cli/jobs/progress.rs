@@ -153,6 +153,9 @@ pub(super) async fn wait_with_warnings(
                         && let Some(version) = version_without_output(goal, &status)
                     {
                         let last = last_lines(&goal.id, version, LAST_LINES, context).await;
+                        if !why.ends_with('\n') {
+                            why.push('\n');
+                        }
                         why.push_str(&output_of(last.iter().map(String::as_str)));
                     }
                     board.show(i, goal, verdict);

@@ -118,7 +118,10 @@ fn title(project: &str, number: u64) -> String {
 
 /// The state of a release with its reason.
 fn headline(row: &ReleaseRow) -> String {
-    let title = title(&row.project, row.number);
+    let mut title = title(&row.project, row.number);
+    if let Some(undone) = row.undoes {
+        title = format!("{title}, the undo of release {undone},");
+    }
     match row.message.as_str() {
         "" => format!("{title} {}", row.state),
         message => format!("{title} {}: {}", row.state, printable(message)),

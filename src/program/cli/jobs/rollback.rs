@@ -6,23 +6,25 @@ use reqwest::Method;
 use super::progress::{self, WaitTarget};
 use super::source::warnings::ManualChange;
 use crate::client::ApiCall;
+use crate::confirm::{confirm, is_interactive};
 use crate::context::Context;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::model::name::JobId;
 use crate::model::time::Millis;
 use crate::observe::status::fetch;
 use crate::output::format::job_name;
-use crate::output::warn;
+use crate::output::{note, warn};
 use crate::target::{JobRef, ProjectFlag};
 use crate::view::deployment::RollbackRequest;
-use crate::view::job::{JobChanged, JobRow, JobState};
-use crate::view::query::ProjectWrite;
+use crate::view::job::{JobChanged, JobRow, JobState, JobVersionRow};
+use crate::view::query::{ConsistencyChoice, ProjectRead, ProjectWrite};
 
 /// Flags of `orch rollback`.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   orch rollback web            to the last healthy version that differs from the current one
   orch rollback web --to 3     to version 3; orch history web lists the versions
+Without --to, it skips the versions of a release that failed and was undone.
 A rollback is deployed as a new version. The number of replicas stays the same.
 A batch job runs its earlier version again; versions that still wait for it are withdrawn.
 To take back all jobs of a release, use orch release undo.")]
@@ -35,6 +37,9 @@ pub(crate) struct RollbackArgs {
     /// The version to roll back to [default: the last healthy one that differs]
     #[arg(long, value_name = "VERSION")]
     to: Option<u64>,
+    /// Don't ask on a terminal if the version was undone, or may lack its migration
+    #[arg(long, short)]
+    yes: bool,
     #[command(flatten)]
     wait: WaitFlags,
 }
@@ -68,16 +73,37 @@ struct WaitFlags {
 pub(crate) async fn rollback(args: RollbackArgs, context: &Context) -> Outcome {
     let id = args.job.id(&args.project)?;
     ManualChange::Update.warn_of_sources(vec![id.clone()], context).await;
+    let target = find_target(&id, args.to, context).await;
+    let to = args.to.or(target.as_ref().map(|target| target.version));
+    let known = target.map(|target| target.rollback_warnings).unwrap_or_default();
+    known.iter().for_each(|text| warn(&format!("job {id}: {text}")));
+    let version = to.map_or("its last healthy version".to_owned(), |to| format!("version {to}"));
+    if !known.is_empty() && is_interactive(context) {
+        confirm(args.yes, &format!("This deploys {version} of {id}."))?;
+    }
     let call = ApiCall::new(Method::POST, ["jobs", id.name.as_str(), "rollback"])
         .query(&ProjectWrite { project: Some(id.project.to_string()) })
-        .json(&RollbackRequest { version: args.to })?
+        .json(&RollbackRequest { version: to })?
         .hint(format!("orch history {id} for its versions, orch status for all jobs"));
-    let changed: JobChanged = context.client.json(call).await?;
-    let back = match args.to {
-        Some(to) => format!("is rolling back to version {to}"),
-        None => "is rolling back to its last healthy version".to_owned(),
-    };
+    let mut changed: JobChanged = context.client.json(call).await?;
+    if context.output.is_text() {
+        changed.warnings.retain(|text| !known.contains(text));
+    }
+    let back = format!("is rolling back to {version}");
+    if changed.changed && !args.wait.detach {
+        note(&format!("{id} {back}, as version {}", changed.version));
+    }
     follow(id, changed, &back, args.wait, context).await
+}
+
+/// None if the history does not name it, or can't be read. The server then decides, and warns in
+/// its reply.
+async fn find_target(id: &JobId, to: Option<u64>, context: &Context) -> Option<JobVersionRow> {
+    let project = Some(id.project.to_string());
+    let query = ProjectRead { project, consistency: ConsistencyChoice::Linearizable };
+    let call = ApiCall::get(["jobs", id.name.as_str(), "versions"]).query(&query);
+    let versions: Vec<JobVersionRow> = context.client.list(call).await.ok()?;
+    versions.into_iter().find(|row| to.map_or(row.is_rollback_target, |to| row.version == to))
 }
 
 /// Only waits for a service that is not stopped.

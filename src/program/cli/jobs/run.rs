@@ -214,6 +214,12 @@ pub(crate) async fn run(args: RunArgs, context: &Context) -> Outcome {
         let result = conclude(&releases, &goals, &mut verdicts, deadline, context).await?;
         outcome = result.exit;
         is_undone = result.is_undone;
+        for id in reply.left_undone.iter().map(|id| printable(id)) {
+            note(&format!(
+                "  {id} still runs, although an earlier release was to remove it; to stop it: orch \
+                 stop {id}"
+            ));
+        }
         for ((job, goal), verdict) in submitted.iter().zip(&goals).zip(&verdicts) {
             if !job.changed
                 && !is_undone

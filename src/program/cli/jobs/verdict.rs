@@ -61,7 +61,8 @@ pub(crate) fn evaluate(goal: &WaitTarget, status: &JobStatus, context: &Context)
     }
     let version = deployment.map_or(goal.version, |known| known.version);
     if row.version > version && deployment.is_none_or(is_finished) {
-        return JobVerdict::Failed(format!("superseded by version {}", row.version));
+        let how = if goal.is_atomic { "replaced" } else { "superseded" };
+        return JobVerdict::Failed(format!("{how} by version {}", row.version));
     }
     match row.state {
         JobState::Stopped | JobState::Stopping => {

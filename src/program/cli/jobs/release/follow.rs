@@ -227,15 +227,24 @@ fn has_removal(row: &ReleaseRow, state: &RemovalState) -> bool {
     row.removals.iter().any(|removal| removal.state == *state)
 }
 
-/// Takes back the success of the jobs of a release that is undone.
+/// Takes back the success of the jobs of a release that is undone. A batch job that the undo has
+/// replaced gets the reason of its failure.
 pub(super) fn retract(row: &ReleaseRow, goals: &[WaitTarget], verdicts: &mut [JobVerdict]) {
     for (goal, verdict) in goals.iter().zip(verdicts) {
-        if is_undone(row)
-            && matches!(verdict, JobVerdict::Up(_) | JobVerdict::NeedsPromotion(_))
-            && goal.id.project.as_str() == row.project
-            && row.jobs.iter().any(|job| job.job == goal.id.name.as_str())
-        {
-            *verdict = JobVerdict::Undone;
+        let Some(job) = row.jobs.iter().find(|job| job.job == goal.id.name.as_str()) else {
+            continue;
+        };
+        if !is_undone(row) || goal.id.project.as_str() != row.project {
+            continue;
+        }
+        match verdict {
+            JobVerdict::Up(_) | JobVerdict::NeedsPromotion(_) => *verdict = JobVerdict::Undone,
+            JobVerdict::Failed(why)
+                if job.r#type.as_deref() == Some("batch") && !why.contains(&job.message) =>
+            {
+                *why = format!("{}; {why}", printable(&job.message));
+            }
+            _ => {}
         }
     }
 }
@@ -255,7 +264,7 @@ pub(super) fn summary(id: &ReleaseId, row: &ReleaseRow) -> String {
     let mut lines = vec![headline(row)];
     let may_undo = row.undoes.is_none() && !is_undone(row);
     if may_undo {
-        for label in [NEW, OLD, BOTH, NEITHER] {
+        for label in [NEW, OLD, BOTH, CHANGED, NEITHER] {
             let jobs = row.jobs.iter().filter(|job| label_of(job) == label);
             let names = Vec::from_iter(jobs.map(|job| job.job.as_str())).join(", ");
             if !names.is_empty() {
@@ -285,6 +294,12 @@ pub(super) fn summary(id: &ReleaseId, row: &ReleaseRow) -> String {
         lines.push(format!("to undo it: {}", command("undo", id)));
     } else if row.undone_by.is_none() && row.state != ReleaseState::Succeeded {
         lines.push(format!("see: {}", command("status", id)));
+        if let Some(number) = row.undoes
+            && row.state == ReleaseState::Failed
+        {
+            let undone = ReleaseId { project: id.project.clone(), number };
+            lines.push(format!("to try again: {}", command("undo", &undone)));
+        }
     }
     lines.join("\n  ")
 }
@@ -292,11 +307,13 @@ pub(super) fn summary(id: &ReleaseId, row: &ReleaseRow) -> String {
 const NEW: &str = "on the new release";
 const OLD: &str = "on the old release";
 const BOTH: &str = "on both releases";
+const CHANGED: &str = "changed since";
 const NEITHER: &str = "not up";
 
 fn label_of(job: &ReleaseJobRow) -> &'static str {
     match (job.healthy_new, job.healthy_other) {
         _ if is_up(job) => NEW,
+        _ if job.state == ReleaseJobState::Redefined => CHANGED,
         // A batch job is only up once it has completed.
         _ if job.r#type.as_deref() == Some("batch") => NEITHER,
         (0, 0) => NEITHER,

@@ -44,7 +44,12 @@ impl Submission<'_> {
         if let Some(reply) = self.as_release(call, context).await.map_err(explain_lost_reply)? {
             return Ok(reply);
         }
-        let mut all = SubmitReply { jobs: Vec::new(), releases: Vec::new(), stopped: Vec::new() };
+        let mut all = SubmitReply {
+            jobs: Vec::new(),
+            releases: Vec::new(),
+            stopped: Vec::new(),
+            left_undone: Vec::new(),
+        };
         let query =
             Submit { pull: self.pull, if_version: self.if_version, project: self.project.name() };
         for file in in_dependency_order(self.files) {
@@ -57,11 +62,13 @@ impl Submission<'_> {
             })?;
             all.jobs.extend(reply.jobs);
             all.releases.extend(reply.releases);
+            all.left_undone.extend(reply.left_undone);
         }
         for id in self.removes {
             stop(id, context).await.map_err(|failure| failure.after(names(&all.jobs)))?;
             all.stopped.push(id.to_string());
         }
+        all.left_undone.retain(|id| !all.stopped.contains(id));
         Ok(all)
     }
 

@@ -157,3 +157,30 @@ fn an_undo_without_a_number_never_takes_an_undo_or_what_is_undone() {
     assert_eq!(choice(&rows[..2]), Err(Exit::REFUSED));
     assert_eq!(choice(&[]), Err(Exit::NOT_FOUND));
 }
+
+#[test]
+fn an_undo_that_has_failed_is_tried_again() {
+    let undo = release(&json!({"number": 5, "undoes": 4, "state": "failed"}));
+    let text = summary(&ReleaseId { project: "shop".parse().unwrap(), number: 5 }, &undo);
+    assert!(text.starts_with("release 5 of shop, the undo of release 4, failed"), "{text}");
+    assert!(text.ends_with("to try again: orch release undo 4 -p shop"), "{text}");
+    let rows = [undo, release(&json!({"undone_by": 5})), release(&json!({"number": 3}))];
+    assert_eq!(newest_in_effect(&rows, &ProjectName::default()).ok(), Some(4));
+}
+
+#[test]
+fn a_replaced_job_keeps_its_failure_and_is_not_on_the_old_release() {
+    let job = |kind: &str| {
+        json!([{
+            "job": "one", "type": kind, "after": 2, "state": "redefined", "healthy_new": 0,
+            "healthy_other": 1, "message": "exit code 1"
+        }])
+    };
+    let goals = [WaitTarget::new("shop/one".parse().unwrap(), 2)];
+    let mut verdicts = [JobVerdict::Failed("replaced".to_owned())];
+    retract(&release(&json!({"undone_by": 5, "jobs": job("batch")})), &goals, &mut verdicts);
+    assert_eq!(verdicts, [JobVerdict::Failed("exit code 1; replaced".to_owned())]);
+    let row = release(&json!({"jobs": job("service")}));
+    let text = summary(&ReleaseId { project: "shop".parse().unwrap(), number: 4 }, &row);
+    assert!(text.contains("changed since: one"), "{text}");
+}

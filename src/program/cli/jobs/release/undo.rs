@@ -17,7 +17,7 @@ use crate::output::format::printable;
 use crate::output::{note, warn};
 use crate::target::{JobRef, ProjectFlag};
 use crate::view::query::{ConsistencyChoice, ProjectWrite};
-use crate::view::release::{ReleaseRow, UndoReply, UndoRequest};
+use crate::view::release::{ReleaseJobState, ReleaseRow, ReleaseState, UndoReply, UndoRequest};
 
 /// Flags of `orch release undo`.
 #[derive(Debug, Args)]
@@ -27,7 +27,8 @@ use crate::view::release::{ReleaseRow, UndoReply, UndoRequest};
   orch release undo 4 --except worker   leave one job as it is
 An undo is a new release. Batch jobs get their earlier definition, and don't run.")]
 pub(super) struct UndoArgs {
-    /// The release's number [default: the newest that is not an undo, and is not undone]
+    /// The release's number [default: the newest that is not an undo, and is not undone; an
+    /// undo that has failed is tried again]
     #[arg(value_name = "N")]
     number: Option<u64>,
     #[command(flatten)]
@@ -59,12 +60,16 @@ pub(super) async fn run(args: UndoArgs, context: &Context) -> Outcome {
         Some(number) => number,
         None => {
             let rows = list(Some(project.to_string()), context).await?;
-            let skipped = rows.iter().take_while(|row| !is_in_effect(row));
-            for reason in skipped.map(why_skipped) {
-                note(&reason);
-                is_after_undo = true;
+            let number = newest_in_effect(&rows, &project)?;
+            for row in rows.iter().take_while(|row| row.number != number) {
+                if row.undoes == Some(number) {
+                    note(&format!("release {} has not undone all of release {number}", row.number));
+                } else {
+                    note(&why_skipped(row));
+                    is_after_undo = true;
+                }
             }
-            newest_in_effect(&rows, &project)?
+            number
         }
     };
     let id = ReleaseId { project, number };
@@ -78,7 +83,16 @@ pub(super) async fn run(args: UndoArgs, context: &Context) -> Outcome {
         return Ok(Exit::DONE);
     }
     let title = title(id.project.as_str(), number);
-    if is_after_undo {
+    if stops_everything(&plan) {
+        let jobs = printable(&plan.stops.join(", "));
+        confirm(
+            args.yes,
+            &format!(
+                "This undoes {title}, and stops the whole application that it has added: {jobs}. \
+                 Nothing takes its place."
+            ),
+        )?;
+    } else if is_after_undo {
         // A script that is run twice must not go back two releases.
         confirm(
             args.yes,
@@ -113,8 +127,22 @@ fn exceptions(args: &UndoArgs, project: &ProjectName) -> Result<Vec<String>, Fai
     args.except.iter().map(name).collect()
 }
 
-fn is_in_effect(row: &ReleaseRow) -> bool {
-    row.undoes.is_none() && row.undone_by.is_none()
+/// Whether the undo only stops jobs, as that of an application's first release does.
+fn stops_everything(plan: &UndoReply) -> bool {
+    !plan.stops.is_empty() && plan.returns.is_empty() && plan.unchanged.is_empty()
+}
+
+/// An undo that has failed does not count, and neither does one that was cut short.
+fn is_in_effect(row: &ReleaseRow, rows: &[ReleaseRow]) -> bool {
+    let is_undone = row.undone_by.is_some_and(|number| {
+        let undo = rows.iter().find(|other| other.number == number);
+        undo.is_none_or(|undo| match undo.state {
+            ReleaseState::Failed | ReleaseState::Blocked => false,
+            ReleaseState::Superseded => row.jobs.iter().all(|job| job.state != ReleaseJobState::Up),
+            _ => true,
+        })
+    });
+    row.undoes.is_none() && !is_undone
 }
 
 fn why_skipped(row: &ReleaseRow) -> String {
@@ -126,7 +154,7 @@ fn why_skipped(row: &ReleaseRow) -> String {
 
 /// `rows` begin with the newest release.
 pub(super) fn newest_in_effect(rows: &[ReleaseRow], project: &ProjectName) -> Result<u64, Failure> {
-    match rows.iter().find(|row| is_in_effect(row)) {
+    match rows.iter().find(|row| is_in_effect(row, rows)) {
         Some(row) => Ok(row.number),
         None if rows.is_empty() => {
             Err(Failure::new(Exit::NOT_FOUND, format!("project {project} has no release"))
