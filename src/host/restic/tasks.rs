@@ -120,12 +120,21 @@ pub(crate) fn run(
             reply.losses = losses::find(trees, &snapshots, &query)?;
         }
         WorkerTask::Inventory(_) => {
-            let listed = list(store, &repository)?;
-            reply.snapshots = all_known(listed.reply)?;
-            reply.warning = lost_trees(&repository, &listed.by_id)?;
+            // It takes no lock, so another backup's prune may remove files that it has listed.
+            reply = match inventory(store, &repository) {
+                Ok(found) if found.warning.is_none() => found,
+                _ => inventory(store, &repository)?,
+            };
         }
     }
     Ok(reply)
+}
+
+fn inventory(store: &SharedStore, repository: &OpenRepository) -> io::Result<WorkerReply> {
+    let listed = list(store, repository)?;
+    let snapshots = all_known(listed.reply)?;
+    let warning = lost_trees(repository, &listed.by_id)?;
+    Ok(WorkerReply { snapshots, warning, ..WorkerReply::default() })
 }
 
 /// The warning on snapshots whose top directory the index lacks. It reads no tree.

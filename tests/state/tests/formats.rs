@@ -170,6 +170,8 @@ pub(super) fn later_commands() -> Vec<Command> {
         BackupAction::AcceptLoss("data".into()).on(&backup),
         BackupAction::Suspend.on(&backup),
         BackupAction::AcceptExpiry.on(&backup),
+        BackupAction::Counted { run: 1, census: Default::default() }.on(&backup),
+        BackupAction::Uncount.on(&backup),
     ];
     [
         others,
