@@ -65,6 +65,25 @@ impl Job {
         self.versions.iter().rfind(|known| known.had_completed)
     }
 
+    /// The earlier version that the current one continues, if only replicas, resources, secrets,
+    /// variables or dependencies have changed since.
+    pub fn derived_from(&self) -> Option<u64> {
+        let is_derived = |known: &&JobVersion| {
+            matches!(
+                known.change,
+                JobChange::Scaled
+                    | JobChange::Resized
+                    | JobChange::Configured
+                    | JobChange::SecretChanged
+                    | JobChange::DependencyChanged
+            )
+        };
+        let origin = self.versions.iter().rfind(|known| !is_derived(known));
+        // The version of the submission may have been pruned.
+        let origin = origin.map_or(0, |known| known.version).max(self.definition());
+        (origin < self.current().version).then_some(origin)
+    }
+
     /// The `submitted_as` of its next version.
     pub(super) fn next_submitted_as(
         &self,

@@ -159,6 +159,10 @@ pub struct JobStatus {
     /// The Mesos framework that launches the job's tasks.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub framework: Option<FrameworkStatus>,
+    /// The earlier version that the current one continues, if only replicas, resources, secrets,
+    /// variables or dependencies have changed since.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub derived_from: Option<u64>,
 }
 
 /// The image that an image name resolved to in a version.

@@ -102,9 +102,12 @@ pub struct ReleaseRow {
     /// The number of the release that it undoes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub undoes: Option<u64>,
-    /// The number of the last release that has undone it.
+    /// The number of its last undo, which may not have succeeded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub undone_by: Option<u64>,
+    /// The state of that release, while it is kept.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub undo_state: Option<ReleaseState>,
     /// Why it was not undone, although it is atomic and has failed; of an undo, why a job could not
     /// return.
     #[serde(default, skip_serializing_if = "Option::is_none")]

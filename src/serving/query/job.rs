@@ -2,8 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::jobfile::warnings as variables_in;
-use crate::jobfile::writer;
+use crate::jobfile::{warnings as variables_in, writer};
 use crate::limits::{API_FAILURES_SHOWN_MAX, API_PAGE_ROWS_MAX};
 use crate::model::allocation::{AllocStatus, Allocation, Health, TaskState};
 use crate::model::container::COMPOSE_SERVICE_LABEL;
@@ -342,6 +341,7 @@ pub fn status(state: &State, now: Timestamp, id: &JobId, job: &Job) -> JobStatus
     });
     let (volumes, volume_warnings) = crate::volumes::records::of_job(state, id, job);
     JobStatus {
+        derived_from: job.derived_from(),
         volumes,
         row: row_of(state, now, id, job, &counts),
         sentence: match state.topic_problem(job.spec()) {

@@ -3,7 +3,9 @@
 use crate::model::dependency::DependencyCondition;
 use crate::model::deployment::DeploymentStatus;
 use crate::model::name::{JobId, JobName, ProjectName};
-use crate::model::release::{JobRemoval, Release, ReleaseEnd, ReleasedJob, RemovalStatus};
+use crate::model::release::{
+    JobRemoval, Release, ReleaseEnd, ReleaseId, ReleasedJob, RemovalStatus,
+};
 use crate::model::time::Timestamp;
 use crate::query::{deployment, job};
 use crate::state::releases::{ReleaseDecision, ReleaseStatus, ReleasedJobStatus};
@@ -81,6 +83,9 @@ pub fn row(
     let refusal = |why: &String| {
         if hidden == 0 { why.clone() } else { "a job can't return to its earlier version".into() }
     };
+    let undo = release.undone_by.and_then(|number| {
+        state.releases().get(&ReleaseId { project: release.id.project.clone(), number })
+    });
     Some(ReleaseRow {
         project: release.id.project.to_string(),
         number: release.id.number,
@@ -92,6 +97,7 @@ pub fn row(
         undoing: matches!(decision, Some(ReleaseDecision::AwaitRuns | ReleaseDecision::Undo(_))),
         undoes: release.undoes,
         undone_by: release.undone_by,
+        undo_state: undo.map(|undo| ReleaseState::from(state.release_status(undo).as_str())),
         undo_refusal: release.undo_refusal.as_ref().map(refusal),
         jobs,
         removals: removals.collect(),

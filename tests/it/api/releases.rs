@@ -9,7 +9,8 @@ use super::{Reply, TestApi};
 const HOST: &str = "ports: { http: 80 }\nexpose: { http: { host: shop.example.org } }\n";
 
 fn file(name: &str, image: &str, keys: &str) -> Value {
-    let text = format!("job: {name}\nimage: {image}\nupdate: {{ min_healthy: 0s }}\n{keys}");
+    let text =
+        format!("job: {name}\nimage: {image}\nreplicas: 1\nupdate: {{ min_healthy: 0s }}\n{keys}");
     json!({ "name": format!("{name}.yaml"), "text": text })
 }
 
@@ -123,6 +124,32 @@ async fn a_rollback_names_the_rest_of_its_release_and_an_undo_returns_that_once(
     api.settle(|_| Some(ready())).await;
     assert!(!api.is_running("cache"));
     api.send("POST", path, &[], "").await.problem(409, "conflict");
+}
+
+#[tokio::test]
+async fn dependents_restart_once_and_are_named_with_that_version_also_in_an_undo() {
+    let api = TestApi::start().await;
+    api.node("n1").await;
+    let after =
+        |job: &str| format!("depends_on: {{ {job}: {{ condition: healthy, restart: true }} }}\n");
+    let request = |image: &str| {
+        let web = file("web", "a:1", &after("db"));
+        json!({ "files": [file("db", image, ""), web, file("front", "a:1", &after("web"))] })
+    };
+    for (image, version) in [("a:1", 1), ("a:2", 2), ("a:2", 2)] {
+        let reply = api.release(&request(image)).await.ok().value();
+        let jobs = reply["jobs"].as_array().unwrap();
+        assert!(jobs.iter().all(|job| job["version"] == version), "{reply}");
+        api.settle(|_| Some(ready())).await;
+    }
+    api.send("POST", "/v1/releases/2/undo", &[], "").await.ok();
+    assert_eq!(api.get("/v1/releases/2").await.ok().value()["undo_state"], "deploying");
+    api.settle(|_| Some(ready())).await;
+    let undo = api.get("/v1/releases/3").await.ok().value();
+    let versions = undo["jobs"].as_array().unwrap().iter().map(|job| job["version"].as_u64());
+    assert_eq!(Vec::from_iter(versions), [Some(3); 3], "{undo}");
+    assert_eq!(undo["state"], "succeeded");
+    assert_eq!(api.get("/v1/jobs/front").await.ok().value()["derived_from"], 1);
 }
 
 #[tokio::test]

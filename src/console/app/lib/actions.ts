@@ -51,6 +51,16 @@ export function rollback(of: Job, version?: number): Action {
     text: `Replaces all replicas with ${to}. Data in volumes is not rolled back.`,
     needs: 'control:job',
     command: () => `orch rollback ${name}${version === undefined ? '' : ` --to ${version}`}`,
+    dryRunsAtOnce: true,
+    dryRun: async () => {
+      const target = (await versions(of)).find((row) =>
+        version === undefined ? row.is_rollback_target : row.version === version,
+      );
+      return [
+        `${name} returns to ${target ? `version ${target.version}` : to}`,
+        ...(target?.rollback_warnings ?? []).map((warning) => `Warning: ${warning}`),
+      ];
+    },
     run: async () => {
       const done = await change('POST', of, 'rollback', { version });
       return `${name} rolls back as version ${done.version}`;

@@ -38,6 +38,12 @@ export function offersUndo({ undoing, undone_by, jobs }: Release): boolean {
   return !undoing && (!undone_by || isInUse);
 }
 
+/** What has become of the undo of a release. */
+export function undoNote({ undone_by, undo_state }: Release): string {
+  const isUndone = !undo_state || undo_state === 'succeeded';
+  return isUndone ? `undone by ${undone_by}` : `undo ${undone_by} ${undo_state}`;
+}
+
 function undoLines(plan: Schemas['UndoReply']): string[] {
   return [
     ...plan.returns.map(

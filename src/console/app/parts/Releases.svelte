@@ -2,7 +2,7 @@
 <script lang="ts">
   import { get } from '../lib/api';
   import { now } from '../lib/now.svelte';
-  import { type Release, changes, offersUndo, undo } from '../lib/releases';
+  import { type Release, changes, offersUndo, undo, undoNote } from '../lib/releases';
   import { Resource } from '../lib/rest.svelte';
   import { age, localTimes } from '../lib/words';
   import ActionButton from './ActionButton.svelte';
@@ -45,7 +45,7 @@
             <td>
               {row.number}
               {#if row.undoes}<span class="quiet">undoes {row.undoes}</span>{/if}
-              {#if row.undone_by}<span class="quiet">undone by {row.undone_by}</span>{/if}
+              {#if row.undone_by}<span class="quiet">{undoNote(row)}</span>{/if}
             </td>
             <td><State word={row.state} /></td>
             <td class="wide jobs">{changes(row)}</td>

@@ -11,6 +11,8 @@ use crate::model::dependency::topological_ranks;
 use crate::model::job::JobSpec;
 use crate::model::name::{JobId, ProjectName};
 use crate::model::release::{Release, ReleaseId, ReleasedJob};
+use crate::state::backlog::FollowUp;
+use crate::state::bulk::JobAction;
 use crate::state::migrations::Withdrawal;
 use crate::state::{ApplyContext, Rejected, RejectedCode, Reply, cost};
 
@@ -50,7 +52,7 @@ pub struct ReleaseReply {
 pub struct ReleasedVersion {
     pub job: JobId,
     pub version: u64,
-    /// Whether the request has created it.
+    /// Whether the request has changed the job itself; a restart after a dependency does not count.
     pub changed: bool,
 }
 
@@ -143,6 +145,7 @@ impl ApplyContext<'_> {
             self.stop_never_up(draft);
         }
         let mut reply = ReleaseReply::default();
+        let queued = self.follow_ups.len();
         for spec in specs {
             if let Some(draft) = drafts.get_mut(&spec.project) {
                 self.stop_for_admission(draft, spec);
@@ -154,6 +157,7 @@ impl ApplyContext<'_> {
             let id = spec.id();
             self.add_to_reply(&mut reply, &id, former.get(&id).map(|job| job.version));
         }
+        self.restart_dependents_now(&mut reply, queued, RELEASE_WORK_MS);
         reply.withdrawn.retain(|withdrawal| !ranks.contains_key(&withdrawal.job));
         for mut draft in drafts.into_values() {
             self.state.releases.remove(&draft.id);
@@ -200,6 +204,43 @@ impl ApplyContext<'_> {
             reply.withdrawn.extend(current.withdrawn.iter().cloned());
         }
         reply.jobs.push(ReleasedVersion { job: id.clone(), version: current.version, changed });
+    }
+
+    /// Carries out the restarts of dependents among the follow-ups from `queued` on, so that the reply
+    /// names the versions that are deployed. It comes after the last job is stored, since a job with
+    /// new replicas needs no restart. Those beyond `milliseconds` of work remain follow-ups.
+    pub(super) fn restart_dependents_now(
+        &mut self,
+        reply: &mut ReleaseReply,
+        queued: usize,
+        milliseconds: u64,
+    ) {
+        let mut next = queued;
+        while let Some(follow_up) = self.follow_ups.get(next).cloned() {
+            let FollowUp::Jobs(jobs, JobAction::DependencyChanged) = &*follow_up else {
+                next += 1;
+                continue;
+            };
+            let mut rest = jobs.as_slice();
+            while let [id, others @ ..] = rest
+                && !self.exceeds_work(milliseconds)
+            {
+                self.work.add(cost::LOOKUP);
+                self.restart_after_dependency(id);
+                rest = others;
+            }
+            if !rest.is_empty() {
+                let rest = FollowUp::Jobs(rest.to_vec(), JobAction::DependencyChanged);
+                self.follow_ups.set(next, Arc::new(rest));
+                break;
+            }
+            self.follow_ups.remove(next);
+        }
+        for one in &mut reply.jobs {
+            if let Some(job) = self.state.job(&one.job) {
+                one.version = job.current().version;
+            }
+        }
     }
 
     /// Records the new definitions, and leaves out the jobs that have nothing to do. False if the

@@ -163,9 +163,25 @@ impl ApplyContext<'_> {
         let leaving = release.names().map(|name| id.job(name)).collect();
         let reply =
             self.with_leaving(leaving, |context| context.return_jobs(&mut release, &plan))?;
+        for job in &plan.unchanged {
+            if !release.jobs.contains_key(&job.name) && self.is_restarted(&release, job) {
+                self.add_released_job(&mut release, job);
+            }
+        }
         plan.withdrawn.clone_from(&reply.withdrawn);
         self.record_release(release);
         Ok((plan, reply))
+    }
+
+    /// Whether an undo has restarted a job that was up, or will when a deferred job returns.
+    fn is_restarted(&self, undo: &Release, id: &JobId) -> bool {
+        let mut needs = self.state.job(id).into_iter().flat_map(|job| &job.spec().depends_on);
+        self.state.job_progress(id) != ReleasedJobStatus::Up
+            || needs.any(|needed| {
+                needed.restart
+                    && needed.job.project == id.project
+                    && undo.deferred.contains_key(&needed.job.name)
+            })
     }
 
     fn plan_undo(
@@ -258,6 +274,7 @@ impl ApplyContext<'_> {
     ) -> Result<ReleaseReply, UndoRefusal> {
         let mut reply = ReleaseReply { releases: vec![release.id.clone()], ..Default::default() };
         let deferred = self.find_deferred(plan);
+        let queued = self.follow_ups.len();
         for target in &plan.returns {
             let id = &target.job;
             self.cancel_removals(id);
@@ -273,6 +290,7 @@ impl ApplyContext<'_> {
                 self.add_to_reply(&mut reply, id, None);
             }
         }
+        self.restart_dependents_now(&mut reply, queued, UNDO_WORK_MS);
         let returned = BTreeSet::from_iter(plan.returns.iter().map(|target| &target.job));
         reply.withdrawn.retain(|withdrawal| !returned.contains(&withdrawal.job));
         Ok(reply)

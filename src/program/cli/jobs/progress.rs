@@ -56,6 +56,8 @@ pub(crate) struct WaitTarget {
     pub(crate) release: Option<ReleaseId>,
     /// Whether its failure undoes a release. Only the cluster's own decision on that counts then.
     pub(crate) is_atomic: bool,
+    /// Whether a later version counts too, if it is derived from this one.
+    pub(crate) accepts_derived: bool,
 }
 
 impl WaitTarget {
@@ -70,6 +72,24 @@ impl WaitTarget {
             needs_existing: false,
             release: None,
             is_atomic: false,
+            accepts_derived: false,
+        }
+    }
+
+    /// Moves on to the current version if that is derived from this one, whose own deployment has
+    /// not failed and does not go on.
+    pub(super) fn follow_derived(&mut self, status: &JobStatus) {
+        let is_derived = status.derived_from.is_some_and(|origin| origin <= self.version);
+        let own = status.deployments.iter().find(|known| match &self.deployment {
+            Some(id) => known.id == *id,
+            None => known.version == self.version,
+        });
+        let is_over = own.is_none_or(|own| {
+            matches!(own.status, DeploymentState::Successful | DeploymentState::Superseded)
+        });
+        if self.accepts_derived && is_derived && is_over && status.row.version > self.version {
+            self.version = status.row.version;
+            self.deployment = None;
         }
     }
 
@@ -130,6 +150,7 @@ pub(super) async fn wait_with_warnings(
 ) -> Result<(Vec<JobVerdict>, Vec<Vec<String>>), Failure> {
     let context = &Context { client: context.client.quietly(), ..context.clone() };
     let mut board = ProgressDisplay::new(goals);
+    let given = goals;
     let mut goals = goals.to_vec();
     let mut verdicts: Vec<JobVerdict> =
         goals.iter().map(|_| JobVerdict::Waiting(String::new())).collect();
@@ -142,6 +163,7 @@ pub(super) async fn wait_with_warnings(
                 if !verdict.is_final() {
                     let status =
                         read_through_outage("the job", || fetch(&goal.id, context)).await?;
+                    goal.follow_derived(&status);
                     goal.pin_deployment(&status);
                     *verdict = evaluate(goal, &status, context);
                     if !verdict.is_final()
@@ -159,6 +181,11 @@ pub(super) async fn wait_with_warnings(
                         why.push_str(&output_of(last.iter().map(String::as_str)));
                     }
                     board.show(i, goal, verdict);
+                    if let JobVerdict::Up(how) = verdict
+                        && goal.version != given[i].version
+                    {
+                        how.push_str(&format!(", as version {}", goal.version));
+                    }
                     if matches!(verdict, JobVerdict::Up(_) | JobVerdict::NeedsPromotion(_))
                         && !status.exposed.is_empty()
                     {

@@ -16,7 +16,7 @@ use crate::output::format::{age, count, job_name, or_dash, printable};
 use crate::output::{Cell, Output};
 use crate::target::ProjectFlag;
 use crate::view::query::{ListJobs, ProjectRead};
-use crate::view::release::ReleaseRow;
+use crate::view::release::{ReleaseRow, ReleaseState};
 
 /// The subcommands of `orch release`.
 #[derive(Debug, Args)]
@@ -132,7 +132,10 @@ fn headline(row: &ReleaseRow) -> String {
 fn relations(row: &ReleaseRow) -> Vec<String> {
     let atomic = row.atomic.then(|| "atomic".to_owned());
     let undoes = row.undoes.map(|other| format!("undoes {other}"));
-    let undone = row.undone_by.map(|other| format!("undone by {other}"));
+    let undone = row.undone_by.map(|other| match &row.undo_state {
+        None | Some(ReleaseState::Succeeded) => format!("undone by {other}"),
+        Some(state) => format!("undo {other} {state}"),
+    });
     [atomic, undoes, undone].into_iter().flatten().collect()
 }
 

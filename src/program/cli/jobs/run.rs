@@ -182,7 +182,12 @@ pub(crate) async fn run(args: RunArgs, context: &Context) -> Outcome {
         let own = releases.iter().find(|release| release.project == id.project);
         let release = if removes.is_empty() { None } else { own.cloned() };
         let goal = WaitTarget::new(id, job.version);
-        goals.push(WaitTarget { release, is_atomic: submission.atomic, ..goal });
+        goals.push(WaitTarget {
+            release,
+            is_atomic: submission.atomic,
+            accepts_derived: true,
+            ..goal
+        });
         submitted.push(job);
     }
     for name in &reply.stopped {

@@ -392,6 +392,20 @@ mod tests {
     }
 
     #[test]
+    fn a_derived_version_is_followed_unless_the_submitted_one_has_failed() {
+        for (own, origin, followed) in
+            [("superseded", 2, 4), ("successful", 1, 4), ("superseded", 3, 2), ("failed", 2, 2)]
+        {
+            let deployments = [deployment(json!({"status": own}))];
+            let more = json!({"version": 4, "derived_from": origin, "deployments": deployments});
+            let mut goal = WaitTarget::new("web".parse().unwrap(), 2);
+            goal.accepts_derived = true;
+            goal.follow_derived(&status_with("service", "running", more));
+            assert_eq!(goal.version, followed, "{own} {origin}");
+        }
+    }
+
+    #[test]
     fn a_service_is_up_when_its_deployment_is_successful() {
         assert_eq!(
             service("running", json!({"status": "successful"}), json!({})),

@@ -210,7 +210,12 @@ fn targets<'r>(id: &ReleaseId, jobs: impl Iterator<Item = &'r ReleaseJobRow>) ->
     let target = |job: &ReleaseJobRow| {
         let name = job.job.parse().ok()?;
         let target = WaitTarget::new(JobId { project: id.project.clone(), name }, job.version?);
-        Some(WaitTarget { release: Some(id.clone()), needs_existing: true, ..target })
+        Some(WaitTarget {
+            release: Some(id.clone()),
+            needs_existing: true,
+            accepts_derived: true,
+            ..target
+        })
     };
     jobs.filter(|job| !job.deferred).filter_map(target).collect()
 }

@@ -166,6 +166,10 @@ fn an_undo_that_has_failed_is_tried_again() {
     assert!(text.ends_with("to try again: orch release undo 4 -p shop"), "{text}");
     let rows = [undo, release(&json!({"undone_by": 5})), release(&json!({"number": 3}))];
     assert_eq!(newest_in_effect(&rows, &ProjectName::default()).ok(), Some(4));
+    for (state, said) in [("failed", "undo 5 failed"), ("succeeded", "undone by 5")] {
+        let row = release(&json!({"undone_by": 5, "undo_state": state, "atomic": false}));
+        assert_eq!(relations(&row), [said]);
+    }
 }
 
 #[test]
