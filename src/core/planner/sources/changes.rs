@@ -15,6 +15,7 @@ use crate::model::release::RemovalCause;
 use crate::model::source::{ItemKey, SourceId};
 use crate::model::workflow::{JobStep, StepAction};
 use crate::state::format::Rule;
+use crate::state::releases::ReleasedJobStatus;
 use crate::state::sources::{ItemContent, ItemWrite, Source, WriteAction};
 use crate::state::{Job, State};
 
@@ -179,8 +180,9 @@ fn leave_action(
     let is_used = match state.item_content(id, key)? {
         ItemContent::Job(spec) => {
             let job = services.get(key)?;
-            let was_up =
-                job.stable.is_some() || state.live_of(&spec.id()).any(|alloc| alloc.available());
+            let was_up = job.stable.is_some()
+                || state.job_progress(&spec.id()) == ReleasedJobStatus::Up
+                || state.live_of(&spec.id()).any(|alloc| alloc.available());
             // The commit could give it what it waits for.
             return Some(WriteAction::Leave((!was_up).then_some(RemovalCause::NeverUp)));
         }
