@@ -20,7 +20,7 @@ fn running_web() -> Scenario {
 
 fn release(scenario: &mut Scenario, jobs: &[&str], rest: ReleaseSubmission) {
     let spec = |name: &&str| {
-        let text = format!("job: {name}\ncommand: [v2]\n");
+        let text = format!("job: {name}\nreplicas: 1\ncommand: [v2]\n");
         Arc::new(orch_jobfile::read(&text, orch_jobfile::Format::Yaml).unwrap().remove(0))
     };
     let specs = jobs.iter().map(spec).collect();
