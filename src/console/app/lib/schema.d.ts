@@ -2343,6 +2343,12 @@ export interface components {
             can_roll_back?: boolean;
             /** @description The job's latest deployments, newest first. */
             deployments?: components["schemas"]["DeploymentRow"][];
+            /**
+             * Format: int64
+             * @description The earlier version that the current one continues, if only replicas, resources, secrets,
+             *     variables or dependencies have changed since.
+             */
+            derived_from?: number | null;
             /** @description The job's ports that are exposed through proxies, and how they are reached. */
             exposed?: components["schemas"]["ExposedPort"][];
             /** @description The last failure of each failing replica; at most 50. */
@@ -2393,6 +2399,13 @@ export interface components {
             deployment?: components["schemas"]["VersionDeployment"] | null;
             /** @description The images that the version's image names resolved to. */
             images?: components["schemas"]["PinnedImage"][];
+            /** @description Whether a rollback that names no version goes to this one. */
+            is_rollback_target?: boolean;
+            /**
+             * @description What speaks against a rollback to it: its release was undone, or its migration may not have
+             *     run.
+             */
+            rollback_warnings?: string[];
             /**
              * Format: int64
              * @description The first version that runs identical replicas, if that is another one.
@@ -3784,6 +3797,13 @@ export interface components {
                 deployment?: components["schemas"]["VersionDeployment"] | null;
                 /** @description The images that the version's image names resolved to. */
                 images?: components["schemas"]["PinnedImage"][];
+                /** @description Whether a rollback that names no version goes to this one. */
+                is_rollback_target?: boolean;
+                /**
+                 * @description What speaks against a rollback to it: its release was undone, or its migration may not have
+                 *     run.
+                 */
+                rollback_warnings?: string[];
                 /**
                  * Format: int64
                  * @description The first version that runs identical replicas, if that is another one.
@@ -4197,6 +4217,7 @@ export interface components {
                  *     return.
                  */
                 undo_refusal?: string | null;
+                undo_state?: components["schemas"]["ReleaseState"] | null;
                 /**
                  * Format: int64
                  * @description The number of the release that it undoes.
@@ -4206,7 +4227,7 @@ export interface components {
                 undoing: boolean;
                 /**
                  * Format: int64
-                 * @description The number of the last release that has undone it.
+                 * @description The number of its last undo, which may not have succeeded.
                  */
                 undone_by?: number | null;
             }[];
@@ -6155,6 +6176,7 @@ export interface components {
              *     return.
              */
             undo_refusal?: string | null;
+            undo_state?: components["schemas"]["ReleaseState"] | null;
             /**
              * Format: int64
              * @description The number of the release that it undoes.
@@ -6164,7 +6186,7 @@ export interface components {
             undoing: boolean;
             /**
              * Format: int64
-             * @description The number of the last release that has undone it.
+             * @description The number of its last undo, which may not have succeeded.
              */
             undone_by?: number | null;
         };
@@ -6359,12 +6381,14 @@ export interface components {
             /**
              * Format: int64
              * @description The version to roll back to [default: the last healthy one that differs from the current
-             *     one].
+             *     one, and is not of a release that failed and was undone].
              */
             version?: number | null;
         };
         /** @description A request to roll a source back. */
         RollbackSource: {
+            /** @description Whether to prune what that commit does not have, however much would be removed. */
+            prune?: boolean;
             /** @description The start of the ID of an applied commit [default: the previous healthy release]. */
             to?: string | null;
         };
@@ -7128,6 +7152,11 @@ export interface components {
         SubmitReply: {
             /** @description The jobs, one per document of the job file, in order. */
             jobs: components["schemas"]["SubmittedJob"][];
+            /**
+             * @description The jobs, as `PROJECT/JOB`, that were to leave with an earlier release of these jobs, and keep
+             *     running since that has ended.
+             */
+            left_undone?: string[];
             /**
              * @description The release of each project. There is none for a single job, if nothing is left to do, or if
              *     the jobs were submitted one by one.
