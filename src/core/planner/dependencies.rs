@@ -26,7 +26,7 @@ pub fn waits_for(state: &State, job: &Job) -> Option<String> {
 /// The same without the jobs that have to stop before it starts.
 pub(super) fn waits_for_dependency(state: &State, job: &Job) -> Option<String> {
     if state.awaits_withdrawal(job) {
-        return Some("a batch job has gone back, and this version is being withdrawn".to_owned());
+        return Some("a batch job was undone, and this version is being withdrawn".to_owned());
     }
     pending(state, job).next().map(|(_, why)| why)
 }

@@ -79,7 +79,7 @@ pub(crate) enum FollowUp {
     ResolveAlerts(Option<ProjectName>),
     /// A topic has changed, or has work left.
     Topic(TopicId),
-    /// This batch job has gone back, and these versions have yet to be withdrawn; ordered by job.
+    /// This batch job was undone, and these versions have yet to be withdrawn; ordered by job.
     Withdraw(JobId, Vec<Withdrawal>),
 }
 

@@ -1,6 +1,6 @@
 //! Migrations: batch jobs that the new versions of other jobs wait for.
 //!
-//! A failure withdraws nothing, since a retry or a fix may follow. But when the batch job goes back,
+//! A failure withdraws nothing, since a retry or a fix may follow. But if the batch job is undone,
 //! its next success says nothing about the versions that came with the one that is undone. Those
 //! that have not started are withdrawn in the same log entry, or through the backlog if they are
 //! many. None of them starts meanwhile.
@@ -24,7 +24,7 @@ use crate::model::reason::Reason;
 use crate::model::time::Timestamp;
 use crate::model::work::{self, MILLISECOND, WorkMeter};
 
-/// A version that is given up before its start, because a batch job that it waits for goes back.
+/// A version that is withdrawn before its start, because a batch job that it waits for is undone.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Withdrawal {
     /// The job that waits.

@@ -35,7 +35,7 @@ pub struct ValueVersion {
     pub restarted: bool,
 }
 
-/// The earlier values on which a job runs, since the deployment of the current ones was given up.
+/// The earlier values on which a job runs, since the current ones were not deployed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum OutdatedValue {
     /// A task that starts again gets the current values of these secrets.

@@ -29,7 +29,7 @@ const SAVE_LOCK_TIMEOUT: Duration = Duration::from_secs(600);
 
 pub(crate) type OpenRepository = Repository<OpenStatus>;
 
-/// The steps of a run do. What a person lists, restores or has checked comes from the target.
+/// Only the steps of a run use the cache. What a user lists, restores or checks is from the target.
 pub(crate) fn uses_cache(task: &WorkerTask) -> bool {
     !matches!(
         task,

@@ -1,4 +1,4 @@
-//! The warnings that name the versions that are withdrawn when a batch job goes back.
+//! The warnings that name the versions that are withdrawn when a batch job is undone.
 
 use super::value_changes::may_read;
 use crate::control::{Caller, Context, Problem};

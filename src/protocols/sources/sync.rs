@@ -215,7 +215,7 @@ impl SyncLoop {
     }
 }
 
-/// Goes on with the pruning of the applied commit. That needs no repository.
+/// Continues the pruning of the applied commit. That needs no repository.
 async fn prune(worker: &SourceWorker, source: &Source) -> Result<(), Problem> {
     let now = worker.context.consensus.state_time();
     let writes = due_pruning(&worker.state(), &worker.id, source, now);

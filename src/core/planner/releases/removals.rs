@@ -77,7 +77,7 @@ fn has_replicas(state: &State, id: &JobId) -> bool {
 }
 
 /// Whether only jobs that leave may keep the current version of a job from starting. Until then, for
-/// example during a migration that may fail, they go on serving.
+/// example during a migration that may fail, they keep serving.
 fn is_starting(state: &State, job: &Job) -> bool {
     let latest = state.latest_deployment(job);
     job.active()

@@ -1,4 +1,4 @@
-//! The authors of standing orders: of settings that go on acting on the outside, or that let the
+//! The authors of standing orders: of settings that keep acting on the outside, or that let the
 //! outside in, after the request that has made them.
 //!
 //! A request names its author, and `table` records that for each `order` that the request writes.

@@ -21,7 +21,7 @@ use crate::runs::RunChange;
 use crate::sources::SourceAction;
 use crate::{Command, State};
 
-/// A setting that goes on acting for its author.
+/// A setting that keeps acting for its author.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum StandingOrder {
     Backup(BackupId),

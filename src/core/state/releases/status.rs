@@ -16,7 +16,7 @@ pub enum ReleasedJobStatus {
     Deploying,
     /// Its deployment or its run has failed. A retry may still succeed.
     Failed,
-    /// It has gone back to an earlier definition by itself.
+    /// It was reverted to an earlier definition.
     Reverted,
     /// It was stopped or deleted.
     Stopped,
@@ -46,7 +46,7 @@ impl ReleaseStatus {
 /// What follows for an open release from the state of its jobs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ReleaseDecision {
-    /// It goes on.
+    /// It stays open.
     Continue,
     /// It is undone as soon as none of its batch jobs runs.
     AwaitRuns,

@@ -43,7 +43,7 @@ pub struct ReleaseReply {
     pub releases: Vec<ReleaseId>,
     /// The jobs that were submitted or have returned, in the order of their dependencies.
     pub jobs: Vec<ReleasedVersion>,
-    /// The versions of other jobs that were withdrawn, because a batch job has gone back.
+    /// The versions of other jobs that were withdrawn, because a batch job was undone.
     pub withdrawn: Vec<Withdrawal>,
 }
 

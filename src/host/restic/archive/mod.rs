@@ -1,5 +1,5 @@
 //! Turns files into the blobs and trees of a snapshot: `chunks` cuts them, and `packs` stores them.
-//! The library computes the tables of its chunker and of zstd anew for each file, which takes longer
+//! The library recomputes the tables of its chunker and of zstd for each file, which takes longer
 //! than saving a small one, and its memory grows with the number of processors.
 
 mod chunks;

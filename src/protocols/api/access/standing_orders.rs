@@ -1,4 +1,4 @@
-//! `GET /v1/standing-orders`: the settings that go on acting for their authors.
+//! `GET /v1/standing-orders`: the settings that keep acting for their authors.
 
 use axum::Extension;
 use axum::extract::State;

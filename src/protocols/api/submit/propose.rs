@@ -17,7 +17,7 @@ use crate::state::{Command, Reply, Stamp, State, codec};
 use crate::view::release::SubmittedRelease;
 use crate::withdrawals;
 
-/// Room in a log entry for the key, the caller and the trace of a request.
+/// Bytes in a log entry for the key, the caller and the trace of a request.
 const ENVELOPE_BYTES: usize = 8 << 10;
 
 /// Why jobs can't be submitted as a release.
@@ -154,7 +154,7 @@ impl JobProposal<'_> {
         self.admitted.iter().map(|job| Arc::clone(job)).collect()
     }
 
-    /// The places of the jobs in the request, such that those that others depend on come first.
+    /// The indexes of the jobs in the request, such that those that others depend on come first.
     fn order(&self) -> Vec<usize> {
         let ranks = topological_ranks(&self.submission.jobs);
         let mut places = Vec::from_iter(0..self.admitted.len());
@@ -188,7 +188,7 @@ impl JobProposal<'_> {
             let created = reply.releases.contains(&id);
             if self.submission.atomic && state.releases().get(&id).is_some_and(|one| !one.atomic) {
                 proposed.warnings.push(format!(
-                    "nothing has changed, and release {number} goes on; it is not atomic, so a \
+                    "nothing has changed, and release {number} continues; it is not atomic, so a \
                      failure does not undo it"
                 ));
             }

@@ -28,7 +28,7 @@ pub(super) fn refused_undos(input: &RuleInput) -> Vec<Condition> {
         let id = release.id.job(input.state.awaits_undo(release)?);
         let number = release.id.number;
         Some(Condition::of_job(&id).describe(
-            &format!("{id}: release {number} has failed, and its jobs could not all go back"),
+            &format!("{id}: release {number} has failed, and could not be undone completely"),
             "Remove the cause and undo the release, or run a corrected one",
             &format!("orch release status {number} --project {}", id.project),
         ))
