@@ -450,3 +450,14 @@ fn a_rollback_skips_only_what_the_undo_of_a_failed_release_has_taken_back() {
         assert_eq!(found.map(|known| known.version), target);
     }
 }
+
+#[test]
+fn a_rollback_after_a_restart_returns_to_other_code() {
+    let mut shop = Shop::new(2);
+    shop.run(application("a", "a", "a"), &[]);
+    shop.run(application("b", "b", "b"), &[]);
+    shop.0.apply(Command::RestartJob { job: id("web") });
+    shop.settle();
+    shop.0.apply(Command::RollbackJob { job: id("web"), to: None });
+    assert_eq!(shop.0.state.job(&id("web")).unwrap().spec().tasks[0].command[0], "a");
+}

@@ -72,6 +72,13 @@ impl ImagePins {
         self.names.get(name)
     }
 
+    /// The IDs of all pinned images.
+    pub(crate) fn image_ids(&self) -> impl Iterator<Item = &String> {
+        self.names
+            .values()
+            .flat_map(|pin| pin.shared().map(|image| &image.id).into_iter().chain(&pin.ids))
+    }
+
     /// All pins.
     pub fn all(&self) -> impl Iterator<Item = &ImagePin> {
         self.names.values()

@@ -1,16 +1,39 @@
 //! What releases mean for the rollback of a single job.
 
+use std::collections::BTreeSet;
+
 use crate::model::release::{Release, ReleaseEnd, ReleaseId};
-use crate::state::{Job, JobVersion, State};
+use crate::state::format::Rule;
+use crate::state::images::ImagePins;
+use crate::state::{Job, JobChange, JobVersion, State};
+
+impl Job {
+    /// Whether the current version runs the definition, images and variables of an earlier one.
+    fn has_only_restarted_since(&self, earlier: &JobVersion) -> bool {
+        let current = self.current();
+        let images = |known: &JobVersion| -> BTreeSet<&String> {
+            self.pins_of(known.version).into_iter().flat_map(ImagePins::image_ids).collect()
+        };
+        let mut later = self.versions.iter().filter(|known| known.version > earlier.version);
+        earlier.submitted_as() == current.submitted_as()
+            && earlier.spec.runs_the_same_as(&current.spec)
+            && earlier.spec.route_rules().eq(current.spec.route_rules())
+            && later.all(|known| known.change != JobChange::Configured)
+            && images(current).is_subset(&images(earlier))
+    }
+}
 
 impl State {
-    /// The version to which a rollback goes: `to`, or the last candidate that did not come with a
-    /// release that has failed and was undone.
+    /// The version to which a rollback goes: `to`, or the last candidate that runs something else,
+    /// and did not come with a release that has failed and was undone.
     pub fn rollback_target<'j>(&self, job: &'j Job, to: Option<u64>) -> Option<&'j JobVersion> {
         if let Some(to) = to {
             return job.version(to);
         }
         job.rollback_candidates().find(|known| {
+            if self.has(Rule::Migrations) && job.has_only_restarted_since(known) {
+                return false;
+            }
             let undone = self.undone_release(job, known);
             undone.is_none_or(|release| release.end != Some(ReleaseEnd::Failed))
         })
