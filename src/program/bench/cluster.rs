@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use super::error::BenchError;
 use crate::config::BenchApi;
+use crate::state::format::FORMAT;
 use crate::view::Page;
 use crate::view::allocation::AllocationRow;
 use crate::view::deployment::DeploymentRow;
@@ -75,6 +76,12 @@ impl ClusterClient {
     pub(super) async fn voters(&self) -> Result<usize, BenchError> {
         let page: Page<Value> = self.read("servers").await?;
         Ok(page.items.iter().filter(|row| row["role"] != "learner").count())
+    }
+
+    /// Whether the cluster uses this release's format, which a new one does after a moment.
+    pub(super) async fn has_newest_format(&self) -> bool {
+        let checksum: Result<Value, _> = self.read("servers/self/checksum").await;
+        checksum.is_ok_and(|checksum| checksum["format"] == FORMAT)
     }
 
     /// All jobs.

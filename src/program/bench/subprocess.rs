@@ -58,7 +58,8 @@ impl ServerProcess {
         let http = Client::builder().tls_certs_only([]).build().map_err(BenchError::api)?;
         let cluster =
             ClusterClient::new(&BenchApi { addr: format!("http://{api}"), http, bearer: None })?;
-        wait_until("the server to be ready", async || cluster.jobs().await.is_ok()).await?;
+        let is_ready = async || cluster.jobs().await.is_ok() && cluster.has_newest_format().await;
+        wait_until("the server to be ready", is_ready).await?;
         Ok(Self { api, rpc, process, cluster })
     }
 

@@ -111,9 +111,9 @@ fn a_failed_migration_or_successor_leaves_the_old_service_and_a_return_keeps_it(
 
 #[test]
 fn a_reverted_job_holds_the_removal_until_an_operator_stops_the_old_one() {
-    let idle = "{ job: a, image: x, replicas: 0 }";
-    let mut f = Fixture::serving(&[WEB, idle]);
-    f.commit("2", &[&idle.replace("image: x", "image: bad")]);
+    let other = "{ job: a, image: x, replicas: 1 }";
+    let mut f = Fixture::serving(&[WEB, other]);
+    f.commit("2", &[&other.replace("image: x", "image: bad")]);
     f.deployed("a", false);
     f.deployed("a", true);
     assert_eq!(f.prune(), "");

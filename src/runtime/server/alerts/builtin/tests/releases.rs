@@ -13,7 +13,7 @@ use crate::state::releases::{ReleaseChange, ReleaseSubmission};
 fn running_web() -> Scenario {
     let mut scenario = Scenario::new(&["n1"]);
     scenario.apply(Command::RaiseFormat { format: FORMAT });
-    scenario.submit("v1", "");
+    scenario.submit("v1", "replicas: 1");
     scenario.run();
     scenario
 }
@@ -50,7 +50,7 @@ fn a_refused_undo_fires_until_the_rest_is_undone() {
     scenario.quiet(RULE);
     // A purged job can't return.
     scenario.apply(Command::StopJob { job: web(), purge: true });
-    let deployment = scenario.state.deployments().find(|one| one.active()).unwrap().id;
+    let deployment = scenario.state.deployments().find(|one| one.job != web()).unwrap().id;
     scenario.apply(Command::FailDeployment { deployment, reason: Reason::Aborted, revert: false });
     let id = ReleaseId { project: web().project, number: 1 };
     scenario.apply(ReleaseChange::End(id.clone()).into());
