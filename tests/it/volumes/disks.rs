@@ -225,10 +225,12 @@ fn a_job_waits_on_an_older_copy_of_its_agents_data_directory() {
         shell.wait("orch volume status data | grep 'n1: present'");
         shell.wait(change);
         cluster.stop("n1");
-        shell.run(&format!("rm -r {directory}; mv old {directory}")).ok();
+        // A node that returns before it is lost is only listed again at a start, or minutes later.
+        shell.run(&format!("rm -r {directory}; mv old {directory}; orch restart db --detach")).ok();
         cluster.start_member("n1");
         shell.wait("orch volume status data | grep 'n1: replaced'");
-        shell.run("orch volume reset data --node n1").ok();
+        has_starts(2);
+        shell.run("orch stop db --wait; orch volume reset data --node n1").ok();
     }
     shell.run("orch stop db --purge --wait").ok();
 }
