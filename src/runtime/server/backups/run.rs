@@ -28,6 +28,7 @@ use crate::secrets::vault::VaultError;
 use crate::state::Rejected;
 use crate::state::backups::{BackupAction, BackupSource, SavedCopy};
 use crate::state::format::Rule;
+use crate::state::volumes::ListedMark;
 use crate::volumes::{found_volume, list};
 
 /// The time after the deadline in which the snapshots of the saved volumes can still expire.
@@ -305,8 +306,11 @@ impl BackupAttempt<'_> {
         {
             return Err(BackupRunError::OtherOwner(project.clone()));
         }
+        // The record learns of an older data directory only at the node's next listing.
+        let marks = found.marks.as_ref();
+        let mark = marks.and_then(|marks| state.compare_marks(volume, copy, &marks.times));
         let identity = found_volume(found, project.clone()).identity;
-        if record.is_replaced_by(&identity) {
+        if record.is_replaced_by(&identity) || mark == Some(ListedMark::RolledBack) {
             return if is_unused { Ok(None) } else { Err(lost) };
         }
         let known = state.volumes().get(volume).and_then(|one| one.series_to_save(copy));
