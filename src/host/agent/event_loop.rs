@@ -55,6 +55,7 @@ mod saves;
 mod scans;
 mod secrets;
 mod starts;
+mod volume_checks;
 mod runs;
 
 /// Interval of full listings, which find changes that no notice reported.
@@ -295,6 +296,7 @@ async fn run_agent(
         sandboxes,
         hooks: hooks::HookTasks::default(),
         start_cancels: BTreeMap::new(),
+        volumes_checked: BTreeSet::new(),
         probes: BTreeMap::new(),
         host_names: BTreeMap::new(),
         strays: BTreeSet::new(),
@@ -363,6 +365,8 @@ struct EventLoop {
     hooks: hooks::HookTasks,
     /// Cancels starts in flight.
     start_cancels: BTreeMap<TaskKey, CancellationToken>,
+    /// The tasks whose volumes this agent has checked, at their start or later.
+    volumes_checked: BTreeSet<TaskKey>,
     probes: BTreeMap<(TaskKey, CheckKind), AbortOnDropHandle<()>>,
     host_names: BTreeMap<AllocId, Arc<HostNames>>,
     /// Handles of stray tasks that are being removed.
@@ -444,6 +448,7 @@ impl EventLoop {
                             _ = usage.tick(), if !self.sampling => self.sample(),
                             _ = hooks.tick() => {
             self.reconcile_hooks();
+            self.check_running_volumes();
             self.remove_unused_secrets();
                             }
                         }

@@ -29,12 +29,16 @@ use crate::rpc::v1::{EngineVolumes, Opened, SessionFrame, VolumeAction, VolumeRe
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Probes a volume of the engine in the background.
-fn spawn_probe(access: &VolumeAccess, name: String) -> tokio::task::JoinHandle<()> {
+fn spawn_probe(
+    access: &VolumeAccess,
+    name: String,
+    moment: ProbeMoment,
+) -> tokio::task::JoinHandle<()> {
     let runtime = access.runtimes.get("docker").cloned();
     let owner = access.owner.clone();
     tokio::spawn(async move {
         if let Some(runtime) = runtime
-            && let Err(error) = probe_volume(&*runtime, &owner, &name, ProbeMoment::BeforeUse).await
+            && let Err(error) = probe_volume(&*runtime, &owner, &name, moment).await
         {
             tracing::warn!(volume = name, %error, "can't check the contents of a volume");
         }
@@ -178,7 +182,7 @@ impl AgentSession {
         }
         // A save must not take an emptied volume for the data.
         if !request.process && !request.name.is_empty() {
-            let probe = spawn_probe(&access, request.name.clone());
+            let probe = spawn_probe(&access, request.name.clone(), ProbeMoment::BeforeUse);
             let _ = tokio::time::timeout(PROBE_TIMEOUT, probe).await;
         }
         let mut volumes = Vec::new();
@@ -199,12 +203,14 @@ impl AgentSession {
             }
             // The next listing shows whether its disk has returned.
             if request.name.is_empty() && !volume.process && !volume.emptied_from.is_empty() {
-                spawn_probe(&access, volume.name.clone());
+                spawn_probe(&access, volume.name.clone(), ProbeMoment::BeforeUse);
             }
             // A volume without an identity was not scanned.
             if !volume.identity.is_empty() {
                 let id = VolumeId { name: volume.name.clone(), is_process: volume.process };
-                records.set_in_use(&id, volume.mounted).await;
+                if records.set_in_use(&id, volume.mounted).await {
+                    spawn_probe(&access, volume.name.clone(), ProbeMoment::InUse);
+                }
             }
         }
         let handovers = HandoverStore::new(&access.data_dir, self.offload);

@@ -5,20 +5,28 @@
 
 mod history;
 mod marks;
+mod mounts;
 mod probe;
 mod records;
 mod scan;
+mod times;
 
-pub(crate) use self::probe::{DiskLayout, ProbeMoment, VolumeProbe};
+pub(crate) use self::mounts::{MountEntry, mounts_in, sandbox_of};
+pub(crate) use self::probe::{DiskEvidence, DiskLayout, ProbeMoment, VolumeProbe};
 pub(crate) use self::records::DirectoryRecords;
 pub(crate) use self::scan::{
-    KERNEL_TYPES, MountEntry, RECOVERED_FILES, directory_key, has_files, is_reachable, mounts_in,
+    KERNEL_TYPES, RECOVERED_FILES, directory_key, has_files, is_reachable,
 };
+pub(crate) use self::times::{FileTimes, PathTimes, lacks_change};
 use super::launch_spec::{LaunchSpec, TaskOwner};
 use super::runtime::{Runtime, RuntimeError};
 use super::volume_staging::exchanged_volume;
 use crate::model::allocation::ReportKind;
+use crate::model::job::TaskSpec;
 use crate::model::volume::{VolumeId, VolumeIdentity, remedies, rolled_back_text};
+
+/// The start of the warning for a volume whose mounts can't be read. It is a task's last warning.
+const UNREAD_MOUNTS: &str = "can't check that the disks of volume";
 
 /// Checks that each volume which the cluster knows on this node is still there, and the same.
 ///
@@ -113,15 +121,47 @@ pub(super) async fn record_start(
         if let Err(error) = probed.await {
             tracing::warn!(volume = volume.name, %error, "can't record the contents of a volume");
         }
-        if records.history(&volume).await.is_ok_and(|history| history.has_unread_mounts) {
-            warning = Some(format!(
-                "can't check that the disks of volume {} are mounted, so it may have old files; \
-                 run the agent of {} as root with the engine's directory",
-                volume.name, order.owner.node
-            ));
-        }
+        warning = unread_mounts_warning(records, &order.owner, &volume).await.or(warning);
     }
     warning
+}
+
+/// Records the volumes of a task that this agent has not started. Returns its `warnings`, with that
+/// of [`record_start`] as it applies now.
+pub(super) async fn check_running(
+    runtime: &dyn Runtime,
+    owner: &TaskOwner,
+    spec: &TaskSpec,
+    records: &DirectoryRecords,
+    warnings: &str,
+) -> String {
+    let mut warning = None;
+    for mount in &spec.volumes {
+        let Some(volume) = spec.volume_of(mount, None) else { continue };
+        let listed = runtime.volumes(owner, &volume.name, false).await.map(drop);
+        let probed = probe_volume(runtime, owner, &volume.name, ProbeMoment::InUse).await;
+        if let Err(error) = listed.and(probed) {
+            tracing::warn!(volume = volume.name, %error, "can't check the contents of a volume");
+        }
+        warning = unread_mounts_warning(records, owner, &volume).await.or(warning);
+    }
+    let others = warnings.split(UNREAD_MOUNTS).next().unwrap_or_default().trim_end_matches("; ");
+    let all = [others, warning.as_deref().unwrap_or_default()];
+    Vec::from_iter(all.into_iter().filter(|text| !text.is_empty())).join("; ")
+}
+
+async fn unread_mounts_warning(
+    records: &DirectoryRecords,
+    owner: &TaskOwner,
+    volume: &VolumeId,
+) -> Option<String> {
+    records.history(volume).await.ok()?.has_unread_mounts.then(|| {
+        format!(
+            "{UNREAD_MOUNTS} {} are mounted, so only their times can show old files; run the \
+             agent of {} as root with the engine's directory",
+            volume.name, owner.node
+        )
+    })
 }
 
 /// The error for a volume that must not be created.

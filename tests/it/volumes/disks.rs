@@ -153,23 +153,27 @@ fn a_process_waits_for_the_disk_to_which_its_files_were_moved() {
     shell.run("orch volume reset data").ok();
     has_starts(4);
 
-    // An overlay is a disk too, although programs also mount those for themselves.
-    shell.run(&format!("orch stop db --wait; mkdir lower {volume}/sub")).ok();
-    let store = tempfile::tempdir().unwrap();
-    let _store = SmallDisk::mount(store.path(), "1m");
-    let store = store.path().display();
-    shell.run(&format!("mkdir {store}/upper {store}/work; echo > {store}/upper/rows")).ok();
-    let options = format!("lowerdir=$PWD/lower,upperdir={store}/upper,workdir={store}/work");
-    shell.run(&format!("mount -t overlay -o {options} overlay {volume}/sub")).ok();
-    let overlay = BindMount(format!("{volume}/sub"));
-    shell.run("orch restart db --detach").ok();
+    // A mount is the program's own only if all its files are in the volume.
+    shell.run(&format!("mkdir lower {volume}/sub; echo > lower/rows")).ok();
+    let store = Path::new(&volume).join("store");
+    let layers = SmallDisk::mount(&store, "1m");
+    let store = store.display();
+    shell.run(&format!("cd {store}; mkdir lower upper work; echo > lower/rows")).ok();
+    let mount_until_restart = |lower: &str| {
+        let options = format!("lowerdir={lower},upperdir={store}/upper,workdir={store}/work");
+        shell.run(&format!("mount -t overlay -o {options} overlay {volume}/sub")).ok();
+        let overlay = BindMount(format!("{volume}/sub"));
+        shell.run("orch volume ls").ok();
+        drop(overlay);
+        shell.run("orch stop db --wait; orch restart db --detach").ok();
+    };
+    mount_until_restart(&format!("{store}/lower"));
     has_starts(5);
-    shell.run("orch stop db --wait").ok();
-    drop(overlay);
-    shell.run("orch restart db --detach").ok();
+    mount_until_restart("$PWD/lower");
     shell.wait("orch status db | grep 'may not be mounted'");
     has_starts(5);
     shell.run("orch stop db --purge --wait").ok();
+    drop(layers);
     drop(disk);
 }
 
@@ -214,8 +218,13 @@ fn a_job_waits_on_an_older_copy_of_its_agents_data_directory() {
     shell.run("orch stop db --wait").ok();
 
     // No task runs on the contents that these commands put in place.
-    cluster.agent("n2", &["--runtime", "process"]);
+    let root = cluster.path().join("targets").display().to_string();
+    std::fs::create_dir(&root).unwrap();
+    cluster.agent("n2", &["--runtime", "process", "--volume-root", &root]);
     shell.wait("orch node ls | grep 'n2 .*ready'");
+    shell.wait("orch volume status data | grep 'n1: present'");
+    shell.write("pw", "open sesame\n");
+    shell.run(&format!("orch backup put b --to n2:{root}/b --password-file pw --every 3650d")).ok();
     let moves = "orch volume move data --to n2 && orch volume move data --to n1";
     for change in ["orch volume restore data file --node n1", moves] {
         shell.wait(&format!("{record} | grep '\"is_written\":false'"));
@@ -225,9 +234,16 @@ fn a_job_waits_on_an_older_copy_of_its_agents_data_directory() {
         shell.wait("orch volume status data | grep 'n1: present'");
         shell.wait(change);
         cluster.stop("n1");
-        // A node that returns before it is lost is only listed again at a start, or minutes later.
-        shell.run(&format!("rm -r {directory}; mv old {directory}; orch restart db --detach")).ok();
+        shell.run(&format!("rm -r {directory}; mv old {directory}")).ok();
         cluster.start_member("n1");
+        // A node that returns before it is lost is only listed again at a start, or minutes later.
+        if change != moves {
+            // A backup must not save the older files meanwhile.
+            shell.wait("orch backup run b > run 2>&1; grep 'data on n1: missing or replaced' run");
+            let snapshots = shell.run("orch backup ls b -o json").ok().json();
+            assert_eq!(snapshots.as_array().unwrap().len(), 1, "{snapshots}");
+        }
+        shell.run("orch restart db --detach").ok();
         shell.wait("orch volume status data | grep 'n1: replaced'");
         has_starts(2);
         shell.run("orch stop db --wait; orch volume reset data --node n1").ok();
@@ -291,7 +307,7 @@ fn a_container_waits_for_a_removed_volume_and_for_a_disk_that_its_agent_cannot_r
 }
 
 #[test]
-fn a_healthy_replica_warns_if_its_agent_cannot_read_the_mounts_of_its_volume() {
+fn a_container_waits_for_its_disk_although_no_mounts_can_be_read() {
     let name = format!("unread{}", std::process::id());
     let _volumes = Volumes(name.clone());
     let mut cluster = quick_server();
@@ -300,11 +316,38 @@ fn a_healthy_replica_warns_if_its_agent_cannot_read_the_mounts_of_its_volume() {
     start_relay(&socket, RelayFault::RefuseImports);
     cluster.agent("n1", &["--runtime", "docker", "--docker-socket", socket.to_str().unwrap()]);
     let shell = Shell::admin(&cluster);
-    hide_from_agent(&mut cluster, &engine_volumes(&shell));
     cluster.submit(&format!(
         "job: db\nreplicas: 1\nimage: {image}\nshutdown_delay: 0s\nstop_signal: SIGKILL\n\
-         update: {{ min_healthy: 0s }}\nvolumes: ['{name}:/db']\ncommand: [sleep, '999']\n"
+         update: {{ min_healthy: 0s }}\nvolumes: ['{name}:/db']\n\
+         command: [sh, -c, 'echo >> /db/starts; exec sleep 999']\n"
     ));
-    shell
-        .wait(&format!("orch status db | grep ' healthy .*check that the disks of volume {name}'"));
+    cluster.wait_healthy("db", 1);
+    let volumes = engine_volumes(&shell);
+    let data = format!("{volumes}/{name}/_data");
+    shell.wait(&format!("test -s {data}/starts; orch volume status {name} | grep 'n1: present'"));
+
+    // This agent has not started the replica.
+    hide_from_agent(&mut cluster, &volumes);
+    let warning =
+        format!("orch status db | grep ' healthy .*check that the disks of volume {name}'");
+    shell.wait(&warning);
+
+    // The files are copied to a disk, and stay below its mount point. Times have whole seconds.
+    shell.run(&format!("orch stop db --wait; cp -a {data} disk; sleep 2")).ok();
+    let disk = BindMount::new(&shell, "disk", &data);
+    shell.run("orch restart db --detach").ok();
+    shell.wait("[ $(wc -l < disk/starts) = 2 ]");
+    shell.wait(&warning);
+    shell.run("orch stop db --wait").ok();
+    let records = cluster.member("n1").data_dir.join("volume-directories").display().to_string();
+    let time = "$(stat -c %Y disk/starts)";
+    shell.wait(&format!(r#"grep -r '"durable":{{[^}}]*"starts":'{time} {records}"#));
+
+    drop(disk);
+    shell.run("orch restart db --detach").ok();
+    shell.wait(&format!("orch status db | grep 'may be outdated: orch volume reset {name}'"));
+    shell.run(&format!("[ $(wc -l < {data}/starts) = 1 ]")).ok();
+    let _disk = BindMount::new(&shell, "disk", &data);
+    shell.wait("[ $(wc -l < disk/starts) = 3 ]");
+    shell.run("orch stop db --wait").ok();
 }

@@ -258,6 +258,10 @@ impl Task {
         self.handle.as_deref()
     }
 
+    pub(crate) fn warning(&self) -> &str {
+        &self.warning
+    }
+
     /// Whether it is known to run.
     pub(crate) fn running(&self) -> bool {
         self.seen == ObservedState::Running

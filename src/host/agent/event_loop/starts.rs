@@ -56,6 +56,7 @@ impl EventLoop {
         }
         let call = CancellationToken::new();
         self.start_cancels.insert(key.clone(), call.clone());
+        self.volumes_checked.insert(key.clone());
         let step = self.step(&key);
         let runtime = order
             .as_ref()

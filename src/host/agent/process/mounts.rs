@@ -1,26 +1,30 @@
 //! Tells the mounts that a task has made in its volume from the operator's disks. Everything blocks.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ffi::OsStr;
 use std::fs;
 use std::io;
-use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 
 use super::files::TaskDir;
 use super::runtime::read_job;
 use super::writers::{all_processes, by_parent, descendants, has_link, task_dir_of};
-use crate::agent::volume_check::MountEntry;
+use crate::agent::volume_check::{MountEntry, sandbox_of};
 
-/// Whether a task may have made a mount in a volume. `tasks` has the directories of the tasks.
-///
-/// Only FUSE shows whose it is, since the process that serves it has its device open.
-pub(super) fn may_be_of_task(mount: &MountEntry, tasks: &Path, volume: &Path) -> bool {
-    if mount.is_stored_in(tasks) {
-        return true;
+/// Whether there is evidence that a task has made a mount in a volume; any other is a disk. `tasks`
+/// has the directories of the tasks.
+pub(super) fn is_of_task(mount: &MountEntry, tasks: &Path, volume: &Path) -> bool {
+    if mount.is_fuse() {
+        let servers = mount.servers();
+        return !servers.is_empty()
+            && processes_with(tasks, volume).is_ok_and(|processes| servers.is_subset(&processes));
     }
-    let Ok(processes) = processes_with(tasks, volume) else { return true };
-    processes.into_iter().any(|process| !mount.is_fuse() || may_serve_fuse(process))
+    let all = fs::read_dir(tasks).into_iter().flatten().flatten();
+    // A relative path may have begun in a sandbox.
+    let sandboxes = all.map(|entry| TaskDir(entry.path()).sandbox());
+    let own = sandboxes.chain([tasks.to_owned(), volume.to_owned()]);
+    // An operator may also keep an image in the volume, and mount it while the job is stopped.
+    mount.is_stored_in(&Vec::from_iter(own.filter_map(|path| path.canonicalize().ok())))
+        && (mount.is_overlay() || processes_with(tasks, volume).is_ok_and(|all| !all.is_empty()))
 }
 
 /// The running processes of the tasks that have a volume.
@@ -48,27 +52,14 @@ fn processes_with(tasks: &Path, volume: &Path) -> io::Result<BTreeSet<i32>> {
 /// The task that a process's environment names. Those of `orch exec`, and those whose shim was
 /// killed, are below no shim.
 fn inherited_task_dir(process: i32) -> Option<TaskDir> {
-    let environment = fs::read(format!("/proc/{process}/environ")).ok()?;
-    let mut variables = environment.split(|byte| *byte == 0);
-    let sandbox = variables.find_map(|variable| variable.strip_prefix(b"ORCH_SANDBOX="))?;
-    Some(TaskDir(Path::new(OsStr::from_bytes(sandbox)).parent()?.to_owned()))
+    let sandbox = sandbox_of(Path::new(&format!("/proc/{process}")))?;
+    Some(TaskDir(sandbox.parent()?.to_owned()))
 }
 
 fn has_volume(dir: &TaskDir, volume: &Path) -> bool {
     match read_job(dir).and_then(|job| job.volumes) {
         Some(names) => names.iter().any(|name| volume.ends_with(name)),
         None => volume.canonicalize().is_ok_and(|volume| has_link(&dir.sandbox(), &volume)),
-    }
-}
-
-/// Whether a process has the device of FUSE open, or hides its files from the agent.
-fn may_serve_fuse(process: i32) -> bool {
-    let is_hidden = |error: io::Error| error.kind() == io::ErrorKind::PermissionDenied;
-    match fs::read_dir(format!("/proc/{process}/fd")) {
-        Ok(files) => files.flatten().any(|file| {
-            fs::read_link(file.path()).map_or_else(is_hidden, |path| path == Path::new("/dev/fuse"))
-        }),
-        Err(error) => is_hidden(error),
     }
 }
 
@@ -98,7 +89,6 @@ mod tests {
         task.stdout.take().unwrap().read_exact(&mut [0]).unwrap();
         let process = i32::try_from(task.id()).unwrap();
         assert_eq!(processes_with(&tasks, &volume).unwrap(), BTreeSet::from([process]));
-        assert!(!may_serve_fuse(process));
         assert!(processes_with(&tasks, dir.path()).unwrap().is_empty());
         // This closes its input.
         task.wait().unwrap();

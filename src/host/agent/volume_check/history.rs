@@ -12,8 +12,9 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::marks::MarkRecord;
-use super::probe::{DiskLayout, ProbeMoment, VolumeProbe};
+use super::probe::{DiskEvidence, DiskLayout, ProbeMoment, VolumeProbe};
 use super::scan::{DirectoryFacts, DirectoryMap, TOP, file_time};
+use super::times::FileTimes;
 use crate::model::volume::VolumeIdentity;
 
 const VERSIONS_KEPT: usize = 16;
@@ -61,6 +62,9 @@ pub(super) struct DirectoryVersion {
     /// The different layouts that probes have found, the current one last.
     #[serde(default)]
     layouts: Vec<DiskLayout>,
+    /// What stands in for the layouts while no mounts can be read.
+    #[serde(default)]
+    times: FileTimes,
 }
 
 impl DirectoryVersion {
@@ -74,6 +78,15 @@ impl DirectoryVersion {
         self.layouts.push(layout);
         if self.layouts.len() > FORMER_KEYS_KEPT {
             self.layouts.remove(0);
+        }
+    }
+
+    /// Whether a layout lacks a disk that the last probe has found, or else the last scan.
+    fn is_reverted_in(&self, layout: &DiskLayout) -> bool {
+        if self.layouts.is_empty() {
+            layout.lacks_disk_of(&self.directories)
+        } else {
+            layout.is_reverted_from(&self.layouts)
         }
     }
 
@@ -157,6 +170,7 @@ impl DirectoryVersion {
         self.directories = found;
         // No probe follows the disks while scans do.
         self.layouts.clear();
+        self.times = FileTimes::default();
         // Tasks may have used the first directories before they had a record.
         if self.uses.is_empty() {
             self.record_use();
@@ -173,7 +187,7 @@ pub(crate) struct DirectoryHistory {
     store: String,
     #[serde(default)]
     pub(super) marks: MarkRecord,
-    /// Neither a scan nor a probe can read its mounts, so old files would pass for the data.
+    /// Neither a scan nor a probe can read its mounts, so only their times can show old files.
     #[serde(default)]
     pub(super) has_unread_mounts: bool,
 }
@@ -240,10 +254,26 @@ impl DirectoryHistory {
         self.versions[self.with_data(&self.label_of(listed))?].probe
     }
 
-    /// Whether a probe has found the disks of the directory with the data.
-    pub(crate) fn has_layout(&self, listed: &VolumeIdentity) -> bool {
+    /// Whether a probe has read the mounts of the directory with the data, or a scan has found a disk.
+    pub(crate) fn has_known_disks(&self, listed: &VolumeIdentity) -> bool {
+        self.with_data(&self.label_of(listed)).is_some_and(|index| {
+            let known = &self.versions[index];
+            !known.layouts.is_empty() || known.directories.values().any(|facts| facts.is_disk)
+        })
+    }
+
+    /// The times that probes have found in the directory with the data.
+    pub(crate) fn file_times(&self, listed: &VolumeIdentity) -> FileTimes {
         let with_data = self.with_data(&self.label_of(listed));
-        with_data.is_some_and(|index| !self.versions[index].layouts.is_empty())
+        with_data.map(|index| self.versions[index].times.clone()).unwrap_or_default()
+    }
+
+    /// Whether tasks may have made changes of which only a probe can keep evidence.
+    pub(super) fn needs_file_times(&self, is_in_use: bool, now: u64) -> bool {
+        self.has_unread_mounts
+            && self.versions.last().is_none_or(|current| {
+                if is_in_use { current.times.is_due(now) } else { current.is_in_use }
+            })
     }
 
     fn label_of(&self, listed: &VolumeIdentity) -> VolumeIdentity {
@@ -256,17 +286,18 @@ impl DirectoryHistory {
         &mut self,
         listed: &VolumeIdentity,
         probe: VolumeProbe,
-        layout: Option<DiskLayout>,
+        evidence: DiskEvidence,
         moment: ProbeMoment,
     ) {
+        let DiskEvidence { layout, lacks_change, times } = evidence;
         let label = self.label_of(listed);
         let with_data = self.with_data(&label);
-        if moment == ProbeMoment::BeforeUse
+        if moment != ProbeMoment::AfterStart
             && let Some(index) = with_data
         {
             let known = &self.versions[index];
             let is_reverted =
-                layout.as_ref().is_some_and(|now| now.is_reverted_from(&known.layouts));
+                lacks_change || layout.as_ref().is_some_and(|now| known.is_reverted_in(now));
             let fuller = known.probe.filter(|last| probe.is_newly_empty(*last));
             if (is_reverted || fuller.is_some())
                 && self.current(&label).is_some_and(|one| one.emptied_from.is_some())
@@ -285,9 +316,16 @@ impl DirectoryHistory {
             Some(index) => self.versions.remove(index),
             None => DirectoryVersion::new(&label),
         };
-        // A new container gives an empty volume the times of the directory in its image.
-        let is_lasting = probe.has_files() || moment == ProbeMoment::AfterStart;
-        current.probe = is_lasting.then_some(probe);
+        current.probe = match moment {
+            _ if probe.has_files() => Some(probe),
+            ProbeMoment::AfterStart => Some(probe),
+            // A new container gives an empty volume the times of the directory in its image.
+            ProbeMoment::BeforeUse => None,
+            ProbeMoment::InUse => current.probe.filter(|last| !last.has_files()),
+        };
+        if let Some(times) = times {
+            current.times = times;
+        }
         current.record_layout(layout);
         self.push(current);
     }
@@ -332,6 +370,7 @@ impl DirectoryHistory {
             current.uses.clear();
             current.probe = None;
             current.layouts.clear();
+            current.times = FileTimes::default();
         }
     }
 
@@ -363,8 +402,9 @@ mod tests {
             let key = rest.trim_end_matches('+').to_owned();
             let is_root = key == key.to_lowercase();
             let has_files = rest.ends_with('+');
-            let mount_depth = usize::from(key.starts_with("disk"));
-            (path.to_owned(), DirectoryFacts { key, is_root, has_files, mount_depth })
+            let is_disk = key.starts_with("disk");
+            let mount_depth = usize::from(is_disk);
+            (path.to_owned(), DirectoryFacts { key, is_root, has_files, mount_depth, is_disk })
         });
         let label = VolumeIdentity::assigned("data");
         history.observe(&label, found.collect(), |_, _| words.contains("stale"));
@@ -431,7 +471,12 @@ mod tests {
         let mut listed = label.clone();
         let mut results = Vec::new();
         for &(moment, at, empty_since) in probes {
-            history.observe_probe(&listed, VolumeProbe { at, empty_since }, None, moment);
+            history.observe_probe(
+                &listed,
+                VolumeProbe { at, empty_since },
+                DiskEvidence::default(),
+                moment,
+            );
             listed = history.current(&label).unwrap().identity.clone().unwrap_or(label.clone());
             results.push(listed != label);
         }
@@ -461,8 +506,9 @@ mod tests {
                 let pairs = words.split(' ').filter_map(|word| word.split_once('='));
                 let keys = pairs.map(|(path, key)| (path.to_owned(), key.to_owned())).collect();
                 let layout = Some(DiskLayout { keys, depth });
+                let evidence = DiskEvidence { layout, ..DiskEvidence::default() };
                 let probe = VolumeProbe { at: 1, empty_since: None };
-                history.observe_probe(&label, probe, layout, ProbeMoment::BeforeUse);
+                history.observe_probe(&label, probe, evidence, ProbeMoment::BeforeUse);
                 history.current(&label).unwrap().identity.is_some()
             });
             each.collect::<Vec<_>>()
@@ -472,6 +518,21 @@ mod tests {
         assert_eq!(replaced(&[disk, ("=next", 5), disk]), [false, false, true]);
         assert_eq!(replaced(&[("=top wal=disk", 1), ("=top", 1)]), [false, true]);
         assert_eq!(replaced(&[("=old", 1), disk, ("=disk", 2)]), [false; 3]);
+    }
+
+    #[test]
+    fn a_disk_that_a_scan_has_found_is_known_to_probes() {
+        let label = VolumeIdentity::assigned("data");
+        for (words, has_disk) in [("=old+", false), ("=disk+", true), ("=top+ pg=disk+", true)] {
+            let mut history = DirectoryHistory::default();
+            observe(&mut history, words);
+            assert_eq!(history.has_known_disks(&label), has_disk, "{words}");
+            let layout = Some(DiskLayout { keys: BTreeMap::new(), depth: 1 });
+            let evidence = DiskEvidence { layout, ..DiskEvidence::default() };
+            let probe = VolumeProbe { at: 1, empty_since: None };
+            history.observe_probe(&label, probe, evidence, ProbeMoment::BeforeUse);
+            assert_eq!(history.current(&label).unwrap().identity.is_some(), has_disk, "{words}");
+        }
     }
 
     #[test]

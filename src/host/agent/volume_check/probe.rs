@@ -2,13 +2,14 @@
 //!
 //! The engine shows no inodes or mounts, but it shows times. A program that empties a directory
 //! changes its time, while the directory below a mount point has not changed since it was hidden.
-//! Only the mounts that a container sees distinguish two directories with files.
+//! Two directories with files differ in the mounts that a container sees, or else in their `times`.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::scan::TOP;
+use super::scan::{DirectoryMap, TOP};
+use super::times::FileTimes;
 
 /// When a volume is probed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -17,6 +18,19 @@ pub enum ProbeMoment {
     BeforeUse,
     /// A task has just started on it, so that the result is only recorded.
     AfterStart,
+    /// Tasks use it or have used it. The result decides as before a use, but no container follows.
+    InUse,
+}
+
+/// What a probe has found out about the disks of a volume.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct DiskEvidence {
+    /// None if the mounts can't be read.
+    pub(crate) layout: Option<DiskLayout>,
+    /// The volume lacks a change that an earlier probe has found.
+    pub(crate) lacks_change: bool,
+    /// What the next probe is compared with; none keeps the last times.
+    pub(crate) times: Option<FileTimes>,
 }
 
 /// The result of a probe. Its times are milliseconds since 1970 on the engine's host.
@@ -55,6 +69,17 @@ pub(crate) struct DiskLayout {
 }
 
 impl DiskLayout {
+    /// Whether it lacks a disk that a scan has found.
+    pub(super) fn lacks_disk_of(&self, scanned: &DirectoryMap) -> bool {
+        let mut disks = scanned.iter().filter(|(_, facts)| facts.is_disk);
+        disks.any(|(path, facts)| match path.as_str() {
+            // A container has the host's root in a directory, which adds a component.
+            TOP => self.depth <= facts.mount_depth,
+            // The kernel's table has an escape for a space.
+            _ => !self.keys.contains_key(&path.replace(' ', "\\040")),
+        })
+    }
+
     /// Whether it lacks a disk of the last of the `known` layouts, or is an earlier one of them.
     pub(super) fn is_reverted_from(&self, known: &[Self]) -> bool {
         let Some((last, earlier)) = known.split_last() else { return false };

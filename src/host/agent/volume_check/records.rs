@@ -10,8 +10,9 @@ use std::path::{Path, PathBuf};
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::history::DirectoryHistory;
-use super::probe::{DiskLayout, ProbeMoment, VolumeProbe};
-use super::scan::{MountEntry, global_key, has_entry_before, scan};
+use super::mounts::MountEntry;
+use super::probe::{DiskEvidence, ProbeMoment, VolumeProbe};
+use super::scan::{file_time, global_key, has_entry_before, scan};
 use crate::agent::locks::{self, LockKey};
 use crate::env::Offload;
 use crate::env::disk::{replace, sync_directory};
@@ -89,8 +90,8 @@ impl DirectoryRecords {
     }
 
     /// Gives a listed volume the identity of its directory, or the last one if that is out of reach.
-    /// Only with `may_record` does a volume get its first record. `may_be_of_task` says whether a
-    /// task may have made a mount for its own run; it may block.
+    /// Only with `may_record` does a volume get its first record. `is_of_task` says whether a task
+    /// is known to have made a mount for its own run; it may block.
     ///
     /// # Errors
     /// Its record can't be read, so that an emptied directory could pass for the data.
@@ -99,7 +100,7 @@ impl DirectoryRecords {
         volume: &mut EngineVolume,
         directory: PathBuf,
         may_record: bool,
-        may_be_of_task: impl Fn(&MountEntry) -> bool + Send + 'static,
+        is_of_task: impl Fn(&MountEntry) -> bool + Send + 'static,
     ) -> io::Result<()> {
         let id = VolumeId { name: volume.name.clone(), is_process: volume.process };
         let label = VolumeIdentity(volume.identity.clone());
@@ -109,7 +110,7 @@ impl DirectoryRecords {
         let observe = move |history: &mut DirectoryHistory| {
             if !is_staged
                 && (may_record || !history.is_empty())
-                && let Ok(found) = scan(&directory, &history.paths(), may_be_of_task)
+                && let Ok(found) = scan(&directory, &history.paths(), is_of_task)
             {
                 if let Ok(store) = global_key(directory.ancestors().nth(2).unwrap_or(&directory)) {
                     history.observe_store(store);
@@ -169,10 +170,10 @@ impl DirectoryRecords {
         volume: &VolumeId,
         listed: VolumeIdentity,
         probe: VolumeProbe,
-        layout: Option<DiskLayout>,
+        evidence: DiskEvidence,
         moment: ProbeMoment,
     ) {
-        self.update(volume, move |history| history.observe_probe(&listed, probe, layout, moment))
+        self.update(volume, move |history| history.observe_probe(&listed, probe, evidence, moment))
             .await;
     }
 
@@ -190,9 +191,13 @@ impl DirectoryRecords {
         self.update(volume, record).await;
     }
 
-    /// Records whether a task can write to a volume that was just listed.
-    pub(crate) async fn set_in_use(&self, volume: &VolumeId, is_in_use: bool) {
+    /// Records whether a task can write to a volume that was just listed. Returns whether a probe
+    /// should record the times of its files.
+    pub(crate) async fn set_in_use(&self, volume: &VolumeId, is_in_use: bool) -> bool {
+        let now = file_time().as_secs();
+        let before = self.history(volume).await;
         self.update(volume, move |history| history.set_in_use(is_in_use)).await;
+        before.is_ok_and(|history| history.needs_file_times(is_in_use, now))
     }
 
     /// Records that the agent itself has put another directory in place, which may be empty.

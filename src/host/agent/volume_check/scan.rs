@@ -11,16 +11,19 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use serde::{Deserialize, Serialize};
 
+use super::mounts::{FUSE_TYPE, MountEntry, OVERLAY_TYPE, SQUASHFS_TYPE, is_forbidden, mounts_in};
+
 /// The relative path of a volume's own directory.
 pub(super) const TOP: &str = "";
 /// A tree with more entries counts as one with files.
 const ENTRIES_SEARCHED: usize = 4096;
 /// The types of file systems that never have a volume's data.
 pub(crate) const KERNEL_TYPES: [&str; 4] = ["proc", "sysfs", "devtmpfs", "devpts"];
-const FUSE_TYPE: &str = "fuse";
 /// The types of file systems that an operator mounts as disks, and programs for their own run.
-const AMBIGUOUS_TYPES: [&str; 3] = ["overlay", FUSE_TYPE, "squashfs"];
+const AMBIGUOUS_TYPES: [&str; 3] = [OVERLAY_TYPE, FUSE_TYPE, SQUASHFS_TYPE];
 const MEMORY_TYPE: &str = "tmpfs";
+/// The key of a disk that only its own user can read.
+const FORBIDDEN_KEY: &str = "forbidden";
 /// What `fsck` has recovered does not show that a disk is the one with the data.
 pub(crate) const RECOVERED_FILES: &str = "lost+found";
 
@@ -36,6 +39,9 @@ pub(super) struct DirectoryFacts {
     /// not mounted.
     #[serde(default)]
     pub(super) mount_depth: usize,
+    /// It is mounted for this volume alone, and not in memory.
+    #[serde(default)]
+    pub(super) is_disk: bool,
 }
 
 impl DirectoryFacts {
@@ -46,53 +52,6 @@ impl DirectoryFacts {
 
 /// The directories of a volume, by their relative paths.
 pub(super) type DirectoryMap = BTreeMap<String, DirectoryFacts>;
-
-/// A mounted file system.
-pub(crate) struct MountEntry {
-    pub(crate) point: PathBuf,
-    /// Its type, up to a dot.
-    kind: String,
-    /// The directory in which an overlay stores its changes.
-    upper: Option<PathBuf>,
-}
-
-impl MountEntry {
-    /// Whether it works only while a process serves it.
-    pub(crate) fn is_fuse(&self) -> bool {
-        self.kind == FUSE_TYPE
-    }
-
-    /// Whether it is an overlay that stores its changes below a directory.
-    pub(crate) fn is_stored_in(&self, directory: &Path) -> bool {
-        self.upper.as_ref().is_some_and(|upper| upper.starts_with(directory))
-    }
-
-    /// Whether it is still mounted, and answers. FUSE caches the facts of a directory, but not
-    /// those of the file system.
-    fn is_working(&self) -> bool {
-        let device = |path: &Path| path.metadata().ok().map(|facts| facts.dev());
-        rustix::fs::statvfs(&self.point).is_ok()
-            && device(&self.point) != self.point.parent().and_then(device)
-    }
-}
-
-/// The file systems at or below a path that has no links.
-///
-/// # Errors
-/// The kernel's table can't be read.
-pub(crate) fn mounts_in(path: &Path) -> io::Result<Vec<MountEntry>> {
-    let table = fs::read("/proc/self/mounts")?;
-    let table = String::from_utf8_lossy(&table);
-    let mounts = table.lines().filter_map(|line| {
-        let mut fields = line.split(' ').skip(1);
-        let point = PathBuf::from(fields.next()?.replace("\\040", " "));
-        let kind = fields.next()?.split('.').next()?.to_owned();
-        let upper = fields.next()?.split(',').find_map(|option| option.strip_prefix("upperdir="));
-        let upper = upper.map(|path| PathBuf::from(path.replace("\\040", " ")));
-        Some(MountEntry { point, kind, upper })
-    });
-    Ok(mounts.filter(|mount| mount.point.starts_with(path)).collect())
-}
 
 /// Distinguishes a directory from others of its file system. It has no device number, since that can
 /// change at a reboot.
@@ -175,14 +134,14 @@ pub(super) fn global_key(path: &Path) -> io::Result<String> {
 }
 
 /// The volume's own directory, the disks in it, and those of the `known` directories that exist.
-/// `may_be_of_task` says whether a task may have made a mount for its own run.
+/// `is_of_task` says whether a task is known to have made a mount for its own run.
 ///
 /// # Errors
 /// The agent can't reach them, as in a container or without root.
 pub(super) fn scan(
     path: &Path,
     known: &BTreeSet<String>,
-    may_be_of_task: impl Fn(&MountEntry) -> bool,
+    is_of_task: impl Fn(&MountEntry) -> bool,
 ) -> io::Result<DirectoryMap> {
     let top = match path.canonicalize() {
         // The disk that is missing may be that of the parent, or the target of a link.
@@ -199,13 +158,14 @@ pub(super) fn scan(
     let mounts = mounts_in(Path::new("/"))?;
     // The second question covers a task that has started, and mounted it again, since the first.
     let is_of_operator =
-        |mount: &MountEntry| !may_be_of_task(mount) && mount.is_working() && !may_be_of_task(mount);
+        |mount: &MountEntry| !is_of_task(mount) && mount.is_working() && !is_of_task(mount);
     for mount in &mounts {
         let MountEntry { point, kind, .. } = mount;
         let Some(relative) = point.strip_prefix(&top).ok().and_then(Path::to_str) else { continue };
         let is_disk = if AMBIGUOUS_TYPES.contains(&kind.as_str()) {
             // The data of such an overlay is in the volume, also if a crashed task has left it.
-            !mount.is_stored_in(&top) && (known.contains(relative) || is_of_operator(mount))
+            let is_inside = mount.is_overlay() && mount.is_stored_in(std::slice::from_ref(&top));
+            !is_inside && (known.contains(relative) || is_of_operator(mount))
         } else {
             !KERNEL_TYPES.contains(&kind.as_str())
         };
@@ -216,25 +176,43 @@ pub(super) fn scan(
             in_memory.insert(relative.to_owned());
         }
     }
+    let mount_point = |path: &Path| {
+        let above = mounts.iter().map(|mount| &mount.point).filter(|point| path.starts_with(point));
+        above.max_by_key(|point| point.components().count())
+    };
+    // This directory has all volumes of the runtime.
+    let store = path.ancestors().nth(2).and_then(|store| store.canonicalize().ok());
     let mut found = DirectoryMap::new();
     for relative in roots.union(known) {
         let path = top.join(relative);
+        let point = mount_point(&path);
+        let mount_depth = point.map_or(0, |point| point.components().count());
+        let is_root = roots.contains(relative);
+        if relative != TOP && is_root && is_forbidden(&path) {
+            let key = FORBIDDEN_KEY.to_owned();
+            let facts =
+                DirectoryFacts { key, is_root, has_files: true, mount_depth, is_disk: true };
+            found.insert(relative.clone(), facts);
+            continue;
+        }
         if relative != TOP && !path.symlink_metadata().is_ok_and(|facts| facts.is_dir()) {
             // A disk that is mounted and does not answer must not be forgotten.
-            if roots.contains(relative) && known.contains(relative) && path.try_exists().is_err() {
+            if is_root && known.contains(relative) && path.try_exists().is_err() {
                 found.insert(relative.clone(), DirectoryFacts::absent());
             }
             continue;
         }
         // A subdirectory in memory, as for temporary files, is new and empty after each reboot.
         let is_in_memory = in_memory.contains(relative);
-        let above = mounts.iter().filter(|mount| path.starts_with(&mount.point));
         let facts = DirectoryFacts {
             key: if is_in_memory { MEMORY_TYPE.to_owned() } else { global_key(&path)? },
-            is_root: roots.contains(relative),
+            is_root,
             // A directory that can't be read is not known to be empty.
             has_files: has_files(&path, &[RECOVERED_FILES.into()]).unwrap_or(true),
-            mount_depth: above.map(|mount| mount.point.components().count()).max().unwrap_or(0),
+            mount_depth,
+            is_disk: is_root
+                && !is_in_memory
+                && store.as_ref().is_some_and(|store| mount_point(store) != point),
         };
         found.insert(relative.clone(), facts);
     }

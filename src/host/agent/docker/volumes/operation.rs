@@ -151,14 +151,16 @@ impl VolumeOperation {
         source: Option<&str>,
         cleanup: CleanupActions,
     ) -> Result<TemporaryContainer, RuntimeError> {
-        self.mount_as("orch-volume", source, cleanup).await
+        self.mount_as("orch-volume", source, None, cleanup).await
     }
 
-    /// Like [`Self::mount`], with this start of the container's name.
+    /// Like [`Self::mount`], with this start of the container's name. With an `image` that the
+    /// engine has, it imports none.
     pub(super) async fn mount_as(
         &self,
         prefix: &str,
         source: Option<&str>,
+        image: Option<&str>,
         cleanup: CleanupActions,
     ) -> Result<TemporaryContainer, RuntimeError> {
         let name = format!("{prefix}-{:016x}", self.clock.random());
@@ -173,7 +175,7 @@ impl VolumeOperation {
             ..Mount::default()
         };
         let body = ContainerCreateBody {
-            image: Some(name.clone()),
+            image: Some(image.unwrap_or(&name).to_owned()),
             cmd: Some(vec!["none".to_owned()]),
             host_config: Some(HostConfig {
                 mounts: Some(vec![mount]),
@@ -183,10 +185,13 @@ impl VolumeOperation {
             ..ContainerCreateBody::default()
         };
         let import = format!("/images/create?fromSrc=-&repo={name}");
+        let imported = image.is_none().then(|| name.clone());
         let container =
-            TemporaryContainer::new(name.clone(), CleanupActions { image: Some(name), ..cleanup });
+            TemporaryContainer::new(name, CleanupActions { image: imported, ..cleanup });
         let create = async {
-            self.engine().call(Method::POST, &import, "\0".repeat(EMPTY_TAR_BYTES)).await?;
+            if image.is_none() {
+                self.engine().call(Method::POST, &import, "\0".repeat(EMPTY_TAR_BYTES)).await?;
+            }
             container.create(self.engine(), &self.owner, body).await
         };
         if let Err(error) = create.await {
