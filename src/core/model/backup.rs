@@ -14,10 +14,11 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-pub use self::census::SnapshotCensus;
+pub use self::census::{CENSUS_IDS_MAX, SnapshotCensus};
 pub use self::exceptions::{ChangedFiles, VolumeException};
 pub use self::expiry::{
-    ExpiryDecision, ExpiryGuard, ExpiryOutcome, ExpiryQuery, OtherWriter, RemovedSnapshots,
+    EXPIRY_WAITS, ExpiryDecision, ExpiryGuard, ExpiryOutcome, ExpiryQuery, OtherWriter,
+    RemovedSnapshots,
 };
 pub use self::lineage::SnapshotLineage;
 pub use self::losses::{BackupLosses, SavedSize, VolumeLoss};
@@ -55,7 +56,7 @@ impl BackupId {
         format!("orch backup {verb} {name}{}", flag.unwrap_or_default())
     }
 
-    /// The command that accepts its retention, and takes its repository over.
+    /// The command that accepts its retention and missing snapshots, and takes its repository over.
     pub fn accept_expiry_command(&self) -> String {
         format!("{} --accept-expiry", self.command("run"))
     }

@@ -354,7 +354,8 @@ pub struct RunBackup {
     pub project: Option<String>,
     /// A volume in `losses` whose loss is intended, so that its earlier snapshots can expire.
     pub accept_loss: Option<String>,
-    /// Whether to let all existing snapshots expire by the retention, also those of other clusters.
+    /// Whether to let all existing snapshots expire by the retention, also those of other clusters,
+    /// and to accept that the snapshots which were reported as missing are gone.
     #[serde(default)]
     pub accept_expiry: bool,
 }

@@ -52,11 +52,13 @@ fn age(entry: &DirEntry) -> Option<Duration> {
     entry.metadata().ok()?.modified().ok()?.elapsed().ok()
 }
 
-/// The IDs of the snapshots that have copies in a repository's directory.
-pub(crate) fn snapshot_ids(directory: &Path) -> BTreeSet<String> {
+/// The paths of the snapshots and index files that have copies in a repository's directory.
+pub(crate) fn cached_paths(directory: &Path) -> BTreeSet<String> {
     BTreeSet::from_iter(entries(directory).filter_map(|entry| {
         let name = entry.file_name().into_string().ok()?;
-        Some(name.strip_prefix("snapshots-")?.split_once('-')?.0.to_owned())
+        let (kind, rest) = name.split_once('-')?;
+        let (id, _) = rest.split_once('-')?;
+        matches!(kind, "snapshots" | "index").then(|| format!("{kind}/{id}"))
     }))
 }
 

@@ -67,12 +67,13 @@ fn run() -> io::Result<WorkerReply> {
             }
             _ => None,
         };
-        let mut known = match &task {
+        let ids = match &task {
             WorkerTask::Expire(query) => query.listed.clone(),
-            WorkerTask::Inventory(saved) => saved.clone(),
+            WorkerTask::Inventory(ids) | WorkerTask::Forget(_, ids) => ids.clone(),
             _ => BTreeSet::new(),
         };
-        known.extend(place.iter().flat_map(|(top, name)| cache::snapshot_ids(&top.join(name))));
+        let mut known = BTreeSet::from_iter(ids.iter().map(|id| format!("snapshots/{id}")));
+        known.extend(place.iter().flat_map(|(top, name)| cache::cached_paths(&top.join(name))));
         let store: store::SharedStore = Arc::new(store::CheckedStore::new(store, known));
         let cache =
             place.and_then(|(top, name)| cache::FileCache::open(store.clone(), &top, &name));

@@ -55,6 +55,8 @@ pub(super) enum BucketDialect {
     LosesPacks,
     /// Listings lack the snapshot whose ID begins with this number.
     OmitsSnapshot(u32),
+    /// Listings lack the index files.
+    OmitsIndex,
 }
 
 /// The bucket `bucket`.
@@ -194,6 +196,9 @@ impl TestBucket {
         add_objects(&self.directory.join(prefix), prefix, &mut objects);
         if let BucketDialect::OmitsSnapshot(id) = dialect {
             objects.retain(|key, _| !key.contains(&format!("/snapshots/{id:08x}")));
+        }
+        if dialect == BucketDialect::OmitsIndex {
+            objects.retain(|key, _| !key.contains("/index/"));
         }
         let after = parameter(url, "continuation-token").or_else(|| parameter(url, "marker"));
         if let Some(after) = after

@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 
 use orch::model::backup::{
     BackupItem, BackupRetention, BackupSnapshot, ExpiryGuard, ExpiryQuery, KeptPeriods,
-    SnapshotLineage,
+    SnapshotCensus, SnapshotLineage,
 };
 use orch::model::time::{Millis, Timestamp};
 use orch::rpc;
@@ -114,7 +114,10 @@ fn only_own_snapshots_expire_until_the_repository_is_taken_over() {
     };
     let guest = ExpiryGuard { is_guest: true, ..ExpiryGuard::default() };
     let earlier = Some(BackupRetention::new(Millis(0), 3));
+    let upgraded = |at| ExpiryGuard { began_at: Some(Timestamp(at)), ..ExpiryGuard::default() };
     for (clusters, guard, removed, held, is_concurrent) in [
+        ("11---", upgraded(96), "234", 0, None),
+        ("11---", upgraded(97), "", 3, None),
         ("1gg11--", ExpiryGuard::default(), "456", 1, Some(true)),
         ("1-11", ExpiryGuard::default(), "3", 0, Some(true)),
         ("122--", guest, "", 3, Some(false)),
@@ -138,6 +141,63 @@ fn only_own_snapshots_expire_until_the_repository_is_taken_over() {
     assert_eq!(query(ExpiryGuard::default()).decide(&all).ids.concat(), "4");
     let failed = ExpiryQuery { only: Some(BTreeSet::new()), ..query(ExpiryGuard::default()) };
     assert!(failed.decide(&written_by("1111")).ids.is_empty());
+}
+
+#[test]
+fn a_snapshot_is_missing_until_it_is_listed_again_or_that_is_accepted() {
+    let all = written_by("11-21");
+    let without = |id: &str| Vec::from_iter(all.iter().filter(|one| one.id != id).cloned());
+    let now = Timestamp(100);
+    // No listing has shown 0 and 1, only 0 is recorded, and the removal of 4 was interrupted.
+    let mut known = SnapshotCensus::default().next(&all[2..], Timestamp(98));
+    known.add("0", now);
+    known.release("4", all[4].at);
+    for (id, missing) in [("0", 1), ("2", 1), ("3", 1), ("4", 0)] {
+        let mut census = known.clone();
+        for _ in 0..3 {
+            census = census.next(&without(id), now);
+            assert_eq!(census.missing, missing, "{id}");
+        }
+        assert_eq!(census.next(&all, now).missing, 0, "{id}");
+        census.accept_missing();
+        assert_eq!(census.next(&without(id), now).missing, 0, "{id}");
+        assert_eq!(census.next(&without(id)[1..], now).missing, 1, "{id}");
+    }
+}
+
+#[test]
+fn nothing_is_removed_below_format_5_and_the_first_run_after_it_catches_up() {
+    let mut site = BackupSite::start_at(Some("4"));
+    site.run("echo rows > $V/data/f; put --keep 0s --keep-last 1").ok();
+    site.run("orch backup run b").ok().says(&["no snapshot expires until"]);
+    let [_, first] = site.snapshots().try_into().unwrap();
+    site.run(&format!("orch backup rm b -y --snapshot {first}")).code(4).says(&["below format 5"]);
+
+    // An upgraded agent gets this from a leader of 0.4.0.
+    let repository = site.cluster.path().join("targets/b");
+    let open = WorkerTask::Open { password: "open sesame".into(), may_create: false };
+    let WorkerReply { key, mut snapshots, .. } = work(&repository, "", open);
+    let last = snapshots.remove(0);
+    let now = last.at + Millis(9);
+    let backup = last.backup.clone();
+    let files = tempfile::tempdir().unwrap();
+    std::fs::write(files.path().join("f"), "rows\n").unwrap();
+    let unmarked = [snapshots[0].at, last.at].map(|at| {
+        let one = BackupSnapshot { at, cluster: None, ..last.clone() };
+        let task = WorkerTask::SaveVolumes(one, vec![files.path().into()]);
+        work(&repository, &key, task).snapshots.remove(0).id
+    });
+    let retention = BackupRetention::new(Millis(0), 1);
+    let query = ExpiryQuery { backup, retention, now, ..ExpiryQuery::default() };
+    let reply = work(&repository, &key, WorkerTask::Expire(Box::new(query)));
+    assert!(reply.warning.unwrap().contains("no snapshot expires until"));
+    assert_eq!(site.snapshots().len(), 4);
+    site.run(&format!("restic forget {}", unmarked.join(" "))).ok();
+
+    site.cluster.set_environment("s1", "ORCH_TEST_FORMAT", None);
+    site.cluster.restart("s1");
+    site.wait("orch backup run b 2>&1 | grep removed");
+    assert_eq!(site.snapshots().len(), 1);
 }
 
 #[test]

@@ -67,3 +67,22 @@ fn a_run_warns_of_what_the_repository_lacks() {
         .ok()
         .says(&["has lost 2 snapshots", "has lost its data (1 in all)"]);
 }
+
+#[test]
+fn nothing_is_pruned_while_a_snapshot_is_missing() {
+    let site = BackupSite::start();
+    site.run("seq 999 > $V/data/f; put --keep 0s --keep-last 1").ok();
+    let [hidden] = site.snapshots().try_into().unwrap();
+    site.run("mkdir away; mv $R/snapshots/* away; seq 2 1000 > $V/data/f").ok();
+    for _ in 0..3 {
+        site.run("orch backup run b").ok().says(&["has lost 1 snapshot", "--accept-expiry"]);
+    }
+    site.wait("orch alert ls | grep BackupExpiryHeld");
+    let [_, _, oldest] = site.snapshots().try_into().unwrap();
+    site.run(&format!("orch backup rm b -y --snapshot {oldest}")).code(4).says(&["has lost 1"]);
+    site.run(&format!("cp away/* $R/snapshots; restic dump {hidden} /data/f | grep -x 1")).ok();
+    site.run("orch backup run b").ok().says(&["removed 4 snapshots"]);
+
+    site.run("rm $R/snapshots/*; orch backup run b").ok().says(&["has lost 1 snapshot"]);
+    site.run("orch backup run b --accept-expiry").ok().says(&["removed 1 snapshot"]);
+}

@@ -25,7 +25,8 @@ fn requests_do_not_grow_with_snapshots_and_the_cache_hides_no_damage() {
         reads
     };
     let few = reads_of_a_run(1);
-    site.run("orch backup put b --keep-last 3; save 3").ok();
+    // The last of these runs follows the first expiry, which merges the index files.
+    site.run("orch backup put b --keep-last 3; save 4").ok();
     let many = reads_of_a_run(3);
     // Without the cache, each further snapshot and its trees are read several times.
     assert!(many <= few + 4, "{few} reads with 1 snapshot, {many} with 3");
@@ -35,6 +36,8 @@ fn requests_do_not_grow_with_snapshots_and_the_cache_hides_no_damage() {
     let number = u32::from_str_radix(&omitted[..8], 16).unwrap();
     bucket.set_dialect(BucketDialect::OmitsSnapshot(number));
     site.run("save 1").code(1).says(&["listing omits snapshot"]);
+    bucket.set_dialect(BucketDialect::OmitsIndex);
+    site.run("save 1").code(1).says(&["listing omits index file"]);
     bucket.set_dialect(BucketDialect::Amazon);
 
     site.run("stat -c %a $V/../backup-cache | grep -x 700").ok();

@@ -171,7 +171,8 @@ pub(super) fn later_commands() -> Vec<Command> {
         BackupAction::Suspend.on(&backup),
         BackupAction::AcceptExpiry.on(&backup),
         BackupAction::Counted { run: 1, census: Default::default() }.on(&backup),
-        BackupAction::Uncount.on(&backup),
+        BackupAction::Wrote { run: 1, snapshot: "a".into() }.on(&backup),
+        BackupAction::Uncount("a".into(), Default::default()).on(&backup),
     ];
     [
         others,

@@ -162,3 +162,22 @@ fn a_rehearsal_is_refused_in_a_cluster_that_is_in_use_or_too_old() {
         assert!(!state.is_rehearsal());
     }
 }
+
+#[test]
+fn a_backup_that_was_restored_and_run_at_format_4_is_a_guest_after_the_upgrade() {
+    let spec = BackupSpec::example().into();
+    let put = BackupAction::Put { spec, sealed: RawBytes(vec![1]), start: true };
+    let mut first = cluster(1, 4);
+    apply(&mut first, [put.on(&backup("on"))]);
+    let mut second = cluster(2, 4);
+    assert_eq!(restore(&mut second, &first, false), None);
+    apply(&mut second, [BackupAction::Run.on(&backup("on"))]);
+    for (mut state, is_guest) in [(first, false), (second, true)] {
+        let plan = |state: &State| state.backup_plans().get(&backup("on")).unwrap().clone();
+        assert!(plan(&state).expiry.is_empty());
+        assert_eq!(state.is_backup_guest(&plan(&state)), is_guest);
+        apply(&mut state, [Command::RaiseFormat { format: 5 }]);
+        assert_eq!(plan(&state).expiry.is_guest, is_guest);
+        assert_eq!(plan(&state).expiry.began_at, Some(plan(&state).created_at));
+    }
+}

@@ -23,6 +23,10 @@ pub struct ExpiryGuard {
     pub is_guest: bool,
     /// The time up to which the snapshots of other clusters may expire.
     pub taken_over_at: Option<Timestamp>,
+    /// When a backup from before format 5 was put, since it did not record what it found then. After
+    /// an earlier snapshot without an ID, any such snapshot may be another cluster's.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub began_at: Option<Timestamp>,
     /// The log index of the last change; earlier runs have decided without it.
     pub changed: u64,
     /// The outcome of the last run since then.
@@ -209,13 +213,25 @@ pub struct ExpiryDecision {
     pub outcome: ExpiryOutcome,
 }
 
+/// The warning of a run below format 5, where the state has neither a guard nor a census.
+pub const EXPIRY_WAITS: &str = "no snapshot expires until the cluster has format 5; upgrade all \
+    servers, see: orch help upgrade";
+
 impl ExpiryQuery {
+    /// Whether a leader of 0.4.0 has sent it.
+    pub fn is_of_older_leader(&self) -> bool {
+        self.cluster == 0
+    }
+
     /// The cluster's own snapshots. One without an ID is another's if this cluster had begun to
     /// mark its series, or to mark others and does not know that one, unless its node is too old.
     fn own<'s>(&self, all: &'s [BackupSnapshot]) -> BTreeMap<&'s str, Timestamp> {
         let with_id = all.iter().filter(|one| one.writer() == Some(self.cluster));
         let known = with_id.flat_map(|one| &one.items).map(|item| &item.series);
         let known = BTreeSet::from_iter(known.chain(&self.current).map(String::as_str));
+        let unmarked = all.iter().filter(|one| one.writer().is_none() && one.backup == self.backup);
+        let first = unmarked.map(|one| one.at).min();
+        let was_in_use = first.zip(self.guard.began_at).is_some_and(|(at, began)| at < began);
         let mut marked = BTreeSet::<&str>::new();
         let mut own = BTreeMap::new();
         for one in all.iter().rev() {
@@ -226,7 +242,7 @@ impl ExpiryQuery {
                     true
                 }
                 Some(_) => false,
-                None if self.guard.is_guest => false,
+                None if self.guard.is_guest || was_in_use => false,
                 None if self.older_nodes.contains(&one.host) => true,
                 None if self.guard.found.unmarked_since.is_some_and(|at| at <= one.at) => false,
                 None if marked.is_empty() => true,

@@ -6,8 +6,22 @@ use crate::model::backup::{
 use crate::model::capability::Capability;
 use crate::model::time::Timestamp;
 use crate::state::State;
+use crate::state::format::Rule;
 
 impl State {
+    pub(super) fn is_restored_from_other(&self) -> bool {
+        self.volumes.former_clusters().iter().any(|id| *id != self.cluster_id)
+    }
+
+    /// Whether the backup may write to another cluster's repository, which it has not taken over.
+    pub fn is_backup_guest(&self, plan: &BackupPlan) -> bool {
+        if self.has(Rule::GuardedExpiry) {
+            plan.expiry.is_guest
+        } else {
+            self.is_restored_from_other()
+        }
+    }
+
     /// What decides on the snapshot that a restore takes from this backup.
     pub fn snapshot_lineage(&self, plan: &BackupPlan) -> SnapshotLineage {
         let lost_at = self.volumes.writes_lost_at();

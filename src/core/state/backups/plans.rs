@@ -13,6 +13,7 @@ use crate::model::backup::{
 };
 use crate::model::certificate::RawBytes;
 use crate::model::name::{BackupName, ProjectName};
+use crate::model::time::Timestamp;
 use crate::model::volume::{VolumeId, VolumeIdentity};
 use crate::model::work;
 use crate::state::format::Rule;
@@ -66,15 +67,21 @@ pub enum BackupAction {
     AcceptLoss(String),
     /// Records that an author has lost its access, if that is so, and ends the run.
     Suspend,
-    /// Like `Run`, after it has accepted the retention, and taken the repository over.
+    /// Like `Run`, after it has accepted the retention and the missing snapshots, and taken the
+    /// repository over.
     AcceptExpiry,
-    /// A run has counted the snapshots that its expiry will leave.
+    /// The snapshots were counted, in or after the last run.
     Counted {
         run: u64,
         census: SnapshotCensus,
     },
-    /// An operator is about to remove one of them.
-    Uncount,
+    /// A run has written the snapshot with this short ID.
+    Wrote {
+        run: u64,
+        snapshot: String,
+    },
+    /// An operator is about to remove the snapshot with this short ID and time.
+    Uncount(String, Timestamp),
 }
 
 /// A copy of a volume that is in the repository now.
@@ -114,7 +121,8 @@ impl Change for BackupChange {
             BackupAction::Compared { .. }
             | BackupAction::AcceptLoss(_)
             | BackupAction::Counted { .. }
-            | BackupAction::Uncount => Rule::BackupLosses.format(),
+            | BackupAction::Wrote { .. }
+            | BackupAction::Uncount(..) => Rule::BackupLosses.format(),
             BackupAction::Suspend => Rule::OrderAuthors.format(),
             BackupAction::Put { spec, .. } if spec.has_part_settings() => {
                 Rule::BackupParts.format()
@@ -151,6 +159,7 @@ impl Change for BackupChange {
             context.state.check_not_suspended(&plan, context.stamp.at)?;
         }
         let running = plan.running().map(|run| run.id);
+        let last = plan.runs.first().map(|run| run.id);
         let conflict =
             |why| Err(Rejected::new(RejectedCode::Conflict, format!("backup {id} {why}")));
         match &self.action {
@@ -169,6 +178,7 @@ impl Change for BackupChange {
             BackupAction::AcceptExpiry => {
                 context.start_backup(&mut plan, 0);
                 plan.expiry = ExpiryGuard::accepted(context.stamp.at, context.stamp.index);
+                plan.losses.census.accept_missing();
             }
             BackupAction::AcceptLoss(volume) => {
                 let accepted =
@@ -187,14 +197,14 @@ impl Change for BackupChange {
                 repaired.iter().for_each(|loss| plan.losses.accept(loss));
                 plan.losses.open.clone_from(open);
             }
-            BackupAction::Counted { run, census } if running == Some(*run) => {
+            BackupAction::Counted { run, census } if last == Some(*run) => {
                 plan.losses.census = census.clone();
             }
-            BackupAction::Uncount => {
-                plan.losses.census.count = plan.losses.census.count.saturating_sub(1);
+            BackupAction::Wrote { run, snapshot } if last == Some(*run) => {
+                plan.losses.census.add(snapshot, context.stamp.at);
             }
+            BackupAction::Uncount(snapshot, at) => plan.losses.census.release(snapshot, *at),
             BackupAction::Due { after, retry } => {
-                let last = plan.runs.first().map(|run| run.id);
                 if !plan.is_paused && running.is_none() && last == *after {
                     context.start_backup(&mut plan, *retry);
                 }
@@ -224,6 +234,7 @@ impl Change for BackupChange {
             | BackupAction::Report { .. }
             | BackupAction::Reseal(..)
             | BackupAction::Counted { .. }
+            | BackupAction::Wrote { .. }
             | BackupAction::Compared { .. } => {}
         }
         let run = plan.running().map(|run| run.id).filter(|run| *run == context.stamp.index);
@@ -233,6 +244,16 @@ impl Change for BackupChange {
 }
 
 impl ApplyContext<'_> {
+    /// Gives each backup the guard that earlier formats could not store.
+    pub(crate) fn begin_guarded_expiry(&mut self) {
+        let is_guest = self.state.is_restored_from_other();
+        self.work.add_each(self.state.backup_plans.all().count(), cost::ROW);
+        self.state.backup_plans.change_each(&|plan| {
+            plan.expiry.is_guest = is_guest;
+            plan.expiry.began_at = Some(plan.created_at);
+        });
+    }
+
     fn emit_backup(&mut self, id: &BackupId, change: BackupEvent, message: &str) {
         self.emit(Event::BackupChanged { backup: id.clone(), change, message: message.to_owned() });
     }

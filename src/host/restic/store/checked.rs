@@ -1,4 +1,4 @@
-//! Refuses a listing of the snapshots that omits a known one, since a prune would remove its data.
+//! Refuses a listing that omits a known snapshot or index file, since a prune would remove its data.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -9,7 +9,7 @@ use super::{FileStore, SharedStore, StoreReply, StoreRequest};
 
 pub(crate) struct CheckedStore {
     store: SharedStore,
-    /// The IDs of the snapshots that may exist.
+    /// The paths of the snapshots and index files that may exist.
     known: Mutex<BTreeSet<String>>,
 }
 
@@ -18,19 +18,25 @@ impl CheckedStore {
         Self { store, known: Mutex::new(known) }
     }
 
-    fn list_snapshots(&self, request: &StoreRequest) -> io::Result<StoreReply> {
+    /// `noun` is what messages call a file of the directory.
+    fn list_checked(&self, directory: &str, noun: &str) -> io::Result<StoreReply> {
         let mut known = self.known.lock();
-        let listing = self.store.call(request)?;
-        let listed = BTreeSet::from_iter(listing.files.iter().map(|(name, _)| name.clone()));
-        for id in known.difference(&listed) {
-            if self.store.read(&format!("snapshots/{id}"), None)?.is_some() {
+        let listing = self.store.call(&StoreRequest::List(directory.to_owned()))?;
+        let prefix = format!("{directory}/");
+        let paths = listing.files.iter().map(|(name, _)| format!("{prefix}{name}"));
+        let listed = BTreeSet::from_iter(paths);
+        for path in known.difference(&listed) {
+            if let Some(id) = path.strip_prefix(&prefix)
+                && self.store.read(path, None)?.is_some()
+            {
                 return Err(io::Error::other(format!(
-                    "the target's listing omits snapshot {id:.8}, which exists; no data is removed \
+                    "the target's listing omits {noun} {id:.8}, which exists; no data is removed \
                      until it is complete; check the target's server"
                 )));
             }
         }
-        *known = listed;
+        known.retain(|path| !path.starts_with(&prefix));
+        known.extend(listed);
         Ok(listing)
     }
 }
@@ -38,14 +44,13 @@ impl CheckedStore {
 impl FileStore for CheckedStore {
     fn call(&self, request: &StoreRequest) -> io::Result<StoreReply> {
         match request {
-            StoreRequest::List(path) if path == "snapshots" => return self.list_snapshots(request),
+            StoreRequest::List(path) if path == "snapshots" => self.list_checked(path, "snapshot"),
+            StoreRequest::List(path) if path == "index" => self.list_checked(path, "index file"),
             StoreRequest::Remove(path) => {
-                if let Some(id) = path.strip_prefix("snapshots/") {
-                    self.known.lock().remove(id);
-                }
+                self.known.lock().remove(path);
+                self.store.call(request)
             }
-            _ => {}
+            _ => self.store.call(request),
         }
-        self.store.call(request)
     }
 }

@@ -52,7 +52,7 @@ impl LongRetries {
             WorkerTask::Serve
             | WorkerTask::Open { .. }
             | WorkerTask::List
-            | WorkerTask::Forget(_)
+            | WorkerTask::Forget(..)
             | WorkerTask::Check { read_data: false } => Self::Never,
             WorkerTask::Check { read_data: true }
             | WorkerTask::Verify

@@ -25,6 +25,7 @@ use crate::rpc::backup::{LossQuery, UnreadPaths, WorkerReply, WorkerTask};
 use crate::server::backups::{BackupRepository, BackupRepositoryError, SnapshotRestore};
 use crate::state::State as ClusterState;
 use crate::state::backups::BackupAction;
+use crate::state::format::Rule;
 use crate::state::restore_pause::REHEARSAL_WAIT;
 use crate::state::volumes::{OperationKind, OperationSnapshot, OperationSource, OperationVolume};
 use crate::view::backup::{
@@ -39,16 +40,24 @@ pub(crate) const ROUTES: &[Route] = &[
     route!(restore_backup, Write, Job, Project),
 ];
 
-/// The repository, and the snapshots that have nothing of others.
-async fn open<'r>(
+/// The repository, and all its snapshots.
+async fn open_whole<'r>(
     context: &'r Context,
     plan: &'r BackupPlan,
 ) -> Result<(BackupRepository<'r>, WorkerReply), Problem> {
     let failed =
         |why: BackupRepositoryError| Problem::conflict(format!("{}: {why}", plan.spec.target));
     let repository = BackupRepository::of(plan, context, &context.vault).await.map_err(failed)?;
+    let listed = repository.read(WorkerTask::List).await.map_err(failed)?;
+    Ok((repository, listed))
+}
 
-    let mut listed = repository.read(WorkerTask::List).await.map_err(failed)?;
+/// The repository, and the snapshots that have nothing of others.
+async fn open<'r>(
+    context: &'r Context,
+    plan: &'r BackupPlan,
+) -> Result<(BackupRepository<'r>, WorkerReply), Problem> {
+    let (repository, mut listed) = open_whole(context, plan).await?;
     listed.snapshots.retain(|one| one.items.iter().all(|item| plan.includes(item)));
     Ok((repository, listed))
 }
@@ -91,7 +100,9 @@ pub(crate) async fn remove_backup_snapshot(
     let plan = find(&context, &caller, &id_of(name, &query)?).await?;
     check_change(&caller, &plan.id, plan.spec.scope)?;
     let _permit = context.work.backup_worker().await?;
-    let (repository, WorkerReply { snapshots, .. }) = open(&context, &plan).await?;
+    let (repository, WorkerReply { snapshots: all, .. }) = open_whole(&context, &plan).await?;
+    let mut snapshots = all.clone();
+    snapshots.retain(|one| one.items.iter().all(|item| plan.includes(item)));
     let snapshot = BackupSnapshot::find(&snapshots, &id).map_err(Problem::conflict)?;
     if let Some(loss) = plan.losses.open.iter().find(|loss| loss.snapshot == snapshot.short_id()) {
         let volume = &loss.volume;
@@ -104,6 +115,14 @@ pub(crate) async fn remove_backup_snapshot(
     let state = context.newest().await?.state;
     if state.is_rehearsal() {
         return Err(Problem::conflict(format!("backups are {REHEARSAL_WAIT}")).into());
+    }
+    if !state.has(Rule::BackupLosses) {
+        return Err(Problem::conflict(format!(
+            "snapshot {id} can't be removed below format {}; upgrade all servers, or use restic \
+             forget --prune",
+            Rule::BackupLosses.format()
+        ))
+        .into());
     }
     let current = state.current_series();
     let now = context.consensus.state_time();
@@ -120,12 +139,21 @@ pub(crate) async fn remove_backup_snapshot(
             .into());
         }
     }
-    if snapshot.backup == plan.id.to_string() && plan.losses.census.includes(snapshot) {
-        let command = BackupAction::Uncount.on(&plan.id);
-        context.propose_internal(command).await.map_err(Problem::from)?;
+    let census = plan.losses.census.next(&all, now);
+    // The census of a paused backup is from a snapshot of the state.
+    if let Some(warning) = census.warning(&plan.id).filter(|_| !plan.is_paused) {
+        // Only what is recorded can be accepted, and on a full target no run gets that far.
+        if let Some(last) = plan.runs.first().filter(|run| run.ended_at.is_some()) {
+            let command = BackupAction::Counted { run: last.id, census }.on(&plan.id);
+            context.propose_internal(command).await.map_err(Problem::from)?;
+        }
+        return Err(Problem::conflict(warning).into());
     }
+    let command = BackupAction::Uncount(snapshot.short_id().to_owned(), snapshot.at).on(&plan.id);
+    context.propose_internal(command).await.map_err(Problem::from)?;
+    let listed = all.into_iter().map(|one| one.id).collect();
     repository
-        .run(WorkerTask::Forget(snapshot.id.clone()), None)
+        .run(WorkerTask::Forget(snapshot.id.clone(), listed), None)
         .await
         .map_err(|why| Problem::conflict(why.to_string()))?;
     Ok(StatusCode::NO_CONTENT)

@@ -7,7 +7,8 @@ use super::run::one_line;
 use super::{BackupController, BackupRepository, BackupRepositoryError};
 use crate::consensus::ProposeError;
 use crate::model::backup::{
-    BackupPlan, BackupReport, BackupScope, BackupSnapshot, BackupTarget, ExpiryQuery,
+    BackupPlan, BackupReport, BackupScope, BackupSnapshot, BackupTarget, CENSUS_IDS_MAX,
+    EXPIRY_WAITS, ExpiryQuery,
 };
 use crate::model::capability::Capability;
 use crate::model::name::NodeName;
@@ -97,39 +98,46 @@ impl<'a> BackupExpiry<'a> {
         query.kept = kept;
         query.current.extend(saved.iter().cloned());
         query.only = (!report.errors.is_empty()).then_some(saved);
-        let has_field = state.has(Rule::GuardedExpiry);
+        if !state.has(Rule::GuardedExpiry) {
+            let other = query.decide(&listed.snapshots).outcome.other;
+            let mut texts = Vec::from_iter(report.warning.take());
+            texts.push(EXPIRY_WAITS.to_owned());
+            texts.extend(other.map(|other| other.to_string()));
+            report.warning = Some(one_line(&texts.join("; ")));
+            return Ok(());
+        }
         drop(state);
         self.count(&mut query, &listed.snapshots).await?;
         let task = WorkerTask::Expire(Box::new(query));
         let reply = self.repository.run(task, node.as_ref().map(|it| (it, VolumeStep::None))).await;
         let reply = reply.map_err(BackupExpiryError::Expire)?;
-        let mut texts = Vec::from_iter(report.warning.take().or(reply.warning));
-        if has_field {
-            report.expiry = Some(Box::new(reply.expiry));
-        } else {
-            texts.extend(reply.expiry.removed.map(|removed| removed.to_string()));
-            texts.extend(reply.expiry.warnings(id));
-        }
-        report.warning = (!texts.is_empty()).then(|| one_line(&texts.join("; ")));
+        report.warning = report.warning.take().or(reply.warning.as_deref().map(one_line));
+        report.expiry = Some(Box::new(reply.expiry));
         Ok(())
     }
 
-    /// Records how many snapshots will stay, and guards the expiry against a short listing.
+    /// Records the snapshots that will stay, and guards the expiry against a short listing.
     async fn count(
         &self,
         query: &mut ExpiryQuery,
         all: &[BackupSnapshot],
     ) -> Result<(), BackupExpiryError> {
         query.listed = all.iter().map(|one| one.id.clone()).collect();
-        let state = self.controller.state();
-        if !state.has(Rule::BackupLosses) {
-            return Ok(());
-        }
         let consensus = self.controller.vault.consensus();
+        let state = self.controller.state();
         let known = state.backup_plans().get(&self.plan.id).ok_or(BackupExpiryError::Cancelled)?;
-        let census = known.losses.census.next(query, all, consensus.state_time());
-        if census.has_held_expiry {
+        let mut census = known.losses.census.next(all, consensus.state_time());
+        if census.missing > 0 {
             query.only = Some(BTreeSet::new());
+        }
+        let expired = BTreeSet::from_iter(query.decide(all).ids);
+        for one in all.iter().rev() {
+            if expired.contains(&one.id) && census.released.len() < CENSUS_IDS_MAX {
+                census.release(one.short_id(), one.at);
+            } else {
+                // The worker decides again, and must not remove what is counted.
+                query.kept.insert(one.id.clone());
+            }
         }
         let command = BackupAction::Counted { run: self.run, census }.on(&self.plan.id);
         consensus.propose(command.into()).await.map(drop).map_err(BackupExpiryError::Record)

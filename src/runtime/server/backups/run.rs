@@ -204,8 +204,11 @@ impl BackupAttempt<'_> {
     fn new_snapshot(&self, host: &str) -> BackupSnapshot {
         let backup = self.plan.id.to_string();
         let at = self.controller.vault.consensus().state_time();
-        let cluster = Some(self.controller.state().cluster_id());
-        let is_guest = self.plan.expiry.is_guest;
+        let state = self.controller.state();
+        let cluster = Some(state.cluster_id());
+        // The format may have risen during the run.
+        let plan = state.backup_plans().get(&self.plan.id).map_or(self.plan, |plan| &**plan);
+        let is_guest = state.is_backup_guest(plan);
         BackupSnapshot {
             backup,
             at,
@@ -235,6 +238,7 @@ impl BackupAttempt<'_> {
         let file = file.await??;
         let files = [file.into(), keyring.to_text().to_string().into()];
         let reply = self.run_here(WorkerTask::SaveCluster(snapshot, files)).await?;
+        self.count_written(&reply).await?;
         self.verify().await?;
         add_snapshot(report, &reply);
         let ids = reply.snapshots.into_iter().map(|one| one.id).collect();
@@ -255,6 +259,20 @@ impl BackupAttempt<'_> {
             .on(&self.plan.id);
         let proposed = self.controller.vault.consensus().propose(command.into()).await;
         proposed.map(drop).map_err(BackupRunError::Record)
+    }
+
+    /// Adds new snapshots to the census at once, since this run may never list them.
+    async fn count_written(&self, reply: &WorkerReply) -> Result<(), BackupRunError> {
+        if !self.controller.state().has(Rule::BackupLosses) {
+            return Ok(());
+        }
+        for one in &reply.snapshots {
+            let action = BackupAction::Wrote { run: self.run, snapshot: one.short_id().to_owned() };
+            let command = action.on(&self.plan.id);
+            let proposed = self.controller.vault.consensus().propose(command.into()).await;
+            proposed.map_err(BackupRunError::Record)?;
+        }
+        Ok(())
     }
 
     /// The copy as its node has it now; none if it has moved, was removed, or is lost and unused.
@@ -360,6 +378,7 @@ impl BackupAttempt<'_> {
         let step = VolumeStep::Save { identities, max_pause };
         let task = WorkerTask::SaveVolumes(snapshot, Vec::new());
         let mut reply = self.repository.run_reporting(task, Some((node, step)), progress).await?;
+        self.count_written(&reply).await?;
         if max_pause.is_none() && reply.changed.is_none() {
             let unknown = saved.iter().map(|one| ChangedFiles {
                 volume: one.volume.copy_name(one.copy.number),

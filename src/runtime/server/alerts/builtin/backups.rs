@@ -57,8 +57,9 @@ pub(super) fn shared(input: &RuleInput) -> Vec<Condition> {
 pub(super) fn expiry_held(input: &RuleInput) -> Vec<Condition> {
     let each = input.state.backup_plans().all().filter_map(|plan| {
         let id = &plan.id;
+        let held = plan.losses.census.describe_missing().or(plan.expiry.found.describe_held())?;
         Some(of_backup(plan).describe(
-            &format!("backup {id} {}", plan.expiry.found.describe_held()?),
+            &format!("backup {id} {held}"),
             &format!("Check its retention and snapshots, then: {}", id.accept_expiry_command()),
             &id.command("status"),
         ))
