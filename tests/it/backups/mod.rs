@@ -6,6 +6,7 @@ mod containers;
 mod disaster;
 mod expiry;
 mod faults;
+mod guards;
 mod lifecycle;
 mod losses;
 mod operations;

@@ -68,13 +68,25 @@ pub(crate) async fn define_slice() -> io::Result<()> {
 
 /// Runs `systemctl`; an error has its message.
 pub(crate) async fn systemctl(arguments: &[&str]) -> io::Result<()> {
+    systemctl_output(arguments).await.map(drop)
+}
+
+/// Whether the service with this control group is known to kill only its main process when it ends.
+pub(crate) async fn leaves_children(group: &str) -> bool {
+    let manager = if group.contains("/user@") { "--user" } else { "--system" };
+    let unit = group.rsplit('/').next().unwrap_or(group);
+    let shown = systemctl_output(&[manager, "show", "--property=KillMode", "--", unit]).await;
+    shown.is_ok_and(|line| matches!(line.trim(), "KillMode=process" | "KillMode=none"))
+}
+
+async fn systemctl_output(arguments: &[&str]) -> io::Result<String> {
     let mut command = Command::new("systemctl");
     // It would report its exit as that of the agent's unit, which systemd refuses with a warning.
     command.env_remove("NOTIFY_SOCKET");
     let output = command.args(arguments).stdin(Stdio::null()).kill_on_drop(true).output();
     let output = tokio::time::timeout(SYSTEMCTL_TIMEOUT, output).await??;
     if output.status.success() {
-        return Ok(());
+        return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
     }
     Err(io::Error::other(String::from_utf8_lossy(&output.stderr).trim().to_owned()))
 }

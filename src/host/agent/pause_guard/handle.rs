@@ -15,11 +15,12 @@ use tokio::process::Command;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
+use super::lifetime::{GuardLifetime, leave_groups};
 use super::{COMMAND, GuardReply, NEXT_STEP, PauseRequest};
 use crate::agent::cgroup::systemd::{self, SystemdScope};
-use crate::agent::cgroup::{ROOT, is_v2};
 use crate::agent::runtime::RuntimeError;
 
+const OWN_PROGRAM: &str = "/proc/self/exe";
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
 /// Timeout for a reply; a busy engine is slow.
 const REPLY_SECONDS: u32 = 60;
@@ -41,10 +42,31 @@ fn no_reply() -> RuntimeError {
     RuntimeError::Failed("the process that pauses its tasks has ended or hangs; try again".into())
 }
 
+fn not_started(error: io::Error) -> RuntimeError {
+    RuntimeError::Failed(format!("can't start the process that pauses its tasks: {error}"))
+}
+
+/// Moves a guard out of a control group that may be killed with the agent, or fails.
+fn detach(pid: u32, tasks: Option<&[String]>) -> Result<(), RuntimeError> {
+    let lifetime = || GuardLifetime::of(pid, tasks).map_err(not_started);
+    if lifetime()? != GuardLifetime::Independent {
+        leave_groups(pid);
+    }
+    match lifetime()? {
+        GuardLifetime::Independent => Ok(()),
+        GuardLifetime::Service(group) | GuardLifetime::Group(group) => Err(RuntimeError::Failed(
+            format!("no process can leave the agent's control group /{group}"),
+        )),
+    }
+}
+
 impl PauseGuard {
-    /// Starts a child process, where possible outside of the agent's control group: `systemctl kill`
-    /// and the end of a pod kill all processes in that.
-    pub(crate) async fn start(request: &PauseRequest) -> Result<Self, RuntimeError> {
+    /// Starts a child process that is not killed with the agent's unit or pod. It stays in the
+    /// agent's PID namespace. `tasks` is as for [`GuardLifetime::of`].
+    pub(crate) async fn start(
+        request: &PauseRequest,
+        tasks: Option<&[String]>,
+    ) -> Result<Self, RuntimeError> {
         if systemd::is_used() {
             let scope = SystemdScope {
                 unit: format!("orch-pause-{:016x}.scope", crate::clock::random()),
@@ -54,30 +76,50 @@ impl PauseGuard {
                 stop_grace: Duration::ZERO,
             };
             let program = PathBuf::from(format!("/proc/{}/exe", std::process::id()));
-            if let Ok(guard) = Self::spawn(scope.command(program.as_os_str()), request).await {
-                return Ok(guard);
+            // The program only runs once it is in the scope.
+            match Self::spawn(scope.command(program.as_os_str()), request, |_| Ok(())).await {
+                Ok(guard) => return Ok(guard),
+                Err(error) => tracing::debug!(%error, "can't start a pause guard in a scope"),
             }
         }
-        Self::spawn(Command::new("/proc/self/exe"), request).await
+        Self::spawn(Command::new(OWN_PROGRAM), request, |pid| detach(pid, tasks)).await
     }
 
-    async fn spawn(mut command: Command, request: &PauseRequest) -> Result<Self, RuntimeError> {
-        let failed = |error: io::Error| {
-            RuntimeError::Failed(format!("can't start the process that pauses its tasks: {error}"))
+    /// Starts a child process in the agent's systemd service, if its `KillMode` leaves that. This
+    /// is the last choice, since `systemctl kill` ignores the setting.
+    pub(crate) async fn start_in_service(request: &PauseRequest) -> Option<Self> {
+        let Ok(GuardLifetime::Service(group)) = GuardLifetime::of(std::process::id(), None) else {
+            return None;
         };
-        let request = serde_json::to_string(request).map_err(|error| failed(error.into()))?;
+        if !systemd::leaves_children(&group).await {
+            return None;
+        }
+        Self::spawn(Command::new(OWN_PROGRAM), request, |_| Ok(())).await.ok()
+    }
+
+    /// `accept` gets the ID of the new process.
+    async fn spawn(
+        mut command: Command,
+        request: &PauseRequest,
+        accept: impl FnOnce(u32) -> Result<(), RuntimeError>,
+    ) -> Result<Self, RuntimeError> {
+        let request = serde_json::to_string(request).map_err(|error| not_started(error.into()))?;
         command.arg(COMMAND).arg(request);
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null());
-        let mut child = command.spawn().map_err(failed)?;
-        if let Some(pid) = child.id()
-            && std::env::var_os("KUBERNETES_SERVICE_HOST").is_some()
-        {
-            leave_pod(pid);
+        let mut child = command.spawn().map_err(not_started)?;
+        let connect = async {
+            accept(child.id().ok_or_else(no_reply)?)?;
+            let input = child.stdin.take().ok_or_else(no_reply)?;
+            let output = child.stdout.take().ok_or_else(no_reply)?;
+            Self::connect(Box::pin(input), Box::pin(output)).await
+        };
+        let connected = connect.await;
+        if connected.is_err() {
+            // At the end of its input, it would remove the record that the next guard needs.
+            let _ = child.start_kill();
         }
-        let input = child.stdin.take().ok_or_else(no_reply)?;
-        let output = child.stdout.take().ok_or_else(no_reply)?;
         tokio::spawn(async move { child.wait().await });
-        Self::connect(Box::pin(input), Box::pin(output)).await
+        connected
     }
 
     /// Waits until the guard behind these streams is ready.
@@ -142,18 +184,6 @@ impl PauseGuard {
             }
         }
         None
-    }
-}
-
-/// Moves a process to the top control groups. Only a privileged pod can, and the tasks of others
-/// end with it.
-fn leave_pod(pid: u32) {
-    let mut hierarchies = vec![PathBuf::from(ROOT)];
-    if !is_v2() {
-        hierarchies.extend(fs::read_dir(ROOT).into_iter().flatten().flatten().map(|it| it.path()));
-    }
-    for file in hierarchies.iter().map(|top| top.join("cgroup.procs")).filter(|it| it.exists()) {
-        let _ = fs::write(file, pid.to_string());
     }
 }
 

@@ -6,11 +6,15 @@
 //! it if the guard has failed. That agent first kills the guard, which would otherwise resume a
 //! later pause.
 //!
+//! No task is paused without evidence that its guard outlives the agent, or that both end together:
+//! `lifetime` has it for a child process, and `docker/guard` starts a container.
+//!
 //! Start at `handle` for the agent's side, at `program` for the other.
 
 #![expect(clippy::disallowed_methods, reason = "the simulation pauses its own tasks")]
 
 mod handle;
+mod lifetime;
 mod program;
 
 use std::path::PathBuf;
@@ -32,6 +36,25 @@ const NEXT_STEP: u8 = b'\n';
 pub(crate) struct PauseRequest {
     pub(crate) target: PauseTarget,
     pub(crate) max: Option<Millis>,
+}
+
+impl PauseRequest {
+    /// The error if each way to start a guard has failed, for these causes.
+    pub(crate) fn refusal(&self, causes: &[RuntimeError]) -> RuntimeError {
+        let causes = Vec::from_iter(causes.iter().map(RuntimeError::to_string)).join("; ");
+        // Only a backup has a limit.
+        let remedy = if self.max.is_some() {
+            "use --live-volume NAME if its files don't change, or else write a dump with --before, \
+             save its volume with --live-volume NAME, and leave this one out with --exclude-volume \
+             NAME"
+        } else {
+            "stop its job, or save without a pause: --live"
+        };
+        RuntimeError::Refused(format!(
+            "its tasks were not paused, since nothing would resume them if the agent is killed \
+             ({causes}); {remedy}"
+        ))
+    }
 }
 
 #[derive(Debug, Serialize, Deserialize)]

@@ -7,11 +7,12 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use procfs::process::StatFlags;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio_util::sync::CancellationToken;
 
 use super::files::{self, RunningRecord, TaskDir};
-use super::pid::descendants;
+use super::pid::{descendants, stat};
 use super::runtime::ProcessRuntime;
 use crate::agent::launch_spec::TaskKey;
 use crate::agent::pause_guard::{GuardedTasks, PauseGuard, PauseRequest, PauseTarget, kill_guard};
@@ -41,9 +42,20 @@ impl ProcessRuntime {
         max: Option<Millis>,
     ) -> Result<ProcessPause, RuntimeError> {
         let directories = Vec::from_iter(tasks.iter().map(|key| self.task_dir(key).0));
+        if tasks.is_empty() {
+            return Ok(ProcessPause { directories, guard: None });
+        }
         let request = PauseRequest { target: PauseTarget::Processes(directories.clone()), max };
-        let guard = if tasks.is_empty() { None } else { Some(PauseGuard::start(&request).await?) };
-        Ok(ProcessPause { directories, guard })
+        let listed = directories.clone();
+        let groups = blocking(move || control_groups(&listed)).await?;
+        let guard = match PauseGuard::start(&request, Some(&groups)).await {
+            Ok(guard) => guard,
+            Err(cause) => {
+                let in_service = PauseGuard::start_in_service(&request).await;
+                in_service.ok_or_else(|| request.refusal(&[cause]))?
+            }
+        };
+        Ok(ProcessPause { directories, guard: Some(guard) })
     }
 
     /// Ends all pauses: the agent is stopping. Blocks.
@@ -93,6 +105,22 @@ fn processes(directory: &Path) -> Result<Vec<(Pid, char)>, RuntimeError> {
     let running = files::read::<RunningRecord>(&TaskDir(directory.to_owned()).running());
     let shim = running.map_err(failed)?.and_then(|running| running.shim.alive());
     Ok(shim.map(descendants).unwrap_or_default())
+}
+
+/// The `/proc/PID/cgroup` of each process of the tasks; empty if it can't be read.
+fn control_groups(directories: &[PathBuf]) -> io::Result<Vec<String>> {
+    let mut all = Vec::new();
+    for directory in directories {
+        for (pid, _) in processes(directory).map_err(io::Error::other)? {
+            let pid = pid.as_raw_pid();
+            let groups = fs::read_to_string(format!("/proc/{pid}/cgroup")).unwrap_or_default();
+            // In version 1, a process that exits shows the top groups.
+            if stat(pid).is_some_and(|stat| stat.flags & StatFlags::PF_EXITING.bits() == 0) {
+                all.push(groups);
+            }
+        }
+    }
+    Ok(all)
 }
 
 fn are_stopped(processes: &[(Pid, char)]) -> bool {

@@ -6,10 +6,9 @@ use tokio::sync::OwnedRwLockWriteGuard;
 
 use super::VolumeOperation;
 use crate::agent::docker::engine::{LABEL_ALLOC, LABEL_CLUSTER, LABEL_NODE};
-use crate::agent::docker::guard;
+use crate::agent::docker::guard::{self, ContainerGuard};
 use crate::agent::docker::temporary::{CleanupActions, TemporaryContainer, is_paused, name_of};
 use crate::agent::locks::{self, LockKey};
-use crate::agent::pause_guard::PauseGuard;
 use crate::agent::probe::Suspension;
 use crate::agent::runtime::RuntimeError;
 use crate::model::name::AllocId;
@@ -21,7 +20,7 @@ pub(crate) struct ContainerPause<'p> {
     /// Mounts the first volume, and is the record of the pause.
     pub(super) container: TemporaryContainer,
     /// None if there is nothing to pause.
-    guard: Option<PauseGuard>,
+    guard: Option<ContainerGuard>,
     _held: (Vec<Suspension>, Vec<OwnedRwLockWriteGuard<()>>),
 }
 
@@ -52,7 +51,7 @@ impl<'p> ContainerPause<'p> {
         let ids = &container.cleanup.paused;
         let mut guard = None;
         if !ids.is_empty() {
-            match guard::start(first.engine(), &container.name, ids, max).await {
+            match guard::start(first.engine(), &first.owner, &container.name, ids, max).await {
                 Ok(started) => guard = Some(started),
                 Err(error) => {
                     let _ = container.remove(first.engine()).await;
@@ -65,17 +64,21 @@ impl<'p> ContainerPause<'p> {
 
     pub(crate) async fn begin(&mut self) -> Result<(), RuntimeError> {
         let Some(guard) = &mut self.guard else { return Ok(()) };
-        guard.pause().await
+        guard.process.pause().await
     }
 
     /// Fails unless the containers were paused until now.
     pub(crate) async fn end(mut self) -> Result<(), RuntimeError> {
         let mut resumed = Ok(());
         if let Some(guard) = &mut self.guard {
-            resumed = guard.resume().await;
-            if guard.has_resumed {
+            resumed = guard.process.resume().await;
+            if guard.process.has_resumed {
                 // An operator may have paused them since.
                 self.container.cleanup.paused.clear();
+            }
+            if let Some(container) = guard.container.take() {
+                // Otherwise the next listing removes it.
+                let _ = container.remove(self.first.engine()).await;
             }
         }
         resumed.and(self.container.remove(self.first.engine()).await)
