@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use super::Pass;
 use crate::model::allocation::{AllocStatus, Allocation, Health};
 use crate::model::dependency::{Dependency, DependencyCondition};
 use crate::model::deployment::DeploymentStatus;
@@ -11,7 +12,7 @@ use crate::model::source::ItemKey;
 use crate::model::time::Timestamp;
 use crate::state::format::Rule;
 use crate::state::restore_pause::REHEARSAL_WAIT;
-use crate::state::{Job, JobOutcome, State};
+use crate::state::{Command, Job, JobOutcome, State};
 
 /// Why a job has to wait for another one, as a clause: `db is not healthy yet (1 of 3 replicas
 /// ready)`. None if it may start, or has started: then it continues whatever happens to the others.
@@ -28,7 +29,24 @@ pub(super) fn waits_for_dependency(state: &State, job: &Job) -> Option<String> {
     if state.awaits_withdrawal(job) {
         return Some("a batch job was undone, and this version is being withdrawn".to_owned());
     }
-    pending(state, job).next().map(|(_, why)| why)
+    let held =
+        || hold_end(state, job).map(|_| "a migration may follow in the next file".to_owned());
+    pending(state, job).next().map(|(_, why)| why).or_else(held)
+}
+
+/// The end of the hold that keeps the current version from starting.
+fn hold_end(state: &State, job: &Job) -> Option<Timestamp> {
+    let end = state.held_until(job)?;
+    (state.stamp().at < end && state.first_placed_at(job).is_none()).then_some(end)
+}
+
+/// Plans a held job again when its hold ends. The state sees that with its next log entry.
+pub(super) fn plan_hold_end(pass: &mut Pass<'_>, job: &Job) {
+    let Some(end) = hold_end(pass.state, job) else { return };
+    if end <= pass.inputs.now && !pass.plan.commands.contains(&Command::Continue) {
+        pass.plan.commands.push(Command::Continue);
+    }
+    pass.plan.schedule_replan(end.max(pass.inputs.now));
 }
 
 /// The dependencies that a job waits for, each with the reason.
@@ -146,7 +164,8 @@ pub(super) fn unblocked_since(state: &State, job: &Job) -> Option<Timestamp> {
         let allocs = state.allocs_of(&needed.job);
         allocs.map(|alloc| alloc.ready_since.max(alloc.changed_at)).max()
     };
-    state.first_placed_at(job).or_else(|| spec.depends_on.iter().filter_map(changed).max())
+    let last_change = || spec.depends_on.iter().filter_map(changed).max();
+    state.first_placed_at(job).or_else(|| last_change().max(state.held_until(job)))
 }
 
 /// Whether `spec` finds `needed` on a cluster network by a name that has only ready replicas.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::scheduler::refusal_when_empty;
-use super::{Pass, batch, runs, service, system};
+use super::{Pass, batch, dependencies, runs, service, system};
 use crate::model::allocation::{AllocStatus, Allocation, Desired, StopReason};
 use crate::model::job::JobKind;
 use crate::model::name::JobId;
@@ -23,6 +23,7 @@ pub(super) fn plan<'s>(pass: &mut Pass<'s>, id: &'s JobId, job: &'s Job) {
         }
         return;
     }
+    dependencies::plan_hold_end(pass, job);
     if waits_for_group(pass, id, job) {
         return;
     }

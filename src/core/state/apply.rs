@@ -128,6 +128,7 @@ impl State {
             }
             if reply.is_ok() {
                 let direct = change.events_so_far();
+                change.hold_versions(request);
                 change.follow_up();
                 change.update_plans();
                 change.note_drift(request, direct);

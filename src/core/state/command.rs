@@ -68,6 +68,10 @@ pub struct Request {
     /// The caller, if the command writes a standing order; ignored below format 5.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub author: Option<Arc<super::authors::RequestAuthor>>,
+    /// The versions that it submits are held, since their migration may follow in another request;
+    /// ignored below format 5.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub holds_versions: bool,
     pub command: Command,
 }
 
@@ -85,6 +89,7 @@ impl From<Command> for Request {
             trace: None,
             by: None,
             author: None,
+            holds_versions: false,
             command,
         }
     }

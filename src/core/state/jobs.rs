@@ -130,6 +130,9 @@ pub struct JobVersion {
     /// was healthy.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub skips_migrations: bool,
+    /// See [`State::held_until`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_held: bool,
     /// It is of a batch job, and had completed when the next version came.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub had_completed: bool,
@@ -390,6 +393,7 @@ impl ApplyContext<'_> {
                 marathon,
                 submitted_as: self.state.has(Rule::Migrations).then_some(1),
                 skips_migrations: false,
+                is_held: false,
                 had_completed: false,
                 withdrawn: Vec::new(),
             };
@@ -564,6 +568,7 @@ impl ApplyContext<'_> {
             marathon,
             submitted_as,
             skips_migrations,
+            is_held: false,
             had_completed: false,
             withdrawn: withdrawn.clone(),
         });

@@ -4,6 +4,9 @@
 //! its next success says nothing about the versions that came with the one that is undone. Those
 //! that have not started are withdrawn in the same log entry, or through the backlog if they are
 //! many. None of them starts meanwhile.
+//!
+//! Command lines up to 0.4.0 send each file in a request of its own, ordered by the file's last job,
+//! so a version can arrive before its migration. Such a version is held for a few seconds.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,15 +17,20 @@ use super::backlog::FollowUp;
 use super::bulk::JobAction;
 use super::format::Rule;
 use super::jobs::Reversion;
-use super::{ApplyContext, Job, JobChange, JobOutcome, JobVersion, Rejected, State, cost};
+use super::{
+    ApplyContext, Event, Job, JobChange, JobOutcome, JobVersion, Rejected, Request, State, cost,
+};
 use crate::limits::CHECK_WORK_MS;
 use crate::model::allocation::{Allocation, Desired, StopReason};
 use crate::model::deployment::DeploymentStatus;
 use crate::model::job::{JobKind, JobSpec};
 use crate::model::name::JobId;
 use crate::model::reason::Reason;
-use crate::model::time::Timestamp;
+use crate::model::time::{Millis, Timestamp};
 use crate::model::work::{self, MILLISECOND, WorkMeter};
+
+/// How long a held version waits for the request with its migration.
+const HOLD_DURATION: Millis = Millis::from_secs(5);
 
 /// A version that is withdrawn before its start, because a batch job that it waits for is undone.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -161,6 +169,16 @@ impl State {
         self.allocs_of(&id).filter(counts).map(|alloc| alloc.created_at).min()
     }
 
+    /// The earliest start of a job's current definition, if its migration may follow in another
+    /// request.
+    pub fn held_until(&self, job: &Job) -> Option<Timestamp> {
+        let definition = job.definition();
+        let mut same = job.versions.iter().rev().take_while(|one| one.submitted_as() == definition);
+        // A restored version may have a time in the future.
+        let held = same.find(|one| one.is_held && one.at <= self.stamp().at)?;
+        Some(held.at + HOLD_DURATION)
+    }
+
     /// Whether the purge of a job withdraws the versions that wait for it: afterwards, nothing tells
     /// its earlier definition from a fix.
     pub fn purge_withdraws(&self, id: &JobId) -> bool {
@@ -238,6 +256,28 @@ impl State {
 }
 
 impl ApplyContext<'_> {
+    /// Holds the versions with dependencies that a request has submitted, if it asks for that.
+    pub(super) fn hold_versions(&mut self, request: &Request) {
+        if !request.holds_versions || !self.state.has(Rule::Migrations) {
+            return;
+        }
+        for index in 0..self.events_so_far() {
+            if let Some(Event::JobChanged {
+                job: id,
+                change: JobChange::Created | JobChange::Updated | JobChange::ImageChanged,
+                ..
+            }) = self.event_at(index).cloned()
+                && let Ok(mut job) = self.require_job(&id)
+                && !job.spec().depends_on.is_empty()
+                && let Some(current) = job.versions.last_mut()
+            {
+                self.work.add(cost::ROW);
+                current.is_held = true;
+                self.state.put_job(id, Arc::new(job));
+            }
+        }
+    }
+
     /// See [`State::withdrawals`].
     pub(super) fn find_withdrawals(&self, id: &JobId) -> Vec<Withdrawal> {
         self.state.withdrawals(id, &self.work)

@@ -11,6 +11,7 @@ use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 
 use super::images::{self, ImageChanges};
+use super::submit::migrations::old_image_warnings;
 use super::submit::{JobFileBody, JobSubmission};
 use super::view::plan::{JobPlan, PlanReply, PlannedPlacement, PlannedStop, VolumePlanReply};
 use super::view::query::{ConsistencyChoice, PlanQuery, ProjectRead};
@@ -243,6 +244,7 @@ impl DryRun {
         let mut said = workflow_warnings::warnings(&self.state, spec, file);
         said.extend(network_warnings::warnings(&self.state, spec, file));
         said.extend(volume_warnings::warnings(&self.state, spec, file));
+        said.extend(old_image_warnings(&self.caller, &self.state, spec, file));
         said
     }
 

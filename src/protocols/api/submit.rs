@@ -1,6 +1,7 @@
 //! `POST /v1/jobs`, and what it shares with `POST /v1/releases`: the checks and warnings of submitted
 //! job files.
 
+pub(super) mod migrations;
 mod propose;
 
 use std::collections::BTreeSet;
@@ -8,6 +9,7 @@ use std::sync::Arc;
 
 use axum::body::Bytes;
 use axum::extract::{FromRequest, Request, State};
+use axum::http::HeaderMap;
 use axum::{Extension, Json};
 
 use self::propose::JobProposal;
@@ -20,6 +22,7 @@ use super::view::query::{ConsistencyChoice, Submit, WriteHeaders};
 use crate::control::admission::{MissingSecret, admit};
 use crate::control::{Caller, Context, Problem, project};
 use crate::http::extract::{IdempotencyKey, Params, WholeBody, media_type, unsupported_media_type};
+use crate::http::older_program::OlderProgram;
 use crate::http::reply::ProblemResponse;
 use crate::http::routes::{Route, route};
 use crate::jobfile::{self, Format};
@@ -197,14 +200,19 @@ impl JobSubmission {
 )]
 pub(super) async fn submit_jobs(
     State(context): State<Context>,
-    Extension(caller): Extension<Caller>,
+    Extension(mut caller): Extension<Caller>,
     Params(query): Params<Submit>,
     IdempotencyKey(key): IdempotencyKey,
+    headers: HeaderMap,
     file: JobFileBody,
 ) -> Result<Json<SubmitReply>, ProblemResponse> {
     let of_file =
         JobSubmission::of_file(&context, file, project(query.project.as_deref())?).await?;
     let submission = JobSubmission { pull: query.pull, if_version: query.if_version, ..of_file };
+    if OlderProgram::of(&headers).is_some() {
+        let state = context.consensus.views().borrow().state.clone();
+        caller.may_send_migration = migrations::needs_other_file(&state, &submission.jobs);
+    }
     Ok(Json(submit(&context, &caller, key, submission).await?))
 }
 
@@ -228,6 +236,7 @@ fn preview(
             network_warnings::warnings(state, job, jobs),
             volume_warnings::warnings(state, job, jobs),
             rename_warnings(caller, state, job, jobs),
+            migrations::old_image_warnings(caller, state, job, jobs),
         ]
         .concat(),
         new_volumes: unused_data::new_volumes(state, job),
@@ -247,7 +256,10 @@ pub(super) async fn submit(
     let bytes = submission.bytes;
     // What they are checked against may have been written just now, at another server.
     let takes = |job: &JobSpec| {
-        job.has_identity() || job.secrets().next().is_some() || job.workflow.is_some()
+        job.has_identity()
+            || job.secrets().next().is_some()
+            || job.workflow.is_some()
+            || migrations::is_needed_batch(&context.consensus.views().borrow().state, job)
     };
     let state = if submission.is_release() || !caller.may_all() || jobs.iter().any(takes) {
         context.newest().await?.state
@@ -283,6 +295,7 @@ pub(super) async fn submit(
     let left = removals_left(context, caller, &state, &named).await;
     let mut of_all = [proposed.warnings, of_removals].concat();
     of_all.extend(left.iter().map(|(id, number)| release::left_undone_warning(id, *number)));
+    let now = context.consensus.state_time();
     let mut submitted = Vec::with_capacity(admitted.len());
     for (i, known) in previews.into_iter().enumerate() {
         let spec = Arc::clone(&admitted[i]);
@@ -300,6 +313,7 @@ pub(super) async fn submit(
                 known.warnings,
                 images[i].warnings.clone(),
                 job.warnings,
+                migrations::late_warnings(caller, &state, now, &spec, jobs),
                 warn(context, spec, bytes).await?,
             ]
             .concat(),

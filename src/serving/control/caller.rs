@@ -43,6 +43,8 @@ pub struct Caller {
     pub audit: AuditRecord,
     /// None unless its request is traced.
     pub trace: Option<RequestTrace>,
+    /// Whether its next request may bring the migration of the jobs that this one submits.
+    pub may_send_migration: bool,
     /// Whether the cluster has [`Rule::FinerPermissions`], without which no custom role can have them.
     has_finer_permissions: bool,
     name: String,
@@ -130,6 +132,7 @@ impl Caller {
             is_counted: false,
             audit: AuditRecord::default(),
             trace: None,
+            may_send_migration: false,
             has_finer_permissions: true,
             name,
         }

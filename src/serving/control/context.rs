@@ -258,6 +258,7 @@ impl Context {
         if !state.sources().is_empty() && request.command.may_cause_drift() {
             request.by = Some(caller.name().to_owned());
         }
+        request.holds_versions = caller.may_send_migration;
         if !request.command.standing_orders().is_empty() {
             request.author = Some(Arc::new(RequestAuthor { token: caller.author(), takes_over }));
         }

@@ -78,6 +78,21 @@ impl MixedSite {
         self.wait_for("web", 1, "stopped");
         self.wait_for("worker", 2, "running");
     }
+
+    /// Release 0.4.0 sends the file of `store` first, since `mailer` comes after it.
+    fn fail_a_migration_of_another_file(&self) {
+        for (migration, code) in [("true", 0), ("false", 1)] {
+            let keys =
+                format!("depends_on: {{ migrate: completed }}\nenvironment: {{ A: a{code} }}");
+            self.write("store.yaml", &format!("{}{keys}\n", service("store")));
+            let keys = format!("command: ['{migration}']\nnetwork_mode: none");
+            let migrate = format!("job: migrate\nimage: {}\n{keys}\n", require_image());
+            self.write("backend.yaml", &format!("{migrate}---\n{}", service("mailer")));
+            self.orch("run store.yaml backend.yaml").code(code);
+        }
+        // Only a version that has not started waits.
+        self.orch("status store").ok().says(&["migrate has failed"]);
+    }
 }
 
 fn service(name: &str) -> String {
@@ -109,6 +124,7 @@ fn the_old_command_line_makes_releases_on_new_servers() {
     for line in ["status", "status worker", "ps", "history worker", "deploy ls --all", "events"] {
         site.orch(line).ok();
     }
+    site.fail_a_migration_of_another_file();
 }
 
 #[test]
@@ -133,4 +149,5 @@ fn the_new_command_line_deploys_on_old_servers_and_refuses_what_they_lack() {
     site.wait_for("worker", 2, "running");
     site.wait_for("reader", 2, "running");
     site.orch("secret put word word").ok().says(&["version 3"]);
+    site.fail_a_migration_of_another_file();
 }

@@ -4,7 +4,7 @@ use super::*;
 use crate::model::dependency::{Dependency, DependencyCondition};
 use crate::model::name::ProjectName;
 use crate::state::projects::ProjectChange;
-use crate::state::{Job, JobOutcome, snapshot};
+use crate::state::{Job, JobOutcome, Request, snapshot};
 
 fn id(name: &str) -> JobId {
     name.parse().unwrap()
@@ -87,6 +87,46 @@ fn restore(cluster: &mut Cluster, saved: &State) {
     let change = ProjectChange::Restore { length, checksum };
     cluster.apply(Command::ChangeProject { project, change });
     release(cluster, []);
+}
+
+/// Release 1 runs, and an older command line has sent version 2 of `web` without its migration.
+fn held(format: u32) -> Cluster {
+    let mut cluster = empty(format);
+    release(&mut cluster, [migrate("one"), web("one")]);
+    let command = Command::SubmitJob { spec: web("two").into(), if_version: None };
+    let request = Request { holds_versions: true, ..Request::from(command) };
+    let stamp = Stamp { index: cluster.state.stamp().index + 1, at: cluster.now };
+    cluster.state.apply(stamp, &request).reply.unwrap();
+    cluster
+}
+
+#[test]
+fn a_held_version_waits_for_the_migration_of_the_next_request() {
+    let mut cluster = held(5);
+    cluster.apply(Command::RestartJob { job: id("web") });
+    for _ in 0..4 {
+        cluster.step(|_| AllocStatus::Running);
+        cluster.now = cluster.now + Millis::from_secs(1);
+    }
+    assert!(cluster.waits("web").contains("a migration may follow"));
+    release(&mut cluster, [migrate("bad")]);
+    assert_eq!(live(&cluster, "web"), ["one"]);
+    release(&mut cluster, [migrate("two")]);
+    assert_eq!(live(&cluster, "web"), ["two"]);
+}
+
+#[test]
+fn a_hold_ends_in_a_quiet_cluster_and_needs_format_5() {
+    let mut cluster = held(5);
+    let end = cluster.now + Millis::from_secs(5);
+    assert!(cluster.plan().job_replan_at.contains(&(id("web"), end)));
+    cluster.now = end;
+    assert!(cluster.plan().commands.contains(&Command::Continue));
+    release(&mut cluster, []);
+    assert_eq!(live(&cluster, "web"), ["two"]);
+
+    let cluster = held(4);
+    assert_eq!(cluster.state.held_until(known(&cluster, "web")), None);
 }
 
 #[test]
