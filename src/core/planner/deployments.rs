@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::Pass;
-use super::dependencies::waits_for;
+use super::dependencies::{waits_for, waits_for_dependency};
 use super::progress::{
     self, SettledReplicas, deadline, is_unpromoted, never_fails, promotable_since,
     replaces_healthy_version,
 };
+use super::releases::unreplaced_predecessor;
 use super::replicas::system_nodes;
 use super::scheduler::{Fleet, PlacementRequest, PreparedNodes};
 use super::slots::slots;
@@ -77,6 +78,25 @@ pub(super) fn update_status(pass: &mut Pass<'_>, id: &JobId, job: &Job) -> bool 
     let late = deployment.status == DeploymentStatus::Failed;
     if !(deployment.active() || late) || !job.active() {
         return false;
+    }
+    // Without nodes, it would count as healthy, and no longer wait for its migration.
+    if job.spec().kind == JobKind::System && waits_for_dependency(pass.state, job).is_some() {
+        return false;
+    }
+    if let Some(old) = unreplaced_predecessor(pass.state, job) {
+        let is_running = deployment.status == DeploymentStatus::Running;
+        if is_running {
+            let why = format!(
+                "no node is eligible for it, so {old} keeps running; check its placement and the \
+                 nodes, or stop that job with: orch stop {old}"
+            );
+            pass.plan.commands.push(Command::FailDeployment {
+                deployment: deployment.id,
+                reason: pass.state.stored_reason(why.into()),
+                revert: false,
+            });
+        }
+        return is_running;
     }
     let (all_ready, old) = coverage(pass, id, job);
     let waiting = is_unpromoted(job, deployment);

@@ -31,6 +31,7 @@ pub mod progress;
 mod queue;
 pub mod releases;
 mod replicas;
+pub mod restarts;
 pub mod scheduler;
 mod service;
 pub mod sources;

@@ -8,7 +8,7 @@ use super::scheduler::{
 };
 use super::{
     Plan, PlanInputs, PlanScope, cleanup, deployments, drain, liveness, probation, queue, releases,
-    replicas, runs,
+    replicas, restarts, runs,
 };
 use crate::limits::STOPS_PER_COMMAND_MAX;
 use crate::model::allocation::{Allocation, Desired, StopReason};
@@ -242,6 +242,7 @@ pub(super) fn is_idle(state: &State) -> impl Fn(&JobId, &Job) -> bool + '_ {
             && latest.is_some_and(|latest| latest.status == DeploymentStatus::Successful)
             && !stirred.contains(id)
             && state.is_steady(id, job)
+            && restarts::outdated_replicas(state, job, false).is_empty()
     }
 }
 

@@ -1,7 +1,7 @@
 //! Services: keeps the desired number of replicas on suitable nodes, and updates them. Never stops
 //! so many that fewer stay ready than the job's update policy guarantees.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::Pass;
 use super::dependencies::waits_for;
@@ -10,12 +10,13 @@ use super::pass::follows_others;
 use super::progress::{SettledReplicas, expendable_at, is_unpromoted};
 use super::replacements::ReplacementReadiness;
 use super::replicas::{RescheduleTime, is_backing_off, reschedule_time, was_stopped_for_update};
+use super::restarts::outdated_replicas;
 use super::scheduler::{PlacementRequest, refusal_when_empty};
 use super::slots::{ReplicaSlot, group, slots, vacant_replicas};
 use crate::model::allocation::{AllocStatus, Allocation, Health, StopReason};
 use crate::model::deployment::{Deployment, DeploymentStatus};
 use crate::model::job::UpdateOrder;
-use crate::model::name::JobId;
+use crate::model::name::{AllocId, JobId};
 use crate::model::node::NodeState;
 use crate::model::time::{Millis, Timestamp};
 use crate::state::Job;
@@ -57,6 +58,8 @@ struct ServicePass<'p, 's> {
     settled: SettledReplicas<'s>,
     /// The current version can't start yet.
     blocked: bool,
+    /// The allocations to replace on their own version.
+    outdated: BTreeSet<AllocId>,
     desired: u32,
     /// The number of replicas that receive traffic, without those that this pass stops.
     ready: u32,
@@ -76,6 +79,7 @@ impl<'s> ServicePass<'_, 's> {
     ) -> ServicePass<'p, 's> {
         let mode = mode(pass.state, job, deployment);
         let waits = waits_for(pass.state, job).is_some();
+        let outdated = outdated_replicas(pass.state, job, waits);
         let ready = 0;
         let in_flight = 0;
         let successors = 0;
@@ -88,6 +92,7 @@ impl<'s> ServicePass<'_, 's> {
             mode,
             settled,
             blocked: waits,
+            outdated,
             desired: wanted,
             ready,
             in_flight,
@@ -99,7 +104,11 @@ impl<'s> ServicePass<'_, 's> {
     /// does not take this shortcut; tests compare the two.
     fn only_vacant(&self) -> Option<Vec<u32>> {
         let state = self.pass.state;
-        if self.pass.covers_all || self.keeps_old() || follows_others(state, self.job.spec()) {
+        if self.pass.covers_all
+            || self.keeps_old()
+            || !self.outdated.is_empty()
+            || follows_others(state, self.job.spec())
+        {
             return None;
         }
         let vacant = vacant_replicas(state, self.id, self.job)?;
@@ -221,7 +230,7 @@ impl<'s> ServicePass<'_, 's> {
         self.job.runs_alike(one.version, other.version)
     }
 
-    /// Why an allocation has to move; none if it does not.
+    /// Why an allocation has to move, or to be replaced on its own version; none if it does not.
     fn move_reason(&self, alloc: &Allocation) -> Option<StopReason> {
         let node = self.pass.state.node(&alloc.node);
         let drained = node.is_some_and(|node| node.drain.is_some());
@@ -235,7 +244,8 @@ impl<'s> ServicePass<'_, 's> {
         if drained {
             Some(StopReason::Drained)
         } else {
-            moved.or(is_unfit.then_some(StopReason::NodeUnfit))
+            let restarted = self.outdated.contains(&alloc.id).then_some(StopReason::Updated);
+            moved.or(is_unfit.then_some(StopReason::NodeUnfit)).or(restarted)
         }
     }
 
@@ -427,8 +437,10 @@ impl<'s> ServicePass<'_, 's> {
         }
         // Its data is on that node: it stays there, or until the drain's deadline.
         let state = self.pass.state;
-        if state.stays_with_data(self.id, self.job.spec())
-            || state.stays_with_anonymous(alloc)
+        let is_restart = why == StopReason::Updated;
+        let stays_on_node =
+            state.stays_with_data(self.id, self.job.spec()) || state.stays_with_anonymous(alloc);
+        if (stays_on_node && !is_restart)
             || state.node(&alloc.node).is_some_and(|node| state.resumes_on(self.id, index, node))
         {
             return;
@@ -456,7 +468,7 @@ impl<'s> ServicePass<'_, 's> {
             DeploymentMode::Roll | DeploymentMode::Switched { old_until: Some(_) }
         );
         let soon_gone = !current && is_ending;
-        if soon_gone && alloc.available() {
+        if (soon_gone && alloc.available()) || (is_restart && !self.can_restart(index, alloc)) {
             return;
         }
         if !alloc.available() {
@@ -467,7 +479,7 @@ impl<'s> ServicePass<'_, 's> {
         let can_proceed = match order {
             // An unhealthy replica that is moved loses nothing.
             UpdateOrder::StartFirst => self.replacements < self.max_parallel(),
-            UpdateOrder::StopFirst => self.can_update_more(),
+            UpdateOrder::StopFirst => self.can_update_more() && self.can_fill(),
         };
         if !can_proceed || self.is_delayed(index, slot, current) {
             return;
@@ -492,6 +504,22 @@ impl<'s> ServicePass<'_, 's> {
                 }
             }
         }
+    }
+
+    /// Whether a replica that stops is placed again.
+    fn can_fill(&self) -> bool {
+        let back = self.deployment.and_then(|deployment| deployment.from);
+        !self.blocked || back.is_some_and(|back| !self.job.runs_current(back))
+    }
+
+    /// The order is that of the current version, which the allocation's own may not allow.
+    fn can_restart(&self, index: u32, alloc: &Allocation) -> bool {
+        let is_possible = if alloc.available() && self.job.order() == UpdateOrder::StartFirst {
+            self.job.policies_of(alloc.version).asks_for_overlap()
+        } else {
+            self.can_fill()
+        };
+        is_possible && self.can_place_replacement(index)
     }
 
     fn is_drain_overdue(&mut self, alloc: &Allocation) -> bool {

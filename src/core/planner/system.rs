@@ -10,6 +10,7 @@ use super::replacements::ReplacementReadiness;
 use super::replicas::{
     RescheduleTime, is_backing_off, reschedule_time, system_nodes, was_stopped_for_update,
 };
+use super::restarts::outdated_replicas;
 use super::scheduler::{NodeRefusal, PlacementRequest, PreparedNodes, refusal_when_empty};
 use crate::model::allocation::{AllocStatus, Allocation, StopReason};
 use crate::model::name::{JobId, NodeName};
@@ -49,6 +50,10 @@ pub(super) fn plan<'s>(pass: &mut Pass<'s>, id: &'s JobId, job: &'s Job) {
     roll(pass, id, job, mode, &copies);
     let back = deployment.and_then(|deployment| deployment.from);
     let back = back.filter(|back| !job.runs_current(*back));
+    // Otherwise a replica that stops would not be placed again.
+    if !waits || back.is_some() {
+        restart_outdated(pass, id, job, waits, &copies);
+    }
     for node in pass.state.nodes() {
         let fits =
             node.is_schedulable() && refusal_when_empty(pass.state, job.spec(), node).is_none();
@@ -64,7 +69,7 @@ pub(super) fn plan<'s>(pass: &mut Pass<'s>, id: &'s JobId, job: &'s Job) {
             continue;
         }
         let last = copy.and_then(|copy| copy.last);
-        let turned = last.is_some_and(|last| was_updated(job, last));
+        let turned = !waits && last.is_some_and(|last| was_updated(job, last));
         let version = match (back, mode) {
             (Some(back), DeploymentMode::Keep | DeploymentMode::Beside(_)) if !turned => back,
             _ => job.current().version,
@@ -261,6 +266,49 @@ fn roll<'s>(
         touched += 1;
         in_flight += usize::from(!free);
         pass.stop(alloc.id, StopReason::Updated);
+    }
+}
+
+/// Stops the allocations that are replaced on their own version, as many at a time as the job allows.
+fn restart_outdated(
+    pass: &mut Pass<'_>,
+    id: &JobId,
+    job: &Job,
+    waits: bool,
+    copies: &BTreeMap<&NodeName, NodeAllocs<'_>>,
+) {
+    let state = pass.state;
+    let outdated = outdated_replicas(state, job, waits);
+    if outdated.is_empty() {
+        return;
+    }
+    let settled = SettledReplicas::new(state, pass.inputs.now, job);
+    let mut in_flight = 0;
+    let mut turns = Vec::new();
+    for copy in system_nodes(state, job).filter_map(|node| copies.get(&node.name)) {
+        let Some(&alloc) = copy.live.first() else {
+            let was_restarted = |last: &Allocation| {
+                was_stopped_for_update(last) || last.status == AllocStatus::Failed
+            };
+            in_flight += u32::from(copy.last.is_some_and(was_restarted));
+            continue;
+        };
+        if outdated.contains(&alloc.id) {
+            turns.push(alloc);
+        }
+        in_flight += u32::from(!settled.contains(alloc));
+        let settles_at = alloc.ready_since + job.spec().update.min_healthy;
+        if alloc.available() && settles_at > pass.inputs.now {
+            pass.plan.schedule_replan(settles_at);
+        }
+    }
+    let max_parallel = job.spec().max_parallel(state.live_of(id).count() as u32);
+    for alloc in turns {
+        // An allocation without traffic can be replaced at no cost.
+        if !alloc.available() || in_flight < max_parallel {
+            in_flight += u32::from(settled.contains(alloc));
+            pass.stop(alloc.id, StopReason::Updated);
+        }
     }
 }
 

@@ -245,6 +245,17 @@ impl State {
             && self.first_placed_at(job).is_none()
     }
 
+    /// The version that a service or system job runs while its current one has yet to start after
+    /// its dependencies.
+    pub fn version_while_waiting<'s>(&self, id: &JobId, job: &'s Job) -> Option<&'s JobVersion> {
+        if job.spec().depends_on.is_empty() || !job.active() || !job.spec().is_long_running() {
+            return None;
+        }
+        let running = self.version_before_start(id, job)?;
+        let waits = !job.runs_current(running.version) && self.first_placed_at(job).is_none();
+        waits.then_some(running)
+    }
+
     /// The version that a job keeps if its current one does not start.
     fn version_before_start<'s>(&self, id: &JobId, job: &'s Job) -> Option<&'s JobVersion> {
         if is_batch(job.spec()) {

@@ -386,6 +386,23 @@ impl ApplyContext<'_> {
         if let Some((job, _)) = self.state.users_of(id).next() {
             return conflict(format!("job {job} takes secret {id}; change or stop the job first"));
         }
+        if self.state.has(Rule::Migrations) {
+            for (name, job) in self.state.jobs_of(&id.project) {
+                if job.spec().depends_on.is_empty() {
+                    continue;
+                }
+                self.count_allocs_of(name);
+                if let Some(running) = self.state.version_while_waiting(name, job)
+                    && running.spec.secrets().any(|own| *own == id.name)
+                {
+                    let version = running.version;
+                    return conflict(format!(
+                        "job {name} takes secret {id} in version {version}, which runs until its \
+                         update has started; wait for that, or stop the job first"
+                    ));
+                }
+            }
+        }
         self.state.secrets.all.remove(id);
         self.emit(Event::SecretChanged { secret: id.clone(), version: None });
         Ok(Reply::Done)

@@ -102,6 +102,20 @@ impl State {
             }
             found.insert(id, own);
         }
+        // The version that runs may use a value that the waiting one has dropped.
+        for (id, job) in self.jobs() {
+            let Some(running) = self.version_while_waiting(id, job) else { continue };
+            let is_used = match value {
+                ValueId::Secret(secret) => {
+                    secret.project == id.project && restarts_for(&running.spec, &secret.name)
+                }
+                ValueId::Variable(key) => self.reads_variable(&running.spec, key),
+            };
+            if is_used {
+                let version = job.current().version;
+                found.entry(id.clone()).or_insert(ValueVersion { version, restarted: false });
+            }
+        }
         found
     }
 

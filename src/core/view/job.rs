@@ -323,8 +323,8 @@ pub struct JobChanged {
     pub version: u64,
     /// Whether anything changed.
     pub changed: bool,
-    /// Warnings about what the change means for the job's volumes, and for the other jobs of its
-    /// release.
+    /// Warnings about what the change means for the job's volumes, its migrations, and the other
+    /// jobs of its release.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }

@@ -31,4 +31,8 @@ pub struct ValueDeployment {
     /// Whether this request has started the deployment; otherwise an earlier change of a value has,
     /// and it is still in progress or has failed.
     pub restarted: bool,
+    /// Whether the version can't start until a job that it depends on is fixed. The running replicas
+    /// are not restarted meanwhile.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub blocked: bool,
 }

@@ -3,7 +3,7 @@
 use axum::extract::State;
 use axum::{Extension, Json};
 
-use super::jobs::job_changed_reply;
+use super::jobs::{blocked_warning, job_changed_reply};
 use super::submit::removals_left;
 use super::value_changes::may_read;
 use super::view::Page;
@@ -209,8 +209,9 @@ pub(super) async fn rollback_job(
     OptionalJsonBody(ask): OptionalJsonBody<RollbackRequest>,
 ) -> Result<Json<JobChanged>, ProblemResponse> {
     let job = JobId { project: project(query.project.as_deref())?, name };
+    // An older state may lack the version, and with it the warnings.
+    let state = context.newest().await?.state;
     if caller.token()?.is_some() {
-        let state = context.newest().await?.state;
         // An earlier version may be the caller's own, from before the roles were bound.
         check_identity(&caller, &state, &job)?;
         if let Some(to) =
@@ -219,11 +220,10 @@ pub(super) async fn rollback_job(
             check_rollback(&caller, &state, &to.spec)?;
         }
     }
-    let state = context.consensus.views().borrow().state.clone();
     let warnings = state.job(&job).and_then(|known| {
         let to = state.rollback_target(known, ask.version)?;
         Some(
-            [release::rollback_warnings(&state, known, to), of_redeployment(&state, &to.spec)]
+            [release::rollback_risks(&state, known, to), of_redeployment(&state, &to.spec)]
                 .concat(),
         )
     });
@@ -232,8 +232,12 @@ pub(super) async fn rollback_job(
     let applied = context.propose(&caller, key, command).await?.reply;
     let withdrawn = withdrawals::of_reply(&context, &caller, &job, &applied).await;
     let left = removals_left(&context, &caller, &state, std::slice::from_ref(&job)).await;
+    let blocked = blocked_warning(&context, &job).await;
     let mut reply = job_changed_reply(job, applied)?;
-    reply.warnings = [warnings.unwrap_or_default(), withdrawn].concat();
+    if reply.changed {
+        reply.warnings = [warnings.unwrap_or_default(), withdrawn].concat();
+    }
+    reply.warnings.extend(blocked);
     reply.warnings.extend(note);
     reply
         .warnings
@@ -261,7 +265,9 @@ pub(super) async fn restart_job(
     let command = Command::RestartJob { job: job.clone() };
     let applied = context.propose(&caller, key, command).await?.reply;
     let withdrawn = withdrawals::of_reply(&context, &caller, &job, &applied).await;
+    let blocked = blocked_warning(&context, &job).await;
     let mut reply = job_changed_reply(job, applied)?;
     reply.warnings = [warnings.unwrap_or_default(), withdrawn].concat();
+    reply.warnings.extend(blocked);
     Ok(reply)
 }

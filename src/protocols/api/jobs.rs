@@ -21,7 +21,7 @@ use crate::jobfile::writer;
 use crate::model::job::{JobKind, JobSpec};
 use crate::model::name::{JobId, JobName};
 use crate::model::time::Millis;
-use crate::query::{graph, job};
+use crate::query::{graph, job, release};
 use crate::server::ProxyReach;
 use crate::state::autoscale::{ScalingAction, ScalingChange};
 use crate::state::{Command, Reply};
@@ -201,9 +201,23 @@ pub(super) async fn scale_job(
             &JobSpec { kind, ..(**known.spec()).clone() },
         )
     });
-    let mut reply = job_changed_reply(job, context.propose(&caller, key, command).await?.reply)?;
+    let applied = context.propose(&caller, key, command).await?.reply;
+    let blocked = blocked_warning(&context, &job).await;
+    let mut reply = job_changed_reply(job, applied)?;
     reply.warnings = warnings.unwrap_or_default();
+    reply.warnings.extend(blocked);
     Ok(reply)
+}
+
+/// The warning after a command, if the job's version can't start.
+pub(super) async fn blocked_warning(context: &Context, id: &JobId) -> Option<String> {
+    let known = context.consensus.views().borrow().state.clone();
+    if known.job(id)?.spec().depends_on.is_empty() {
+        return None;
+    }
+    // The command is applied, so that the request must not look refused.
+    let state = context.newest().await.map_or(known, |view| view.state);
+    release::blocked_warning(&state, id)
 }
 
 /// Resumes the autoscaling of a pinned service.

@@ -3,6 +3,7 @@
 use crate::control::{Caller, Context, Problem};
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::name::JobId;
+use crate::query::release;
 use crate::state::State;
 use crate::state::value_changes::ValueId;
 use crate::view::value_change::{ValueDeployment, ValueDeployments};
@@ -43,6 +44,7 @@ pub(crate) async fn deployments(
                 job: id.name.to_string(),
                 version: own.version,
                 restarted: own.restarted,
+                blocked: release::blocked_warning(&state, &id).is_some(),
             });
         } else {
             found.hidden += 1;

@@ -2,11 +2,14 @@
 
 use crate::model::dependency::DependencyCondition;
 use crate::model::deployment::DeploymentStatus;
+use crate::model::job::JobSpec;
 use crate::model::name::{JobId, JobName, ProjectName};
 use crate::model::release::{
     JobRemoval, Release, ReleaseEnd, ReleaseId, ReleasedJob, RemovalStatus,
 };
 use crate::model::time::Timestamp;
+use crate::planner::dependencies::waits_for;
+use crate::planner::restarts::outdated_replicas;
 use crate::query::{deployment, job};
 use crate::state::releases::{ReleaseDecision, ReleaseStatus, ReleasedJobStatus};
 use crate::state::{Job, JobVersion, State};
@@ -214,10 +217,15 @@ fn job_row(
 fn progress(state: &State, now: Timestamp, id: &JobId, known: &Job) -> String {
     let latest = state.latest_deployment(known);
     let waits = latest.and_then(|latest| deployment::row(state, now, latest).waits);
-    waits.map_or_else(
-        || job::row(state, now, id, known).message,
-        |wait| format!("waiting for {}", wait.what),
-    )
+    if let Some(wait) = waits {
+        return format!("waiting for {}", wait.what);
+    }
+    let message = job::row(state, now, id, known).message;
+    if latest.is_none_or(|latest| latest.status != DeploymentStatus::Successful) {
+        return message;
+    }
+    let separator = if message.is_empty() { "" } else { "; " };
+    format!("no replica is ready{separator}{message}")
 }
 
 /// `left` are the jobs that the release has not stopped before its end.
@@ -260,9 +268,16 @@ fn removal_row(
 
 /// The warnings for the status of a job. They name no other job.
 pub(crate) fn warnings(state: &State, id: &JobId) -> Vec<String> {
-    let Some(release) = state.releases().of_job(id).next() else { return Vec::new() };
-    let number = release.id.number;
     let mut warnings = Vec::new();
+    if let Some(known) = state.job(id).filter(|known| known.active())
+        && !outdated_replicas(state, known, waits_for(state, known).is_some()).is_empty()
+    {
+        let text =
+            "not all replicas have been restarted since the update of a job that it depends on";
+        warnings.push(text.to_owned());
+    }
+    let Some(release) = state.releases().of_job(id).next() else { return warnings };
+    let number = release.id.number;
     if state.releases().is_leaving(id) && state.removals_left_undone(release).contains(id) {
         warnings.push(format!(
             "release {number} has ended without stopping this job, which was to leave with it; see: \
@@ -288,20 +303,42 @@ pub fn left_undone_warning(id: &JobId, number: u64) -> String {
     )
 }
 
-/// What speaks against a rollback to `target`.
+/// The warning for a command on a job whose version can't start without an operator. It names no
+/// other job.
+pub fn blocked_warning(state: &State, id: &JobId) -> Option<String> {
+    let known = state.job(id)?;
+    job::blocking_job(state, known)?;
+    let version = known.current().version;
+    let running = state.version_while_waiting(id, known).map_or_else(String::new, |running| {
+        format!("; until then, replicas run version {} and are not restarted", running.version)
+    });
+    Some(format!(
+        "version {version} can't start until a job that it depends on is fixed{running}; see: orch \
+         status {id}"
+    ))
+}
+
+/// What speaks against a rollback to `target`; nothing if that would leave the job as it is.
 pub fn rollback_warnings(state: &State, known: &Job, target: &JobVersion) -> Vec<String> {
+    let spec = known.spec();
+    let is_same = known.active()
+        && known.runs_current(target.version)
+        && **spec == JobSpec { kind: spec.kind, ..(*target.spec).clone() };
+    if is_same { Vec::new() } else { rollback_risks(state, known, target) }
+}
+
+/// What speaks against deploying `target` by a rollback.
+pub fn rollback_risks(state: &State, known: &Job, target: &JobVersion) -> Vec<String> {
     let version = target.version;
     let mut warnings = Vec::new();
-    if version == known.current().version {
-        return warnings;
-    }
     if let Some(release) = state.undone_release(known, target) {
         let failed = if release.end == Some(ReleaseEnd::Failed) { "has failed and " } else { "" };
         let number = release.id.number;
         warnings
             .push(format!("version {version} is of release {number}, which {failed}was undone"));
     }
-    let mut alike = known.versions.iter().filter(|one| one.submitted_as() == target.submitted_as());
+    // A variable or a restart may have brought other code than the submission had.
+    let mut alike = known.versions.iter().filter(|one| one.runs_as == target.runs_as);
     let was_up = alike.any(|one| one.was_healthy || one.had_completed);
     let mut needs = target.spec.depends_on.iter();
     if !was_up && let Some(needed) = needs.find(|one| one.until == DependencyCondition::Completed) {

@@ -21,6 +21,7 @@ use crate::view::job::JobState;
 
 mod anonymous_volumes;
 mod incidents;
+mod migrations;
 mod unused_data;
 mod writers;
 

@@ -100,7 +100,11 @@ impl DirtySet {
                     self.jobs.extend(state.avoid_rules(job).map(|rule| rule.job.clone()));
                 }
                 Event::JobScaled { job, .. } => changed.extend([job]),
-                Event::DeploymentChanged { job, .. } | Event::RunChanged { job, .. } => {
+                Event::DeploymentChanged { job, .. } => {
+                    self.jobs.insert(job.clone());
+                    self.jobs.extend(state.restarted_after(job).cloned());
+                }
+                Event::RunChanged { job, .. } => {
                     self.jobs.insert(job.clone());
                 }
                 Event::AllocChanged { job, node, change, status, .. } => {

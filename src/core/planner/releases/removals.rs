@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::Path;
 
+use super::unreplaced_predecessor;
 use crate::dependencies::{waits_for, waits_for_dependency};
 use crate::deployments::{DeploymentMode, mode};
 use crate::model::deployment::DeploymentStatus;
@@ -85,6 +86,7 @@ fn is_starting(state: &State, job: &Job) -> bool {
             || latest.is_some_and(|latest| latest.status == DeploymentStatus::Running))
         && state.inactive_block(&job.spec().project).is_none()
         && waits_for_dependency(state, job).is_none()
+        && unreplaced_predecessor(state, job).is_none()
 }
 
 /// What two jobs may be unable to use at the same time.

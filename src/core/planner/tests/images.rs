@@ -18,7 +18,7 @@ fn hash(digit: char) -> String {
 }
 
 impl Cluster {
-    fn with_images(digits: &str, pulled: bool) -> Self {
+    pub(super) fn with_images(digits: &str, pulled: bool) -> Self {
         let mut cluster = Self::new(digits.len() as u32);
         cluster.apply(Command::RaiseFormat { format: 3 });
         for node in cluster.state.clone().nodes() {
@@ -32,7 +32,7 @@ impl Cluster {
     }
 
     /// Gives each node the image of one digit.
-    fn tag(&mut self, digits: &str, pulled: bool) {
+    pub(super) fn tag(&mut self, digits: &str, pulled: bool) {
         for (i, digit) in digits.chars().enumerate() {
             let reference = ImageRef { id: hash(digit), digest: pulled.then(|| hash(digit)) };
             let config = ImageConfig { volumes: vec!["/data".into()], has_check: false };

@@ -1,9 +1,13 @@
 //! Scenarios of versions that wait for a batch job, and of the ways back after its failure.
 
 use super::*;
+use crate::jobfile::{Format, read};
 use crate::model::dependency::{Dependency, DependencyCondition};
 use crate::model::name::ProjectName;
+use crate::model::secret::{SecretId, SecretVersion};
 use crate::state::projects::ProjectChange;
+use crate::state::secrets::SecretChange;
+use crate::state::value_changes::ValueId;
 use crate::state::{Job, JobOutcome, Request, snapshot};
 
 fn id(name: &str) -> JobId {
@@ -272,4 +276,149 @@ fn withdrawals_begin_with_format_5_and_include_versions_from_before() {
         release(&mut cluster, [migrate("one")]);
         assert_eq!(live(&cluster, "web"), [expected]);
     }
+}
+
+fn restarted_after(mut spec: JobSpec, needed: &str) -> JobSpec {
+    let until = DependencyCondition::Healthy;
+    spec.depends_on.push(Dependency { job: id(needed), until, optional: false, restart: true });
+    spec
+}
+
+/// `front` restarts after `web`, and `web`, with two replicas, after `db`. A migration has failed, and
+/// has come with this content of `web`.
+fn behind_failure(kind: JobKind, order: UpdateOrder, content: &str) -> Cluster {
+    let app = |content| {
+        let mut spec = restarted_after(JobSpec { kind, ..web(content) }, "db");
+        spec.update.order = Some(order);
+        spec
+    };
+    let mut cluster = empty(5);
+    // A replica is ready later than its deployment has started.
+    cluster.slow = 1;
+    let front = restarted_after(service("front", 1), "web");
+    release(&mut cluster, [service("db", 1), migrate("one"), app("one"), front]);
+    release(&mut cluster, [migrate("bad"), app(content)]);
+    cluster
+}
+
+const TWO_REPLICAS: JobKind = JobKind::Service { replicas: 2 };
+
+/// The allocations of a job that should run.
+fn alloc_ids(cluster: &Cluster, name: &str) -> BTreeSet<AllocId> {
+    cluster.running(name).iter().map(|alloc| alloc.id).collect()
+}
+
+fn is_newer(cluster: &Cluster, name: &str, needed: &str) -> bool {
+    alloc_ids(cluster, name).first() > alloc_ids(cluster, needed).last()
+}
+
+#[test]
+fn old_replicas_restart_once_after_a_dependency_while_the_new_version_waits() {
+    for (kind, order, content, min_ready) in [
+        (TWO_REPLICAS, UpdateOrder::StartFirst, "two", 2),
+        (TWO_REPLICAS, UpdateOrder::StopFirst, "two", 1),
+        // Here it is the version of the restart itself that waits.
+        (TWO_REPLICAS, UpdateOrder::StartFirst, "one", 2),
+        (JobKind::System, UpdateOrder::StopFirst, "two", 1),
+    ] {
+        let case = format!("{kind:?} {order:?} {content}");
+        let mut cluster = behind_failure(kind, order, content);
+        assert_eq!(cluster.state.allocs_of(&id("web")).count(), 2, "{case}");
+        cluster.apply(Command::RestartJob { job: id("db") });
+        for _ in 0..40 {
+            cluster.step(|_| AllocStatus::Running);
+            cluster.now = cluster.now + Millis::from_secs(2);
+            let ready = cluster.running("web").iter().filter(|alloc| alloc.available()).count();
+            assert!(ready >= min_ready, "{case}");
+        }
+        assert_eq!(live(&cluster, "web"), ["one", "one"], "{case}");
+        assert!(is_newer(&cluster, "web", "db") && is_newer(&cluster, "front", "web"), "{case}");
+        assert_eq!(cluster.state.allocs_of(&id("web")).count(), 4, "{case}");
+        assert_eq!(cluster.state.allocs_of(&id("front")).count(), 2, "{case}");
+        release(&mut cluster, [migrate("fixed")]);
+        assert_eq!(live(&cluster, "web"), [content, content], "{case}");
+    }
+}
+
+#[test]
+fn a_way_back_loses_no_restart_after_a_dependency() {
+    for way_back in [rollback("web"), rollback("migrate")] {
+        let mut cluster = behind_failure(TWO_REPLICAS, UpdateOrder::StartFirst, "two");
+        cluster.apply(Command::RestartJob { job: id("db") });
+        cluster.apply(way_back.clone());
+        release(&mut cluster, []);
+        assert_eq!(live(&cluster, "web"), ["one", "one"], "{way_back:?}");
+        assert!(is_newer(&cluster, "web", "db"), "{way_back:?}");
+    }
+}
+
+#[test]
+fn a_drain_a_lost_node_and_a_scale_up_place_the_running_version() {
+    for order in [UpdateOrder::StartFirst, UpdateOrder::StopFirst] {
+        let mut cluster = behind_failure(TWO_REPLICAS, order, "two");
+        let node = cluster.running("web")[0].node.clone();
+        cluster.apply(Command::DrainNode { node: node.clone(), deadline: None });
+        release(&mut cluster, []);
+        assert!(cluster.running("web").iter().all(|alloc| alloc.node != node));
+        assert_eq!(live(&cluster, "web"), ["one", "one"]);
+        cluster.apply(Command::RegisterNode { spec: Node::example("n9").spec });
+        let lost = cluster.running("web")[0].node.clone();
+        cluster.silent.insert(lost.clone());
+        cluster.apply(Command::ScaleJob { job: id("web"), replicas: 3 });
+        release(&mut cluster, []);
+        assert!(cluster.running("web").iter().all(|alloc| alloc.node != lost));
+        assert_eq!(live(&cluster, "web"), ["one", "one", "one"]);
+    }
+}
+
+#[test]
+fn a_drain_stops_no_replica_that_could_not_be_placed_again() {
+    let stop_first = |content| {
+        let mut spec = JobSpec { kind: TWO_REPLICAS, ..web(content) };
+        spec.update.order = Some(UpdateOrder::StopFirst);
+        spec.update.max_parallel = 2;
+        spec.placement.max_per_node = Some(1);
+        spec
+    };
+    // One node takes one replica, so that no version has been healthy.
+    let mut cluster = Cluster::new(1);
+    cluster.apply(Command::RaiseFormat { format: 5 });
+    release(&mut cluster, [migrate("one"), stop_first("one")]);
+    release(&mut cluster, [migrate("bad"), stop_first("two")]);
+    cluster.apply(Command::RegisterNode { spec: Node::example("n9").spec });
+    cluster.apply(Command::DrainNode { node: "n0".parse().unwrap(), deadline: None });
+    release(&mut cluster, []);
+    assert_eq!(live(&cluster, "web"), ["one"]);
+}
+
+#[test]
+fn a_system_job_without_nodes_is_not_healthy_before_its_migration() {
+    let mut spec = JobSpec { kind: JobKind::System, ..web("one") };
+    spec.placement.require = vec!["attr.zone == nowhere".parse().unwrap()];
+    let mut cluster = empty(5);
+    release(&mut cluster, [migrate("bad"), spec]);
+    assert_eq!(known(&cluster, "web").stable, None);
+}
+
+#[test]
+fn a_secret_of_the_running_version_is_named_and_kept_while_the_next_one_waits() {
+    let secret = SecretId { project: ProjectName::default(), name: "key".parse().unwrap() };
+    let mut cluster = Cluster::with_images("1", true);
+    cluster.apply(Command::RaiseFormat { format: 5 });
+    cluster.apply(SecretChange::Keys { ids: vec![[1; 8]], after: Vec::new() }.into());
+    let at = Timestamp(0);
+    let version =
+        SecretVersion { version: 1, at, by: "ann".into(), key: vec![1; 9], data: vec![1] };
+    cluster.apply(SecretChange::Put { id: secret.clone(), version }.into());
+    let file = "job: web\nimage: a\nreplicas: 1\nsecrets: [key]\n";
+    let mut first = web("one");
+    first.tasks[0].options.secrets =
+        read(file, Format::Yaml).unwrap()[0].tasks[0].options.secrets.clone();
+    release(&mut cluster, [migrate("one"), first]);
+    release(&mut cluster, [migrate("bad"), web("two")]);
+    let named = cluster.state.value_versions(&cluster.state, ValueId::Secret(&secret));
+    assert_eq!(named.get(&id("web")).map(|own| own.version), Some(2));
+    assert!(!cluster.ask(SecretChange::Remove { id: secret.clone() }.into()));
+    release(&mut cluster, [migrate("fixed")]);
+    assert!(cluster.ask(SecretChange::Remove { id: secret }.into()));
 }

@@ -452,12 +452,34 @@ fn a_rollback_skips_only_what_the_undo_of_a_failed_release_has_taken_back() {
 }
 
 #[test]
-fn a_rollback_after_a_restart_returns_to_other_code() {
+fn a_rollback_skips_the_version_before_a_restart_only_if_the_images_are_known() {
+    for (is_resolved, expected) in [(true, "a"), (false, "b")] {
+        let mut shop = Shop::new(2);
+        shop.0.tag("11", true);
+        shop.run(application("a", "a", "a"), &[]);
+        shop.run(application("b", "b", "b"), &[]);
+        shop.0.apply(Command::RestartJob { job: id("web") });
+        if is_resolved {
+            shop.settle();
+        }
+        shop.0.apply(Command::RollbackJob { job: id("web"), to: None });
+        assert_eq!(shop.0.state.job(&id("web")).unwrap().spec().tasks[0].command[0], expected);
+    }
+}
+
+#[test]
+fn a_system_job_without_nodes_fails_instead_of_replacing_one_that_serves() {
+    let system = |name| with_port(with_code(job(name, JobKind::System), "a"));
     let mut shop = Shop::new(2);
-    shop.run(application("a", "a", "a"), &[]);
-    shop.run(application("b", "b", "b"), &[]);
-    shop.0.apply(Command::RestartJob { job: id("web") });
+    shop.run(vec![system("old")], &[]);
+    let mut new = system("new");
+    new.placement.require = vec!["attr.zone == nowhere".parse().unwrap()];
+    shop.run(vec![new], &["old"]);
+    assert_eq!(shop.serving(), ["old a"]);
+    assert_eq!(shop.statuses().last(), Some(&"blocked"));
+    let why = shop.0.deployment("new").reason.sentence();
+    assert!(why.contains("no node is eligible for it, so old keeps running"), "{why}");
+    shop.0.apply(Command::StopJob { job: id("old"), purge: false });
     shop.settle();
-    shop.0.apply(Command::RollbackJob { job: id("web"), to: None });
-    assert_eq!(shop.0.state.job(&id("web")).unwrap().spec().tasks[0].command[0], "a");
+    assert_eq!(shop.statuses().last(), Some(&"succeeded"));
 }

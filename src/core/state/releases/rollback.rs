@@ -8,7 +8,8 @@ use crate::state::images::ImagePins;
 use crate::state::{Job, JobChange, JobVersion, State};
 
 impl Job {
-    /// Whether the current version runs the definition, images and variables of an earlier one.
+    /// Whether the current version is known to run the definition, images and variables of an
+    /// earlier one.
     fn has_only_restarted_since(&self, earlier: &JobVersion) -> bool {
         let current = self.current();
         let images = |known: &JobVersion| -> BTreeSet<&String> {
@@ -19,7 +20,19 @@ impl Job {
             && earlier.spec.runs_the_same_as(&current.spec)
             && earlier.spec.route_rules().eq(current.spec.route_rules())
             && later.all(|known| known.change != JobChange::Configured)
+            && self.has_resolved_images()
             && images(current).is_subset(&images(earlier))
+    }
+
+    /// Whether the images of the current version are known. One without a digest is resolved on each
+    /// node, so that it is only known once the version was up.
+    fn has_resolved_images(&self) -> bool {
+        let mut healthy = self.versions.iter().filter(|known| known.was_healthy);
+        let was_up = healthy.any(|known| self.runs_current(known.version));
+        let mut images = self.spec().tasks.iter().filter_map(|task| task.image());
+        images.all(|(name, _)| {
+            name.contains('@') || self.pin(name).is_some_and(|pin| was_up || pin.shared().is_some())
+        })
     }
 }
 

@@ -156,8 +156,10 @@ async fn follow(
         context.output.value(&changed, || {
             if changed.changed {
                 format!("{name} {what}, as version {version}")
-            } else {
+            } else if changed.warnings.is_empty() {
                 format!("{name} already runs that (version {version})")
+            } else {
+                format!("{name} is unchanged (version {version})")
             }
         })?;
         return Ok(Exit::DONE);

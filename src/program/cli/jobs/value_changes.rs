@@ -94,6 +94,18 @@ fn target(deployment: &ValueDeployment) -> Result<WaitTarget, Failure> {
     Ok(WaitTarget { needs_existing: true, ..WaitTarget::new(id, deployment.version) })
 }
 
+const RESTARTING: &str = "restarting";
+const UNFINISHED: &str = "not yet up with an earlier change:";
+const BLOCKED: &str = "not restarted until a job that it depends on is fixed:";
+
+fn label_of(deployment: &ValueDeployment) -> &'static str {
+    match (deployment.blocked, deployment.restarted) {
+        (true, _) => BLOCKED,
+        (false, true) => RESTARTING,
+        (false, false) => UNFINISHED,
+    }
+}
+
 /// The clauses that follow the result of a write, for example `; restarting web`. The jobs of
 /// `project`, which the result has named, are named without it.
 pub(crate) fn describe(deployments: &ValueDeployments, project: Option<&str>) -> String {
@@ -102,9 +114,8 @@ pub(crate) fn describe(deployments: &ValueDeployments, project: Option<&str>) ->
         _ => job_name(&one.project, &one.job),
     };
     let mut text = String::new();
-    for (restarted, label) in [(true, "restarting"), (false, "not yet up with an earlier change:")]
-    {
-        let jobs = deployments.jobs.iter().filter(|one| one.restarted == restarted);
+    for label in [RESTARTING, UNFINISHED, BLOCKED] {
+        let jobs = deployments.jobs.iter().filter(|one| label_of(one) == label);
         let names: Vec<String> = jobs.map(name).collect();
         if !names.is_empty() {
             text.push_str(&format!("; {label} {}", printable(&names.join(", "))));
@@ -176,6 +187,17 @@ mod tests {
         let failure = WAIT.send_removal(call(), &context).await.unwrap_err();
         assert!(failure.message.starts_with("--wait needs a server later"), "{failure:?}");
         assert!(ValueWaitFlags::default().send_removal(call(), &context).await.unwrap().is_empty());
+    }
+
+    #[test]
+    fn a_blocked_job_is_not_said_to_restart() {
+        let jobs = json!([
+            {"project": "shop", "job": "db", "version": 2, "restarted": true},
+            {"project": "shop", "job": "web", "version": 3, "restarted": true, "blocked": true}
+        ]);
+        let deployments: ValueDeployments =
+            serde_json::from_value(json!({"jobs": jobs, "hidden": 0})).unwrap();
+        assert_eq!(describe(&deployments, Some("shop")), format!("; restarting db; {BLOCKED} web"));
     }
 
     #[tokio::test]

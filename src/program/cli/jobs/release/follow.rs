@@ -178,6 +178,7 @@ async fn settle(
     context: &Context,
 ) -> Result<ReleaseRow, Failure> {
     let mut follower = follower(id)?;
+    let mut awaited: Vec<WaitTarget> = Vec::new();
     loop {
         let row = read(&mut follower, id, context).await?;
         if deadline.has_passed() || (!row.undoing && row.state != ReleaseState::Deploying) {
@@ -193,6 +194,9 @@ async fn settle(
             if !may_succeed || row.hidden > 0 || !has_removal(&row, &RemovalState::Pending) {
                 return Ok(row);
             }
+            if has_unready_system_job(&row, &awaited) {
+                return Ok(row);
+            }
             // The removals wait for a job that was restarted, or has crashed, since its verdict.
             follower.show(headline(&row));
             let goals = targets(id, unfinished.into_iter());
@@ -201,8 +205,20 @@ async fn settle(
             if !may_succeed {
                 progress::report(&goals, &verdicts, context)?;
             }
+            awaited = goals;
         }
     }
+}
+
+/// Whether a system job is still not up after a wait for its version. Its verdict needs no ready
+/// replica, but the release does, so that another wait would end in the same way.
+pub(super) fn has_unready_system_job(row: &ReleaseRow, awaited: &[WaitTarget]) -> bool {
+    row.jobs.iter().any(|job| {
+        let is_own = |goal: &WaitTarget| {
+            goal.id.name.as_str() == job.job && Some(goal.version) == job.version
+        };
+        job.r#type.as_deref() == Some("system") && !is_up(job) && awaited.iter().any(is_own)
+    })
 }
 
 /// A deferred job is left out, since its version is still the one that is undone.
@@ -280,6 +296,16 @@ pub(super) fn summary(id: &ReleaseId, row: &ReleaseRow) -> String {
     for job in row.jobs.iter().filter(|job| job.deferred) {
         let name = job_name(&row.project, &job.job);
         lines.push(printable(&format!("{name} has not returned to its earlier version")));
+    }
+    if has_removal(row, &RemovalState::Pending) {
+        let waiting = row.jobs.iter().filter(|job| job.state == ReleaseJobState::Deploying);
+        for job in waiting.filter(|job| !job.deferred && !job.message.is_empty()) {
+            lines.push(printable(&format!(
+                "{}: {}",
+                job_name(&row.project, &job.job),
+                job.message
+            )));
+        }
     }
     for removal in &row.removals {
         let name = job_name(&row.project, &removal.job);

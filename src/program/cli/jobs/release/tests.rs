@@ -7,7 +7,7 @@ use axum::{Json, Router};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
-use super::follow::{is_failure, retract, summary};
+use super::follow::{has_unready_system_job, is_failure, retract, summary};
 use super::submit::{Submission, in_dependency_order};
 use super::undo::newest_in_effect;
 use super::*;
@@ -187,4 +187,19 @@ fn a_replaced_job_keeps_its_failure_and_is_not_on_the_old_release() {
     let row = release(&json!({"jobs": job("service")}));
     let text = summary(&ReleaseId { project: "shop".parse().unwrap(), number: 4 }, &row);
     assert!(text.contains("changed since: one"), "{text}");
+}
+
+#[test]
+fn a_system_job_without_a_ready_replica_ends_the_wait_for_removals() {
+    let jobs = json!([{
+        "job": "logs", "type": "system", "after": 2, "version": 2, "state": "deploying",
+        "healthy_new": 0, "healthy_other": 0, "message": "no replica is ready"
+    }]);
+    let removals = json!([{"job": "old", "state": "pending", "message": "waits"}]);
+    let row = release(&json!({"state": "deploying", "jobs": jobs, "removals": removals}));
+    let awaited = |version| [WaitTarget::new("shop/logs".parse().unwrap(), version)];
+    assert!(has_unready_system_job(&row, &awaited(2)));
+    assert!(!has_unready_system_job(&row, &awaited(1)) && !has_unready_system_job(&row, &[]));
+    let text = summary(&ReleaseId { project: "shop".parse().unwrap(), number: 4 }, &row);
+    assert!(text.contains("shop/logs: no replica is ready"), "{text}");
 }
