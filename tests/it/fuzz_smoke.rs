@@ -402,6 +402,16 @@ fn keys_and_responses_of_name_servers() {
 }
 
 #[test]
+fn configs_of_images() {
+    let layer = "0".repeat(64);
+    let config = format!(
+        r#"{{"os":"linux","architecture":"amd64","rootfs":{{"diff_ids":["sha256:{layer}"]}},
+            "config":{{"Volumes":{{"/data":{{}}}},"Healthcheck":{{"Test":["CMD","true"]}}}}}}"#
+    );
+    feed(&[config.into_bytes()], readers::image_config::feed);
+}
+
+#[test]
 fn sessions_of_browsers() {
     let inputs = [
         "a=b; __Host-orch=b3JjaF94; c=d\nAAAAAAAA",

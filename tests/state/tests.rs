@@ -15,6 +15,7 @@ mod expose;
 mod formats;
 mod frameworks;
 pub(crate) mod golden;
+mod images;
 mod job_releases;
 mod marathon;
 mod mesos_masters;
@@ -587,7 +588,7 @@ fn arb_any_command() -> impl Strategy<Value = Command> {
     let part = part.prop_map(|(id, number, bytes)| Command::RequestPart { id, number, bytes });
     let whole = (0..2_u64, 0..3_u32);
     let whole = whole.prop_map(|(id, parts)| Command::WholeRequest { id, parts });
-    prop_oneof![27 => arb_command(), 3 => pools::arb_change(), 2 => placement_rules::arb_change(), 2 => budgets::arb_change(), 3 => networks::arb_change(), 2 => mesos_masters::arb_change(), 5 => frameworks::arb_change(), 8 => topics::arb_change(), 3 => sources::arb_change(), 2 => previews::arb_change(), 3 => checks::arb_change(), 3 => adopt, 2 => part, 1 => whole, 4 => access::arb_change(), 8 => monitoring::arb_change(), 9 => projects::arb_change(), 6 => marathon::arb_change(), 6 => secrets::arb_change(), 6 => job_releases::arb_change()]
+    prop_oneof![27 => arb_command(), 3 => pools::arb_change(), 2 => placement_rules::arb_change(), 2 => budgets::arb_change(), 3 => networks::arb_change(), 2 => mesos_masters::arb_change(), 5 => frameworks::arb_change(), 8 => topics::arb_change(), 3 => sources::arb_change(), 2 => previews::arb_change(), 3 => checks::arb_change(), 3 => adopt, 2 => part, 1 => whole, 4 => access::arb_change(), 8 => monitoring::arb_change(), 9 => projects::arb_change(), 6 => marathon::arb_change(), 6 => secrets::arb_change(), 6 => job_releases::arb_change(), 8 => images::arb_change()]
 }
 
 fn arb_request() -> impl Strategy<Value = Request> {

@@ -71,6 +71,8 @@ pub enum Capability {
     CheckHeaders,
     /// The agent can restore what is readable of a damaged snapshot.
     RestoresDamaged,
+    /// The agent gets pushed images from the servers, and loads them into its engine.
+    LoadsImages,
 }
 
 impl Capability {
@@ -106,7 +108,8 @@ impl Capability {
             | Self::ReplicaAddresses
             | Self::CommandAddresses
             | Self::CheckHeaders
-            | Self::RestoresDamaged => false,
+            | Self::RestoresDamaged
+            | Self::LoadsImages => false,
         }
     }
 

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::job::TaskSpec;
 use super::name::NodeName;
+use super::pushed_image::PushedImage;
 use crate::limits::{IMAGE_VOLUME_BYTES_MAX, IMAGE_VOLUMES_SHOWN_MAX};
 
 /// The identity of an image, independent of its name.
@@ -89,6 +90,10 @@ pub enum ImageChoice {
     Pinned(ImageRef),
     /// The name is resolved at each start.
     Unpinned,
+    /// The agent gets this image from the servers.
+    Pushed(PushedImage),
+    /// The name was pushed, but its image is gone: the task fails.
+    Expired,
 }
 
 /// How a node resolves an image name.
@@ -138,6 +143,9 @@ pub struct ImageUpdate {
     pub pull: bool,
     /// Names with the nodes on which they resolve to another image, and that image.
     pub found: Vec<(String, NodeName, Image)>,
+    /// Names as the tasks spell them, with the pushed images that the version has to run.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub pushed: Vec<(String, PushedImage)>,
 }
 
 /// A name without its tag and digest.

@@ -58,6 +58,7 @@ pub mod privileges;
 pub mod problem;
 pub mod project;
 pub mod proxy;
+pub mod pushed_image;
 pub mod quota;
 pub mod reason;
 pub mod release;

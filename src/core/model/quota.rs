@@ -27,6 +27,8 @@ words! {
         Volumes = "volumes",
         /// Bytes in topics.
         Messages = "messages",
+        /// Bytes of pushed images.
+        Images = "images",
     }
 }
 
@@ -37,6 +39,10 @@ impl Measure {
     /// The measures that nodes provide, and that can be guaranteed.
     pub const NODE_RESOURCES: [Self; 4] = [Self::Cpu, Self::Memory, Self::Disk, Self::Gpu];
 
+    fn concerns_jobs(self) -> bool {
+        !matches!(self, Self::Messages | Self::Images)
+    }
+
     /// The amount of this measure in `resources`, with GPUs rounded up; 0 if it is not a resource
     /// of nodes.
     pub fn of(self, resources: Resources) -> u64 {
@@ -45,7 +51,7 @@ impl Measure {
             Self::Memory => resources.memory,
             Self::Disk => resources.disk,
             Self::Gpu => resources.gpu_devices().into(),
-            Self::Replicas | Self::Jobs | Self::Volumes | Self::Messages => 0,
+            Self::Replicas | Self::Jobs | Self::Volumes | Self::Messages | Self::Images => 0,
         }
     }
 
@@ -55,7 +61,7 @@ impl Measure {
     /// What is wrong, beginning with the measure.
     pub fn read(self, text: &str) -> Result<u64, String> {
         match self {
-            Self::Memory | Self::Disk | Self::Messages => text
+            Self::Memory | Self::Disk | Self::Messages | Self::Images => text
                 .parse()
                 .map(|ByteSize(bytes)| bytes)
                 .map_err(|error| format!("{self}: {error}")),
@@ -102,7 +108,7 @@ impl Measure {
     /// Formats an amount: `0.5`, `8Gi`.
     pub fn format_amount(self, amount: u64) -> String {
         match self {
-            Self::Memory | Self::Disk | Self::Messages if amount > 0 => {
+            Self::Memory | Self::Disk | Self::Messages | Self::Images if amount > 0 => {
                 ByteSize(amount).to_string()
             }
             _ => self.number(amount).to_string(),
@@ -131,7 +137,7 @@ impl Quota {
 
     /// Whether it names a measure that concerns jobs.
     pub fn limits_jobs(&self) -> bool {
-        self.0.keys().any(|measure| *measure != Measure::Messages)
+        self.0.keys().any(|measure| measure.concerns_jobs())
     }
 
     /// Each measure with its amount.
@@ -190,13 +196,13 @@ impl fmt::Display for Quota {
 }
 
 /// Splits `cpu=4,memory=8Gi,gpu=none` into measures and checked amounts as they are written; `none`
-/// alone removes all but `messages`, which always has a limit and is unknown to release 0.2.0.
+/// alone removes all but `messages` and `images`, which older releases don't know.
 ///
 /// # Errors
 /// What is wrong with the text.
 pub fn parse_pairs(text: &str) -> Result<Vec<(Measure, Option<&str>)>, String> {
     if text.trim() == "none" {
-        let all = Measure::ALL.iter().filter(|measure| **measure != Measure::Messages);
+        let all = Measure::ALL.iter().filter(|measure| measure.concerns_jobs());
         return Ok(all.map(|measure| (*measure, None)).collect());
     }
     let mut found: Vec<(Measure, Option<&str>)> = Vec::new();

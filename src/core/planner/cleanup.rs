@@ -1,4 +1,4 @@
-//! Expires ended allocations, finished and purged jobs, old idempotency keys and lost nodes.
+//! Expires ended allocations, finished and purged jobs, old idempotency keys, images and lost nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +14,7 @@ use crate::model::name::{AllocId, JobId, NodeName};
 use crate::model::node::{Node, NodeState};
 use crate::model::project::ProjectState;
 use crate::model::time::{Millis, Timestamp};
-use crate::state::{Command, Job};
+use crate::state::{Command, ImageChange, Job, State};
 
 pub(super) fn plan(pass: &mut Pass<'_>, id: &JobId, job: &Job) {
     if job.spec().kind == JobKind::Workflow {
@@ -140,6 +140,13 @@ pub(super) fn plan_global(pass: &mut Pass<'_>) {
         pass.plan.commands.push(Command::RestoreChunk { offset: 0, bytes: Vec::new() });
     }
     expire_nodes(pass);
+}
+
+/// Expires pushed images. That reads all versions of their projects, so only sweeps do it.
+pub(super) fn expire_images(state: &State, now: Timestamp, commands: &mut Vec<Command>) {
+    for project in state.projects_with_expired_images(now) {
+        commands.push(ImageChange::Expire { project: project.clone() }.into());
+    }
 }
 
 /// Expires lost nodes, since nodes may come and go under new names.

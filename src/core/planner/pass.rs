@@ -201,6 +201,9 @@ pub fn plan_with(
         probation::plan(&mut pass);
         cleanup::plan_global(&mut pass);
     }
+    if scope.all {
+        cleanup::expire_images(state, inputs.now, &mut pass.plan.commands);
+    }
     pass.plan.cluster_replan_at = pass.plan.replan_at;
     if let Some(at) = pass.plan.job_replan_at.iter().map(|(_, at)| *at).min() {
         pass.plan.schedule_replan(at);

@@ -36,6 +36,7 @@ mod offers;
 mod placement;
 mod pools;
 mod property;
+mod pushed_images;
 mod releases;
 mod resources;
 mod scheduling;

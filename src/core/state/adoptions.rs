@@ -61,6 +61,9 @@ impl State {
         if let Some(rule) = spec.placement.require.iter().find(|rule| !rule.holds(node)) {
             return Some(format!("node {name} does not keep the rule {rule}"));
         }
+        if self.image_needs(spec).mismatch(node).is_some() {
+            return Some(format!("node {name} can't run the job's pushed image"));
+        }
         match self.data_node(&spec.id(), spec, *index) {
             Ok(Some(other)) if other != name && self.has(Rule::VolumeRecords) => {
                 return Some(format!("its data is on {other}"));

@@ -98,6 +98,13 @@ impl Command {
             Self::SetNodeCapabilities { .. } => Rule::Capabilities.format(),
             Self::Restore { options, .. } if options.rehearsal => Rule::RestorePauses.format(),
             Self::ResumeRestore => Rule::RestorePauses.format(),
+            Self::ChangeProject {
+                change:
+                    ProjectChange::Create { edit, .. }
+                    | ProjectChange::CreateLike { edit, .. }
+                    | ProjectChange::Set(edit),
+                ..
+            } if edit.needs_format_5() => Rule::PushedImages.format(),
             Self::MarkTime { .. } => Rule::TimeGaps.format(),
             Self::SubmitJob { spec, .. } | Self::AdoptJob { spec, .. } | Self::ResizeJob { spec, .. }
                 if spec.needs_format_5() =>

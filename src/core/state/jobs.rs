@@ -16,7 +16,7 @@ use super::backlog::FollowUp;
 use super::bulk::{AllocAction, JobAction};
 use super::expose::route_count;
 use super::format::Rule;
-use super::images::ImagePins;
+use super::images::{ImagePins, PushedPins};
 use super::incidents::FailureHistory;
 use super::migrations::Withdrawal;
 use super::ownership::SeparationExceptions;
@@ -27,6 +27,7 @@ use crate::model::allocation::{AllocStatus, Allocation, StopReason};
 use crate::model::autoscale::{PIN_DEFAULT, ScalingState};
 use crate::model::configuration::signalled_files;
 use crate::model::deployment::DeploymentId;
+use crate::model::image::ImageUpdate;
 use crate::model::job::{JobKind, JobSpec, UpdateStrategy};
 use crate::model::marathon::{Declaration, LABEL_ID};
 use crate::model::name::{JobId, NodeName};
@@ -351,8 +352,9 @@ impl ApplyContext<'_> {
             return self.store_job(&self.accept(spec, SpecOrigin::New)?, None);
         };
         let spec = Arc::new(JobSpec { image_update: None, ..(**spec).clone() });
-        let change = if update.replace { JobChange::ImageChanged } else { JobChange::Updated };
-        let reply = self.store_job_as(&self.accept(&spec, SpecOrigin::New)?, None, change)?;
+        self.state
+            .check_pushed(&id.project, update.pushed.iter().map(|(name, one)| (name, one)))?;
+        let reply = self.store_job_with(&self.accept(&spec, SpecOrigin::New)?, None, update)?;
         self.update_images(&id, update);
         Ok(reply)
     }
@@ -363,20 +365,21 @@ impl ApplyContext<'_> {
         spec: &Arc<JobSpec>,
         marathon: Option<Arc<Declaration>>,
     ) -> Result<Reply, Rejected> {
-        self.store_job_as(spec, marathon, JobChange::Updated)
+        self.store_job_with(spec, marathon, &ImageUpdate::default())
     }
 
-    fn store_job_as(
+    pub(super) fn store_job_with(
         &mut self,
         spec: &Arc<JobSpec>,
         marathon: Option<Arc<Declaration>>,
-        change: JobChange,
+        update: &ImageUpdate,
     ) -> Result<Reply, Rejected> {
         let id = spec.id();
         let at = self.stamp.at;
         self.check_dependencies(spec)?;
         let spec = self.check_exposed(spec)?;
         let spec = &self.claim_names(spec);
+        let pushed = self.state.pushed_for(spec, update);
         let Some(known) = self.state.jobs.get(&id).cloned() else {
             self.work.add(cost::JOB + work::of(&marathon));
             self.state.ensure_project(&id.project, at);
@@ -419,6 +422,7 @@ impl ApplyContext<'_> {
                 created_at: at,
                 changed_at: at,
             };
+            self.state.pin_pushed(&mut job, pushed);
             let change = JobChange::Created;
             self.emit(Event::JobChanged { job: id.clone(), version: 1, change });
             self.begin_deployment(&id, &mut job, None);
@@ -427,11 +431,12 @@ impl ApplyContext<'_> {
         };
         let version_now = known.current().version;
         let spec = self.state.with_owned_replicas(spec);
+        let change = known.change_with(&spec, update, &pushed);
         if known.active() && *known.spec() == spec && change == JobChange::Updated {
             return Ok(Reply::Job { version: version_now, changed: false });
         }
         let mut job = (*known).clone();
-        self.push_declared(&id, &mut job, (spec, marathon), change, None);
+        self.push_declared(&id, &mut job, (spec, marathon), change, None, Some(pushed));
         Ok(Reply::Job { version: job.current().version, changed: true })
     }
 
@@ -453,10 +458,11 @@ impl ApplyContext<'_> {
                 if change == JobChange::Scaled { known.configured_at } else { version };
             Arc::new(Declaration { version, configured_at, plan: None, ..known.clone() })
         });
-        self.push_declared(id, job, (spec, marathon), change, back);
+        self.push_declared(id, job, (spec, marathon), change, back, None);
     }
 
-    /// Makes a version the current one and starts its deployment.
+    /// Makes a version the current one and starts its deployment. `pushed` defaults to what its
+    /// image names stand for.
     pub(super) fn push_declared(
         &mut self,
         id: &JobId,
@@ -464,8 +470,11 @@ impl ApplyContext<'_> {
         (spec, marathon): (Arc<JobSpec>, Option<Arc<Declaration>>),
         change: JobChange,
         back: Option<Reversion>,
+        pushed: Option<PushedPins>,
     ) {
         let version = job.next_version();
+        let pushed =
+            pushed.unwrap_or_else(|| self.state.pushed_for(&spec, &ImageUpdate::default()));
         // These may bring back a version whose names were released.
         let is_earlier = back.is_some() || !job.active();
         let spec = if is_earlier { self.claim_names(spec) } else { spec };
@@ -495,7 +504,7 @@ impl ApplyContext<'_> {
             Some(back) => job.version(back.to),
             None => newest
                 .find(|known| known.spec.runs_the_same_as(&spec))
-                .filter(|known| self.may_share_pins(id, job, known, change)),
+                .filter(|known| self.may_share_pins(id, job, known, change, &pushed)),
         };
         // Runs from before the last start of a batch job don't count.
         let is_batch = matches!(spec.kind, JobKind::Batch { .. });
@@ -572,6 +581,7 @@ impl ApplyContext<'_> {
             had_completed: false,
             withdrawn: withdrawn.clone(),
         });
+        self.state.pin_pushed(job, pushed);
         job.stopped = false;
         job.purged = false;
         job.outcome = None;
@@ -632,6 +642,7 @@ impl ApplyContext<'_> {
             *replicas = now;
         }
         self.check_dependencies(&spec)?;
+        self.state.check_pushed(&id.project, job.pushed_of(target.version).iter())?;
         self.check_locked_values(&spec)?;
         let spec = self.check_exposed(&self.accept(&Arc::new(spec), SpecOrigin::Stored)?)?;
         let back = Reversion { to: target.version, reverts: None };

@@ -91,6 +91,9 @@ pub use self::event::{
     PlanEvent, PolicyEvent, ProjectEvent, RunEvent,
 };
 pub use self::fields::State;
+pub use self::images::{
+    ImageBlob, ImageChange, ImageName, ProjectImages, PushedImages, StoredImage,
+};
 pub use self::jobs::{Job, JobOutcome, JobVersion};
 pub use self::placement_rules::AvoidedNodes;
 pub use self::query::NodeUse;
@@ -133,6 +136,7 @@ macro_rules! with_tables {
             authors: crate::authors::AuthorTable => Author,
             restore_pause: crate::restore_pause::RestorePauseTable => RestorePause,
             releases: crate::releases::ReleaseTable => Release,
+            pushed_images: crate::images::PushedImages => PushedImage,
         }
     };
 }

@@ -391,13 +391,25 @@ impl ApplyContext<'_> {
             }
             let Ok(mut job) = self.require_job(id) else { continue };
             self.work.add(work::of(saved.spec()));
+            let pushed = saved.pushed_of(saved.current().version);
+            let has_other_images = job.has_other_images(saved.spec(), &pushed);
             let is_same = job.spec() == saved.spec()
+                && !has_other_images
                 && job.outcome == saved.outcome
                 && job.active() == saved.active();
             if job.purged || is_same {
                 continue;
             }
-            self.push_version(id, &mut job, saved.spec().clone(), JobChange::Updated, None);
+            let change =
+                if has_other_images { JobChange::ImageChanged } else { JobChange::Updated };
+            self.push_declared(
+                id,
+                &mut job,
+                (saved.spec().clone(), None),
+                change,
+                None,
+                Some(pushed),
+            );
             job.outcome = saved.outcome;
             job.stopped = saved.stopped;
             self.state.put_job(id.clone(), Arc::new(job));

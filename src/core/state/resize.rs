@@ -43,7 +43,7 @@ impl ApplyContext<'_> {
                 ..known.clone()
             })
         });
-        self.push_declared(&id, &mut job, (spec, marathon), JobChange::Resized, None);
+        self.push_declared(&id, &mut job, (spec, marathon), JobChange::Resized, None, None);
         Ok(Reply::Job { version: job.current().version, changed: true })
     }
 }

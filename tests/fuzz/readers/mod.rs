@@ -12,6 +12,7 @@ pub mod expression;
 pub mod fetched;
 pub mod git;
 pub mod identity;
+pub mod image_config;
 pub mod job_file;
 pub mod journal;
 pub mod log_entry;
@@ -52,6 +53,7 @@ pub const ALL: &[(&str, Reader)] = &[
     ("fetched", fetched::feed),
     ("git", git::feed),
     ("identity", identity::feed),
+    ("image_config", image_config::feed),
     ("job_file", job_file::feed),
     ("journal", journal::feed),
     ("log_entry", log_entry::feed),

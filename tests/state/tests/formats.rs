@@ -177,6 +177,7 @@ pub(super) fn later_commands() -> Vec<Command> {
     [
         others,
         super::volumes::operation_changes(),
+        super::images::examples(),
         super::networks::replica_changes(1, 1, 2),
         super::networks::command_changes(1, 1),
         super::job_releases::examples(),
@@ -285,6 +286,7 @@ fn every_variant_has_a_pinned_example() {
         variants_of::<BackupAction>(),
         variants_of::<ProxyChange>(),
         variants_of::<crate::state::releases::ReleaseChange>(),
+        variants_of::<crate::state::ImageChange>(),
     ];
     let missing: Vec<_> = all.iter().flatten().filter(|name| !found.contains(*name)).collect();
     assert!(
@@ -333,6 +335,7 @@ fn variants_in(command: &Command) -> Vec<String> {
         }
         Command::ChangeBackup(change) => all.push(variant(&change.action)),
         Command::ChangeProxies(change) => all.push(variant(&**change)),
+        Command::Images(change) => all.push(variant(change)),
         Command::ChangeRelease(change) => all.push(variant(&**change)),
         Command::ChangeAccess(change) => all.push(variant(&**change)),
         Command::ChangeCertificates(change) => all.push(variant(&**change)),

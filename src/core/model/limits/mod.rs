@@ -11,6 +11,7 @@
 mod agents;
 mod alerts;
 mod git;
+mod images;
 mod jobs;
 mod mesos;
 mod migration;
@@ -21,6 +22,7 @@ mod topics;
 pub use self::agents::*;
 pub use self::alerts::*;
 pub use self::git::*;
+pub use self::images::*;
 pub use self::jobs::*;
 pub use self::mesos::*;
 pub use self::migration::*;

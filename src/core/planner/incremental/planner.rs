@@ -46,6 +46,8 @@ pub struct Planner {
     scope: PlanScope,
     reserved_nodes: BTreeSet<NodeName>,
     framework_projects: BTreeSet<ProjectName>,
+    /// The next pass for the cluster also expires images.
+    expires_images: bool,
 }
 
 fn is_being_freed(unplaced: &Unplaced) -> bool {
@@ -77,6 +79,7 @@ impl Planner {
     /// Requests a check of everything, for what no event announces.
     pub fn mark_all(&mut self) {
         self.dirty.sweep_at = AT_ONCE;
+        self.expires_images = true;
     }
 
     /// Requests a pass for a job.
@@ -131,6 +134,9 @@ impl Planner {
         self.scope.jobs = selection.jobs;
         let mut plan = plan_with(&mut self.fleet, state, inputs, &self.scope);
         if self.scope.jobs.is_empty() {
+            if std::mem::take(&mut self.expires_images) {
+                crate::cleanup::expire_images(state, now, &mut plan.commands);
+            }
             let has_commands = !plan.commands.is_empty();
             self.dirty.cluster_at = has_commands.then_some(now + CLUSTER_RECHECK_DELAY);
         }

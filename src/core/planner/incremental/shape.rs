@@ -42,6 +42,7 @@ impl ShapeKey {
         let gang = spec.placement.gang.then(|| job.replicas());
         let flags = (spec.restart.until_success, spec.is_from_marathon());
         let mut text = format!("{:?}", (&id.project, spec.priority, &spec.placement, gang, flags));
+        text.push_str(&format!("{:?}", job.image_needs(job.current().version)));
         text.extend(spec.tasks.iter().map(task));
         Self::Shared(xxh3_128(text.as_bytes()))
     }

@@ -454,6 +454,7 @@ impl<'s> PlacementRequest<'s> {
                 step,
                 [size.cpu_milli, size.memory, size.disk, size.gpu_total_milli()],
                 self.is_budgeted(state),
+                xxh3_64(format!("{:?}", self.image_needs(state)).as_bytes()),
             )
         });
         (self.id, self.version, step)

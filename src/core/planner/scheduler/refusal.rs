@@ -16,6 +16,7 @@ use crate::model::name::{GroupName, JobId, NodeName, ProjectName};
 use crate::model::node::{Node, NodeState};
 use crate::model::resources::{ResourceKind, Resources};
 use crate::model::time::Timestamp;
+use crate::state::images::{ImageMismatch, ImageNeeds};
 use crate::state::projects::{NodeExclusion, PlacementBlock};
 use crate::state::volumes::VolumeWait;
 use crate::state::{NodeUse, State};
@@ -47,6 +48,8 @@ pub enum NodeRefusal {
         /// The agent's setting, or a newer agent.
         needs: &'static str,
     },
+    /// A pushed image is for other platforms than the node's.
+    Platform { node: String, image: String },
     /// It has less in total than the job needs.
     TooSmall { resource: ResourceKind },
     /// It has not enough free capacity.
@@ -124,6 +127,7 @@ impl NodeRefusal {
             Self::Runtime { .. } => "runtime",
             Self::VolumeRoot { .. } => "volume_root",
             Self::Option { .. } => "option",
+            Self::Platform { .. } => "platform",
             Self::TooSmall { .. } => "too_small",
             Self::NoCapacity { .. } => "no_room",
             Self::PortTaken { .. } | Self::NoPortFree => "port",
@@ -187,6 +191,7 @@ impl NodeRefusal {
             Self::NotReady { .. }
             | Self::Draining
             | Self::NotEligible
+            | Self::Platform { .. }
             | Self::TooSmall { .. }
             | Self::Reserved { .. }
             | Self::ProjectConstraint { .. }
@@ -228,6 +233,9 @@ impl fmt::Display for NodeRefusal {
                 "volume {path} outside --volume-root; start the agent of a node that has it with this flag"
             ),
             Self::Option { option, needs } => write!(f, "no {option} without {needs}"),
+            Self::Platform { node, image } => {
+                write!(f, "{node}, and the image was pushed for {image}")
+            }
             Self::TooSmall { resource } => write!(f, "too small ({resource})"),
             Self::NoCapacity { resource } => write!(f, "not enough free {resource}"),
             Self::PortTaken { port } => write!(f, "port {port} in use"),
@@ -324,7 +332,20 @@ impl fmt::Display for NodeRefusals {
 
 /// Why an otherwise empty node can't take the job.
 pub fn refusal_when_empty(state: &State, spec: &JobSpec, node: &Node) -> Option<NodeRefusal> {
-    project_refusal(state, spec, node).or_else(|| refusal_of_job(spec, node))
+    project_refusal(state, spec, node)
+        .or_else(|| refusal_of_job(spec, node))
+        .or_else(|| image_refusal(&state.image_needs(spec), node))
+}
+
+fn image_refusal(needs: &ImageNeeds, node: &Node) -> Option<NodeRefusal> {
+    Some(match needs.mismatch(node)? {
+        ImageMismatch::OldAgent => {
+            NodeRefusal::Option { option: "pushed images", needs: "a newer agent" }
+        }
+        ImageMismatch::Platform { node, image } => {
+            NodeRefusal::Platform { node, image: image.join(" and ") }
+        }
+    })
 }
 
 fn project_refusal(state: &State, spec: &JobSpec, node: &Node) -> Option<NodeRefusal> {
@@ -410,6 +431,7 @@ pub(super) fn kind_refusal(
     status_refusal(node)
         .or_else(|| project_refusal(state, request.spec, node))
         .or_else(|| requirement_refusal(request.spec, node))
+        .or_else(|| image_refusal(&request.image_needs(state), node))
         .or_else(|| network_fault_refusal(request.spec, node))
 }
 

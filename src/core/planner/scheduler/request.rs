@@ -3,8 +3,10 @@
 use crate::model::allocation::{AllocStatus, Allocation, Desired, Move};
 use crate::model::job::JobSpec;
 use crate::model::name::{GroupName, JobId, NodeName, ProjectName};
+use crate::model::run::RunId;
 use crate::model::time::Timestamp;
 use crate::state::State;
+use crate::state::images::ImageNeeds;
 use crate::state::volumes::VolumeWait;
 
 /// A replica to place.
@@ -31,9 +33,9 @@ pub(crate) struct PlacementRequest<'s> {
     pub(crate) step: Option<(u16, u32)>,
 }
 
-/// Job, version, and step with its resources and whether it has a budget: replicas with the same
-/// key fit on the same nodes.
-pub(crate) type EquivalenceKey<'s> = (&'s JobId, u64, Option<(u16, [u64; 4], bool)>);
+/// Job, version, and step with its resources, whether it has a budget, and a hash of what its
+/// images need: replicas with the same key fit on the same nodes.
+pub(crate) type EquivalenceKey<'s> = (&'s JobId, u64, Option<(u16, [u64; 4], bool, u64)>);
 
 /// Nodes that were asked to fetch the images of a replica.
 #[derive(Debug, Clone, Copy, Default)]
@@ -86,6 +88,21 @@ impl<'s> PlacementRequest<'s> {
             last.node == *node
                 && (last.status == AllocStatus::Failed || self.previous_move().is_some())
         })
+    }
+
+    /// What a node needs for its pushed images.
+    pub(super) fn image_needs(&self, state: &State) -> ImageNeeds {
+        let Some((step, _)) = self.step else {
+            return match state.job(self.id) {
+                Some(job) => job.image_needs(self.version),
+                None => state.image_needs(self.spec),
+            };
+        };
+        let run = state.runs().get(&RunId { job: self.id.clone(), number: self.index });
+        match run.and_then(|run| run.steps.get(usize::from(step))) {
+            Some(known) => state.step_image_needs(&known.images, self.spec),
+            None => state.image_needs(self.spec),
+        }
     }
 
     /// Its job's group.

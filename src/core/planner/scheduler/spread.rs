@@ -14,6 +14,7 @@ use crate::model::node::Node;
 use crate::model::placement::AvoidRule;
 use crate::model::resources::Resources;
 use crate::state::State;
+use crate::state::images::ImageNeeds;
 use crate::state::query::prefetch;
 
 /// The distribution of a job's replicas. For spreading, those that are being stopped don't count.
@@ -37,7 +38,7 @@ pub(super) struct ReplicaSpread<'s> {
     /// Where its group runs.
     pub(super) group_node: Option<NodeName>,
     /// While the group runs nowhere: all of its jobs, which have to fit on the same node.
-    group: Vec<Arc<JobSpec>>,
+    group: Vec<(Arc<JobSpec>, ImageNeeds)>,
 }
 
 /// The number of replicas for each value of a subject.
@@ -119,7 +120,9 @@ impl<'s> ReplicaSpread<'s> {
             spec,
             size: spec.reserved(),
             homed: homed.collect(),
-            group: group.map(|(_, job)| job.spec().clone()).collect(),
+            group: group
+                .map(|(_, job)| (job.spec().clone(), job.image_needs(job.current().version)))
+                .collect(),
             group_node,
             avoided: avoided.collect(),
             with: placement
@@ -256,7 +259,7 @@ impl<'s> ReplicaSpread<'s> {
 
     /// Whether the whole group fits on a node.
     pub(super) fn fits_together(&self, node: &Node, free: Resources) -> bool {
-        let all = self.group.iter().fold(Resources::default(), |sum, spec| {
+        let all = self.group.iter().fold(Resources::default(), |sum, (spec, _)| {
             let replicas = match spec.kind {
                 JobKind::Service { replicas } => replicas,
                 JobKind::Batch { parallelism, .. } => parallelism,
@@ -265,7 +268,9 @@ impl<'s> ReplicaSpread<'s> {
             sum.plus(spec.reserved().times(replicas))
         });
         free.lacks(all).is_none()
-            && self.group.iter().all(|spec| refusal_of_job(spec, node).is_none())
+            && self.group.iter().all(|(spec, images)| {
+                refusal_of_job(spec, node).is_none() && images.mismatch(node).is_none()
+            })
     }
 
     pub(super) fn count_on(&self, at: NodeIndex) -> u32 {

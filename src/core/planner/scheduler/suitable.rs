@@ -9,6 +9,7 @@ use super::{NodeRefusals, PlacementRequest, refusal, score};
 use crate::model::health::HealthCheck;
 use crate::model::job::{JobSpec, TaskSpec};
 use crate::state::State;
+use crate::state::images::ImageNeeds;
 
 /// Maximum number of kinds of jobs whose nodes are kept. Internal.
 const KINDS_MAX: usize = 64;
@@ -22,6 +23,7 @@ struct JobRequirements {
     spec: Box<JobSpec>,
     is_step: bool,
     is_budgeted: bool,
+    images: ImageNeeds,
 }
 
 /// The nodes for the jobs of one kind.
@@ -57,6 +59,7 @@ impl SuitableCache {
                 spec: Box::new(request.spec.clone()),
                 is_step: request.step.is_some(),
                 is_budgeted: request.is_budgeted(state),
+                images: request.image_needs(state),
             };
             (kind, Arc::new(SuitableNodes::new(state, nodes, request)))
         });
@@ -130,6 +133,7 @@ impl JobRequirements {
             && one.tasks.len() == other.tasks.len()
             && one.tasks.iter().zip(&other.tasks).all(is_same)
             && self.is_budgeted == request.is_budgeted(state)
+            && self.images == request.image_needs(state)
             && (one.project == other.project || (goes_anywhere(one) && goes_anywhere(other)))
     }
 }

@@ -192,6 +192,9 @@ impl ApplyContext<'_> {
         if home.is_none() && group.is_some_and(|node| *node != row.node) {
             return None;
         }
+        if job.image_needs(row.version).mismatch(node).is_some() {
+            return None;
+        }
         let reservation = self.state.fits_on(node, spec, &row)?;
         let previous = row.previous.and_then(|id| self.state.allocs.get(&id)).cloned();
         let at = self.stamp.at;

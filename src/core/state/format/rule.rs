@@ -394,5 +394,8 @@ rules! {
         Migrations,
         /// Replacing a failed allocation with another version does not count as a restart.
         RestartsOfOneVersion,
+        /// The state stores pushed images, which versions and steps pin, and projects have a quota
+        /// for them.
+        PushedImages,
     }
 }

@@ -42,6 +42,12 @@ impl State {
         }
         let choice = |task: &TaskSpec| {
             let image = task.image()?;
+            if let Some(pushed) = pins.get(image.0).and_then(|pin| pin.pushed()) {
+                let exists = self.pushed_images.has(&spec.project, pushed);
+                let choice =
+                    if exists { ImageChoice::Pushed(pushed.clone()) } else { ImageChoice::Expired };
+                return Some((task.name.clone(), choice));
+            }
             let previous = job.and_then(|job| job.last_pin(image.0));
             Some((task.name.clone(), pins.choice(image, node, previous)))
         };
@@ -78,6 +84,9 @@ impl ApplyContext<'_> {
             else {
                 continue;
             };
+            if matches!(choice, ImageChoice::Pushed(_) | ImageChoice::Expired) {
+                continue;
+            }
             let mut pinned = pins.get(name).and_then(|pin| pin.for_node(&alloc.node));
             // Of a name that is resolved at each start, a revert needs the last image that worked.
             let replaces = *choice == ImageChoice::Unpinned && alloc.ready && !pins.reverted;

@@ -9,10 +9,18 @@
 //! chooses, so that all containers of a version run the same image.
 //!
 //! Start at `pins` for the table, `allocations` for reports, `versions` for what a new version
-//! keeps.
+//! keeps. Images that users push to the cluster are pinned without an agent: `table` and `change`
+//! have their rows and commands, `pushed` their pins, and `usage` what keeps them from expiring.
 
 mod allocations;
+mod change;
 mod pins;
+mod pushed;
+mod table;
+mod usage;
 mod versions;
 
+pub use change::ImageChange;
 pub use pins::{ImagePin, ImagePins};
+pub use pushed::{ImageMismatch, ImageNeeds, PushedPins};
+pub use table::{ImageBlob, ImageName, ProjectImages, PushedImages, StoredImage};

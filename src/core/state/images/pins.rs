@@ -4,8 +4,9 @@ use imbl::{OrdMap, Vector};
 use serde::{Deserialize, Serialize};
 
 use crate::model::image::{Image, ImageChoice, ImageConfig, ImageRef, ResolveOptions};
-use crate::model::job::PullPolicy;
+use crate::model::job::{JobSpec, PullPolicy, TaskSpec};
 use crate::model::name::NodeName;
+use crate::model::pushed_image::PushedImage;
 
 /// The number of newest IDs that are searched for a node's image before its ID is added.
 const IDS_COMPARED: usize = 16;
@@ -23,9 +24,17 @@ pub struct ImagePin {
     nodes: OrdMap<NodeName, usize>,
     /// The configuration of the last image.
     pub config: ImageConfig,
+    /// The pushed image, for all nodes; empty if the name had expired.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pushed: Option<PushedImage>,
 }
 
 impl ImagePin {
+    /// The pushed image, if the name stands for one; empty if it had expired.
+    pub fn pushed(&self) -> Option<&PushedImage> {
+        self.pushed.as_ref()
+    }
+
     /// The image for a node; none if that has to resolve the name itself.
     pub fn for_node(&self, node: &NodeName) -> Option<ImageRef> {
         match self.nodes.get(node).and_then(|index| self.ids.get(*index)) {
@@ -84,9 +93,32 @@ impl ImagePins {
         self.names.values()
     }
 
+    /// The names that are pinned to pushed images.
+    pub fn pushed(&self) -> impl Iterator<Item = (&str, &PushedImage)> {
+        self.names.iter().filter_map(|(name, pin)| Some((name.as_str(), pin.pushed()?)))
+    }
+
+    /// Pins a pushed image, unless the name has a pin.
+    pub(super) fn add_pushed(&mut self, name: String, image: PushedImage, config: ImageConfig) {
+        let pin = ImagePin { config, pushed: Some(image), ..ImagePin::default() };
+        self.names.entry(name).or_insert(pin);
+    }
+
+    /// Removes the pushed images whose names the tasks no longer have.
+    pub(super) fn remove_unused_pushed(&mut self, spec: &JobSpec) {
+        for (name, _) in self.clone().pushed() {
+            if spec.tasks.iter().filter_map(TaskSpec::image).all(|(own, _)| own != name) {
+                self.names.remove(name);
+            }
+        }
+    }
+
     /// Pins an image: for all nodes if it has a digest, otherwise for this one.
     pub(super) fn set(&mut self, name: &str, node: &NodeName, image: &Image) {
         let pin = self.names.entry(name.to_owned()).or_default();
+        if pin.pushed.is_some() {
+            return;
+        }
         pin.config = image.config.clone();
         if image.reference.digest.is_some() {
             pin.shared = Some((image.reference.clone(), node.clone()));

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use super::{ImagePin, ImagePins};
+use super::{ImagePin, ImagePins, PushedPins};
 use crate::model::image::ImageUpdate;
+use crate::model::job::JobSpec;
 use crate::model::name::JobId;
 use crate::state::{ApplyContext, Job, JobChange, JobVersion, cost};
 
@@ -21,6 +22,22 @@ impl Job {
     /// The pin of a name in the newest version that has one.
     pub fn last_pin(&self, name: &str) -> Option<&ImagePin> {
         self.versions.iter().rev().find_map(|known| self.images.get(&known.runs_as)?.get(name))
+    }
+
+    /// What a submission is for an existing job. One without an update, such as that of a step which
+    /// scales the job, leaves the images of running replicas as they are.
+    pub(crate) fn change_with(
+        &self,
+        spec: &JobSpec,
+        update: &ImageUpdate,
+        pushed: &PushedPins,
+    ) -> JobChange {
+        let takes_images = !self.active() || *update != ImageUpdate::default();
+        if update.replace || (takes_images && self.has_other_images(spec, pushed)) {
+            JobChange::ImageChanged
+        } else {
+            JobChange::Updated
+        }
     }
 
     /// Gives the next version the images of `back`. A version that orch creates by itself, or
@@ -59,7 +76,11 @@ impl ApplyContext<'_> {
         job: &Job,
         earlier: &JobVersion,
         change: JobChange,
+        pushed: &PushedPins,
     ) -> bool {
+        if !job.runs_current(earlier.version) && job.pushed_of(earlier.version) != *pushed {
+            return false;
+        }
         if job.runs_current(earlier.version) || !job.images.contains_key(&earlier.runs_as) {
             return true;
         }

@@ -142,7 +142,14 @@ impl ApplyContext<'_> {
             let until = Some(self.stamp.at + PIN_DEFAULT);
             job.scaling = Some(self.record_scaling(&write.job, decision, until));
         }
-        self.push_declared(&write.job, &mut job, (spec, Some(declaration.clone())), *change, None);
+        self.push_declared(
+            &write.job,
+            &mut job,
+            (spec, Some(declaration.clone())),
+            *change,
+            None,
+            None,
+        );
         Ok(())
     }
 

@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use super::SpecOrigin;
+use crate::model::image::ImageUpdate;
 use crate::model::name::ProjectName;
 use crate::model::project::{Project, ProjectSettings, ProjectState};
 use crate::model::variable::Layer;
@@ -136,7 +137,9 @@ impl ApplyContext<'_> {
             self.keep_auth_jobs(id, job, saved_format);
             if job.active() {
                 let spec = self.accept(job.spec(), SpecOrigin::Stored)?;
-                self.store_job(&spec, job.current().marathon.clone())?;
+                let pushed = job.pushed_of(job.current().version).into_iter().collect();
+                let update = ImageUpdate { pushed, ..ImageUpdate::default() };
+                self.store_job_with(&spec, job.current().marathon.clone(), &update)?;
                 self.restore_start(id, job);
             }
         }

@@ -166,6 +166,7 @@ impl State {
     pub fn reserved_by(&self, name: &ProjectName, measure: Measure) -> u64 {
         match measure {
             Measure::Jobs => self.counted_specs(name).count() as u64,
+            Measure::Images => self.pushed_images.project(name).map_or(0, |own| own.bytes()),
             Measure::Messages => self.topics().used_by(name),
             Measure::Volumes => {
                 let volumes = self.counted_specs(name).flat_map(JobSpec::named_volumes);

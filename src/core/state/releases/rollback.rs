@@ -22,6 +22,7 @@ impl Job {
             && later.all(|known| known.change != JobChange::Configured)
             && self.has_resolved_images()
             && images(current).is_subset(&images(earlier))
+            && self.pushed_of(current.version) == self.pushed_of(earlier.version)
     }
 
     /// Whether the images of the current version are known. One without a digest is resolved on each

@@ -306,6 +306,7 @@ impl ApplyContext<'_> {
         let job = self.require_job(id)?;
         let spec = with_scaled_replicas(&job, to, earlier);
         self.state.secrets.check(&spec)?;
+        self.state.check_pushed(&id.project, job.pushed_of(to).iter())?;
         self.check_dependencies(&spec)?;
         self.check_locked_values(&spec)?;
         self.check_exposed(&self.accept(&spec, SpecOrigin::Stored)?)

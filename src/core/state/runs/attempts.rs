@@ -14,6 +14,7 @@ use crate::model::allocation::{
     AllocStatus, Allocation, Desired, Grant, Health, StopReason, TaskState,
 };
 use crate::model::expression::{LongNumbers, Value};
+use crate::model::image::ImageUpdate;
 use crate::model::job::JobSpec;
 use crate::model::name::{AllocId, JobId};
 use crate::model::policy::{PolicyCheck, images};
@@ -114,6 +115,17 @@ impl ApplyContext<'_> {
                 return None;
             }
         };
+        let pushed = self.state.pushed_for(&spec, &ImageUpdate::default());
+        if !pushed.is_empty() {
+            let pins = &mut Arc::make_mut(&mut run.steps[usize::from(step)]).images;
+            self.state.add_pushed(pins, &row.job.project, pushed);
+        }
+        let pins = &run.steps[usize::from(step)].images;
+        if self.state.step_image_needs(pins, &spec).mismatch(&node).is_some() {
+            // The planner learns the names with expressions from the pins.
+            self.store_run(run);
+            return None;
+        }
         let spec = super::resources::resized(spec, sized.as_deref());
         let spec = run.with_time_variables(spec, task.cache.is_some());
         // The cells of a step often run the same.

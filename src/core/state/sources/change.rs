@@ -8,6 +8,7 @@ use crate::format::Rule;
 use crate::limits::{MESSAGE_BYTES_MAX, PROJECT_SOURCES_MAX, SOURCE_HISTORY_KEPT, SOURCES_MAX};
 use crate::model::access::Role;
 use crate::model::job::JobSpec;
+use crate::model::quota::Measure;
 use crate::model::role::{RoleBinding, Subject};
 use crate::model::source::{
     SourceCommit, SourceEvent, SourceId, SourceReport, SourceSpec, SourceSuspension, SyncRequest,
@@ -29,6 +30,14 @@ impl Change for SourceChange {
             _ => false,
         };
         let rule = match &self.action {
+            SourceAction::Put(spec)
+                if spec
+                    .previews
+                    .as_ref()
+                    .is_some_and(|own| own.max.get(Measure::Images).is_some()) =>
+            {
+                Rule::PushedImages
+            }
             SourceAction::Put(spec) if spec.needs_format_4() => Rule::SourceOptions,
             SourceAction::Rollback { prune: true, .. } => Rule::JobReleases,
             SourceAction::Step(_, SyncStep::Wait(_)) => Rule::WaitingSyncs,

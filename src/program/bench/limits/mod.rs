@@ -10,6 +10,7 @@ mod configuration;
 mod entries;
 mod error;
 mod frameworks;
+mod images;
 mod jobs;
 mod others;
 mod releases;
@@ -52,6 +53,7 @@ fn cases() -> impl Iterator<Item = &'static Case> {
     [
         jobs::CASES,
         releases::CASES,
+        images::CASES,
         runs::CASES,
         configuration::CASES,
         alerts::CASES,

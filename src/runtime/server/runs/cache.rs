@@ -21,6 +21,7 @@ use crate::model::capability::Capability;
 use crate::model::image::{ImageLookup, ImageQuery, ImageRef, ResolveOptions};
 use crate::model::job::{JobSpec, PullPolicy, TaskRuntime, TaskSpec};
 use crate::model::name::{AllocId, NodeName, ProjectName};
+use crate::model::pushed_image::BlobDigest;
 use crate::model::run::RunId;
 use crate::model::workflow::CacheMiss;
 use crate::observe::metrics::Metrics;
@@ -160,6 +161,13 @@ impl CacheLookups {
             // The key has the digest.
             if name.contains('@') {
                 continue;
+            }
+            if let Some(pushed) = state.pushed_images().named(&spec.project, name) {
+                let config = ran.and_then(|ran| ran.id.parse::<BlobDigest>().ok());
+                if config.is_some_and(|config| pushed.contains(&config)) {
+                    continue;
+                }
+                return Some(CacheMiss::ImageChanged(result.run.clone()));
             }
             let key = (index, name.to_owned());
             let resolved = match images.remove(&key) {

@@ -226,7 +226,8 @@ fn services(log: &mut Log) {
     let deployment = DeploymentId(1);
     log.apply(Command::FailDeployment { deployment, reason: reason.clone(), revert: false });
     let found = vec![("a:1".into(), parsed("n1"), Image::default())];
-    let image_update = Some(ImageUpdate { replace: true, pull: true, found }.into());
+    let image_update =
+        Some(ImageUpdate { replace: true, pull: true, found, pushed: Vec::new() }.into());
     let mut spec =
         JobSpec { adopts_existing: true, image_update, ..(*web_of("pinned", 1)).clone() };
     spec.tasks[0].resources.cpu_reserved = Some(0);

@@ -1,0 +1,171 @@
+//! Pins pushed images, and says which nodes can run them.
+//!
+//! A version pins a pushed name when it is created, and a step at its first placement. No node is
+//! asked, and a node's own image of that name is ignored.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::ImagePins;
+use crate::model::capability::Capability;
+use crate::model::image::{ImageUpdate, names_registry};
+use crate::model::job::{JobSpec, TaskSpec};
+use crate::model::name::ProjectName;
+use crate::model::node::Node;
+use crate::model::pushed_image::{PushedImage, platform_of_arch};
+use crate::state::format::Rule;
+use crate::state::{Job, Rejected, RejectedCode, State};
+
+/// Pushed images by the name that a task has for them.
+pub type PushedPins = BTreeMap<String, PushedImage>;
+
+/// What a node needs to run the pushed images of a replica or step.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ImageNeeds {
+    /// Whether there is a pushed image at all.
+    loads: bool,
+    /// The platforms of each image that has not expired.
+    platforms: BTreeSet<Vec<String>>,
+}
+
+/// Why a node can't run a pushed image.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ImageMismatch {
+    /// Its agent can't load images.
+    OldAgent,
+    /// The image was only pushed for other platforms than the node's.
+    Platform { node: String, image: Vec<String> },
+}
+
+impl ImageNeeds {
+    pub(crate) fn of<'i>(images: impl IntoIterator<Item = &'i PushedImage>) -> Self {
+        let mut needs = Self::default();
+        for image in images {
+            needs.loads = true;
+            if !image.0.is_empty() {
+                needs.platforms.insert(image.0.keys().cloned().collect());
+            }
+        }
+        needs
+    }
+
+    pub fn mismatch(&self, node: &Node) -> Option<ImageMismatch> {
+        if !self.loads {
+            return None;
+        }
+        if !node.can(Capability::LoadsImages) {
+            return Some(ImageMismatch::OldAgent);
+        }
+        // The nodes that a pool has yet to create have no facts.
+        let own = platform_of_arch(node.attributes.get("arch")?);
+        let image = self.platforms.iter().find(|platforms| !platforms.contains(&own))?;
+        Some(ImageMismatch::Platform { node: own, image: image.clone() })
+    }
+}
+
+impl Job {
+    /// The pushed images of a version.
+    pub fn pushed_of(&self, version: u64) -> PushedPins {
+        let pins = self.pins_of(version).into_iter().flat_map(ImagePins::pushed);
+        pins.map(|(name, image)| (name.to_owned(), image.clone())).collect()
+    }
+
+    /// Whether a name that both have stands for another image than in the current version.
+    pub(crate) fn has_other_images(&self, spec: &JobSpec, pushed: &PushedPins) -> bool {
+        let before = self.pushed_of(self.current().version);
+        let has = |spec: &JobSpec, name: &str| {
+            spec.tasks.iter().filter_map(TaskSpec::image).any(|(own, _)| own == name)
+        };
+        before.keys().chain(pushed.keys()).any(|name| {
+            before.get(name) != pushed.get(name) && has(spec, name) && has(self.spec(), name)
+        })
+    }
+
+    /// What a node needs for the allocations of a version.
+    pub fn image_needs(&self, version: u64) -> ImageNeeds {
+        let pins = self.pins_of(version).into_iter().flat_map(ImagePins::pushed);
+        ImageNeeds::of(pins.map(|(_, image)| image))
+    }
+}
+
+impl State {
+    /// The pushed images that a new version of these tasks would pin.
+    pub fn pushed_for(&self, spec: &JobSpec, update: &ImageUpdate) -> PushedPins {
+        let pin = |(name, _): (&str, _)| {
+            let exact = update.pushed.iter().find(|(own, _)| own == name);
+            let image = match exact {
+                Some((_, image)) => image,
+                None if update.pull && names_registry(name) => return None,
+                None => self.pushed_images.named(&spec.project, name)?,
+            };
+            Some((name.to_owned(), image.clone()))
+        };
+        spec.tasks.iter().filter_map(TaskSpec::image).filter_map(pin).collect()
+    }
+
+    /// Pins those of the names that have no pin yet.
+    pub(crate) fn add_pushed(
+        &self,
+        pins: &mut ImagePins,
+        project: &ProjectName,
+        pushed: PushedPins,
+    ) {
+        let own = self.pushed_images.project(project);
+        for (name, image) in pushed {
+            let first = image.0.values().find_map(|config| own?.images.get(config));
+            let declared = first.map(|one| one.manifest.declared.clone()).unwrap_or_default();
+            pins.add_pushed(name, image, declared);
+        }
+    }
+
+    /// The same for the version that a job has just got.
+    pub(crate) fn pin_pushed(&self, job: &mut Job, pushed: PushedPins) {
+        let current = job.current();
+        let runs_as = current.runs_as;
+        if runs_as != current.version {
+            return;
+        }
+        let spec = current.spec.clone();
+        if let Some(inherited) = job.images.get_mut(&runs_as) {
+            inherited.remove_unused_pushed(&spec);
+        }
+        if !pushed.is_empty() {
+            self.add_pushed(job.images.entry(runs_as).or_default(), &spec.project, pushed);
+        }
+    }
+
+    /// Refuses images that the project does not have.
+    pub(crate) fn check_pushed<'i>(
+        &self,
+        project: &ProjectName,
+        mut images: impl Iterator<Item = (&'i String, &'i PushedImage)>,
+    ) -> Result<(), Rejected> {
+        match images.find(|(_, image)| !self.pushed_images.has(project, image)) {
+            Some((name, _)) => Err(Rejected::new(
+                RejectedCode::Conflict,
+                format!("image {name} has expired or was removed; push it again"),
+            )),
+            None => Ok(()),
+        }
+    }
+
+    /// What a node needs for an attempt at a step that has these pins so far.
+    pub fn step_image_needs(&self, pins: &ImagePins, spec: &JobSpec) -> ImageNeeds {
+        let names = spec.tasks.iter().filter_map(TaskSpec::image).map(|(name, _)| name);
+        let open = names.filter(|name| pins.get(name).is_none());
+        let named = open.filter_map(|name| self.pushed_images.named(&spec.project, name));
+        ImageNeeds::of(pins.pushed().map(|(_, image)| image).chain(named))
+    }
+
+    /// What a node needs for a specification: by the pins of the newest version that has it, or
+    /// else by its names.
+    pub fn image_needs(&self, spec: &JobSpec) -> ImageNeeds {
+        if !self.has(Rule::PushedImages) {
+            return ImageNeeds::default();
+        }
+        let of_version = self.job(&spec.id()).and_then(|job| {
+            let known = job.versions.iter().rfind(|known| std::ptr::eq(&*known.spec, spec))?;
+            Some(job.image_needs(known.version))
+        });
+        of_version.unwrap_or_else(|| self.step_image_needs(&ImagePins::default(), spec))
+    }
+}
