@@ -78,6 +78,7 @@ async fn measure(rules: u32, dir: &Path) -> Result<Vec<FigureRow>, ServerError> 
         consensus: consensus.clone(),
         metrics,
         annotations: Default::default(),
+        files: None,
     });
     let builtin = cpu_percent().await;
     let file = read_rule_file(&rule_file(rules), Format::Yaml, (None, "bench".to_owned()));

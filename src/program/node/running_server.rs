@@ -210,7 +210,7 @@ impl Server {
         let files = startup.start_artifacts_and_backups(&mut routes);
         let (store, history) = startup.start_measurements(&gauges, &mut routes).await;
         let tracer = startup.start_tracer();
-        startup.start_alerts(&history, annotations);
+        startup.start_alerts(&history, annotations, &files);
         let trust_ended = startup.start_trust();
         startup.start_zookeeper_endpoint(&gauges, &mut routes)?;
         let proxies = startup.start_proxy_service(&mut routes);
@@ -401,7 +401,12 @@ impl ServerStartup<'_> {
         Some(server::Tracer::start(config, &self.consensus, &self.metrics, &self.supervisor))
     }
 
-    fn start_alerts(&self, history: &server::MetricsStore, annotations: LatestAnnotations) {
+    fn start_alerts(
+        &self,
+        history: &server::MetricsStore,
+        annotations: LatestAnnotations,
+        files: &server::ArtifactStore,
+    ) {
         self.supervisor.spawn(server::AnomalyController {
             consensus: self.consensus.clone(),
             history: history.clone(),
@@ -410,6 +415,7 @@ impl ServerStartup<'_> {
             consensus: self.consensus.clone(),
             metrics: history.clone(),
             annotations,
+            files: Some(files.clone()),
         });
     }
 

@@ -63,6 +63,7 @@ const METHODS: &[(&str, AllowedCallers)] = &[
     ("/orch.v1.Proxies/AccessLog", AllowedCallers::Only(MemberRole::Proxy)),
     ("/orch.v1.Files/Keep", AllowedCallers::Only(MemberRole::Agent)),
     ("/orch.v1.Files/Fetch", AllowedCallers::Only(MemberRole::Agent)),
+    ("/orch.v1.Files/FetchBlob", AllowedCallers::Only(MemberRole::Agent)),
     ("/orch.v1.FileCopies/Locate", AllowedCallers::Only(MemberRole::Server)),
     ("/orch.v1.FileCopies/List", AllowedCallers::Only(MemberRole::Server)),
     ("/orch.v1.FileCopies/Read", AllowedCallers::Only(MemberRole::Server)),

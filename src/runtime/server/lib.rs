@@ -56,7 +56,9 @@ pub use self::agents::service::AgentService;
 pub use self::agents::sessions::{SessionChannels, SessionError};
 pub use self::agents::usage::{AgentUsage, NodeInfo};
 pub use self::anomalies::AnomalyController;
-pub use self::artifacts::{ArtifactError, ArtifactReader, ArtifactStore, Download};
+pub use self::artifacts::{
+    ArtifactError, ArtifactReader, ArtifactStore, BlobError, Download, ImageCopies,
+};
 pub use self::autoscale::Autoscaler;
 pub use self::checks::CheckController;
 pub use self::endpoints::service::EndpointService;

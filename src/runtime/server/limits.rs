@@ -107,6 +107,12 @@ pub const ARTIFACT_LIST_BYTES_MAX: usize = 2 << 20;
 pub const IMAGE_QUERY_NODES_MAX: usize = 32;
 /// How long it waits for all their answers, in milliseconds.
 pub const IMAGE_QUERY_TIMEOUT_MS: u64 = 12_000;
+/// Layers that one server receives from one project at the same time; others wait.
+pub const IMAGE_UPLOADS_MAX: usize = 8;
+/// Layers that one server sends to nodes at the same time; others wait.
+pub const IMAGE_DOWNLOADS_MAX: usize = 8;
+/// Free bytes of a server's disk that images, artifacts and checkpoints leave to the log.
+pub const DISK_RESERVE_BYTES: u64 = 2 << 30;
 
 // --- Cluster networks ---
 

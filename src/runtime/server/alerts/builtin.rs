@@ -11,6 +11,7 @@ mod cluster;
 mod condition;
 mod dropped_volumes;
 mod evaluator;
+mod images;
 mod jobs;
 mod measured;
 mod outdated_values;
@@ -59,6 +60,8 @@ enum RemoteCheck {
     Disks,
     Certificates,
     Proxies,
+    LostImages,
+    ImageCopies,
 }
 
 const fn warning(
@@ -140,6 +143,18 @@ pub const RULES: &[BuiltinRule] = {
             State(returned_copies::unchosen),
             "a copy of a volume is back after its jobs have continued without it, or a forgotten move \
              may have left it outdated",
+        ),
+        page(
+            "ImageLost",
+            0,
+            Remote(RemoteCheck::LostImages),
+            "no server has a pushed image that is in use, or the newest of its name",
+        ),
+        warning(
+            "ImageCopiesMissing",
+            120,
+            Remote(RemoteCheck::ImageCopies),
+            "a pushed image has fewer copies than it should",
         ),
         warning("BackupFailed", 0, State(backups::failed), "the last run of a backup has failed"),
         warning(

@@ -12,6 +12,7 @@ use super::builtin::{BuiltinEvaluator, BuiltinRule, Condition, RULES};
 use super::error::RuleError;
 use super::groups::run_files;
 use super::transition::{Transitions, while_true};
+use crate::artifacts::ArtifactStore;
 use crate::consensus::Consensus;
 use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope};
 use crate::limits::{BUILTIN_ALERTS_MAX, MESSAGE_BYTES_MAX};
@@ -34,6 +35,8 @@ pub struct AlertController {
     pub consensus: Consensus,
     pub metrics: MetricsStore,
     pub annotations: LatestAnnotations,
+    /// Without it, pushed images raise no alerts.
+    pub files: Option<ArtifactStore>,
 }
 
 impl Controller for AlertController {
@@ -80,8 +83,11 @@ impl AlertController {
     }
 
     async fn run_builtin(&self, rule: &BuiltinRule, term: u64) {
-        let mut evaluator =
-            BuiltinEvaluator::new(self.consensus.clone(), Some(self.metrics.clone()));
+        let mut evaluator = BuiltinEvaluator::new(
+            self.consensus.clone(),
+            Some(self.metrics.clone()),
+            self.files.clone(),
+        );
         let id = builtin_id(rule.name);
         loop {
             sleep(BUILTIN_INTERVAL).await;

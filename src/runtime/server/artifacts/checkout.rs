@@ -15,7 +15,7 @@ use tonic::{Code, Status};
 
 use super::ArtifactStore;
 use super::peers::PeerClient;
-use super::store::{CHECKOUT, FileId, PartialFile, disk_error};
+use super::store::{CHECKOUT, FileId, PartialFile, StepFile, disk_error};
 use super::transfer::{ChunkStream, CopySource, ReadSelection, blocking};
 use crate::limits::FILE_CHUNK_BYTES;
 use crate::model::name::AllocId;
@@ -52,7 +52,8 @@ impl ArtifactStore {
         let (source, commit) = known.and_then(|run| run.commit()).ok_or_else(refused)?;
         // Named by the commit, since the runs of a purged job leave files under the same numbers.
         let number = commit.get(..16).and_then(|start| u64::from_str_radix(start, 16).ok());
-        let id = FileId { run, alloc: AllocId(number.ok_or_else(refused)?), kind: CHECKOUT };
+        let alloc = AllocId(number.ok_or_else(refused)?);
+        let id = FileId::Step(StepFile { run, alloc, kind: CHECKOUT });
         let files = self.clone();
         let opening = Box::pin(async move { files.open_checkout(&id, &source, &commit).await });
         let parts = stream::unfold(Some(opening), |opening| async move {
@@ -95,7 +96,7 @@ impl ArtifactStore {
             let store = self.store.clone();
             let id = id.clone();
             blocking(self.store.offload, move || {
-                let mut partial = store.create(&id)?;
+                let mut partial = store.create(&id, 0)?;
                 let mut out =
                     BufWriter::with_capacity(FILE_CHUNK_BYTES, CheckoutSink(&mut partial));
                 checkout.write_tar(&mut out).and_then(|()| out.flush()).map_err(disk_error)?;
@@ -128,7 +129,10 @@ struct CheckoutSink<'a>(&'a mut PartialFile);
 
 impl io::Write for CheckoutSink<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.write(bytes).map_err(|error| io::Error::other(error.message().to_owned()))?;
+        self.0.write(bytes).map_err(|error| match error.code() {
+            Code::ResourceExhausted => io::Error::from(io::ErrorKind::StorageFull),
+            _ => io::Error::other(error.message().to_owned()),
+        })?;
         Ok(bytes.len())
     }
 

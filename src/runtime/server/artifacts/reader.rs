@@ -6,7 +6,7 @@ use tonic::{Code, Status};
 
 use super::ArtifactStore;
 use super::peers::PeerClient;
-use super::store::{ARTIFACTS, FileId};
+use super::store::{ARTIFACTS, FileId, StepFile};
 use super::transfer::{CopySource, Download, ReadSelection};
 use crate::model::name::{AllocId, ServerName};
 use crate::model::run::RunId;
@@ -52,13 +52,13 @@ pub struct ArtifactReader {
 
 impl ArtifactStore {
     /// Where a file of a run is stored: that of a cache hit is with the run that has produced it.
-    pub(super) fn origin_of(&self, id: FileId) -> FileId {
+    pub(super) fn origin_of(&self, id: StepFile) -> StepFile {
         if id.kind != ARTIFACTS {
             return id;
         }
         let state = self.consensus.views().borrow().state.clone();
         let (run, alloc) = state.runs().cache().origin_of(id.run, id.alloc);
-        FileId { run, alloc, kind: ARTIFACTS }
+        StepFile { run, alloc, kind: ARTIFACTS }
     }
 
     /// Begins a request that reads artifacts.
@@ -96,7 +96,8 @@ impl ArtifactReader {
     }
 
     fn id(&self, alloc: AllocId) -> FileId {
-        self.files.origin_of(FileId { run: self.run.clone(), alloc, kind: ARTIFACTS })
+        let file = StepFile { run: self.run.clone(), alloc, kind: ARTIFACTS };
+        FileId::Step(self.files.origin_of(file))
     }
 
     /// Tries this server, then the others in the order in which they report a copy.

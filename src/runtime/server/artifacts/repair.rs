@@ -11,8 +11,9 @@ use tokio::time::{Instant, sleep, timeout};
 use tonic::Status;
 
 use super::ArtifactStore;
+use super::blob_sweep::BlobSweep;
 use super::peers::PeerClient;
-use super::store::{FileId, LocalCopy};
+use super::store::{FileId, LocalCopy, StepFile};
 use crate::consensus::Consistency;
 use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope};
 use crate::model::run::RunId;
@@ -29,7 +30,7 @@ const OUTAGE_GRACE: Duration = Duration::from_secs(60);
 /// The agent of a running attempt has this long to send the second copy itself.
 const UPLOAD_GRACE: Duration = Duration::from_secs(600);
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
-const FILES_PER_REQUEST: usize = 500;
+pub(super) const FILES_PER_REQUEST: usize = 500;
 
 pub(super) struct ArtifactRepair(pub(super) ArtifactStore);
 
@@ -45,17 +46,37 @@ impl Controller for ArtifactRepair {
             let mut repairer =
                 Repairer { files: files.clone(), unreachable_since: BTreeMap::new() };
             let mut known_members = None;
+            let mut blobs = BlobSweep::default();
+            let blob_rows = || {
+                let state = consensus.views().borrow().state.clone();
+                let projects = state.pushed_images().projects();
+                projects.map(|(_, images)| images.blobs.len()).sum::<usize>()
+            };
             loop {
                 let offload = consensus.env().offload;
                 let sweeping = store.clone();
                 if offload.run(move || sweeping.is_empty()).await.unwrap_or(true) {
                     store.receiving.notified().await;
+                    blobs.start_empty(&consensus.views().borrow().state);
                     sleep(RETRY_INTERVAL).await;
                     continue;
                 }
+                let mut rows = blob_rows();
+                // First, so that the state has the row of each listed blob that is needed.
+                let sweeping = store.clone();
+                let listed = offload.run(move || sweeping.list_blobs()).await.unwrap_or_default();
                 // Only a current state shows that a run has expired: a server that starts has an older one.
                 let view = timeout(READ_TIMEOUT, consensus.read(Consistency::Linearizable)).await;
                 let state = view.ok().and_then(Result::ok).map(|view| view.state);
+                let unneeded = match &state {
+                    Some(state) => blobs.unneeded(&listed, state),
+                    None => Vec::new(),
+                };
+                let stored: Vec<_> = {
+                    let state = consensus.views().borrow().state.clone();
+                    listed.into_iter().filter(|id| id.is_stored(&state)).collect()
+                };
+                blobs.plan_verification(&stored);
                 let is_known = move |run: &RunId| {
                     state.as_ref().is_none_or(|state| {
                         state.runs().get(run).is_some() || state.runs().cache().needs_files_of(run)
@@ -64,19 +85,32 @@ impl Controller for ArtifactRepair {
                 let sweeping = store.clone();
                 let now = consensus.env().clock.now();
                 let began = Instant::now();
-                let copies =
-                    offload.run(move || sweeping.sweep(is_known, now)).await.unwrap_or_default();
+                let sweep = move || {
+                    let mut copies = sweeping.sweep(is_known, now);
+                    copies.extend(stored.iter().map(|id| sweeping.local_copy(id.file(), now)));
+                    copies
+                };
+                let copies = offload.run(sweep).await.unwrap_or_default();
                 let min_pause = began.elapsed() * SWEEP_INTERVAL_FACTOR;
+                let sweeping = store.clone();
+                let remove = move || unneeded.iter().for_each(|id| sweeping.remove_blob(id));
+                let _ = offload.run(remove).await;
                 let current = members();
                 let is_stable = known_members.replace(current.clone()).as_ref() == Some(&current);
                 let is_complete = repairer.round(&copies).await && is_stable;
                 drop(copies);
+                blobs.verify_some(store).await;
                 let due = Instant::now()
                     + min_pause.max(if is_complete { ROUND_INTERVAL } else { RETRY_INTERVAL });
                 while Instant::now() < due && members() == current {
                     tokio::select! {
                         () = sleep(RETRY_INTERVAL) => {}
                         () = store.damaged.notified() => break,
+                    }
+                    // A removed image frees its disk space without waiting for the next round.
+                    let before = std::mem::replace(&mut rows, blob_rows());
+                    if rows < before {
+                        break;
                     }
                 }
             }
@@ -131,7 +165,7 @@ impl Repairer {
                     RepairAction::Replicate if self.may_be_restarting() => false,
                     RepairAction::Replicate => {
                         let targets = answers.iter().map(|(peer, _)| *peer).zip(others);
-                        replicate(&copy.id, targets.collect()).await
+                        replicate(&copy.id, targets.collect()).await.is_ok()
                     }
                 };
             }
@@ -163,29 +197,35 @@ impl Repairer {
     }
 
     fn is_being_uploaded(&self, copy: &LocalCopy) -> bool {
+        let FileId::Step(file) = &copy.id else { return false };
         let views = self.files.consensus.views();
-        let is_running = views.borrow().state.alloc(copy.id.alloc).is_some_and(|one| !one.ended());
+        let is_running = views.borrow().state.alloc(file.alloc).is_some_and(|one| !one.ended());
         is_running && copy.age < UPLOAD_GRACE
     }
 }
 
-/// Has one of the servers copy a file; returns whether one did.
-async fn replicate(id: &FileId, mut targets: Vec<(&PeerClient, CopyStatus)>) -> bool {
+/// Has one of the servers copy a file. The error is that of the last one, with its name.
+pub(super) async fn replicate(
+    id: &FileId,
+    mut targets: Vec<(&PeerClient, CopyStatus)>,
+) -> Result<(), Status> {
     // Spreads the files over the servers, but first replaces a damaged or outdated copy.
-    let first = id.alloc.0.checked_rem(targets.len() as u64).unwrap_or_default();
+    let number = match id {
+        FileId::Step(file) => file.alloc.0,
+        FileId::Blob(blob) => u64::from(blob.digest.0[0]),
+    };
+    let first = number.checked_rem(targets.len() as u64).unwrap_or_default();
     targets.rotate_left(first as usize);
     targets.sort_by_key(|(_, copy)| !copy.damaged && copy.version.is_none());
+    let mut failure = Status::unavailable("no other server answers");
     for (peer, _) in targets {
-        match peer.replicate(id).await {
-            Ok(()) => return true,
-            Err(error) => {
-                let server = &peer.server.name;
-                let why = error.message();
-                tracing::debug!(%server, run = %id.run, why, "can't copy the file of a step");
-            }
-        }
+        let Err(error) = peer.replicate(id).await else { return Ok(()) };
+        let server = &peer.server.name;
+        let why = error.message();
+        tracing::debug!(%server, file = %id, why, "can't copy a file");
+        failure = Status::new(error.code(), format!("server {server}: {why}"));
     }
-    false
+    Err(failure)
 }
 
 impl ArtifactStore {
@@ -199,10 +239,13 @@ impl ArtifactStore {
         for (_, peer) in holders {
             match async { peer.read(id, None).await?.save(&self.store, id).await }.await {
                 Ok(()) => {
-                    let run = &id.run;
-                    let allocation = id.alloc;
                     let from = &peer.server.name;
-                    tracing::info!(%run, %allocation, %from, "copied the {} of a step", id.kind);
+                    match id {
+                        FileId::Step(StepFile { run, alloc: allocation, kind }) => {
+                            tracing::info!(%run, %allocation, %from, "copied the {kind} of a step");
+                        }
+                        FileId::Blob(_) => tracing::debug!(file = %id, %from, "copied a blob"),
+                    }
                     return Ok(());
                 }
                 Err(error) => failure = error,

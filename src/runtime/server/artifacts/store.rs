@@ -1,8 +1,10 @@
-//! The files on this server's disk: `files/PROJECT.JOB.NUMBER/a17.artifacts`, and beside each a
-//! `.sha256` file with its checksum, size and version. Release 0.2.0 wrote none. A checksum without
-//! its file marks a damaged copy. Blocks its thread.
+//! The files on this server's disk: `files/PROJECT.JOB.NUMBER/a17.artifacts` and
+//! `pushed-images/PROJECT/DIGEST.gz`, and beside each a `.sha256` file with its checksum, size and
+//! version. Release 0.2.0 wrote none. A checksum without its file marks a damaged copy. Blobs are
+//! outside of `files`, where older releases remove what they don't know. Blocks its thread.
 
 use std::collections::BTreeSet;
+use std::fmt;
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::os::unix::fs::MetadataExt as _;
@@ -17,9 +19,10 @@ use tonic::{Code, Status};
 use crate::env::archive::checksum::ChecksumWriter;
 use crate::env::disk::{self, SharedFileSystems};
 use crate::env::{Env, Offload};
-use crate::limits::KEPT_FILE_BYTES_MAX;
+use crate::limits::{DISK_RESERVE_BYTES, KEPT_FILE_BYTES_MAX};
 use crate::model::access::Digest;
-use crate::model::name::AllocId;
+use crate::model::name::{AllocId, ProjectName};
+use crate::model::pushed_image::BlobDigest;
 use crate::model::run::RunId;
 use crate::model::time::Timestamp;
 use crate::rpc::v1;
@@ -32,35 +35,90 @@ const CORRUPT_SUFFIX: &str = ".corrupt";
 const PARTIAL_SUFFIX: &str = ".part";
 /// Files of an unknown run stay this long after their last change.
 const UNKNOWN_RUN_GRACE: Duration = Duration::from_secs(3600);
-/// The space that stays free for the log.
-const RESERVED_BYTES: u64 = 2 << 30;
 /// Bytes between two syncs, so that the last one does not exceed the sender's timeout.
 const SYNC_BYTES: u64 = 32 << 20;
 
 /// Names a file in the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct FileId {
+pub(super) enum FileId {
+    Step(StepFile),
+    Blob(BlobId),
+}
+
+impl FileId {
+    pub(super) fn from_message(message: &v1::StoredFile) -> Result<Self, Status> {
+        if let Some(blob) = &message.blob {
+            return BlobId::from_message(blob).map(Self::Blob);
+        }
+        let named = message.run.parse().ok().zip(message.file.as_ref());
+        let (run, file) = named.ok_or_else(|| Status::invalid_argument("no file is named"))?;
+        StepFile::new(run, file).map(Self::Step)
+    }
+
+    pub(super) fn to_message(&self) -> v1::StoredFile {
+        match self {
+            Self::Step(StepFile { run, alloc, kind }) => {
+                let file = v1::KeptFile { alloc: alloc.0, kind: (*kind).to_owned() };
+                v1::StoredFile { run: run.to_string(), file: Some(file), blob: None }
+            }
+            Self::Blob(BlobId { project, digest }) => {
+                let project = project.to_string();
+                let blob = v1::FetchBlobRequest { project, digest: digest.to_string() };
+                v1::StoredFile { blob: Some(blob), ..v1::StoredFile::default() }
+            }
+        }
+    }
+}
+
+impl fmt::Display for FileId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Step(StepFile { run, alloc, kind }) => write!(f, "{kind} of {alloc} in {run}"),
+            Self::Blob(BlobId { project, digest }) => write!(f, "{digest} of project {project}"),
+        }
+    }
+}
+
+/// A layer or a config of a project's images.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct BlobId {
+    pub(super) project: ProjectName,
+    pub(super) digest: BlobDigest,
+}
+
+impl BlobId {
+    pub(super) fn from_message(message: &v1::FetchBlobRequest) -> Result<Self, Status> {
+        let project = message.project.parse::<ProjectName>();
+        let project =
+            project.map_err(|error| Status::invalid_argument(format!("project: {error}")))?;
+        let digest = message.digest.parse::<BlobDigest>().map_err(Status::invalid_argument)?;
+        Ok(Self { project, digest })
+    }
+
+    pub(super) fn file(&self) -> FileId {
+        FileId::Blob(self.clone())
+    }
+
+    /// The blob that a name in the directory of a project belongs to.
+    fn from_name(project: &ProjectName, name: &str) -> Option<Self> {
+        let (digits, _) = name.split_once('.')?;
+        Some(Self { project: project.clone(), digest: format!("sha256:{digits}").parse().ok()? })
+    }
+}
+
+/// What an attempt of a step has kept, or the checkout of a run.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct StepFile {
     pub(super) run: RunId,
     pub(super) alloc: AllocId,
     pub(super) kind: &'static str,
 }
 
-impl FileId {
+impl StepFile {
     pub(super) fn new(run: RunId, file: &v1::KeptFile) -> Result<Self, Status> {
         let kind = KINDS.into_iter().find(|kind| *kind == file.kind);
         let kind = kind.ok_or_else(|| Status::invalid_argument("unknown kind of file"))?;
         Ok(Self { run, alloc: AllocId(file.alloc), kind })
-    }
-
-    pub(super) fn from_message(message: &v1::StoredFile) -> Result<Self, Status> {
-        let named = message.run.parse().ok().zip(message.file.as_ref());
-        let (run, file) = named.ok_or_else(|| Status::invalid_argument("no file is named"))?;
-        Self::new(run, file)
-    }
-
-    pub(super) fn to_message(&self) -> v1::StoredFile {
-        let file = v1::KeptFile { alloc: self.alloc.0, kind: self.kind.to_owned() };
-        v1::StoredFile { run: self.run.to_string(), file: Some(file) }
     }
 
     /// The file that a name in the directory of a run belongs to.
@@ -97,17 +155,19 @@ pub(super) struct LocalCopy {
     pub(super) age: Duration,
 }
 
-/// The directory with the files.
+/// The directories with the files.
 #[derive(Debug)]
 pub(super) struct LocalFileStore {
-    dir: PathBuf,
+    runs_dir: PathBuf,
+    blobs_dir: PathBuf,
     file_systems: SharedFileSystems,
     /// Where its methods are to be called.
     pub(super) offload: Offload,
     /// Starts the names of this process's partial files; all others are stale.
     partial_prefix: String,
-    /// Held while a file and its checksum are opened or replaced.
-    names: Mutex<()>,
+    /// Held while files and directories are opened, created or removed. Has the blobs that were
+    /// written since the last sweep began, whose rows that sweep may not know.
+    names: Mutex<BTreeSet<BlobId>>,
     /// A file is being received.
     pub(super) receiving: Notify,
     /// A copy was found to be corrupt.
@@ -115,9 +175,10 @@ pub(super) struct LocalFileStore {
 }
 
 impl LocalFileStore {
-    pub(super) fn new(dir: PathBuf, env: &Env) -> Self {
+    pub(super) fn new(data_dir: &Path, env: &Env) -> Self {
         Self {
-            dir,
+            runs_dir: data_dir.join("files"),
+            blobs_dir: data_dir.join("pushed-images"),
             file_systems: env.file_systems.clone(),
             offload: env.offload,
             partial_prefix: format!("{}-", env.clock.now().0),
@@ -127,8 +188,18 @@ impl LocalFileStore {
         }
     }
 
-    fn path(&self, id: &FileId, suffix: &str) -> PathBuf {
-        self.dir.join(dir_of(&id.run)).join(format!("{}.{}{suffix}", id.alloc, id.kind))
+    fn dir_of(&self, id: &FileId) -> PathBuf {
+        match id {
+            FileId::Step(file) => self.runs_dir.join(dir_of(&file.run)),
+            FileId::Blob(blob) => self.blobs_dir.join(blob.project.as_str()),
+        }
+    }
+
+    pub(super) fn path(&self, id: &FileId, suffix: &str) -> PathBuf {
+        self.dir_of(id).join(match id {
+            FileId::Step(file) => format!("{}.{}{suffix}", file.alloc, file.kind),
+            FileId::Blob(blob) => format!("{}.gz{suffix}", blob.digest.hex()),
+        })
     }
 
     /// Opens a copy, without verifying its checksum.
@@ -149,6 +220,7 @@ impl LocalFileStore {
         let size = file.metadata().map_err(disk_error)?.len();
         let header = match recorded {
             Some(text) => parse_header(&text).filter(|header| header.size == size),
+            None if matches!(id, FileId::Blob(_)) => None,
             None => Some(v1::FileHeader { size, ..v1::FileHeader::default() }),
         };
         let header = header.ok_or_else(|| self.quarantine(id))?;
@@ -181,24 +253,31 @@ impl LocalFileStore {
     #[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
     fn quarantine(&self, id: &FileId) -> Status {
         let path = self.path(id, "");
-        tracing::warn!(path = %path.display(), "checksum mismatch in the file of a step");
+        let what = match id {
+            FileId::Step(_) => "the file of a step",
+            FileId::Blob(_) => "a file of an image",
+        };
+        tracing::warn!(path = %path.display(), "checksum mismatch in {what}");
         if fs::rename(&path, self.path(id, CORRUPT_SUFFIX)).is_ok() {
             self.damaged.notify_one();
         }
         Status::data_loss("checksum mismatch in this server's copy")
     }
 
-    /// Starts to receive a file.
+    /// Starts to receive a file of `size` bytes; zero if unknown.
     #[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
-    pub(super) fn create(&self, id: &FileId) -> Result<PartialFile, Status> {
-        let dir = self.dir.join(dir_of(&id.run));
+    pub(super) fn create(&self, id: &FileId, size: u64) -> Result<PartialFile, Status> {
+        let dir = self.dir_of(id);
+        let names = self.names.lock();
         fs::create_dir_all(&dir).map_err(disk_error)?;
         self.receiving.notify_one();
-        if self.file_systems.available_bytes(&dir).map_err(disk_error)? < RESERVED_BYTES {
-            return Err(disk_error(io::ErrorKind::StorageFull.into()));
-        }
         let file = self.temporary(&dir).map_err(disk_error)?;
-        Ok(PartialFile { writer: ChecksumWriter::new(file), synced: 0 })
+        drop(names);
+        let file_systems = self.file_systems.clone();
+        let partial =
+            PartialFile { writer: ChecksumWriter::new(file), synced: 0, dir, file_systems };
+        partial.check_reserve(size)?;
+        Ok(partial)
     }
 
     fn temporary(&self, dir: &Path) -> io::Result<NamedTempFile> {
@@ -219,14 +298,17 @@ impl LocalFileStore {
         if !header.sha256.is_empty() && header.sha256 != checksum.0[..] {
             return Err(Status::data_loss("checksum mismatch in the received file"));
         }
-        let dir = self.dir.join(dir_of(&id.run));
+        let dir = self.dir_of(id);
         let commit = || {
             let data = partial.writer.into_inner();
             let mut record = self.temporary(&dir)?;
             record.write_all(format!("{checksum} {size} {}\n", header.version).as_bytes())?;
             data.as_file().sync_all()?;
             record.as_file().sync_all()?;
-            let names = self.names.lock();
+            let mut names = self.names.lock();
+            if let FileId::Blob(blob) = id {
+                names.insert(blob.clone());
+            }
             if self.open_locked(id).is_ok_and(|copy| copy.header.version > header.version) {
                 return Ok(());
             }
@@ -236,8 +318,8 @@ impl LocalFileStore {
             record.persist(self.path(id, CHECKSUM_SUFFIX))?;
             drop(names);
             let _ = fs::remove_file(self.path(id, CORRUPT_SUFFIX));
-            disk::sync_directory(&dir)?;
-            disk::sync_directory(&self.dir)
+            // Up to the data directory.
+            dir.ancestors().take(3).try_for_each(disk::sync_directory)
         };
         commit().map_err(disk_error)
     }
@@ -245,7 +327,8 @@ impl LocalFileStore {
     /// Whether it has no files at all.
     #[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
     pub(super) fn is_empty(&self) -> bool {
-        fs::read_dir(&self.dir).into_iter().flatten().next().is_none()
+        let is_empty = |dir: &Path| fs::read_dir(dir).into_iter().flatten().next().is_none();
+        is_empty(&self.runs_dir) && is_empty(&self.blobs_dir)
     }
 
     /// Removes stale partial files and the files of unknown runs, and lists those of known runs.
@@ -256,16 +339,13 @@ impl LocalFileStore {
         now: Timestamp,
     ) -> Vec<LocalCopy> {
         let mut copies = Vec::new();
-        for entry in fs::read_dir(&self.dir).into_iter().flatten().flatten() {
+        for entry in fs::read_dir(&self.runs_dir).into_iter().flatten().flatten() {
             let dir = entry.path();
             let run = entry.file_name().to_str().and_then(run_in).filter(&is_known);
             // A run that has ended can be retried, and needs its files then.
             if let Some(run) = run {
-                copies.extend(self.sweep_run(&run, &dir).into_iter().map(|id| LocalCopy {
-                    status: self.status(&id),
-                    age: age(&self.path(&id, ""), now),
-                    id,
-                }));
+                let files = self.list(&dir, |name| StepFile::from_name(&run, name));
+                copies.extend(files.into_iter().map(|id| self.local_copy(FileId::Step(id), now)));
             } else if age(&dir, now) >= UNKNOWN_RUN_GRACE
                 && let Err(error) = fs::remove_dir_all(&dir)
             {
@@ -277,8 +357,9 @@ impl LocalFileStore {
         copies
     }
 
+    /// Removes the stale partial files in a directory, and returns what `parse` makes of the names.
     #[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
-    fn sweep_run(&self, run: &RunId, dir: &Path) -> BTreeSet<FileId> {
+    fn list<T: Ord>(&self, dir: &Path, parse: impl Fn(&str) -> Option<T>) -> BTreeSet<T> {
         let mut ids = BTreeSet::new();
         for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
             let name = entry.file_name();
@@ -286,9 +367,46 @@ impl LocalFileStore {
             if name.ends_with(PARTIAL_SUFFIX) && !name.starts_with(&self.partial_prefix) {
                 let _ = fs::remove_file(entry.path());
             }
-            ids.extend(FileId::from_name(run, &name));
+            ids.extend(parse(&name));
         }
         ids
+    }
+
+    /// Begins a sweep of blobs: removes stale partial files and empty directories, and lists the
+    /// blobs of which there is any file.
+    #[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
+    pub(super) fn list_blobs(&self) -> BTreeSet<BlobId> {
+        self.names.lock().clear();
+        let mut ids = BTreeSet::new();
+        for entry in fs::read_dir(&self.blobs_dir).into_iter().flatten().flatten() {
+            let Ok(project) = entry.file_name().to_string_lossy().parse::<ProjectName>() else {
+                continue;
+            };
+            ids.extend(self.list(&entry.path(), |name| BlobId::from_name(&project, name)));
+            let _names = self.names.lock();
+            let _ = fs::remove_dir(entry.path());
+        }
+        ids
+    }
+
+    /// Removes the files of a blob, unless it was written since `list_blobs`.
+    #[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
+    pub(super) fn remove_blob(&self, id: &BlobId) {
+        let written = self.names.lock();
+        if written.contains(id) {
+            return;
+        }
+        // Freeing the blocks of a large file takes long, and happens when it is closed.
+        let open = File::open(self.path(&id.file(), ""));
+        for suffix in ["", CHECKSUM_SUFFIX, CORRUPT_SUFFIX] {
+            let _ = fs::remove_file(self.path(&id.file(), suffix));
+        }
+        drop(written);
+        drop(open);
+    }
+
+    pub(super) fn local_copy(&self, id: FileId, now: Timestamp) -> LocalCopy {
+        LocalCopy { status: self.status(&id), age: age(&self.path(&id, ""), now), id }
     }
 }
 
@@ -296,15 +414,27 @@ impl LocalFileStore {
 pub(super) struct PartialFile {
     writer: ChecksumWriter<NamedTempFile>,
     synced: u64,
+    dir: PathBuf,
+    file_systems: SharedFileSystems,
 }
 
 impl PartialFile {
+    /// Asks the file system each time, since other files grow too.
+    fn check_reserve(&self, more: u64) -> Result<(), Status> {
+        let available = self.file_systems.available_bytes(&self.dir).map_err(disk_error)?;
+        if available < DISK_RESERVE_BYTES.saturating_add(more) {
+            return Err(disk_error(io::ErrorKind::StorageFull.into()));
+        }
+        Ok(())
+    }
+
     pub(super) fn write(&mut self, bytes: &[u8]) -> Result<(), Status> {
         let size = self.writer.size() + bytes.len() as u64;
         if size > KEPT_FILE_BYTES_MAX {
             let max = KEPT_FILE_BYTES_MAX >> 30;
             return Err(Status::invalid_argument(format!("a step can keep at most {max} GiB")));
         }
+        self.check_reserve(bytes.len() as u64)?;
         self.writer.write_all(bytes).map_err(disk_error)?;
         if size - self.synced >= SYNC_BYTES {
             self.writer.get_ref().as_file().sync_data().map_err(disk_error)?;
@@ -350,7 +480,26 @@ pub(super) mod tests {
     use super::*;
 
     pub(in crate::artifacts) fn file_id(kind: &'static str) -> FileId {
-        FileId { run: "shop/release.12".parse().unwrap(), alloc: AllocId(2), kind }
+        FileId::Step(StepFile { run: "shop/release.12".parse().unwrap(), alloc: AllocId(2), kind })
+    }
+
+    pub(in crate::artifacts) fn blob_id(project: &str, content: &[u8]) -> BlobId {
+        BlobId { project: project.parse().unwrap(), digest: BlobDigest::of(content) }
+    }
+
+    /// A disk with this many bytes beside the reserve, which only has the files in one directory.
+    #[derive(Debug)]
+    struct SmallDisk(u64);
+
+    impl disk::FileSystems for SmallDisk {
+        fn available_bytes(&self, dir: &Path) -> io::Result<u64> {
+            let sizes = fs::read_dir(dir)?.map(|entry| entry.unwrap().metadata().unwrap().len());
+            Ok(DISK_RESERVE_BYTES + self.0 - sizes.sum::<u64>())
+        }
+
+        fn is_in_memory(&self, _: &Path) -> bool {
+            false
+        }
     }
 
     pub(in crate::artifacts) fn put(
@@ -359,13 +508,13 @@ pub(super) mod tests {
         bytes: &[u8],
         version: u64,
     ) {
-        let mut partial = store.create(id).unwrap();
+        let mut partial = store.create(id, 0).unwrap();
         partial.write(bytes).unwrap();
         store.commit(id, partial, &v1::FileHeader { version, ..Default::default() }).unwrap();
     }
 
     fn names(dir: &Path) -> BTreeSet<String> {
-        let entries = fs::read_dir(dir.join("shop.release.12")).unwrap();
+        let entries = fs::read_dir(dir.join("files/shop.release.12")).unwrap();
         entries.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect()
     }
 
@@ -381,9 +530,9 @@ pub(super) mod tests {
     #[test]
     fn simultaneous_uploads_do_not_mix_and_the_newest_version_stays() {
         let dir = tempfile::tempdir().unwrap();
-        let store = LocalFileStore::new(dir.path().to_owned(), &Env::machine());
+        let store = LocalFileStore::new(dir.path(), &Env::machine());
         let uploads = [(ARTIFACTS, 1, "a"), ("checkpoint", 2, "new"), ("checkpoint", 1, "old")];
-        let mut partials = uploads.map(|(kind, ..)| store.create(&file_id(kind)).unwrap());
+        let mut partials = uploads.map(|(kind, ..)| store.create(&file_id(kind), 0).unwrap());
         for (partial, (.., text)) in partials.iter_mut().zip(uploads) {
             partial.write(text.as_bytes()).unwrap();
         }
@@ -397,12 +546,60 @@ pub(super) mod tests {
     }
 
     #[test]
+    fn simultaneous_uploads_stop_at_the_reserve_of_the_disk() {
+        let dir = tempfile::tempdir().unwrap();
+        let env = Env { file_systems: std::sync::Arc::new(SmallDisk(100)), ..Env::machine() };
+        let store = LocalFileStore::new(dir.path(), &env);
+        for id in [file_id(ARTIFACTS), blob_id("shop", b"a").file()] {
+            assert_eq!(store.create(&id, 101).err().unwrap().code(), Code::ResourceExhausted);
+            let mut first = store.create(&id, 0).unwrap();
+            let mut second = store.create(&id, 100).unwrap();
+            first.write(&[0; 60]).unwrap();
+            second.write(&[0; 40]).unwrap();
+            assert_eq!(second.write(&[0]).unwrap_err().code(), Code::ResourceExhausted);
+            drop(first);
+            second.write(&[0; 60]).unwrap();
+        }
+    }
+
+    #[test]
+    fn projects_share_no_blob_and_one_without_a_checksum_is_not_served() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = LocalFileStore::new(dir.path(), &Env::machine());
+        let id = blob_id("shop", b"a").file();
+        assert_eq!(FileId::from_message(&id.to_message()).unwrap(), id);
+        put(&store, &id, b"abc", 0);
+        assert_eq!(store.status(&id).version, Some(0));
+        assert_eq!(store.open(&blob_id("bank", b"a").file()).unwrap_err().code(), Code::NotFound);
+        fs::remove_file(store.path(&id, CHECKSUM_SUFFIX)).unwrap();
+        assert_eq!(store.open(&id).unwrap_err().code(), Code::DataLoss);
+        store.list_blobs().iter().for_each(|id| store.remove_blob(id));
+        store.list_blobs();
+        assert!(store.is_empty());
+    }
+
+    #[test]
+    fn a_sweep_keeps_a_blob_that_was_uploaded_meanwhile() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = LocalFileStore::new(dir.path(), &Env::machine());
+        let id = blob_id("shop", b"a");
+        put(&store, &id.file(), b"abc", 0);
+        assert_eq!(store.list_blobs(), BTreeSet::from([id.clone()]));
+        put(&store, &id.file(), b"abc", 0);
+        store.remove_blob(&id);
+        assert_eq!(store.status(&id.file()).version, Some(0));
+        store.list_blobs();
+        store.remove_blob(&id);
+        assert_eq!(store.list_blobs(), BTreeSet::new());
+    }
+
+    #[test]
     fn a_file_with_another_checksum_never_gets_its_name() {
         let dir = tempfile::tempdir().unwrap();
-        let store = LocalFileStore::new(dir.path().to_owned(), &Env::machine());
+        let store = LocalFileStore::new(dir.path(), &Env::machine());
         let id = file_id(ARTIFACTS);
         let header = v1::FileHeader { sha256: vec![0; 32].into(), ..Default::default() };
-        let error = store.commit(&id, store.create(&id).unwrap(), &header).unwrap_err();
+        let error = store.commit(&id, store.create(&id, 0).unwrap(), &header).unwrap_err();
         assert_eq!(error.code(), Code::DataLoss);
         assert_eq!(names(dir.path()), BTreeSet::new());
     }
@@ -410,14 +607,14 @@ pub(super) mod tests {
     #[test]
     fn a_sweep_removes_stale_partial_files_and_expired_runs() {
         let dir = tempfile::tempdir().unwrap();
-        let store = LocalFileStore::new(dir.path().to_owned(), &Env::machine());
+        let store = LocalFileStore::new(dir.path(), &Env::machine());
         let id = file_id(ARTIFACTS);
         assert!(store.is_empty());
         put(&store, &id, b"abc", 1);
-        let _in_flight = store.create(&id).unwrap();
+        let _in_flight = store.create(&id, 0).unwrap();
         let before = names(dir.path());
         for stale in ["a2.part", "0-x.part"] {
-            fs::write(dir.path().join("shop.release.12").join(stale), "").unwrap();
+            fs::write(dir.path().join("files/shop.release.12").join(stale), "").unwrap();
         }
         let copies = store.sweep(|_| true, Timestamp(0));
         assert_eq!((copies.len(), copies[0].status.version), (1, Some(1)));

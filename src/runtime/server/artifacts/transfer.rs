@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt as _, TryStreamExt as _};
-use tokio::sync::mpsc;
+use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::time::timeout;
 use tonic::Status;
 
@@ -21,7 +21,7 @@ use crate::limits::{ARTIFACT_LIST_BYTES_MAX, ARTIFACTS_LISTED_MAX, FILE_CHUNK_BY
 use crate::rpc::v1;
 
 /// A transfer fails if the sender sends nothing for this long.
-const SENDER_TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const SENDER_TIMEOUT: Duration = Duration::from_secs(30);
 /// The same for the receiver, which may be a client that was suspended.
 const RECEIVER_TIMEOUT: Duration = Duration::from_secs(300);
 const CHUNKS_IN_FLIGHT: usize = 4;
@@ -88,7 +88,8 @@ impl Download {
         id: &FileId,
     ) -> Result<(), Status> {
         let target = (store.clone(), id.clone());
-        let mut partial = blocking(store.offload, move || target.0.create(&target.1)).await?;
+        let size = self.header.size;
+        let mut partial = blocking(store.offload, move || target.0.create(&target.1, size)).await?;
         while let Some(bytes) = self.data.try_next().await? {
             partial =
                 blocking(store.offload, move || partial.write(&bytes).map(|()| partial)).await?;
@@ -163,9 +164,20 @@ impl CopySource {
     }
 
     pub(super) fn stream(self, selection: ReadSelection) -> ChunkStream {
+        self.stream_with(selection, None)
+    }
+
+    /// Holds `permit` until all is read, or the receiver has gone or stalls.
+    pub(super) fn stream_with(
+        self,
+        selection: ReadSelection,
+        permit: Option<OwnedSemaphorePermit>,
+    ) -> ChunkStream {
         let (sender, mut receiver) = mpsc::channel(CHUNKS_IN_FLIGHT);
         tokio::spawn(async move {
-            if let Err(error) = self.send(selection, &sender).await {
+            let sent = self.send(selection, &sender).await;
+            drop(permit);
+            if let Err(error) = sent {
                 let _ = sender.send_timeout(Err(error), RECEIVER_TIMEOUT).await;
             }
         });
@@ -260,9 +272,9 @@ mod tests {
     #[tokio::test]
     async fn a_corrupt_copy_is_never_served_and_one_without_a_checksum_is() {
         let dir = tempfile::tempdir().unwrap();
-        let store = Arc::new(LocalFileStore::new(dir.path().to_owned(), &Env::machine()));
+        let store = Arc::new(LocalFileStore::new(dir.path(), &Env::machine()));
         let id = file_id(ARTIFACTS);
-        let path = dir.path().join("shop.release.12/a2.artifacts");
+        let path = dir.path().join("files/shop.release.12/a2.artifacts");
         assert_eq!(read(&store, ReadSelection::Archive).await, Err(Code::NotFound));
         for corrupt in ["abd", "ab", "abcd"] {
             for selection in [ReadSelection::Archive, ReadSelection::Verified { path: None }] {
@@ -284,13 +296,13 @@ mod tests {
     #[tokio::test]
     async fn an_incomplete_upload_leaves_nothing() {
         let dir = tempfile::tempdir().unwrap();
-        let store = Arc::new(LocalFileStore::new(dir.path().to_owned(), &Env::machine()));
+        let store = Arc::new(LocalFileStore::new(dir.path(), &Env::machine()));
         for length in [None, Some(3)] {
             let piece = v1::FilePiece { data: "ab".into(), length, header: None };
             let pieces = futures::stream::iter([Ok(piece)]).boxed();
             let upload = Download::new(v1::FileHeader::default(), pieces);
             assert!(upload.save(&store, &file_id(ARTIFACTS)).await.is_err());
-            assert_eq!(fs::read_dir(dir.path().join("shop.release.12")).unwrap().count(), 0);
+            assert_eq!(fs::read_dir(dir.path().join("files/shop.release.12")).unwrap().count(), 0);
         }
     }
 }

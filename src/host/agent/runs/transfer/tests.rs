@@ -74,6 +74,15 @@ impl Files for Mock {
             futures::stream::iter([Ok(v1::FilePiece { data: text.into(), length, header })]);
         Ok(Response::new(piece.chain(futures::stream::pending()).boxed()))
     }
+
+    type FetchBlobStream = Self::FetchStream;
+
+    async fn fetch_blob(
+        &self,
+        _: Request<v1::FetchBlobRequest>,
+    ) -> Result<Response<Self::FetchBlobStream>, Status> {
+        Err(Status::not_found(""))
+    }
 }
 
 /// A client that asks the servers in this order, and has short timeouts if one is frozen.

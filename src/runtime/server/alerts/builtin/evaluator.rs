@@ -11,7 +11,8 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
 use super::measured::{self, QueryAnswers};
-use super::{BuiltinRule, Condition, RemoteCheck, RuleInput, RuleSource, cluster};
+use super::{BuiltinRule, Condition, RemoteCheck, RuleInput, RuleSource, cluster, images};
+use crate::artifacts::ArtifactStore;
 use crate::consensus::Consensus;
 use crate::env::Offload;
 use crate::env::work::{Cancellation, WorkQueue};
@@ -90,9 +91,13 @@ pub struct BuiltinEvaluator {
 }
 
 impl BuiltinEvaluator {
-    pub fn new(consensus: Consensus, metrics: Option<MetricsStore>) -> Self {
+    pub fn new(
+        consensus: Consensus,
+        metrics: Option<MetricsStore>,
+        files: Option<ArtifactStore>,
+    ) -> Self {
         let metrics = metrics.filter(MetricsStore::is_enabled);
-        let sources = RemoteSources { consensus, metrics, elected_at: Instant::now() };
+        let sources = RemoteSources { consensus, metrics, files, elected_at: Instant::now() };
         Self { sources, caches: BTreeMap::new() }
     }
 
@@ -166,6 +171,9 @@ fn interval(check: RemoteCheck, state: &State) -> Duration {
         RemoteCheck::Disks => (60, state.nodes().count()),
         RemoteCheck::Certificates => (30, state.nodes().count()),
         RemoteCheck::Proxies => (15, state.jobs().count()),
+        RemoteCheck::LostImages | RemoteCheck::ImageCopies => {
+            (15, state.pushed_images().projects().map(|(_, images)| images.blobs.len()).sum())
+        }
     };
     Duration::from_secs(seconds * (1 + subjects / SUBJECTS_PER_INTERVAL) as u64)
 }
@@ -174,11 +182,12 @@ fn interval(check: RemoteCheck, state: &State) -> Duration {
 struct RemoteSources {
     consensus: Consensus,
     metrics: Option<MetricsStore>,
+    files: Option<ArtifactStore>,
     elected_at: Instant,
 }
 
 impl RemoteSources {
-    async fn run(self, check: RemoteCheck, input: RuleInput) -> RuleResult {
+    async fn run(self, check: RemoteCheck, mut input: RuleInput) -> RuleResult {
         let queries = match check {
             RemoteCheck::Servers => {
                 let servers = self.consensus.servers().await;
@@ -194,6 +203,20 @@ impl RemoteSources {
             RemoteCheck::OldServers if input.state.recovery().is_none() => return Ok(Vec::new()),
             RemoteCheck::OldServers => {
                 return Ok(cluster::old_servers(&input, &self.consensus.servers().await));
+            }
+            RemoteCheck::LostImages | RemoteCheck::ImageCopies => {
+                let Some(files) = &self.files else { return Ok(Vec::new()) };
+                let copies = files.all_image_copies().await;
+                if copies.is_empty() {
+                    return Ok(Vec::new());
+                }
+                // An image that was removed meanwhile is not lost.
+                input.state = self.consensus.views().borrow().state.clone();
+                let found = self.consensus.env().offload.run(move || match check {
+                    RemoteCheck::LostImages => images::lost(&input, &copies),
+                    _ => images::too_few_copies(&input, &copies),
+                });
+                return found.await.map_err(|error| error.to_string());
             }
             RemoteCheck::Disks => measured::disk_queries(),
             RemoteCheck::Certificates => measured::certificate_queries(),
@@ -237,7 +260,9 @@ impl RemoteSources {
             RemoteCheck::Servers
             | RemoteCheck::ServerFaults
             | RemoteCheck::OtherClusters
-            | RemoteCheck::OldServers => Vec::new(),
+            | RemoteCheck::OldServers
+            | RemoteCheck::LostImages
+            | RemoteCheck::ImageCopies => Vec::new(),
             RemoteCheck::Disks => measured::disks(&input, &answers),
             RemoteCheck::Certificates => measured::certificates(&input, &answers),
             RemoteCheck::Proxies => measured::proxy_errors(&input, &answers),

@@ -4,6 +4,7 @@ mod automation;
 mod budgets;
 mod cluster;
 mod dropped_volumes;
+mod images;
 mod jobs;
 mod measured;
 mod outdated_values;
