@@ -170,6 +170,7 @@ fn part(number: usize, data_dir: PathBuf, join: Vec<String>, server: server::Con
         rates: Default::default(),
         audit: Default::default(),
         allow_upgrade: false,
+        is_dev: false,
         consensus: ConsensusSettings {
             data_dir,
             name: format!("s{}", number + 1).parse().unwrap(),

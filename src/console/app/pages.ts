@@ -127,6 +127,14 @@ const MENU = {
       view: lazy(() => import('./pages/Volumes.svelte')),
     },
     {
+      title: 'Images',
+      icon: 'images',
+      path: '/ui/images',
+      needs: ['read:images'],
+      scoped: true,
+      view: lazy(() => import('./pages/Images.svelte')),
+    },
+    {
       title: 'Topics',
       icon: 'topics',
       path: '/ui/topics',

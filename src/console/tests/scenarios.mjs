@@ -123,7 +123,7 @@ async function every_page(page) {
   pages.push(
     ...['', '/logs', '/artifacts', '/ledger'].map((tab) => `/ui/runs/default/release.1${tab}`),
   );
-  pages.push('/ui/topics');
+  pages.push('/ui/topics', '/ui/images');
   pages.push('/ui/run', ...jobs.map((tab) => `/ui/jobs/default/web${tab}`));
   for (const path of pages) {
     await page.goto(path);
@@ -477,7 +477,7 @@ async function administration(page, settings) {
   await page.goto('/ui/secrets?from=2026-01-01T02:40:00Z&to=2026-01-01T02:50:00Z');
   await page.getByRole('textbox', { name: 'API token' }).fill(settings.ORCH_CONSOLE_TOKEN);
   await button(page, 'Log in').click();
-  for (const part of [secrets, access, servers, volumes, audit, menu]) await part(page);
+  for (const part of [secrets, access, servers, volumes, images, audit, menu]) await part(page);
   // The menu has kept the time range.
   assert.match(page.url(), /from=2026.*to=2026/);
   await versions(page, settings.ORCH_CONSOLE_TOKEN);
@@ -600,6 +600,17 @@ async function volumes(page) {
     'Remove',
   );
   await page.getByText('No volumes found').waitFor();
+}
+
+async function images(page) {
+  const image = { project: 'shop', name: 'web:1', digest: `sha256:${'ab'.repeat(32)}`, bytes: 9 };
+  const use = { is_current: true, jobs: ['web'], problem: 'is on no server; push it again' };
+  const items = [{ ...image, ...use, platform: 'linux/amd64', pushed_at: new Date() }];
+  await page.route(/v1\/images(\?|$)/, (route) => route.fulfill({ json: { items } }));
+  await open(page, 'Images');
+  const row = page.getByRole('row', { name: /web:1.*is on no server.*abababababab/ });
+  assert.equal(await row.getByRole('link').getAttribute('href'), '/ui/jobs/shop/web');
+  await accessible(page);
 }
 
 async function audit(page) {

@@ -191,6 +191,8 @@ words! {
         Alert = "alert",
         /// Topics with their grants and subscriptions, and subjects of NATS.
         Topic = "topic",
+        /// Pushed images.
+        Images = "images",
     }
 }
 
@@ -228,6 +230,7 @@ impl Permission {
                 | Kind::Metrics
                 | Kind::Alert
                 | Kind::Topic
+                | Kind::Images
         ) || (self.kind.restricts_project() && self.verb == Verb::Read)
     }
 
@@ -240,6 +243,17 @@ impl Permission {
     /// Whether servers of format 2 can't read it.
     pub fn needs_third_format(self) -> bool {
         self.is_part_of_privileged() || matches!(self.kind, Kind::Alert | Kind::Topic)
+    }
+
+    /// Whether servers of format 4 can't read it.
+    pub fn needs_fifth_format(self) -> bool {
+        self.kind == Kind::Images
+    }
+
+    /// The permissions of format 4. Having them counts as having all, so that the custom roles and
+    /// tokens of that format keep what they may do.
+    pub fn all_of_format_4() -> impl Iterator<Item = Self> {
+        Self::all().filter(|permission| !permission.needs_fifth_format())
     }
 
     /// All valid permissions.
@@ -303,7 +317,7 @@ impl Role {
     pub fn missing_since_format_2(has: impl Fn(Permission) -> bool) -> BTreeSet<Permission> {
         let grants = [Kind::Token, Kind::Role].map(|kind| Permission::new(Verb::Write, kind));
         let may_grant = grants.into_iter().any(&has);
-        let of = |role: Self| Permission::all().filter(move |one| role.allows(*one));
+        let of = |role: Self| Permission::all_of_format_4().filter(move |one| role.allows(*one));
         // Within a project, those of the whole cluster are not needed.
         let is_covered = |role: &Self| {
             of(*role).all(|one| {
@@ -330,6 +344,7 @@ impl Role {
                     | Kind::Proxy
                     | Kind::Alert
                     | Kind::Topic
+                    | Kind::Images
             ) || kind.restricts_project());
         match self {
             Self::Viewer => views,
@@ -349,7 +364,7 @@ impl Role {
                     || (verb == Verb::Write
                         && matches!(kind, Kind::Job | Kind::Variable | Kind::Secret | Kind::Alert))
                     || verb == Verb::Use
-                    || kind == Kind::Topic
+                    || matches!(kind, Kind::Topic | Kind::Images)
             }
             Self::Admin => true,
         }
@@ -534,6 +549,7 @@ mod tests {
             "read:policy",
             "read:alert",
             "read:topic",
+            "read:images",
         ];
         assert_eq!(allowed(Role::Viewer), viewer);
         let dangerous = ["exec", "host-path", "privileged", "host-network", "capabilities"];

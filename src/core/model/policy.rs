@@ -124,6 +124,23 @@ impl Policy {
         })
     }
 
+    /// Why it allows no pushed images. Anything can be pushed under a name, so that a list of names
+    /// has to allow them with the word `pushed`.
+    pub fn refusal_of_pushed(&self) -> Option<String> {
+        let is_closed = |rule: &PolicyRule| match &rule.check {
+            PolicyCheck::Images(all) => !all.iter().any(|one| one == "pushed" || one == "*"),
+            _ => false,
+        };
+        let why = if self.scanner.is_some() {
+            "its scanner can't read them; use a registry"
+        } else if self.rules.iter().any(is_closed) {
+            "its list of images lacks the word pushed; add that, or use a registry"
+        } else {
+            return None;
+        };
+        Some(format!("policy {} allows no pushed images: {why}", self.name))
+    }
+
     fn format_refusal(&self, rule: &PolicyRule, finding: &str) -> String {
         match rule.message.as_str() {
             "" => format!("{finding} (policy {})", self.name),

@@ -124,7 +124,9 @@ impl Change for AccessChange {
             return Rule::DeclaredAccess.format();
         }
         let Self::CreateToken { token, .. } = self else { return Rule::Access.format() };
-        if token.allow.iter().any(|one| one.needs_third_format()) {
+        if token.allow.iter().any(|one| one.needs_fifth_format()) {
+            Rule::PushedImages.format()
+        } else if token.allow.iter().any(|one| one.needs_third_format()) {
             Rule::FinerPermissions.format()
         } else {
             Rule::Access.format()

@@ -49,6 +49,11 @@ impl Change for RoleChange {
         let rule = match self {
             Self::ExtendOlderThan(_) => Rule::RoleExtension,
             Self::Put(role)
+                if role.rules.iter().any(|rule| rule.permission.needs_fifth_format()) =>
+            {
+                Rule::PushedImages
+            }
+            Self::Put(role)
                 if role.rules.iter().any(|rule| rule.permission.needs_third_format()) =>
             {
                 Rule::FinerPermissions

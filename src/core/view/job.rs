@@ -176,6 +176,9 @@ pub struct PinnedImage {
     /// The IDs of images that were built or loaded on nodes; at most 5.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub local_ids: Vec<String>,
+    /// For an image that was pushed to the project, the digest of its config for each platform.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub pushed: BTreeMap<String, String>,
     /// Whether the image's `HEALTHCHECK` is run.
     pub checked: bool,
 }

@@ -30,6 +30,7 @@ pub mod feature;
 pub mod files;
 pub mod framework;
 pub mod graph;
+pub mod image;
 pub mod incident;
 pub mod job;
 pub mod live;

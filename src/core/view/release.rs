@@ -8,6 +8,8 @@
 //! | `GET /v1/releases/{number}` | `ProjectRead` | | [`ReleaseRow`] |
 //! | `POST /v1/releases/{number}/undo` | `ProjectWrite` | [`UndoRequest`] | [`UndoReply`] |
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -32,6 +34,14 @@ pub struct ReleaseRequest {
     /// image has changed.
     #[serde(default)]
     pub pull: bool,
+    /// For names of pushed images, the digest for each platform, as a push has returned them. The
+    /// jobs get exactly these, also if the name was pushed again meanwhile.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub pushed: BTreeMap<String, BTreeMap<String, String>>,
+    /// The version that the job must currently have; 0: the job must not exist. Requires one job,
+    /// without `removes` and `atomic`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub if_version: Option<u64>,
 }
 
 /// A job file of a release.

@@ -557,6 +557,8 @@ pub struct ServerPart {
     pub audit: AuditExport,
     /// Whether it accepts a new program from `orch server upgrade`.
     pub allow_upgrade: bool,
+    /// Whether it is the server of `orch dev`.
+    pub is_dev: bool,
 }
 
 impl ServerFlags {
@@ -624,6 +626,7 @@ impl ServerFlags {
             rates: self.rates.limits(security.is_some()),
             audit: self.audit.config(security.is_some())?,
             allow_upgrade: self.allow_upgrade,
+            is_dev: false,
             security,
             acme,
         };
@@ -776,6 +779,7 @@ impl DevFlags {
             rates: Default::default(),
             audit: Default::default(),
             allow_upgrade: false,
+            is_dev: true,
         };
         Ok(ProcessConfig {
             server: Some(server),

@@ -536,6 +536,7 @@ impl ServerStartup<'_> {
             rates: control::ApiRateLimiter::new(self.part.rates),
             stop: self.listeners.clone(),
             on_loopback: self.part.api_addr.ip().is_loopback(),
+            is_dev: self.part.is_dev,
             audit: self.audit.clone(),
             security: self.security.map(ServerSecurity::api).transpose()?.map(Arc::new),
             ..control::ContextParts::new(

@@ -11,7 +11,9 @@ use super::view::deployment::{AbortRequest, DeploymentRow, RollbackRequest};
 use super::view::job::JobChanged;
 use super::view::query::{ConsistencyChoice, ListDeployments, ProjectWrite, Read, WriteHeaders};
 use super::{page, withdrawals};
-use crate::control::admission::{check_identity, check_rollback};
+use crate::control::admission::{
+    check_identity, check_pinned_images, check_pushed_images, check_rollback,
+};
 use crate::control::{Caller, Context, Problem, blocking, project};
 use crate::http::extract::{
     IdempotencyKey, ListScope, NoParams, OptionalJsonBody, Params, PathParam,
@@ -209,16 +211,17 @@ pub(super) async fn rollback_job(
     OptionalJsonBody(ask): OptionalJsonBody<RollbackRequest>,
 ) -> Result<Json<JobChanged>, ProblemResponse> {
     let job = JobId { project: project(query.project.as_deref())?, name };
-    // An older state may lack the version, and with it the warnings.
     let state = context.newest().await?.state;
+    let target = state.job(&job).and_then(|known| state.rollback_target(known, ask.version));
     if caller.token()?.is_some() {
         // An earlier version may be the caller's own, from before the roles were bound.
         check_identity(&caller, &state, &job)?;
-        if let Some(to) =
-            state.job(&job).and_then(|known| state.rollback_target(known, ask.version))
-        {
+        if let Some(to) = target {
             check_rollback(&caller, &state, &to.spec)?;
         }
+    }
+    if let Some(to) = target {
+        check_pinned_images(&context, &state, &job, to.version).await?;
     }
     let warnings = state.job(&job).and_then(|known| {
         let to = state.rollback_target(known, ask.version)?;
@@ -260,7 +263,10 @@ pub(super) async fn restart_job(
     IdempotencyKey(key): IdempotencyKey,
 ) -> Result<Json<JobChanged>, ProblemResponse> {
     let job = JobId { project: project(query.project.as_deref())?, name };
-    let state = context.consensus.views().borrow().state.clone();
+    let state = context.newest().await?.state;
+    if let Some(known) = state.job(&job) {
+        check_pushed_images(&context, &state, std::slice::from_ref(&**known.spec())).await?;
+    }
     let warnings = state.job(&job).map(|known| of_redeployment(&state, known.spec()));
     let command = Command::RestartJob { job: job.clone() };
     let applied = context.propose(&caller, key, command).await?.reply;

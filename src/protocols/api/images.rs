@@ -1,6 +1,10 @@
-//! Resolves the image names of submitted jobs by querying nodes.
+//! Resolves the image names of submitted jobs: to pushed images, or else by querying nodes. `list` and
+//! `push` have the routes of pushed images.
 
-use std::collections::BTreeMap;
+pub(crate) mod list;
+pub(crate) mod push;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::StreamExt as _;
@@ -11,13 +15,18 @@ use crate::control::{Context, Problem};
 use crate::limits::{IMAGE_QUERY_NODES_MAX, IMAGE_QUERY_TIMEOUT_MS};
 use crate::model::capability::Capability;
 use crate::model::deployment::DeploymentStatus;
-use crate::model::image::{ImageLookup, ImageQuery, ImageRef, ImageUpdate, ResolveOptions};
+use crate::model::image::{
+    ImageLookup, ImageQuery, ImageRef, ImageUpdate, ResolveOptions, names_registry, normalized,
+    short,
+};
 use crate::model::job::{JobSpec, PullPolicy, TaskRuntime, TaskSpec};
 use crate::model::name::{AllocId, NodeName};
 use crate::model::node::NodeState;
+use crate::model::pushed_image::PushedImage;
 use crate::query::image::of_config;
 use crate::server::look_up_image;
 use crate::state::format::Rule;
+use crate::state::images::ImagePin;
 use crate::state::{Job, State};
 
 /// Number of concurrent queries per request.
@@ -42,7 +51,36 @@ impl ImageChanges {
 
     /// The update, unless it has no effect.
     pub(super) fn effective(&self) -> Option<ImageUpdate> {
-        (self.update.replace || self.update.pull).then(|| self.update.clone())
+        (self.update != ImageUpdate::default()).then(|| self.update.clone())
+    }
+
+    /// Pins the pushed names of a job, to the images of `exact` if that has them.
+    fn add_pushed(&mut self, state: &State, spec: &JobSpec, exact: &BTreeMap<String, PushedImage>) {
+        let job = state.job(&spec.id());
+        let running = job.filter(|job| job.active()).map(|job| image_names(job.spec()));
+        for name in image_names(spec) {
+            let pin = job.and_then(|job| job.pin(name));
+            let before = pin.and_then(ImagePin::pushed);
+            let asks_registry = self.update.pull && names_registry(name);
+            let named =
+                if asks_registry { None } else { state.pushed_images().named(&spec.project, name) };
+            let after = match exact.get(&normalized(name)).or(named) {
+                Some(image) => {
+                    self.update.pushed.push((name.to_owned(), image.clone()));
+                    (before != Some(image)).then(|| format!("{} (pushed)", image.short()))
+                }
+                None => (asks_registry && before.is_some()).then(|| "its registry's".to_owned()),
+            };
+            if after.is_some() {
+                self.update.replace |= running.as_ref().is_some_and(|names| names.contains(name));
+                let field = format!("image {name}");
+                self.changes.push(FieldChange {
+                    field,
+                    before: pin.and_then(short_pin).map(Into::into),
+                    after: after.map(Into::into),
+                });
+            }
+        }
     }
 
     fn add(&mut self, query: &NodeQuery, lookup: ImageLookup) {
@@ -71,6 +109,22 @@ impl ImageChanges {
             self.update.found.push((name.to_owned(), query.node.clone(), image.bounded()));
         }
     }
+}
+
+/// The names that a version pins; the steps of workflows have their own pins.
+fn image_names(spec: &JobSpec) -> BTreeSet<&str> {
+    if spec.workflow.is_some() {
+        return BTreeSet::new();
+    }
+    spec.tasks.iter().filter_map(|task| Some(task.image()?.0)).collect()
+}
+
+fn short_pin(pin: &ImagePin) -> Option<String> {
+    let resolved = || {
+        let local = || pin.local_ids().next().map(|id| short(id));
+        pin.shared().map(ImageRef::short).or_else(local).map(str::to_owned)
+    };
+    pin.pushed().map(PushedImage::short).or_else(resolved)
 }
 
 /// A query to one node about one task.
@@ -122,7 +176,7 @@ async fn send_all(
     futures::stream::iter(queries).map(send).buffered(CONCURRENT_QUERIES).collect().await
 }
 
-/// Finds the changed images of Compose services, and with `pull` those of all jobs.
+/// Finds the changed images of pushed names and Compose services, and with `pull` those of all jobs.
 ///
 /// # Errors
 /// With `pull`, if a node or registry does not answer.
@@ -131,7 +185,11 @@ pub(super) async fn changes(
     state: &State,
     jobs: &[JobSpec],
     pull: bool,
+    pushed: &BTreeMap<String, PushedImage>,
 ) -> Result<Vec<ImageChanges>, Problem> {
+    if !pushed.is_empty() && !state.has(Rule::PushedImages) {
+        return Err(Problem::conflict("pushed: needs all servers to be upgraded; leave it out"));
+    }
     let mut all = vec![ImageChanges::default(); jobs.len()];
     if !state.has(Rule::PinnedImages) {
         let refusal = "--pull needs all servers to be upgraded; until then, use orch restart";
@@ -144,6 +202,7 @@ pub(super) async fn changes(
             found.warnings.push(format!("--pull has no effect on {}: {remedy}", spec.id()));
         }
         found.update.pull = pull && spec.tasks.iter().any(|task| task.image().is_some());
+        found.add_pushed(state, spec, pushed);
         // Any other version resolves its names when it starts.
         let job = state.job(&spec.id()).filter(|job| job.active() && (pull || spec.is_compose()));
         if let Some(job) = job {
@@ -207,7 +266,8 @@ fn queries_for(
         let is_same = |own: &TaskSpec| {
             own.runtime == task.runtime && own.options.secrets == task.options.secrets
         };
-        if !job.spec().tasks.iter().any(is_same) {
+        let is_pushed = found.update.pushed.iter().any(|(pushed, _)| pushed == name);
+        if is_pushed || !job.spec().tasks.iter().any(is_same) {
             continue;
         }
         let pin = job.pin(name);
@@ -247,8 +307,12 @@ pub(super) async fn warnings(
         let job = state.job(&spec.id());
         for task in &spec.tasks {
             let Some((name, _)) = task.image() else { continue };
-            match job.and_then(|job| job.last_pin(name)) {
-                Some(pin) => all[index].extend(of_config(state, spec, task, &pin.config)),
+            let pushed = state.pushed_images().project(&spec.project).and_then(|images| {
+                let config = images.name(name)?.image.0.values().next()?;
+                Some(&images.images.get(config)?.manifest.declared)
+            });
+            match pushed.or_else(|| Some(&job?.last_pin(name)?.config)) {
+                Some(config) => all[index].extend(of_config(state, spec, task, config)),
                 None => queries.extend(node.iter().map(|node| NodeQuery::new(index, node, task))),
             }
         }

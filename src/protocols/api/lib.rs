@@ -107,7 +107,7 @@ const RESOURCES: &[Resources] = &[
     &[deployments::ROUTES, endpoints::ROUTES, events::ROUTES],
     &[exec::ROUTES, files::ROUTES, forward::ROUTES],
     measurements::RESOURCES,
-    &[jobs::ROUTES],
+    &[images::list::ROUTES, images::push::ROUTES, jobs::ROUTES],
     live::RESOURCES,
     logs::RESOURCES,
     &[nodes::ROUTES, one_off::ROUTES, plan::ROUTES, policies::ROUTES, program::ROUTES],

@@ -16,7 +16,7 @@ use super::submit::{JobFileBody, JobSubmission};
 use super::view::plan::{JobPlan, PlanReply, PlannedPlacement, PlannedStop, VolumePlanReply};
 use super::view::query::{ConsistencyChoice, PlanQuery, ProjectRead};
 use super::view::release::ReleasePlan;
-use crate::control::admission::{check_exists, check_jobs};
+use crate::control::admission::{check_exists, check_jobs, check_pushed_images};
 use crate::control::{Caller, Context, Problem, blocking, project, work_queues};
 use crate::env::work::Cancellation;
 use crate::http::extract::Params;
@@ -87,7 +87,9 @@ pub(super) async fn plan_submission(
     let specs = &submission.jobs;
     let now = context.clock.now();
     let timeout = ("the plan", "plan fewer jobs or replicas at once");
-    let changes = images::changes(context, &view.state, specs, submission.pull).await?;
+    check_pushed_images(context, &view.state, specs).await?;
+    let changes =
+        images::changes(context, &view.state, specs, submission.pull, &submission.pushed).await?;
     let state = (*view.state).clone();
     let reader = caller.clone();
     let reports = context.proxies.clone();

@@ -27,7 +27,9 @@ use crate::http::reply::{Indexed, ProblemResponse};
 use crate::http::routes::{Route, route};
 use crate::limits::{RELEASE_FILES_BYTES_MAX, RELEASE_JOBS_MAX};
 use crate::model::access::{Kind, Permission, Verb};
+use crate::model::image::normalized;
 use crate::model::name::{JobId, ProjectName};
+use crate::model::pushed_image::PushedImage;
 use crate::model::release::ReleaseId;
 use crate::query::release;
 use crate::state::Rejected;
@@ -88,6 +90,18 @@ async fn read_request(
         return Err(Problem::invalid("files is empty; add a job file, or stop jobs one by one"));
     }
     let mut all = JobSubmission { atomic: ask.atomic, pull: ask.pull, bytes, ..Default::default() };
+    all.if_version = ask.if_version;
+    for (name, digests) in ask.pushed {
+        let invalid = |why: String| Problem::invalid(format!("pushed: image {name}: {why}"));
+        if digests.is_empty() {
+            return Err(invalid("has no digest; give those that its push has returned".into()));
+        }
+        let mut image = PushedImage::default();
+        for (platform, digest) in digests {
+            image.0.insert(platform, digest.parse().map_err(invalid)?);
+        }
+        all.pushed.insert(normalized(&name), image);
+    }
     let mut stored_bytes = 0;
     for file in ask.files {
         let in_file = |problem: Problem| Problem {
@@ -125,6 +139,9 @@ async fn read_request(
             return Err(Problem::invalid(detail));
         }
         all.removes.insert(id);
+    }
+    if all.if_version.is_some() && all.is_release() {
+        return Err(Problem::invalid("if_version: requires one job, without removes and atomic"));
     }
     Ok(all)
 }

@@ -386,10 +386,12 @@ impl SnapshotUpload {
         let is_unchanged = after.as_ref().is_some_and(|after| !is_newer(after));
         let replaced = after.filter(is_newer);
         let revoked = |after: &View| after.state.zk().revoked().sessions().count() as u64;
+        let images_to_push = super::images::list::lost(&self.context, &state).await;
         Ok(RestoreReply {
             bytes,
             index,
             lost_secrets: super::secrets::lost(&self.context),
+            images_to_push,
             zk_sessions_ended: replaced.as_ref().map(|_| sessions),
             zk_sessions_kept: (is_unchanged && sessions > 0).then_some(sessions),
             zk_sessions_revoked: replaced.as_ref().map(revoked),

@@ -4,7 +4,7 @@
 pub(super) mod migrations;
 mod propose;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use axum::body::Bytes;
@@ -14,7 +14,7 @@ use axum::{Extension, Json};
 
 use self::propose::JobProposal;
 pub(crate) use self::propose::ReleaseObstacle;
-use super::images::{self, ImageChanges};
+use super::images;
 use super::plan::rename_warnings;
 use super::value_changes::may_read;
 use super::view::job::{SubmitReply, SubmittedJob};
@@ -31,6 +31,7 @@ use crate::model::alert::{RuleFile, RuleFileId};
 use crate::model::job::JobSpec;
 use crate::model::name::{JobId, ProjectName};
 use crate::model::policy::Policy;
+use crate::model::pushed_image::PushedImage;
 use crate::model::time::Timestamp;
 use crate::query::job::warnings;
 use crate::query::volumes::{submission as volume_warnings, unused_data};
@@ -151,6 +152,8 @@ pub(crate) struct JobSubmission {
     pub(crate) removes: BTreeSet<JobId>,
     pub(crate) atomic: bool,
     pub(crate) pull: bool,
+    /// The exact images of pushed names, by their normalized form.
+    pub(crate) pushed: BTreeMap<String, PushedImage>,
     pub(crate) if_version: Option<u64>,
     /// The size of the request.
     pub(crate) bytes: usize,
@@ -260,8 +263,13 @@ pub(super) async fn submit(
             || job.secrets().next().is_some()
             || job.workflow.is_some()
             || migrations::is_needed_batch(&context.consensus.views().borrow().state, job)
+            || job.tasks.iter().any(|task| task.image().is_some())
     };
-    let state = if submission.is_release() || !caller.may_all() || jobs.iter().any(takes) {
+    let state = if submission.is_release()
+        || submission.pull
+        || !caller.may_all()
+        || jobs.iter().any(takes)
+    {
         context.newest().await?.state
     } else {
         context.consensus.views().borrow().state.clone()
@@ -280,11 +288,8 @@ pub(super) async fn submit(
         context.work.parse(bytes, move || preview(&caller, &state, &submission.jobs)).await??
     };
     let of_removals = submission.removal_warnings(&state, context.consensus.state_time());
-    let images = if submission.pull || jobs.iter().any(JobSpec::is_compose) {
-        images::changes(context, &context.newest().await?.state, jobs, submission.pull).await?
-    } else {
-        vec![ImageChanges::default(); jobs.len()]
-    };
+    let images =
+        images::changes(context, &state, jobs, submission.pull, &submission.pushed).await?;
     let updated = admitted.into_iter().zip(&images);
     let admitted: Vec<_> =
         updated.map(|(job, images)| job.with_image_update(images.effective())).collect();

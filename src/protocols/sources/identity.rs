@@ -23,6 +23,8 @@ pub(super) fn ceiling(caller: &Caller, project: &ProjectName) -> BTreeSet<RoleRu
     let bound = caller.granted.iter().flat_map(GrantedRole::rules);
     let has = |rule: &RoleRule| {
         (rule.permission.is_in_project() || rule.permission == WRITE_POLICY)
+            // A source pushes no images, and the ceiling is stored in every format.
+            && !rule.permission.needs_fifth_format()
             && caller.may_on(rule.permission, Some(project), rule.names.as_deref())
     };
     Permission::all().map(RoleRule::from).chain(bound).filter(has).collect()

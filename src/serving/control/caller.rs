@@ -194,7 +194,7 @@ impl Caller {
 
     /// Whether it may do everything.
     pub fn may_all(&self) -> bool {
-        Permission::all().all(|permission| self.may(permission, None))
+        Permission::all_of_format_4().all(|permission| self.may(permission, None))
     }
 
     /// Whether it may do something with one name.
@@ -295,16 +295,31 @@ impl Caller {
         what: &str,
     ) -> Result<(), Problem> {
         let each = |rule: &RoleRule| self.needs_on(rule.permission, project, rule.names.as_deref());
-        let mut rules = rules.iter().filter(|rule| self.can_be_given(rule.permission));
+        let mut rules =
+            rules.iter().filter(|rule| self.is_needed_to_grant(rule.permission, project));
         rules.try_for_each(each).map_err(|problem| {
             let detail = format!("{what}, and {}", problem.detail);
             Problem { detail, ..problem }
         })
     }
 
-    /// Whether a role can have the permission in this cluster's format. Others are not needed to grant.
-    pub fn can_be_given(&self, permission: Permission) -> bool {
-        self.has_finer_permissions || !permission.needs_third_format()
+    /// Whether it must have a permission to grant it. Not one that no role can have in this cluster's
+    /// format, nor one of format 5 if it has the rest of a built-in role with that: it could grant
+    /// that role before.
+    pub fn is_needed_to_grant(
+        &self,
+        permission: Permission,
+        project: Option<&ProjectName>,
+    ) -> bool {
+        if !permission.needs_fifth_format() {
+            return self.has_finer_permissions || !permission.needs_third_format();
+        }
+        let has_rest = |role: Role| {
+            Permission::all_of_format_4()
+                .filter(|one| one.is_in_project() && role.allows(*one))
+                .all(|one| self.may(one, project) || !self.is_needed_to_grant(one, project))
+        };
+        !Role::ALL.iter().any(|role| role.allows(permission) && has_rest(*role))
     }
 
     /// Refuses a caller without full permissions; `what` is why they are needed.

@@ -109,6 +109,8 @@ pub struct ContextParts {
     pub stop: CancellationToken,
     /// The API listens on loopback only.
     pub on_loopback: bool,
+    /// The process is `orch dev`.
+    pub is_dev: bool,
     /// Certificates and tokens; none with `--insecure` and in `orch dev`.
     pub security: Option<Arc<ApiSecurity>>,
     /// Records requests; none without `security`.
@@ -154,6 +156,7 @@ impl ContextParts {
             clock,
             stop: CancellationToken::new(),
             on_loopback: false,
+            is_dev: false,
             security: None,
             audit: None,
             streams,

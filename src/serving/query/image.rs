@@ -26,6 +26,7 @@ pub fn pinned(job: &Job, version: u64) -> Vec<PinnedImage> {
             name: name.to_owned(),
             digest: pin.shared().and_then(|image| image.digest.clone()),
             local_ids: pin.local_ids().take(IDS_SHOWN).cloned().collect(),
+            pushed: pin.pushed().map(super::pushed_image::digests).unwrap_or_default(),
             checked: task.options.image_check.is_some() && pin.config.has_check,
         })
     };
@@ -39,6 +40,12 @@ pub fn warnings(state: &State, job: &Job) -> Vec<String> {
     let mut warnings = start_warnings(state, job);
     warnings.extend(unchecked_dependencies(state, job.spec()));
     warnings.extend(old_agents(state, job.spec()));
+    if job.active() && job.spec().workflow.is_none() && state.has_newer_images(job) {
+        let id = job.spec().id();
+        warnings.push(format!(
+            "this version does not have the image that was pushed last; to run that: orch restart {id}"
+        ));
+    }
     warnings
 }
 

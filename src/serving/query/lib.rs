@@ -42,6 +42,7 @@ pub mod node;
 pub mod ownership;
 pub mod preview;
 pub mod project;
+pub mod pushed_image;
 pub mod release;
 pub mod restore;
 pub mod restore_pause;

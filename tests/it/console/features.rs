@@ -17,8 +17,8 @@ fn unused_features_reveal_nothing_that_the_caller_may_not_read() {
         let names = reply["unused"].as_array().unwrap().iter().filter_map(Value::as_str);
         names.collect::<Vec<_>>().join(" ")
     };
-    let all = "networks policies pools projects proxies runs secrets sources topics variables \
-               volumes zookeeper";
+    let all = "images networks policies pools projects proxies runs secrets sources topics \
+               variables volumes zookeeper";
     assert_eq!(unused(None), all);
 
     cluster.orch(&["project", "create", "shop"]).ok();
@@ -31,7 +31,7 @@ fn unused_features_reveal_nothing_that_the_caller_may_not_read() {
     cluster.submit("job: dump\nimage: a\nvolumes: ['dumps:/d']\ntrigger: { cron: '0 3 * * *' }\n");
     cluster.orch(&["topic", "create", "orders"]).ok();
     cluster.orch(&["var", "put", "mode", "fast"]).ok();
-    assert_eq!(unused(None), "networks policies pools proxies secrets sources zookeeper");
+    assert_eq!(unused(None), "images networks policies pools proxies secrets sources zookeeper");
     assert_eq!(unused(anna), before);
     let other = cluster.http("s1").with_token(anna).get("/v1/features?project=default");
     assert_eq!(other.status, 403);

@@ -12,6 +12,7 @@ use crate::support::{Cluster, Http};
 /// Routes with a body whose rows need no details, or get them from a request that this test can't make.
 const WITHOUT: &[&str] = &[
     // They change nothing.
+    "POST /v1/images/missing",
     "POST /v1/jobs/{name}/resources/plan",
     "POST /v1/login",
     "POST /v1/login/device",
@@ -28,6 +29,7 @@ const WITHOUT: &[&str] = &[
     "POST /v1/zk/imports/{name}/rows",
     "POST /v1/zk/imports/{name}/transactions",
     "PUT /v1/allocations/{id}/files",
+    "PUT /v1/images/blobs/{digest}",
     "PUT /v1/volumes/{name}/archive",
     "PUT /v1/zk/node",
     // Messages have no rows.
@@ -63,6 +65,7 @@ fn requests(authority: &str, host: &str) -> Vec<(&'static str, &'static str, Val
     let answer = json!({ "step": "one", "yes": true, "answers": { "key": "hush-answer" } });
     let app = json!({ "definition": { "id": "/web", "cmd": "sleep 9" } });
     let start = json!({ "step": "start", "source": "hush-source", "live": false, "again": false });
+    let config = r#"{"os":"linux","architecture":"amd64","rootfs":{},"config":{"Env":["A=hush"]}}"#;
     #[rustfmt::skip]
     let all = vec![
         ("POST /v1/projects", "", json!({ "name": "shop", "isolate": true }), "isolate=true project=shop"),
@@ -79,6 +82,7 @@ fn requests(authority: &str, host: &str) -> Vec<(&'static str, &'static str, Val
         ("PUT /v1/issuers/{name}", "cards", json!({ "client_ca": authority }), "client_ca=sha256:"),
         ("POST /v1/certificates", "", json!(host), "hosts=web.example"),
         ("PUT /v1/secrets/{name}", "pw", json!("hush-1"), "project=default secret=pw version=1"),
+        ("POST /v1/images", "", json!({ "name": "own", "configs": [config] }), "image=own:latest project=default"),
         ("PUT /v1/receivers/{name}", "ops", json!({ "destination": { "type": "slack", "url": "https://chat.example/hush-url" }, "matchers": { "team": "none" } }), "receiver=ops"),
         ("PUT /v1/pools/{name}", "spare", json!({ "class": "spare", "max": 1, "webhook": "http://127.0.0.1:1/hush-url" }), "pool=spare"),
         ("PUT /v1/sources/{name}", "git", json!({ "git": "https://git.invalid/a", "after": "none" }), "source=git"),

@@ -7,6 +7,7 @@ mod audit_details;
 mod becoming;
 mod clocks;
 mod commands;
+mod image_access;
 mod isolation;
 mod exports;
 mod lagging;

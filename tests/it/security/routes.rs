@@ -57,6 +57,7 @@ const EXPECTED: &[(&str, &[&str])] = &[
             "GET /v1/events",
             "GET /v1/features",
             "GET /v1/graph",
+            "GET /v1/images",
             "GET /v1/jobs",
             "GET /v1/jobs/{name}",
             "GET /v1/jobs/{name}/endpoints",
@@ -194,6 +195,11 @@ const EXPECTED: &[(&str, &[&str])] = &[
     (
         "developer admin",
         &[
+            "DELETE /v1/images",
+            "GET /v1/images/targets",
+            "POST /v1/images",
+            "POST /v1/images/missing",
+            "PUT /v1/images/blobs/{digest}",
             "DELETE /v1/jobs/{name}",
             "DELETE /v1/jobs/{name}/hook",
             "DELETE /v1/secrets/{name}",
@@ -322,6 +328,7 @@ fn harmless(route: &str) -> String {
     let path = route
         .replace("{name}", "nothing")
         .replace("{host}", "no.such")
+        .replace("{digest}", "nothing")
         .replace("{id}", "a999")
         .replace("{number}", "999")
         .replace("{path}", "no/such");

@@ -50,7 +50,8 @@ fn a_token_is_known_and_revoked_on_all_servers() {
                 "read:project",
                 "read:policy",
                 "read:alert",
-                "read:topic"
+                "read:topic",
+                "read:images"
             ])
         );
         let can = http.get("/v1/can?verb=exec&kind=job").ok().value();

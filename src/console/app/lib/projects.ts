@@ -47,6 +47,7 @@ export const RESOURCES = {
   jobs: 'Jobs',
   volumes: 'Volumes',
   messages: 'Messages',
+  images: 'Images',
 };
 export type Resource = keyof typeof RESOURCES;
 
@@ -62,7 +63,7 @@ export function isOver(quota: Schemas['QuotaRow']): boolean {
 /** Cores, bytes or a count; a dash for none. */
 export function amount(resource: string, number: number | null | undefined): string {
   if (number === undefined || number === null) return '–';
-  if (resource === 'memory' || resource === 'disk' || resource === 'messages') return bytes(number);
+  if (['memory', 'disk', 'messages', 'images'].includes(resource)) return bytes(number);
   if (resource === 'cpu') return cores(number);
   return round(number, 3).toLocaleString('en');
 }

@@ -122,8 +122,8 @@
   }
   @media (max-height: 860px) {
     nav {
-      gap: 6px;
-      padding-block: 8px;
+      gap: 2px;
+      padding-block: 4px;
     }
     a {
       padding-block: 1.5px;

@@ -359,6 +359,13 @@ async fn restore(
         );
     }
     warn_of_lost(&reply.lost_secrets);
+    if !reply.images_to_push.is_empty() {
+        let number = count(reply.images_to_push.len() as u64, "image is", "images are");
+        note(&format!(
+            "warning: {number} not in the snapshot and on no server; push each again: orch image push"
+        ));
+        reply.images_to_push.iter().for_each(|image| note(&format!("  {image}")));
+    }
     restore_pause::warn_of(&reply.paused);
     Ok(())
 }

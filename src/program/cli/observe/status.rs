@@ -23,6 +23,7 @@ use crate::output::{Cell, Output};
 use crate::target::{JobRef, ProjectFlag};
 use crate::view::Page;
 use crate::view::allocation::{AllocationRow, CheckRow};
+use crate::view::image::ImageView;
 use crate::view::job::{Failure as CopyFailure, JobRow, JobStatus, PinnedImage, Unplaced};
 use crate::view::marathon::MarathonStatus;
 use crate::view::next_step::{NextStep, next_steps, relevant_deployments};
@@ -56,7 +57,14 @@ pub(crate) async fn run(args: StatusArgs, context: &Context) -> Outcome {
             let status = fetch(&job.id(&args.project)?, context).await?;
             alert::print_firing(Some(status.row.project.clone()), Some(&status.row.job), context)
                 .await?;
-            output.value(&status, || describe(&status, output))?;
+            let is_pushed = status.images.iter().any(|image| !image.pushed.is_empty());
+            let images = if is_pushed && output.is_text() {
+                let project = Some(status.row.project.clone());
+                image_warnings(project, Some(&status.row.job), context).await
+            } else {
+                String::new()
+            };
+            output.value(&status, || describe(&status, output) + &images)?;
         }
         None if args.in_progress => in_progress::list(args.project.name(), context).await?,
         None => list(&args, context).await?,
@@ -114,6 +122,7 @@ async fn list(args: &StatusArgs, context: &Context) -> Result<(), Failure> {
             + &crate::jobs::topic::warnings(context, args.project.name()).await
             + &crate::cluster::network_warnings::warnings(context, args.project.name()).await
             + &crate::access::standing_orders::warnings(context, args.project.name()).await
+            + &image_warnings(args.project.name(), None, context).await
             + &controller_errors(context).await;
         if !text.is_empty() {
             output.text(&text)?;
@@ -197,11 +206,32 @@ pub(crate) async fn fetch(job: &JobId, context: &Context) -> Result<JobStatus, F
     context.client.json(call).await
 }
 
+/// Names the pushed images, of a job or of all, that too few servers have.
+async fn image_warnings(
+    project: Option<String>,
+    job: Option<&String>,
+    context: &Context,
+) -> String {
+    let query = ListJobs { project, consistency: context.consistency, ..ListJobs::default() };
+    // Servers of older releases don't have the route, and the caller may lack the permission.
+    let rows: Vec<ImageView> =
+        context.client.list(ApiCall::get(["images"]).query(&query)).await.unwrap_or_default();
+    let needed =
+        rows.iter().filter(|row| row.is_needed() && job.is_none_or(|job| row.jobs.contains(job)));
+    let lines = needed.filter_map(|row| {
+        let line = format!("image {} ({}) {}", row.name, short(&row.digest), row.problem.as_ref()?);
+        Some(format!("\nwarning: {}", printable(&line)))
+    });
+    let text = String::from_iter(lines);
+    if text.is_empty() { text } else { text + "\n" }
+}
+
 /// An image name and the image that it is pinned to, in one line.
 pub(crate) fn image_line(image: &PinnedImage) -> String {
     let digest = image.digest.iter().map(|digest| format!("digest {}", short(digest)));
     let ids = image.local_ids.iter().map(|id| format!("local ID {}", short(id)));
-    let all: Vec<_> = digest.chain(ids).collect();
+    let pushed = image.pushed.values().map(|config| format!("pushed {}", short(config)));
+    let all: Vec<_> = digest.chain(ids).chain(pushed).collect();
     printable(&format!("image: {} ({})", image.name, all.join(", "))) + "\n"
 }
 

@@ -89,8 +89,8 @@ pub(crate) async fn create_token(
         caller.needs_granted(granted, &format!("token {} would have", token.name))?;
     }
     let project = token.project.as_ref();
-    for permission in
-        Permission::all().filter(|one| token.allows(*one, project) && caller.can_be_given(*one))
+    for permission in Permission::all()
+        .filter(|one| token.allows(*one, project) && caller.is_needed_to_grant(*one, project))
     {
         caller.needs(permission, project).map_err(|problem| {
             let detail = format!(

@@ -75,7 +75,10 @@ fn unused(
     let zookeeper = state.zk().node_count() > BUILT_IN_ZNODES
         || state.zk().session_count() > 0
         || state.zk_imports().next().is_some();
+    let images =
+        state.pushed_images().projects().any(|(name, all)| own(name) && !all.names.is_empty());
     let features = [
+        ("images", Kind::Images, images),
         ("networks", Kind::Job, networks),
         ("policies", Kind::Policy, policies),
         ("pools", Kind::Node, state.pools().all().next().is_some()),

@@ -7,7 +7,7 @@ use axum::{Extension, Json};
 use serde_json::json;
 
 use super::{needs_some, not_found};
-use crate::control::admission::{check_identity, check_rollback};
+use crate::control::admission::{check_identity, check_pinned_images, check_rollback};
 use crate::control::{Caller, Context, Problem, project, work_queues};
 use crate::http::extract::{IdempotencyKey, OptionalJsonBody, Params, PathParam};
 use crate::http::reply::ProblemResponse;
@@ -69,6 +69,11 @@ pub(super) async fn undo_release(
         })
         .await?
     };
+    for planned in preview.as_ref().map(|preview| preview.returns.as_slice()).unwrap_or_default() {
+        if let Ok(name) = planned.job.parse::<JobName>() {
+            check_pinned_images(&context, &state, &id.job(&name), planned.to).await?;
+        }
+    }
     if ask.dry_run {
         return Ok(Json(preview.map_err(Problem::from)?));
     }

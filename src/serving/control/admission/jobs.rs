@@ -5,6 +5,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::control::admission::images::check_pushed_images;
 use crate::control::admission::permissions::{allow_existing, check_jobs};
 use crate::control::{Caller, Context, Problem};
 use crate::limits::SCAN_MS_MAX;
@@ -58,8 +59,8 @@ pub enum MissingSecret {
     Wait,
 }
 
-/// Checks jobs against `state`: the caller's permissions, their secrets and password files, and their
-/// projects. Apply checks the rest: names, policies and quotas.
+/// Checks jobs against `state`: the caller's permissions, their secrets, password files, pushed
+/// images and projects. Apply checks the rest: names, policies and quotas.
 pub async fn admit(
     context: &Context,
     caller: &Caller,
@@ -73,6 +74,7 @@ pub async fn admit(
         jobs.iter().try_for_each(|job| state.secrets().check(job))?;
     }
     check_password_files(context, state, &jobs, missing).await?;
+    check_pushed_images(context, state, &jobs).await?;
     let mut admitted = Vec::with_capacity(jobs.len());
     for mut job in jobs {
         check_exists(context, caller, &job.project).await?;
@@ -239,6 +241,7 @@ fn new_jobs(command: &Command) -> Vec<&Arc<JobSpec>> {
         | Command::SetNodeFault { .. }
         | Command::Restore { .. }
         | Command::ChangeBackup(..)
+        | Command::Images(..)
         | Command::SetNodeCapabilities { .. } => Vec::new(),
     }
 }

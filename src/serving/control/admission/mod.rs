@@ -1,11 +1,15 @@
 //! Admission: what a change of a job is checked for before it is proposed, whichever protocol it
 //! comes by. Start at `jobs`.
 
+mod images;
 mod jobs;
 mod partial;
 mod permissions;
 pub mod schema;
 
+pub use self::images::{
+    check_image_users, check_pinned_images, check_pushed_images, pushed_images_refusal,
+};
 pub(crate) use self::jobs::require_admitted;
 pub use self::jobs::{
     AdmittedJob, MissingSecret, admit, admit_one, check_exists, check_password_file, fill_hidden,

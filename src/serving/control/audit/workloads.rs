@@ -1,11 +1,12 @@
-//! The audit details of changes of scaling, deployments, budgets, sources, frameworks, pools and
-//! networks.
+//! The audit details of changes of scaling, deployments, budgets, sources, frameworks, pools,
+//! networks and images.
 
 use serde_json::{Value, json};
 
 use crate::control::audit::details::{AuditDetails, flag, texts, with};
 use crate::model::name::JobId;
 use crate::model::pool::PoolProvider;
+use crate::state::ImageChange;
 use crate::state::autoscale::{ScalingAction, ScalingChange};
 use crate::state::backups::{BackupAction, BackupChange};
 use crate::state::budgets::{BudgetChange, BudgetPatch};
@@ -219,5 +220,25 @@ impl AuditDetails for SourceChange {
             | SourceAction::Step(..) => Value::Null,
         };
         with(json!({ "project": self.id.project, "source": self.id.name }), more)
+    }
+}
+
+impl AuditDetails for ImageChange {
+    fn audit_details(&self) -> Value {
+        match self {
+            Self::Put { project, name, images } => {
+                let configs = Vec::from_iter(images.iter().map(|(config, _)| config));
+                json!({ "project": project, "image": name, "digests": configs })
+            }
+            Self::Remove { project, name, force } => {
+                json!({ "project": project, "image": name, "force": flag(*force) })
+            }
+            // Servers propose these by themselves.
+            Self::Reserve { .. }
+            | Self::Stored { .. }
+            | Self::Release { .. }
+            | Self::Touch { .. }
+            | Self::Expire { .. } => Value::Null,
+        }
     }
 }

@@ -1,0 +1,153 @@
+//! Pushed images: who may change what a name stands for, and whether a job can get its images.
+
+use std::collections::BTreeMap;
+
+use super::permissions::check_jobs;
+use crate::control::{Caller, Context, Problem};
+use crate::model::access::Verb;
+use crate::model::image::{normalized, repository};
+use crate::model::job::JobSpec;
+use crate::model::name::{JobId, ProjectName};
+use crate::model::policy::images;
+use crate::model::pushed_image::PushedImage;
+use crate::state::State;
+
+/// Whether a job has a normalized name, or an expression that may evaluate to it.
+fn may_name(spec: &JobSpec, name: &str) -> bool {
+    let mut own = spec.all_tasks().filter_map(|task| task.image());
+    own.any(|(image, _)| match image.split_once("${{") {
+        Some((start, _)) => name.starts_with(repository(&normalized(start))),
+        None => normalized(image) == name,
+    })
+}
+
+/// The jobs that have a normalized name.
+///
+/// # Errors
+/// The caller may not submit one of them, whose restarts and runs take what the name stands for.
+pub fn check_image_users(
+    caller: &Caller,
+    state: &State,
+    project: &ProjectName,
+    name: &str,
+) -> Result<Vec<JobId>, Problem> {
+    let jobs = state.jobs_of(project).filter(|(_, job)| !job.purged && may_name(job.spec(), name));
+    let mut users = Vec::new();
+    for (id, job) in jobs {
+        let spec: &JobSpec = job.spec();
+        check_jobs(caller, state, Verb::Write, std::slice::from_ref(spec)).map_err(|problem| {
+            let detail = format!("image {name} changes what a job runs: {}", problem.detail);
+            Problem { detail, ..problem }
+        })?;
+        users.push(id.clone());
+    }
+    Ok(users)
+}
+
+/// Why the policies of a project allow no pushed images.
+pub fn pushed_images_refusal(state: &State, project: &ProjectName) -> Option<String> {
+    state.rules().applying_to(project).find_map(|policy| policy.refusal_of_pushed())
+}
+
+/// Refuses jobs that name a pushed image which a policy forbids, or which no node can get.
+pub async fn check_pushed_images(
+    context: &Context,
+    state: &State,
+    jobs: &[JobSpec],
+) -> Result<(), Problem> {
+    let mut needed: BTreeMap<&ProjectName, Vec<_>> = BTreeMap::new();
+    for job in jobs {
+        let Some(pushed) = state.pushed_images().project(&job.project) else { continue };
+        if let Some(why) = pushed_images_refusal(state, &job.project)
+            && let Some(name) = pushed.names.keys().find(|name| may_name(job, name))
+        {
+            return Err(Problem::conflict(format!(
+                "job {} is refused: image {name} was pushed, and {why}; to use another image of \
+                 that name: orch image rm {name} --project {}",
+                job.id(),
+                job.project
+            )));
+        }
+        for name in images(job) {
+            if let Some(known) = pushed.name(name) {
+                needed.entry(&job.project).or_default().push((name, &known.image));
+            }
+        }
+    }
+    for (project, needed) in needed {
+        check_stored(context, state, project, needed).await?;
+    }
+    Ok(())
+}
+
+/// Refuses the return to a version whose pushed images no node can get.
+pub async fn check_pinned_images(
+    context: &Context,
+    state: &State,
+    id: &JobId,
+    version: u64,
+) -> Result<(), Problem> {
+    let Some(job) = state.job(id) else { return Ok(()) };
+    let Some(pins) = job.pins_of(version) else { return Ok(()) };
+    let names = images(job.spec_of(version)).into_iter();
+    let needed = Vec::from_iter(names.filter_map(|name| Some((name, pins.get(name)?.pushed()?))));
+    check_stored(context, state, &id.project, needed).await.map_err(|problem| Problem {
+        detail: format!("version {version} of job {id}: {}", problem.detail),
+        ..problem
+    })
+}
+
+/// A server that does not answer may have an image, so that only the answers of all refuse one.
+async fn check_stored(
+    context: &Context,
+    state: &State,
+    project: &ProjectName,
+    needed: Vec<(&str, &PushedImage)>,
+) -> Result<(), Problem> {
+    let Some(files) = &context.files else { return Ok(()) };
+    if needed.is_empty() {
+        return Ok(());
+    }
+    let copies = files.image_copies(project).await;
+    for (name, image) in needed {
+        let mut known = image.0.values().filter_map(|config| copies.get(config));
+        let what = if image.0.is_empty() {
+            "has expired"
+        } else if !state.pushed_images().has(project, image) {
+            "was removed"
+        } else if known.any(|one| one.found == 0 && one.unreachable == 0) {
+            "is on no server"
+        } else {
+            continue;
+        };
+        return Err(Problem::conflict(format!(
+            "image {name} {what}; push it again: orch image push {name} --project {project}; to use \
+             a registry's image of that name instead: orch image rm {name} --project {project}"
+        )));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::jobfile::{Format, read};
+
+    #[test]
+    fn an_expression_may_give_any_name_with_its_beginning() {
+        for (image, name, expected) in [
+            ("docker.io/library/web", "web:latest", true),
+            ("web:1", "web:latest", false),
+            ("shop/web:${{ inputs.tag }}", "shop/web:7", true),
+            ("shop/web:${{ inputs.tag }}", "shop/db:7", false),
+            ("${{ inputs.tag }}", "shop/db:7", true),
+        ] {
+            let text = format!(
+                "job: flow\ninputs: {{ tag: {{ type: string }} }}\n\
+                 steps: {{ one: {{ image: '{image}', command: ls }} }}\n"
+            );
+            let spec = read(&text, Format::Yaml).unwrap().remove(0);
+            assert_eq!(may_name(&spec, name), expected, "{image} {name}");
+        }
+    }
+}

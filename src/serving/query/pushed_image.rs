@@ -1,0 +1,170 @@
+//! Describes the pushed images of a project, and the nodes that can run them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::restore::first_names;
+use crate::model::capability::Capability;
+use crate::model::name::{JobId, ProjectName};
+use crate::model::node::{Node, NodeState};
+use crate::model::pushed_image::{BlobDigest, PushedImage, platform_of_arch};
+use crate::server::ImageCopies;
+use crate::state::{ProjectImages, State};
+use crate::view::image::ImageView;
+
+/// Identifies a row of the list of images.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct ImageKey {
+    pub project: ProjectName,
+    pub name: String,
+    /// None if the name has expired.
+    pub config: Option<BlobDigest>,
+}
+
+/// Each image under each name that stands for it, or else under its last one; and the expired names.
+pub fn keys(project: &ProjectName, images: &ProjectImages) -> BTreeSet<ImageKey> {
+    let key = |name: &str, config| ImageKey { project: project.clone(), name: name.into(), config };
+    let mut keys = BTreeSet::new();
+    let mut named = BTreeSet::new();
+    for (name, known) in &images.names {
+        if known.image.0.is_empty() {
+            keys.insert(key(name, None));
+        }
+        for config in known.image.0.values() {
+            named.insert(config);
+            keys.insert(key(name, Some(*config)));
+        }
+    }
+    let unnamed = images.images.iter().filter(|(config, _)| !named.contains(config));
+    keys.extend(unnamed.map(|(config, image)| key(&image.name, Some(*config))));
+    keys
+}
+
+/// The rows of those of the keys that are in a project. An image that `copies` lacks has an unknown
+/// number of them.
+pub fn rows(
+    state: &State,
+    project: &ProjectName,
+    keys: &[ImageKey],
+    copies: &BTreeMap<BlobDigest, ImageCopies>,
+    may_read: &dyn Fn(&JobId) -> bool,
+) -> Vec<ImageView> {
+    let Some(images) = state.pushed_images().project(project) else { return Vec::new() };
+    let users = state.users_by_image(project);
+    let rows = keys.iter().filter(|key| key.project == *project).filter_map(|key| {
+        let jobs = key.config.and_then(|config| users.get(&config)).into_iter().flatten();
+        let jobs = jobs.filter(|(job, _)| may_read(job)).map(|(job, _)| job.name.to_string());
+        row(images, key, key.config.and_then(|config| copies.get(&config)), jobs.collect())
+    });
+    rows.collect()
+}
+
+fn row(
+    images: &ProjectImages,
+    key: &ImageKey,
+    copies: Option<&ImageCopies>,
+    jobs: Vec<String>,
+) -> Option<ImageView> {
+    let ImageKey { project, name, config } = key;
+    let named = images.names.get(name);
+    let push = format!("push it again: orch image push {name} --project {project}");
+    let Some(config) = config else {
+        return Some(ImageView {
+            project: project.to_string(),
+            name: name.clone(),
+            digest: String::new(),
+            platform: String::new(),
+            bytes: 0,
+            pushed_at: named?.pushed_at.into(),
+            is_current: false,
+            jobs,
+            copies: 0,
+            copies_wanted: 0,
+            problem: Some(format!("has expired; {push}")),
+        });
+    };
+    let image = images.images.get(config)?;
+    let current = named.filter(|named| named.image.contains(config));
+    let blobs = BTreeSet::from_iter(image.manifest.layers.iter().chain([config]));
+    Some(ImageView {
+        project: project.to_string(),
+        name: name.clone(),
+        digest: config.to_string(),
+        platform: image.manifest.platform.clone(),
+        bytes: blobs.into_iter().filter_map(|one| Some(images.blobs.get(one)?.bytes)).sum(),
+        pushed_at: current.map_or(image.pushed_at, |named| named.pushed_at).into(),
+        is_current: current.is_some(),
+        jobs,
+        copies: copies.map_or(0, |copies| copies.found as u64),
+        copies_wanted: copies.map_or(0, |copies| copies.wanted as u64),
+        problem: problem(copies, &push),
+    })
+}
+
+fn problem(copies: Option<&ImageCopies>, push: &str) -> Option<String> {
+    let Some(ImageCopies { found, wanted, unreachable }) = copies else {
+        return Some("has an unknown number of copies; check again".to_owned());
+    };
+    match (found, unreachable) {
+        _ if found >= wanted => None,
+        (0, 0) => Some(format!("is on no server; {push}")),
+        (_, 0) => Some(format!("is on {found} of {wanted} servers; if that lasts, {push}")),
+        _ => Some(format!(
+            "is on {found} of {wanted} servers, and {unreachable} did not answer; see: orch server ls"
+        )),
+    }
+}
+
+/// The digest of the config for each platform.
+pub fn digests(image: &PushedImage) -> BTreeMap<String, String> {
+    image.0.iter().map(|(platform, config)| (platform.clone(), config.to_string())).collect()
+}
+
+fn engine_nodes(state: &State) -> impl Iterator<Item = &Node> {
+    let nodes = state.nodes().map(|node| &**node);
+    nodes.filter(|node| node.state == NodeState::Ready && node.spec.runtimes.contains("docker"))
+}
+
+/// The platforms of the nodes that have an engine.
+pub fn platforms(state: &State) -> BTreeSet<String> {
+    let archs = engine_nodes(state).filter_map(|node| node.spec.attributes.get("arch"));
+    archs.map(|arch| platform_of_arch(arch)).collect()
+}
+
+/// Names the nodes that can't load pushed images, if there are any.
+pub fn old_agents(state: &State) -> Option<String> {
+    let old = engine_nodes(state).filter(|node| !node.spec.can(Capability::LoadsImages));
+    let names = first_names(old.map(|node| &node.spec.name))?;
+    Some(format!("the agents of {names} are too old to load pushed images; upgrade them"))
+}
+
+/// The warnings for a push.
+pub fn warnings(state: &State, image: &PushedImage) -> Vec<String> {
+    let mut lacking = platforms(state);
+    lacking.retain(|platform| !image.0.contains_key(platform));
+    let other_platforms = first_names(lacking.iter()).map(|platforms| {
+        format!(
+            "nodes of {platforms} can't run this image; to use them, build it for their platform"
+        )
+    });
+    other_platforms.into_iter().chain(old_agents(state)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_image_is_only_called_lost_if_all_servers_have_answered() {
+        let said = |found, unreachable| {
+            problem(Some(&ImageCopies { found, wanted: 2, unreachable }), "push")
+                .unwrap_or_default()
+        };
+        assert_eq!(said(2, 1), "");
+        assert_eq!(said(0, 0), "is on no server; push");
+        assert_eq!(said(1, 0), "is on 1 of 2 servers; if that lasts, push");
+        assert!(said(0, 1).contains("1 did not answer"));
+        assert!(problem(None, "push").is_some());
+    }
+}

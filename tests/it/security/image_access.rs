@@ -1,0 +1,79 @@
+//! Who may push an image, and what a push means for jobs. The images have no layers.
+
+use serde_json::{Value, json};
+
+use super::with_token;
+use crate::support::{Cluster, Http};
+
+/// The status and the body of the reply.
+fn post(http: &Http, path: &str, body: &Value) -> (u16, String) {
+    let reply = http.json("POST", path, body);
+    (reply.status, reply.text())
+}
+
+fn image(name: &str, content: &str) -> Value {
+    let config = json!({ "os": "linux", "architecture": "amd64", "rootfs": {}, "author": content });
+    json!({ "name": name, "configs": [config.to_string()] })
+}
+
+fn release(text: &str, pushed: &Value) -> Value {
+    json!({ "files": [{ "name": "job.yaml", "text": text }], "pushed": pushed })
+}
+
+#[test]
+fn a_push_changes_jobs_only_within_permissions_and_policies() {
+    let mut cluster = Cluster::empty();
+    cluster.set_secure(true);
+    cluster.server("s1", &[]);
+    let admin = cluster.http("s1");
+    let push = |content| {
+        admin.json("POST", "/v1/images", &image("web", content)).ok().value()["digests"].take()
+    };
+    let web = "job: web\nimage: web\nreplicas: 1\n";
+    let submit = |pushed: &Value| {
+        let reply = admin.json("POST", "/v1/releases", &release(web, pushed)).ok().value();
+        reply["jobs"][0]["version"].as_u64().unwrap()
+    };
+    let pinned = || admin.get("/v1/jobs/web").ok().value()["images"][0]["pushed"].take();
+    let none = json!({});
+
+    // Only other content makes a version, and exact digests win over a later push.
+    let first = push("one");
+    assert_eq!([submit(&none), submit(&none)], [1, 1]);
+    let second = push("two");
+    assert!(admin.get("/v1/jobs/web").ok().text().contains("pushed last"));
+    let (_, plan) = post(&admin, "/v1/plan/release", &release(web, &none));
+    assert!(plan.contains("image web") && plan.contains("(pushed)"), "{plan}");
+    assert_eq!((submit(&json!({ "web:latest": first })), pinned()), (1, first));
+    assert_eq!((submit(&none), pinned()), (2, second));
+    let listed = admin.get("/v1/images").ok().value();
+    let rows = listed["items"].as_array().unwrap();
+    assert_eq!(rows.len(), 2, "{listed}");
+    assert!(rows.iter().all(|row| row["jobs"] == json!(["web"]) && row["copies"] == 1), "{listed}");
+
+    // The name of a job's image needs the permission to submit that job.
+    let pusher = with_token(&cluster, "s1", &json!({ "name": "push", "allow": ["write:images"] }));
+    assert_eq!(post(&pusher, "/v1/images", &image("free", "one")).0, 200);
+    let (status, text) = post(&pusher, "/v1/images", &image("docker.io/library/web", "three"));
+    assert!(status == 403 && text.contains("changes what a job runs"), "{text}");
+    let submitter = with_token(&cluster, "s1", &json!({ "name": "run", "allow": ["write:job"] }));
+    let targets = submitter.get("/v1/images/targets").ok().text();
+    assert!(targets.contains("lacks write:images"), "{targets}");
+
+    // A token from before the permission existed still grants the role that it covers, and no more.
+    let viewer = "job node server metrics proxy project policy alert topic".split(' ');
+    let mut allow = Vec::from_iter(viewer.map(|kind| format!("read:{kind}")));
+    allow.push("write:token".to_owned());
+    let old = with_token(&cluster, "s1", &json!({ "name": "old", "allow": allow }));
+    assert_eq!(post(&old, "/v1/tokens", &json!({ "name": "a", "role": "viewer" })).0, 201);
+    assert_eq!(post(&old, "/v1/tokens", &json!({ "name": "b", "allow": ["write:images"] })).0, 403);
+
+    // A list of allowed names does not allow other content under them.
+    for (images, expected) in [("[web]", 409), ("[web, pushed]", 200)] {
+        let policy = format!("policy: base\nrules: [ {{ images: {images} }} ]\n");
+        let headers = [("content-type", "application/yaml")];
+        admin.send("POST", "/v1/policies", &headers, policy.into()).unwrap().ok();
+        assert_eq!(post(&admin, "/v1/images", &image("web", "two")).0, expected);
+        assert_eq!(post(&admin, "/v1/releases", &release(web, &none)).0, expected);
+    }
+}
