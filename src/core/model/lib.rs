@@ -59,6 +59,7 @@ pub mod problem;
 pub mod project;
 pub mod proxy;
 pub mod pushed_image;
+pub mod pushed_tag;
 pub mod quota;
 pub mod reason;
 pub mod release;

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use crate::agent::docker::Docker;
+use crate::agent::images::BlobClient;
 use crate::agent::launch_spec::{TaskKey, TaskOwner};
 use crate::agent::runtime::Runtime;
 use crate::agent::secrets::SecretManager;
@@ -20,6 +21,7 @@ pub(crate) struct EngineAccess {
     pub(crate) config: Config,
     pub(crate) dns: Option<Dns>,
     pub(crate) secrets: SecretManager,
+    pub(crate) blobs: BlobClient,
     pub(crate) tasks: Vec<TaskView>,
 }
 

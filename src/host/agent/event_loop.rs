@@ -18,6 +18,7 @@ use super::drain::SelfDrain;
 use super::error::AgentError;
 use super::event::Event;
 use super::host_names::HostNames;
+use super::images::BlobClient;
 use super::journal::AllocJournal;
 use super::launch_spec::{TaskKey, TaskOwner};
 use super::link::{self, ToLink};
@@ -270,6 +271,7 @@ async fn run_agent(
         tracker.spawn(until_cancelled(down.clone(), super::cgroup::memory::protect_reserved()));
     }
     let steps = StepManager::new(&config, &env, leader_link.members());
+    let blobs = BlobClient::new(&env, leader_link.members());
     let secrets = SecretManager::new(&config, &env, leader_link.members());
     // An agent that only stops leftover tasks does not connect to a server.
     let leader_link = if stop.is_cancelled() {
@@ -292,6 +294,7 @@ async fn run_agent(
         to_link,
         runtimes: BTreeMap::new(),
         steps,
+        blobs,
         secrets,
         sandboxes,
         hooks: hooks::HookTasks::default(),
@@ -359,6 +362,7 @@ struct EventLoop {
     to_link: mpsc::Sender<ToLink>,
     runtimes: BTreeMap<&'static str, Arc<dyn Runtime>>,
     steps: StepManager,
+    blobs: BlobClient,
     secrets: SecretManager,
     /// None if tasks don't run on this machine.
     sandboxes: Option<Arc<Sandboxes>>,

@@ -10,6 +10,7 @@ use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 
+pub use super::images::ImageLoad;
 use super::launch_spec::{LaunchSpec, TaskKey, TaskOwner};
 use super::log_files::LogFiles;
 use super::log_filter::LogContext;
@@ -275,6 +276,17 @@ pub trait Runtime: std::any::Any + Send + Sync + std::fmt::Debug {
         Box::pin(async { Ok(()) })
     }
 
+    /// Returns a pushed image, after loading it if the node lacks it.
+    fn load_image<'a>(&'a self, load: &'a ImageLoad<'a>) -> RuntimeFuture<'a, Image> {
+        Box::pin(load.simulate())
+    }
+
+    /// Whether the node has the image with this ID only from [`load_image`](Self::load_image), or
+    /// the reference is one that such a load has created.
+    fn is_image_hidden<'a>(&'a self, _reference: &'a str, _id: &'a str) -> RuntimeFuture<'a, bool> {
+        Box::pin(async { Ok(false) })
+    }
+
     /// The digest that the registry has for the task's image; none if only a pull can show that.
     fn registry_digest<'a>(&'a self, _: &'a TaskSpec) -> RuntimeFuture<'a, Option<String>> {
         Box::pin(async { Ok(None) })
@@ -310,7 +322,7 @@ pub trait Runtime: std::any::Any + Send + Sync + std::fmt::Debug {
         None
     }
 
-    /// The owner's anonymous volumes, and if the disk is too full, the images that it has pulled.
+    /// The owner's anonymous volumes, and if the disk is too full, the images that it has fetched.
     fn cleanup_candidates<'a>(&'a self, _: &'a TaskOwner) -> RuntimeFuture<'a, RemovableRequest> {
         Box::pin(async { Ok(RemovableRequest::default()) })
     }

@@ -114,7 +114,8 @@ impl AgentSession {
             self.send(Frame::Stderr(warning.into())).await?;
         }
         let permit = ContainerPermit::acquire(assignment.spec.project.as_str())?;
-        let EngineAccess { docker, owner, config, dns, secrets, tasks } = self.engine().await?;
+        let EngineAccess { docker, owner, config, dns, secrets, blobs, tasks } =
+            self.engine().await?;
         let order = task.parse().ok().and_then(|task| {
             LaunchSpec::new(&assignment, &task, &owner, &config.address, config.bind_address)
         });
@@ -139,7 +140,9 @@ impl AgentSession {
         let start = |input, output| {
             detached(async move {
                 let _held = (permit, secrets, claim);
-                docker.run_one_off((&order, handle.as_deref()), &command, input, output).await
+                docker
+                    .run_one_off((&order, handle.as_deref()), &blobs, &command, input, output)
+                    .await
             })
         };
         self.relay(start, incoming).await

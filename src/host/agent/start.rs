@@ -7,12 +7,12 @@ use tokio_util::sync::CancellationToken;
 
 use super::converge;
 use super::event::Event;
-use super::images::ImageResolver;
+use super::images::{BlobClient, ImageResolver, config_for_node};
 use super::launch_spec::LaunchSpec;
 use super::runtime::{Runtime, RuntimeError};
 use super::volume_check::{self, DirectoryRecords};
 use super::volume_handovers::HandoverStore;
-use crate::model::image::{Image, ImageChoice};
+use crate::model::image::{Image, ImageChoice, ImageRef};
 use crate::model::job::PullPolicy;
 
 /// One start of a task.
@@ -24,6 +24,7 @@ pub(super) struct TaskStart {
     pub(super) events: mpsc::Sender<Event>,
     /// Its image has just been fetched for it.
     pub(super) fetched: bool,
+    pub(super) blobs: BlobClient,
     pub(super) handovers: HandoverStore,
     pub(super) directories: DirectoryRecords,
 }
@@ -37,8 +38,11 @@ impl TaskStart {
         }
         // A newly pulled image needs a new container, and so does another environment.
         let spec = &self.order.spec;
-        let pulls =
-            matches!(spec.image(), Some((_, PullPolicy::Always))) && self.order.image_id.is_none();
+        let is_chosen = matches!(
+            self.order.image_choice,
+            Some(ImageChoice::Pinned(_) | ImageChoice::Pushed(_))
+        );
+        let pulls = matches!(spec.image(), Some((_, PullPolicy::Always))) && !is_chosen;
         if reuse.is_some() && !pulls && spec.options.secrets.environment.is_empty() {
             match self.start(reuse).await {
                 Err(RuntimeError::ImageMissing(_)) => {}
@@ -46,10 +50,16 @@ impl TaskStart {
             }
         }
         let image = self.cancel.run_until_cancelled(self.resolve()).await;
-        if let Some(image) = image.unwrap_or(Err(RuntimeError::Cancelled))? {
+        if let Some(mut image) = image.unwrap_or(Err(RuntimeError::Cancelled))? {
             self.order.image_id = Some(image.reference.id.clone());
             if let Some(choice) = &self.order.image_choice {
                 let key = self.order.key.clone();
+                // The engines' IDs of one pushed image differ.
+                if let ImageChoice::Pushed(pushed) = choice
+                    && let Some(config) = config_for_node(pushed)
+                {
+                    image.reference = ImageRef { id: config.to_string(), digest: None };
+                }
                 let image = Box::new(image.bounded());
                 let _ = self
                     .events
@@ -100,10 +110,18 @@ impl TaskStart {
             // It only changes what users see.
             let _ = self.events.try_send(Event::Reconcile(converge::Event::Pulling { key }));
         };
+        let on_progress = |text: &str| {
+            on_pull();
+            let key = self.order.key.clone();
+            let event = converge::Event::Fetching { key, text: text.to_owned() };
+            let _ = self.events.try_send(Event::Reconcile(event));
+        };
         let Some(mut resolver) = ImageResolver::new(&*self.runtime, &self.order.spec) else {
             return Ok(None);
         };
         (resolver.fetched, resolver.on_pull) = (self.fetched, &on_pull);
-        resolver.resolve(self.order.image_choice.as_ref()).await.map(Some)
+        resolver.on_progress = Some(&on_progress);
+        let choice = self.order.image_choice.as_ref();
+        resolver.resolve(choice, &self.order.job.project, &self.blobs).await.map(Some)
     }
 }

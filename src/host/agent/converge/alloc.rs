@@ -344,6 +344,7 @@ impl Alloc {
 
     fn task_message(&self, name: &TaskName, task: &Task) -> (Option<ReportKind>, String) {
         match task.state.phase {
+            TaskPhase::Pulling if !task.progress.is_empty() => (None, task.progress.clone()),
             TaskPhase::Pulling => (Some(ReportKind::Pulling), "pulling its image".to_owned()),
             TaskPhase::Starting if task.op == Some(Op::Start) => (None, task.progress.clone()),
             TaskPhase::Waiting | TaskPhase::Pending => {

@@ -37,6 +37,7 @@ impl AllocReconciler {
                     task.state.image = Some(image);
                     if task.state.phase == TaskPhase::Pulling {
                         task.state.phase = TaskPhase::Starting;
+                        task.progress.clear();
                     }
                 });
             }

@@ -13,6 +13,7 @@ mod disconnect;
 mod checks;
 mod ended;
 mod oom;
+mod pushed;
 mod recovery;
 mod restarted;
 mod step_services;

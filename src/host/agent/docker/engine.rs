@@ -25,6 +25,7 @@ use super::options::HostAccess;
 use super::pulled::PulledImages;
 use super::warm::WarmPool;
 use super::{adopt, create, exec, files, images, logs, registry, usage};
+use crate::agent::images::ImageLoad;
 use crate::agent::launch_spec::{LaunchSpec, TaskKey, TaskOwner};
 use crate::agent::log_files::LogFiles;
 use crate::agent::overlay::ClusterNetwork;
@@ -369,6 +370,14 @@ impl Runtime for Docker {
     fn pull<'a>(&'a self, task: &'a TaskSpec, reference: &'a str) -> RuntimeFuture<'a, ()> {
         let pull = registry::pull(&self.engine, &self.settings.credentials, task, reference);
         self.pulled.record(&self.engine, reference, pull).boxed()
+    }
+
+    fn load_image<'a>(&'a self, load: &'a ImageLoad<'a>) -> RuntimeFuture<'a, Image> {
+        self.pulled.loaded.load(&self.engine, load).boxed()
+    }
+
+    fn is_image_hidden<'a>(&'a self, reference: &'a str, id: &'a str) -> RuntimeFuture<'a, bool> {
+        self.pulled.loaded.is_hidden(&self.engine, reference, id).boxed()
     }
 
     fn registry_digest<'a>(&'a self, task: &'a TaskSpec) -> RuntimeFuture<'a, Option<String>> {

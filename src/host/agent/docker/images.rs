@@ -28,9 +28,17 @@ pub(super) async fn inspect(
     name: &str,
     reference: &str,
 ) -> Result<Option<Image>, RuntimeError> {
+    Ok(inspect_all(engine, reference).await?.map(|found| read(name, &found)))
+}
+
+/// Like [`inspect`], with all fields as the engine gives them.
+pub(super) async fn inspect_all(
+    engine: &Engine,
+    reference: &str,
+) -> Result<Option<Value>, RuntimeError> {
     let reference = utf8_percent_encode(reference, ESCAPED);
     match engine.get::<Value>(&format!("/images/{reference}/json")).await {
-        Ok(found) => Ok(Some(read(name, &found))),
+        Ok(found) => Ok(Some(found)),
         Err(RuntimeError::ImageMissing(_) | RuntimeError::NotFound(_)) => Ok(None),
         Err(error) => Err(error),
     }
@@ -52,20 +60,22 @@ fn read(name: &str, found: &Value) -> Image {
 }
 
 /// The image of a new container, and the reference to create it from: the name as long as it
-/// resolves to that image, since `docker ps` and other programs show it.
+/// resolves to that image, since `docker ps` and other programs show it. A task whose image is not
+/// resolved yet has none: its name alone may stand for another project's pushed image.
 pub(super) async fn for_container(
     engine: &Engine,
     order: &LaunchSpec,
 ) -> Result<(String, Image), RuntimeError> {
     let name = order.spec.image().map_or("", |(name, _)| name);
-    for reference in std::iter::once(name).chain(order.image_id.as_deref()) {
-        let is_wanted =
-            |image: &Image| order.image_id.as_ref().is_none_or(|id| *id == image.reference.id);
+    let missing = || RuntimeError::ImageMissing(format!("image {name} is not on this node"));
+    let id = order.image_id.as_deref().ok_or_else(missing)?;
+    for reference in [name, id] {
+        let is_wanted = |image: &Image| image.reference.id == id;
         if let Some(image) = inspect(engine, name, reference).await?.filter(is_wanted) {
             return Ok((reference.to_owned(), image));
         }
     }
-    Err(RuntimeError::ImageMissing(format!("image {name} is not on this node")))
+    Err(missing())
 }
 
 /// The working directory of a new container of this image; none: the engine takes the image's.

@@ -63,6 +63,11 @@ pub(super) fn pull_failure(text: &str) -> Option<PullFailure> {
     PULL_FAILURES.iter().find(|(parts, _)| has_any(&lower, parts)).map(|(_, failure)| *failure)
 }
 
+/// Whether the output of a load says that the image can't run; containerd's store reports success.
+pub(super) fn is_unpack_failure(text: &str) -> bool {
+    text.contains("Error unpacking")
+}
+
 /// Whether a response with status 404 is about an image.
 pub(super) fn is_missing_image(text: &str) -> bool {
     text.to_ascii_lowercase().contains("no such image")

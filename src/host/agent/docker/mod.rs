@@ -11,6 +11,7 @@ mod anonymous;
 mod image_store;
 mod images;
 mod inspection;
+mod loaded;
 mod pulled;
 mod records;
 mod registry;

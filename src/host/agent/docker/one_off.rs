@@ -14,7 +14,7 @@ use super::exec::{self, Input, Output};
 use super::temporary::{CleanupActions, TemporaryContainer};
 use super::volumes::{ExpectedVolumes, wait_for_exchanges};
 use super::{config_files, create, networks, owners, subpaths};
-use crate::agent::images::ImageResolver;
+use crate::agent::images::{BlobClient, ImageResolver};
 use crate::agent::launch_spec::LaunchSpec;
 use crate::agent::runtime::{ExecInput, ExecOutput, ExecSpec, RuntimeError};
 use crate::agent::{locks, volume_check};
@@ -28,12 +28,13 @@ impl Docker {
     pub(crate) async fn run_one_off(
         &self,
         (order, replica): (&LaunchSpec, Option<&str>),
+        blobs: &BlobClient,
         command: &ExecSpec,
         input: mpsc::Receiver<ExecInput>,
         output: mpsc::Sender<ExecOutput>,
     ) -> Result<i32, RuntimeError> {
         let ready = async {
-            let image = self.image_for(order, replica).await?;
+            let image = self.image_for(order, replica, blobs).await?;
             let member = self.cluster_member(order).await?;
             Ok::<_, RuntimeError>((image, member, locks::for_start(order).await))
         };
@@ -65,6 +66,7 @@ impl Docker {
         &self,
         order: &LaunchSpec,
         replica: Option<&str>,
+        blobs: &BlobClient,
     ) -> Result<Option<String>, RuntimeError> {
         if let Some(id) = replica {
             match self.engine.get::<Value>(&format!("/containers/{id}/json")).await {
@@ -73,7 +75,9 @@ impl Docker {
             }
         }
         let Some(resolver) = ImageResolver::new(self, &order.spec) else { return Ok(None) };
-        Ok(Some(resolver.resolve(order.image_choice.as_ref()).await?.reference.id))
+        let image =
+            resolver.resolve(order.image_choice.as_ref(), &order.job.project, blobs).await?;
+        Ok(Some(image.reference.id))
     }
 
     async fn create_one_off(

@@ -1,7 +1,8 @@
-//! Records the images that this agent has pulled, and removes them when the disk is too full.
+//! Records the images that this agent has pulled, and removes them and the pushed ones that it has
+//! loaded when the disk is too full.
 //!
 //! Never removes an image that was there before its pull, that has a tag which the agent did not
-//! pull, or that any container uses.
+//! create, or that any container uses.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -16,6 +17,7 @@ use super::client::Client as Engine;
 use super::engine::error;
 use super::image_store;
 use super::images::{self, texts};
+use super::loaded::LoadedImages;
 use super::records::RecordFile;
 use crate::agent::runtime::RuntimeError;
 use crate::model::image::normalized;
@@ -39,6 +41,7 @@ struct PullRecord {
 #[derive(Debug)]
 pub(super) struct PulledImages {
     records: RecordFile<PullRecord>,
+    pub(super) loaded: LoadedImages,
     /// In percent of the disk.
     threshold: u8,
     /// When a registry has failed to confirm an image, by ID.
@@ -48,7 +51,8 @@ pub(super) struct PulledImages {
 impl PulledImages {
     pub(super) fn open(data_dir: &Path, threshold: u8) -> Self {
         let records = RecordFile::open(data_dir.join("images.json"));
-        Self { records, threshold, unconfirmed: Default::default() }
+        let loaded = LoadedImages::open(data_dir);
+        Self { records, loaded, threshold, unconfirmed: Default::default() }
     }
 
     /// Whether the image was pulled, by whomever. The engine does not tell, so `ask` asks the
@@ -113,13 +117,16 @@ impl PulledImages {
         &self,
         engine: &Engine,
     ) -> Result<Vec<PulledImage>, RuntimeError> {
-        let mut records = self.records.read(<[_]>::to_vec).await;
-        records.retain(|record| record.is_own);
-        if records.is_empty() || !self.is_too_full(engine).await? {
+        let records = self.records.read(<[_]>::to_vec).await;
+        let loaded = self.loaded.list().await;
+        let has_own = !loaded.is_empty() || records.iter().any(|record| record.is_own);
+        if !has_own || !self.is_too_full(engine).await? {
             return Ok(Vec::new());
         }
         let images: Vec<Value> = engine.get("/images/json").await?;
         let containers: Vec<Value> = engine.get("/containers/json?all=true").await?;
+        let mut records = with_loaded(records, loaded, &images);
+        records.retain(|record| record.is_own);
         let candidate = |PullRecord { id, names, .. }| {
             let image = images.iter().find(|image| image["Id"] == id)?;
             let names_in = |key| texts(&image[key]).filter(|name| !name.starts_with("<none>"));
@@ -165,6 +172,25 @@ impl PulledImages {
     }
 }
 
+/// Adds the loaded images, each given by its tag and its ID if that is known.
+fn with_loaded(
+    mut records: Vec<PullRecord>,
+    loaded: Vec<(String, Option<String>)>,
+    images: &[Value],
+) -> Vec<PullRecord> {
+    for (tag, id) in loaded {
+        let tagged = images.iter().find(|image| texts(&image["RepoTags"]).any(|has| has == tag));
+        let Some(id) = id.or_else(|| Some(tagged?["Id"].as_str()?.to_owned())) else { continue };
+        match records.iter_mut().find(|record| record.id == id) {
+            Some(record) => {
+                record.names.insert(tag);
+            }
+            None => records.push(PullRecord { id, names: [tag].into(), is_own: true }),
+        }
+    }
+    records
+}
+
 /// Without force, which would untag an image in use, the engine only takes one name at a time.
 async fn remove_image(engine: &Engine, image: &PulledImage) -> Result<(), RuntimeError> {
     for name in image.names.iter().chain([&image.id]) {
@@ -175,4 +201,27 @@ async fn remove_image(engine: &Engine, image: &PulledImage) -> Result<(), Runtim
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn loaded_images_can_be_removed_also_after_an_interrupted_load() {
+        let record = |id: &str, names: &[&str]| PullRecord {
+            id: id.to_owned(),
+            names: names.iter().map(|name| (*name).to_owned()).collect(),
+            is_own: true,
+        };
+        let loaded = [("a:1", Some("1")), ("b:1", None), ("c:1", Some("3")), ("never:1", None)];
+        let loaded = loaded.map(|(tag, id)| (tag.to_owned(), id.map(str::to_owned)));
+        let images = [json!({ "Id": "2", "RepoTags": ["b:1"] })];
+        assert_eq!(
+            with_loaded(vec![record("1", &["nginx:1"])], loaded.into(), &images),
+            [record("1", &["nginx:1", "a:1"]), record("2", &["b:1"]), record("3", &["c:1"])]
+        );
+    }
 }

@@ -21,6 +21,7 @@ impl EventLoop {
             config: self.config.clone(),
             dns: self.dns.clone(),
             secrets: self.secrets.clone(),
+            blobs: self.blobs.clone(),
             tasks: self.converge.allocs().keys().flat_map(|id| self.views(*id, None)).collect(),
         })
     }

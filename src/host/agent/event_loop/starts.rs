@@ -79,6 +79,7 @@ impl EventLoop {
         let takes = |order: &LaunchSpec| !order.spec.options.secrets.is_empty();
         let secrets = order.as_ref().is_some_and(takes).then(|| self.secrets.clone());
         let job = assignment.spec.clone();
+        let blobs = self.blobs.clone();
         let handovers = HandoverStore::new(&self.config.data_dir, self.offload);
         let directories = DirectoryRecords::new(&self.config.data_dir, self.offload);
         self.spawn(async move {
@@ -153,6 +154,7 @@ impl EventLoop {
                         cancel: call,
                         events: events.clone(),
                         fetched,
+                        blobs,
                         handovers,
                         directories,
                     };
@@ -202,6 +204,7 @@ impl EventLoop {
         let running = allocs.find(|(_, alloc)| alloc.assignment.spec.id() == fetch.job);
         let secrets = running.map(|(id, _)| (self.secrets.clone(), *id));
         let sandboxes = self.sandboxes.clone();
+        let blobs = self.blobs.clone();
         self.spawn(async move {
             let job = fetch.job.clone();
             let version = fetch.version;
@@ -226,7 +229,7 @@ impl EventLoop {
                     sandboxes.prefetch(task, request).await?;
                 }
                 match runtime {
-                    Some(runtime) => fetch.run(&*runtime).await,
+                    Some(runtime) => fetch.run(&*runtime, &blobs).await,
                     None if fetch.spec.tasks.iter().all(|task| task.image().is_none()) => Ok(()),
                     None => Err(runtime_unavailable()),
                 }

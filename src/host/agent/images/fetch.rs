@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::ImageResolver;
+use super::{BlobClient, ImageResolver};
 use crate::agent::runtime::{Runtime, RuntimeError};
 use crate::model::image::ImageChoice;
 use crate::model::job::JobSpec;
@@ -20,11 +20,19 @@ pub(crate) struct ImagePrefetch {
 
 impl ImagePrefetch {
     /// Fetches what the node lacks.
-    pub(crate) async fn run(&self, runtime: &dyn Runtime) -> Result<(), RuntimeError> {
-        // A node gets credentials in a secret only with a replica.
-        for task in self.spec.tasks.iter().filter(|task| task.options.secrets.registry.is_none()) {
-            if let Some(resolver) = ImageResolver::new(runtime, task) {
-                resolver.resolve(self.choices.get(&task.name)).await?;
+    pub(crate) async fn run(
+        &self,
+        runtime: &dyn Runtime,
+        blobs: &BlobClient,
+    ) -> Result<(), RuntimeError> {
+        for task in &self.spec.tasks {
+            let choice = self.choices.get(&task.name);
+            let is_pushed = matches!(choice, Some(ImageChoice::Pushed(_) | ImageChoice::Expired));
+            // A node gets credentials in a secret only with a replica.
+            if (is_pushed || task.options.secrets.registry.is_none())
+                && let Some(resolver) = ImageResolver::new(runtime, task)
+            {
+                resolver.resolve(choice, &self.job.project, blobs).await?;
             }
         }
         Ok(())

@@ -2,8 +2,15 @@
 //!
 //! Never chooses between the images of different nodes; that is `state/images`. Start at `resolve`.
 
+mod archive;
+mod blobs;
 mod fetch;
 mod resolve;
+#[cfg(test)]
+mod tests;
 
+pub(super) use archive::{ArchiveLayer, ImageArchive};
+pub(super) use blobs::BlobClient;
+pub use blobs::ImageLoad;
 pub(super) use fetch::ImagePrefetch;
-pub(super) use resolve::{ImageResolver, lookup};
+pub(super) use resolve::{ImageResolver, config_for_node, lookup};

@@ -1,11 +1,19 @@
 //! Resolves the image name of a task, and pulls the image if its policy or the cluster asks for that.
 
+use std::time::Duration;
+
+use super::BlobClient;
 use crate::agent::runtime::{Runtime, RuntimeError};
 use crate::model::image::{
     Image, ImageChoice, ImageLookup, ImageQuery, ImageRef, ResolveOptions, names_registry,
     with_digest,
 };
 use crate::model::job::{PullPolicy, TaskSpec};
+use crate::model::name::ProjectName;
+use crate::model::pushed_image::{BlobDigest, PushedImage, platform_of_arch};
+
+/// How long servers that are down are waited for if only an error can show the reason.
+const SERVER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Whether the registry is queried to resolve a name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -36,6 +44,13 @@ fn registry_use(
     }
 }
 
+/// The config digest of a pushed image for this node's platform.
+pub(crate) fn config_for_node(pushed: &PushedImage) -> Option<BlobDigest> {
+    pushed.0.get(&platform_of_arch(std::env::consts::ARCH)).copied()
+}
+
+type ProgressHandler<'r> = &'r (dyn Fn(&str) + Sync);
+
 /// Gets the image of one task.
 pub(crate) struct ImageResolver<'r> {
     runtime: &'r dyn Runtime,
@@ -46,25 +61,63 @@ pub(crate) struct ImageResolver<'r> {
     pub(crate) fetched: bool,
     /// Called before each pull.
     pub(crate) on_pull: &'r (dyn Fn() + Sync),
+    /// Shows what the download of a pushed image waits for, which it then does without a limit.
+    pub(crate) on_progress: Option<ProgressHandler<'r>>,
 }
 
 impl<'r> ImageResolver<'r> {
     /// None for a task without an image.
     pub(crate) fn new(runtime: &'r dyn Runtime, task: &'r TaskSpec) -> Option<Self> {
         let (name, policy) = task.image()?;
-        Some(Self { runtime, task, name, policy, fetched: false, on_pull: &|| () })
+        Some(Self {
+            runtime,
+            task,
+            name,
+            policy,
+            fetched: false,
+            on_pull: &|| (),
+            on_progress: None,
+        })
     }
 
     /// The image to run, which is on the node then.
     pub(crate) async fn resolve(
         &self,
         choice: Option<&ImageChoice>,
+        project: &ProjectName,
+        blobs: &BlobClient,
     ) -> Result<Image, RuntimeError> {
         match choice {
             Some(ImageChoice::Pinned(pinned)) => self.pinned(pinned).await,
             Some(ImageChoice::Resolve(options)) => self.by_name(options).await,
             Some(ImageChoice::Unpinned) | None => self.by_name(&ResolveOptions::default()).await,
+            Some(ImageChoice::Pushed(pushed)) => self.pushed(pushed, project, blobs).await,
+            Some(ImageChoice::Expired) => Err(RuntimeError::Failed(format!(
+                "image {} was pushed, but has expired or was removed; push it again",
+                self.name
+            ))),
         }
+    }
+
+    async fn pushed(
+        &self,
+        pushed: &PushedImage,
+        project: &ProjectName,
+        blobs: &BlobClient,
+    ) -> Result<Image, RuntimeError> {
+        let Some(config) = config_for_node(pushed) else {
+            return Err(RuntimeError::Failed(format!(
+                "image {} was not pushed for this node's architecture; build it for {}",
+                self.name,
+                platform_of_arch(std::env::consts::ARCH)
+            )));
+        };
+        let mut load = blobs.load(project, self.name, config);
+        match self.on_progress {
+            Some(on_progress) => load.on_progress = on_progress,
+            None => load.timeout = Some(SERVER_TIMEOUT),
+        }
+        load.run(|| self.runtime.load_image(&load)).await
     }
 
     async fn by_name(&self, options: &ResolveOptions) -> Result<Image, RuntimeError> {
@@ -83,7 +136,8 @@ impl<'r> ImageResolver<'r> {
     }
 
     async fn pinned(&self, pinned: &ImageRef) -> Result<Image, RuntimeError> {
-        if let Some(image) = self.local(&pinned.id).await? {
+        // The job has resolved this image before, so that a push of the same one does not hide it.
+        if let Some(image) = self.inspect(&pinned.id).await? {
             return Ok(image);
         }
         let failed = |why: &dyn std::fmt::Display| {
@@ -106,7 +160,14 @@ impl<'r> ImageResolver<'r> {
         })
     }
 
+    /// The node's image. Pushed images count as absent: a task gets one only by the cluster's choice.
     async fn local(&self, reference: &str) -> Result<Option<Image>, RuntimeError> {
+        let Some(image) = self.inspect(reference).await? else { return Ok(None) };
+        let is_hidden = self.runtime.is_image_hidden(reference, &image.reference.id).await?;
+        Ok((!is_hidden).then_some(image))
+    }
+
+    async fn inspect(&self, reference: &str) -> Result<Option<Image>, RuntimeError> {
         let mut image = self.runtime.image(self.task, reference).await?;
         if self.policy == PullPolicy::Never
             && let Some(image) = &mut image

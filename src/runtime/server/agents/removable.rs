@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::model::image::normalized;
 use crate::model::name::AllocId;
+use crate::model::pushed_tag;
 use crate::rpc::v1;
 use crate::state::State;
 
@@ -14,6 +15,9 @@ pub(crate) fn select(state: &State, request: v1::RemovableRequest) -> v1::Remova
     };
     let used = if request.images.is_empty() { BTreeSet::new() } else { used_images(state) };
     let is_used = |name: &String| {
+        if let Some((project, config)) = pushed_tag::parse(name) {
+            return !state.image_users(&project, &config).is_empty();
+        }
         let digest = name.split_once('@').map(|(_, digest)| digest);
         used.contains(&normalized(name)) || digest.is_some_and(|digest| used.contains(digest))
     };
