@@ -266,6 +266,29 @@ fn fetched_archives() {
 }
 
 #[test]
+fn archives_of_images() {
+    let layer = format!("sha256:{}", "1".repeat(64));
+    let config =
+        format!(r#"{{"os":"linux","architecture":"amd64","rootfs":{{"diff_ids":["{layer}"]}}}}"#);
+    let listings = [
+        ("manifest.json", r#"[{"Config":"blobs/c","RepoTags":["a:1"],"Layers":["blobs/l"]}]"#),
+        ("index.json", r#"{"manifests":[{"digest":"m"}]}"#),
+    ];
+    let manifest = r#"{"config":{"digest":"c"},"layers":[{"digest":"l"}]}"#;
+    let inputs = listings.map(|listing| {
+        let mut builder = tar::Builder::new(Vec::new());
+        let files = [listing, ("blobs/m", manifest), ("blobs/c", &*config), ("blobs/l", "layer")];
+        for (path, text) in files {
+            let mut header = tar::Header::new_gnu();
+            header.set_size(text.len() as u64);
+            builder.append_data(&mut header, path, text.as_bytes()).unwrap();
+        }
+        builder.into_inner().unwrap()
+    });
+    feed(&inputs, readers::image_archive::feed);
+}
+
+#[test]
 fn settings_of_zookeeper() {
     let inputs = [
         "dataDir=/d\ntickTime=2000\nmaxClientCnxns : 0\n4lw.commands.whitelist=a,\\\n b\n\

@@ -381,7 +381,10 @@ impl ApiClient {
         let server = self.servers_in_turn().next();
         let server = server.ok_or_else(|| Failure::usage("no server address"))?;
         let url = url(&server.url, &call.path, &call.query);
-        let request = self.request(call.method.clone(), url, server).header(CONTENT_TYPE, kind);
+        let mut request = self.request(call.method.clone(), url, server).header(CONTENT_TYPE, kind);
+        if let Some((name, value)) = &call.header {
+            request = request.header(*name, value.as_str());
+        }
         let response = request.body(body).send().await.map_err(|error| {
             Failure::failed(format!("{}: {}", redacted(&server.url), root_cause(&error)))
         })?;

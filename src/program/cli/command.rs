@@ -22,7 +22,7 @@ use crate::cluster::{
 };
 use crate::config::{BenchArgs, ConfigFileError, DevFlags};
 use crate::jobs::{
-    advise, deploy, noun, plan, release, rollback, run, runs, scale, source, stop, topic,
+    advise, deploy, image, noun, plan, release, rollback, run, runs, scale, source, stop, topic,
 };
 use crate::migration::{migrate, zk};
 use crate::observe::{
@@ -84,7 +84,7 @@ pub(super) struct Globals {
 pub(super) const GROUPS: &[(&str, &str)] = &[
     (
         "Run jobs",
-        "run plan jobs scale stop start restart deploy rollback release var secret volume",
+        "run plan jobs scale stop start restart deploy rollback release image var secret volume",
     ),
     ("Automate", "runs source topic"),
     ("See what runs", "status ps logs top endpoints events alert history inspect graph advise"),
@@ -136,6 +136,8 @@ enum Command {
     Rollback(rollback::RollbackArgs),
     /// Manage releases of several jobs: list, show, undo
     Release(release::ReleaseArgs),
+    /// Send your own images to the nodes, without a registry: push, list, remove
+    Image(image::ImageArgs),
     /// Recommend reservations from past use, and forecast capacity
     Advise(advise::AdviseArgs),
     /// Replace all replicas of a job, a few at a time
@@ -369,6 +371,7 @@ async fn run_client_command(command: Command, context: Context, backends: &Backe
         Command::Topic(args) => topic::run(args, &context).await,
         Command::Rollback(args) => rollback::rollback(args, &context).await,
         Command::Release(args) => release::run(args, &context).await,
+        Command::Image(args) => image::run(args, &context).await,
         Command::Restart(args) => rollback::restart(args, &context).await,
         Command::Runs(args) => runs::run(args, &context).await,
         Command::Endpoints(args) => endpoints::run(args, &context).await,
@@ -525,6 +528,8 @@ mod tests {
             "orch restart web",
             "orch run a.yaml --atomic",
             "orch plan --remove-orphans",
+            "orch image push web:1 --file - -p shop",
+            "orch image rm web:1 --force",
             "orch release status 4 -p shop",
             "orch release undo --except a,b --yes",
             "orch endpoints web --port http -f -o json",

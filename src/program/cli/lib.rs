@@ -43,3 +43,4 @@ mod version;
 
 pub use backends::Backends;
 pub use command::{Cli, command, main};
+pub use jobs::image::archive as image_archive;

@@ -97,9 +97,9 @@ mod tests {
         // `runs` takes `ls` as an argument, since a job can have that name.
         assert_eq!(
             found.join(", "),
-            "audit (), bench (), ca (ls), config (), deploy (ls), migrate (), network (ls), \
-             node (ls rm), proxy (ls rm), release (ls), runs (), server (ls rm), snapshot (), \
-             volume (ls rm), zk migrate (ls), zk sessions (ls rm)"
+            "audit (), bench (), ca (ls), config (), deploy (ls), image (ls rm), migrate (), \
+             network (ls), node (ls rm), proxy (ls rm), release (ls), runs (), server (ls rm), \
+             snapshot (), volume (ls rm), zk migrate (ls), zk sessions (ls rm)"
         );
     }
 

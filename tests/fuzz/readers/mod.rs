@@ -13,6 +13,7 @@ pub mod fetched;
 pub mod git;
 pub mod identity;
 pub mod image_config;
+pub mod image_archive;
 pub mod job_file;
 pub mod journal;
 pub mod log_entry;
@@ -54,6 +55,7 @@ pub const ALL: &[(&str, Reader)] = &[
     ("git", git::feed),
     ("identity", identity::feed),
     ("image_config", image_config::feed),
+    ("image_archive", image_archive::feed),
     ("job_file", job_file::feed),
     ("journal", journal::feed),
     ("log_entry", log_entry::feed),

@@ -13,7 +13,7 @@ use serde_json::Value;
 
 pub(crate) use self::discovery::discover;
 use self::discovery::{DiscoveredFiles, override_of};
-pub(crate) use self::prepare::{prepare, preview};
+pub(crate) use self::prepare::{Prepared, prepare, preview};
 use super::job_file::{JobFile, LocalFiles, problem_lines, text_of};
 use super::stop::{JobActivity, has_job_file, jobs_in};
 use super::value_changes::ValueWaitFlags;
@@ -134,7 +134,7 @@ pub(crate) fn print_project(application: &Application) {
     note(&format!("project {project}, {services}{how}"));
     if !application.unbuilt.is_empty() {
         let images = printable(&application.unbuilt.join(", "));
-        note(&format!("images that the node must have: {images}; orch run --build builds them"));
+        note(&format!("images without a registry: {images}; orch run --build builds them"));
     }
 }
 

@@ -3,6 +3,7 @@
 pub(crate) mod advise;
 pub(crate) mod compose;
 pub(crate) mod deploy;
+pub(crate) mod image;
 pub(crate) mod job_file;
 mod lost_nodes;
 pub(crate) mod noun;

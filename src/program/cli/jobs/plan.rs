@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use super::compose::{ComposeFlags, orphans, preview, print_differences, print_project};
 use super::job_file::{JobFiles, read_all};
-use super::release::submit::Submission;
+use super::release::submit::{PushedDigests, Submission};
 use super::unused_data::new_volume_line;
 use crate::context::Context;
 use crate::failure::{Exit, Outcome};
@@ -77,6 +77,7 @@ pub(crate) async fn run(args: PlanArgs, context: &Context) -> Outcome {
         atomic: application.as_ref().is_some_and(|application| application.atomic),
         pull: args.pull,
         if_version: None,
+        pushed: &PushedDigests::new(),
     };
     let mut plan = submission.plan(context).await?;
     if let Some(application) = &application {

@@ -5,11 +5,11 @@ use std::path::PathBuf;
 use clap::Args;
 use serde::Serialize;
 
-use super::compose::{ComposeFlags, orphans, prepare, print_differences, print_project};
+use super::compose::{ComposeFlags, Prepared, orphans, prepare, print_differences, print_project};
 use super::job_file::{JobFile, JobFiles, read_all};
 use super::progress::{self, WaitTarget};
 use super::release::follow::{WaitDeadline, conclude, note_unfinished};
-use super::release::submit::Submission;
+use super::release::submit::{PushedDigests, Submission};
 use super::runs::{self, NameValue};
 use super::source::warnings::ManualChange;
 use super::unused_data::{confirm_unused_data, new_volume_line};
@@ -59,7 +59,7 @@ pub(crate) struct RunArgs {
     project: ProjectFlag,
     #[command(flatten)]
     compose: ComposeFlags,
-    /// Compose files: build the images with the local docker first
+    /// Compose files: build the images with the local docker first, and push them to the cluster
     #[arg(long, conflicts_with = "dry_run")]
     build: bool,
     /// Compose files: stop the services that are not in them any more, once the others are up
@@ -155,12 +155,13 @@ pub(crate) async fn run(args: RunArgs, context: &Context) -> Outcome {
         atomic: args.atomic || application.as_ref().is_some_and(|application| application.atomic),
         pull: args.pull,
         if_version: args.if_version,
+        pushed: &PushedDigests::new(),
     };
-    let of_secrets = match &application {
+    let prepared = match &application {
         Some(application) => prepare(application, submission, args.timeout, context).await?,
-        None => Vec::new(),
+        None => Prepared::default(),
     };
-    let reply = submission.send(context).await?;
+    let reply = Submission { pushed: &prepared.pushed, ..submission }.send(context).await?;
     let releases = reply.releases.iter().map(release_id).collect::<Result<Vec<_>, _>>()?;
     let mut submitted = Vec::new();
     // Workflows are never up: they have runs.
@@ -204,7 +205,7 @@ pub(crate) async fn run(args: RunArgs, context: &Context) -> Outcome {
         releases.iter().for_each(note_unfinished);
     } else if !goals.is_empty() || !releases.is_empty() {
         let deadline = WaitDeadline::after(args.timeout);
-        add_targets(&mut goals, &submitted, &of_secrets, !args.remove_orphans)?;
+        add_targets(&mut goals, &submitted, &prepared.deployments, !args.remove_orphans)?;
         progress::add_dependents(&mut goals, context).await?;
         let (mut verdicts, of_proxies) =
             progress::wait_with_warnings(&goals, args.timeout, context).await?;
@@ -266,6 +267,7 @@ pub(crate) async fn run(args: RunArgs, context: &Context) -> Outcome {
     if args.detach || !context.output.is_text() {
         print(&rows, context)?;
     }
+    prepared.built.confirm(!args.detach && outcome == Exit::DONE, context).await?;
     Ok(outcome)
 }
 

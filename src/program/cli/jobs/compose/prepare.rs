@@ -3,13 +3,14 @@
 
 use std::collections::BTreeSet;
 
+use super::build_check::check_builds;
 use super::networks::{self, ChangedNetwork};
-use super::{build, stop, store_secrets};
+use super::{BuiltImages, build, stop, store_secrets};
 use crate::client::ApiCall;
 use crate::context::Context;
 use crate::failure::Failure;
 use crate::jobfile::compose::Application;
-use crate::jobs::release::submit::{Submission, refuse_atomic};
+use crate::jobs::release::submit::{PushedDigests, Submission, refuse_atomic};
 use crate::jobs::stop::wait_until_stopped;
 use crate::model::name::JobId;
 use crate::model::time::Millis;
@@ -19,14 +20,23 @@ use crate::view::Page;
 use crate::view::proxy::ProxyRow;
 use crate::view::value_change::ValueDeployment;
 
-/// Builds images, stores secrets, and stops the services of changed networks. Returns the
-/// deployments of the secrets.
+/// The results of [`prepare`].
+#[derive(Default)]
+pub(crate) struct Prepared {
+    /// The deployments of the secrets.
+    pub(crate) deployments: Vec<ValueDeployment>,
+    pub(crate) pushed: PushedDigests,
+    /// The images that were built and not pushed.
+    pub(crate) built: BuiltImages,
+}
+
+/// Builds and pushes images, stores secrets, and stops the services of changed networks.
 pub(crate) async fn prepare(
     application: &Application,
     submission: Submission<'_>,
     timeout: Option<Millis>,
     context: &Context,
-) -> Result<Vec<ValueDeployment>, Failure> {
+) -> Result<Prepared, Failure> {
     let changed = networks::changed(application, context).await?;
     if let Some(ChangedNetwork { description, .. }) = changed.first() {
         if submission.if_version.is_some() {
@@ -43,14 +53,23 @@ pub(crate) async fn prepare(
     }
     // Nothing is stopped for jobs that the cluster would refuse, and no secret is written for a
     // release that can't be atomic.
-    if submission.atomic || !changed.is_empty() {
+    let needs_plan = submission.atomic || !changed.is_empty();
+    let builds = build::select(application, context).await?;
+    // Before the push, a job would be refused for an image that has expired.
+    let has_pushes = builds.iter().any(|build| !build.pushed_names.is_empty());
+    if needs_plan && !has_pushes {
         Submission { pull: false, ..submission }.plan(context).await?;
     }
-    build::build_all(application).await?;
+    let pushed = build::build_all(&builds, application, context).await?;
+    let submission = Submission { pushed: &pushed, ..submission };
+    if needs_plan && has_pushes {
+        Submission { pull: false, ..submission }.plan(context).await?;
+    }
+    let built = check_builds(&build::unpushed(&builds), submission, context).await?;
     let deployments = store_secrets(application, context).await?;
     warn_without_proxy(application, context).await;
     if changed.is_empty() {
-        return Ok(deployments);
+        return Ok(Prepared { deployments, pushed, built });
     }
     changed.iter().for_each(|network| note(&describe(network, "stopping")));
     let jobs: BTreeSet<JobId> = changed.into_iter().flat_map(|network| network.jobs).collect();
@@ -62,7 +81,7 @@ pub(crate) async fn prepare(
     let limit = timeout.map_or(std::time::Duration::MAX, Millis::as_duration);
     let ended = tokio::time::timeout(limit, wait_until_stopped(&jobs, notice, context)).await;
     ended.map_err(|_| Failure::failed(format!("timed out; {notice}")))??;
-    Ok(deployments)
+    Ok(Prepared { deployments, pushed, built })
 }
 
 /// Prints the services that [`prepare`] would stop.

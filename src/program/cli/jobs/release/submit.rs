@@ -1,7 +1,7 @@
 //! Sends the files of `orch run` and `orch plan`: as one release, or one by one where there can be
 //! none.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use reqwest::Method;
 use serde::de::DeserializeOwned;
@@ -24,6 +24,9 @@ use crate::view::plan::PlanReply;
 use crate::view::query::{PlanQuery, ProjectRead, ProjectWrite, Submit};
 use crate::view::release::{PlannedRemoval, ReleaseFile, ReleasePlan, ReleaseRequest};
 
+/// For names of pushed images, the config digest of each platform.
+pub(crate) type PushedDigests = BTreeMap<String, BTreeMap<String, String>>;
+
 /// The files of one command, and how they are submitted.
 #[derive(Clone, Copy)]
 pub(crate) struct Submission<'s> {
@@ -34,6 +37,8 @@ pub(crate) struct Submission<'s> {
     pub(crate) atomic: bool,
     pub(crate) pull: bool,
     pub(crate) if_version: Option<u64>,
+    /// The exact images that the jobs get.
+    pub(crate) pushed: &'s PushedDigests,
 }
 
 impl Submission<'_> {
@@ -41,7 +46,8 @@ impl Submission<'_> {
     pub(crate) async fn send(self, context: &Context) -> Result<SubmitReply, Failure> {
         let call = ApiCall::new(Method::POST, ["releases"])
             .query(&ProjectWrite { project: self.project.name() });
-        if let Some(reply) = self.as_release(call, context).await.map_err(explain_lost_reply)? {
+        let reply = self.as_release(call.clone(), context).await.map_err(explain_lost_reply)?;
+        if let Some(reply) = reply {
             return Ok(reply);
         }
         let mut all = SubmitReply {
@@ -53,9 +59,13 @@ impl Submission<'_> {
         let query =
             Submit { pull: self.pull, if_version: self.if_version, project: self.project.name() };
         for file in in_dependency_order(self.files) {
-            let call = ApiCall::new(Method::POST, ["jobs"])
-                .query(&query)
-                .body(file.text, file.format.content_type());
+            let call = if self.pushed.is_empty() {
+                ApiCall::new(Method::POST, ["jobs"])
+                    .query(&query)
+                    .body(file.text, file.format.content_type())
+            } else {
+                call.clone().json(&self.request_for(&file))?
+            };
             let reply: SubmitReply = context.client.json(call).await.map_err(|mut failure| {
                 failure.message = format!("{}: {}", file.name, failure.message);
                 failure.after(names(&all.jobs))
@@ -77,15 +87,19 @@ impl Submission<'_> {
         let consistency = context.consistency;
         let call = ApiCall::new(Method::POST, ["plan", "release"])
             .query(&ProjectRead { project: self.project.name(), consistency });
-        if let Some(plan) = self.as_release(call, context).await? {
+        if let Some(plan) = self.as_release(call.clone(), context).await? {
             return Ok(plan);
         }
         let query = PlanQuery { pull: self.pull, project: self.project.name(), consistency };
         let mut jobs = Vec::new();
         for file in self.files {
-            let call = ApiCall::new(Method::POST, ["plan"])
-                .query(&query)
-                .body(file.text.clone(), file.format.content_type());
+            let call = if self.pushed.is_empty() {
+                ApiCall::new(Method::POST, ["plan"])
+                    .query(&query)
+                    .body(file.text.clone(), file.format.content_type())
+            } else {
+                call.clone().json(&self.request_for(file))?
+            };
             jobs.extend(context.client.json::<PlanReply>(call).await?.jobs);
         }
         let removal = |id: &JobId| PlannedRemoval {
@@ -138,7 +152,15 @@ impl Submission<'_> {
             removes: self.removes.iter().map(ToString::to_string).collect(),
             atomic: self.atomic,
             pull: self.pull,
+            pushed: self.pushed.clone(),
+            if_version: None,
         }
+    }
+
+    /// One file by itself, for the routes of releases: only they take pushed images.
+    fn request_for(self, file: &JobFile) -> ReleaseRequest {
+        let alone = Submission { files: std::slice::from_ref(file), removes: &[], ..self };
+        ReleaseRequest { if_version: self.if_version, ..alone.request() }
     }
 }
 

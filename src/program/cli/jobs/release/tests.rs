@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::follow::{has_unready_system_job, is_failure, retract, summary};
-use super::submit::{Submission, in_dependency_order};
+use super::submit::{PushedDigests, Submission, in_dependency_order};
 use super::undo::newest_in_effect;
 use super::*;
 use crate::jobfile::{self, Format};
@@ -63,8 +63,9 @@ async fn submit(files: &[JobFile], atomic: bool, code: &'static str) -> (Vec<Str
     let context = Context::for_server(&format!("http://{}", listener.local_addr().unwrap()));
     tokio::spawn(async move { axum::serve(listener, router).await });
     let project = &ProjectFlag::default();
+    let pushed = &PushedDigests::new();
     let submission =
-        Submission { files, project, removes: &[], atomic, pull: false, if_version: None };
+        Submission { files, project, removes: &[], atomic, pull: false, if_version: None, pushed };
     let exit = submission.send(&context).await.map_or_else(|failure| failure.exit, |_| Exit::DONE);
     let paths = paths.lock().clone();
     (paths, exit)
@@ -80,6 +81,36 @@ async fn only_a_server_without_releases_gets_the_files_one_by_one() {
     let only_release = vec!["/v1/releases".to_owned()];
     assert_eq!(submit(&files, true, "unknown_route").await, (only_release.clone(), Exit::REFUSED));
     assert_eq!(submit(&files, false, "not_found").await, (only_release, Exit::NOT_FOUND));
+}
+
+#[tokio::test]
+async fn a_single_job_is_submitted_with_its_pushed_images() {
+    let bodies = Arc::new(Mutex::new(Vec::new()));
+    let seen = bodies.clone();
+    let router = Router::new().fallback(move |uri: Uri, Json(body): Json<Value>| {
+        seen.lock().push((uri.path().to_owned(), body));
+        std::future::ready(Json(json!({"jobs": []})))
+    });
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let context = Context::for_server(&format!("http://{}", listener.local_addr().unwrap()));
+    tokio::spawn(async move { axum::serve(listener, router).await });
+    let digests = json!({"x:latest": {"linux/amd64": "sha256:1"}});
+    let pushed: PushedDigests = serde_json::from_value(digests.clone()).unwrap();
+    let files = [file("a", &[("a", &[])])];
+    let submission = Submission {
+        files: &files,
+        project: &ProjectFlag::default(),
+        removes: &[],
+        atomic: false,
+        pull: false,
+        if_version: Some(3),
+        pushed: &pushed,
+    };
+    submission.send(&context).await.unwrap();
+    let (path, body) = bodies.lock().remove(0);
+    assert_eq!(path, "/v1/releases");
+    assert_eq!(body["pushed"], digests);
+    assert_eq!(body["if_version"], 3);
 }
 
 /// Release 4 of shop, with these fields in the place of the usual ones.
