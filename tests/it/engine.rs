@@ -11,13 +11,24 @@ use crate::support::{Cluster, LONG, Process, wait_until};
 
 pub struct Engine {
     directory: tempfile::TempDir,
+    /// The `PATH` with its programs, if it is not that of the tests.
+    search_path: Option<String>,
     process: Option<Process>,
 }
 
 impl Engine {
     pub fn start() -> Self {
+        Self::start_from(None)
+    }
+
+    /// One that builds images; `ORCH_TEST_BUILDER_PATH` can select another release or image store.
+    pub fn start_builder() -> Self {
+        Self::start_from(std::env::var("ORCH_TEST_BUILDER_PATH").ok())
+    }
+
+    fn start_from(search_path: Option<String>) -> Self {
         let directory = tempfile::Builder::new().prefix("orch-engine-").tempdir().unwrap();
-        let mut engine = Self { directory, process: None };
+        let mut engine = Self { directory, search_path, process: None };
         engine.up();
         engine
     }
@@ -44,6 +55,9 @@ impl Engine {
             .arg(self.path("pid"))
             .arg("--host")
             .arg(format!("unix://{}", self.socket().display()));
+        if let Some(search_path) = &self.search_path {
+            command.env("PATH", search_path);
+        }
         self.process = Some(Process::start("dockerd", &mut command, &self.path("log")));
         let socket = self.socket();
         wait_until("the second engine", LONG, || read(Some(&socket), "/version"));

@@ -2,6 +2,7 @@
 
 mod dependents;
 mod pins;
+mod pushed;
 mod volumes;
 
 use serde_json::Value;

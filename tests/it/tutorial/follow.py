@@ -77,6 +77,7 @@ class Shell:
 def check_results(shell):
     curl = "curl -sS --cacert target/tutorial/server/ca.pem https://notes.localhost:8443"
     assert "<p>Hello</p>" in shell.run(curl)
+    assert "pushed" in shell.run("orch status web")
     assert "notes-data" in shell.run("orch backup ls nightly")
     assert "SlowResponses" in shell.run("orch alert status alerts")
     ann = "ORCH_TOKEN_FILE=target/tutorial/ann.token orch"
@@ -114,11 +115,11 @@ def prepare(directory, program, address):
 
 def remove(kind, label):
     """Removes the engine's objects with this label."""
-    is_container = kind == "container"
-    flags = "-qa" if is_container else "-q"
+    flags = "-qa" if kind == "container" else "-q"
+    force = ["--force"] if kind in ("container", "image") else []
     found = images.output("docker", kind, "ls", flags, "--filter", f"label={label}").split()
     if found:
-        subprocess.run(["docker", kind, "rm", *["--force"] * is_container, *found], check=False)
+        subprocess.run(["docker", kind, "rm", *force, *found], check=False)
 
 
 def end(process):
