@@ -111,9 +111,14 @@ pub(crate) fn run(
             }
             reply.expiry = decision.outcome;
         }
-        WorkerTask::Forget(id, _) => {
+        WorkerTask::Forget(id, Some(_)) => {
             lock(true, LOCK_TIMEOUT)?;
             remove(&repository, &[id])?;
+        }
+        WorkerTask::Forget(id, None) => {
+            lock(true, LOCK_TIMEOUT)?;
+            let id: SnapshotId = id.parse().map_err(library_error)?;
+            repository.delete_snapshots(&[id]).map_err(library_error)?;
         }
         WorkerTask::FindLosses(query) => {
             let listed = list(store, &repository)?;

@@ -100,8 +100,9 @@ pub enum WorkerTask {
     /// Removes the expired snapshots of a backup, and the data that only they have.
     /// An agent without `KeepsSnapshots` would ignore all that keeps snapshots, so it never gets this.
     Expire(Box<ExpiryQuery>),
-    /// The same for one snapshot, with the IDs that the server has listed. Only servers run it.
-    Forget(String, BTreeSet<String>),
+    /// The same for one snapshot, with the IDs that the server has listed and found complete.
+    /// Without them, its data stays until the next prune. Only servers run it.
+    Forget(String, Option<BTreeSet<String>>),
     /// Compares the snapshots of each volume. Only servers run it, since older agents can't.
     FindLosses(LossQuery),
     /// Returns all snapshots before an expiry, and warns of those whose trees are gone. It fails if

@@ -166,12 +166,18 @@ fn a_snapshot_is_missing_until_it_is_listed_again_or_that_is_accepted() {
 }
 
 #[test]
-fn nothing_is_removed_below_format_5_and_the_first_run_after_it_catches_up() {
+fn nothing_is_pruned_below_format_5_and_the_first_run_after_it_catches_up() {
     let mut site = BackupSite::start_at(Some("4"));
-    site.run("echo rows > $V/data/f; put --keep 0s --keep-last 1").ok();
-    site.run("orch backup run b").ok().says(&["no snapshot expires until"]);
-    let [_, first] = site.snapshots().try_into().unwrap();
-    site.run(&format!("orch backup rm b -y --snapshot {first}")).code(4).says(&["below format 5"]);
+    site.run("echo cols > $V/data/f; put --keep 0s --keep-last 1; echo rows > $V/data/f").ok();
+    for _ in 0..2 {
+        site.run("orch backup run b").ok().says(&["no snapshot expires until"]);
+    }
+    let [_, _, first] = site.snapshots().try_into().unwrap();
+    let packs = || site.run("find $R/data -type f | sort").ok().stdout;
+    let before = packs();
+    site.run(&format!("orch backup rm b -y --snapshot {first}")).ok();
+    assert_eq!(site.snapshots().len(), 2);
+    assert_eq!(packs(), before);
 
     // An upgraded agent gets this from a leader of 0.4.0.
     let repository = site.cluster.path().join("targets/b");

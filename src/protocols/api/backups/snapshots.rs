@@ -83,7 +83,8 @@ pub(crate) async fn list_backup_snapshots(
 }
 
 /// Removes a snapshot with its data, unless it is the last one of this cluster or of a copy that
-/// it knows, or the last full one of a volume. Needs `exec:job` too.
+/// it knows, or the last full one of a volume. Below format 5, its data stays until a later expiry.
+/// Needs `exec:job` too.
 #[utoipa::path(
     delete, path = "/v1/backups/{name}/snapshots", tag = "backups",
     params(("name" = String, Path, description = "The backup's name"), RemoveBackupSnapshot),
@@ -116,14 +117,7 @@ pub(crate) async fn remove_backup_snapshot(
     if state.is_rehearsal() {
         return Err(Problem::conflict(format!("backups are {REHEARSAL_WAIT}")).into());
     }
-    if !state.has(Rule::BackupLosses) {
-        return Err(Problem::conflict(format!(
-            "snapshot {id} can't be removed below format {}; upgrade all servers, or use restic \
-             forget --prune",
-            Rule::BackupLosses.format()
-        ))
-        .into());
-    }
+    let has_census = state.has(Rule::BackupLosses);
     let current = state.current_series();
     let now = context.consensus.state_time();
     let mut past = state.snapshot_lineage(&plan).history(&snapshots);
@@ -149,9 +143,13 @@ pub(crate) async fn remove_backup_snapshot(
         }
         return Err(Problem::conflict(warning).into());
     }
-    let command = BackupAction::Uncount(snapshot.short_id().to_owned(), snapshot.at).on(&plan.id);
-    context.propose_internal(command).await.map_err(Problem::from)?;
-    let listed = all.into_iter().map(|one| one.id).collect();
+    // Without a census, the listing may be incomplete, and a prune would remove the others' data.
+    let mut listed = None;
+    if has_census {
+        let action = BackupAction::Uncount(snapshot.short_id().to_owned(), snapshot.at);
+        context.propose_internal(action.on(&plan.id)).await.map_err(Problem::from)?;
+        listed = Some(all.into_iter().map(|one| one.id).collect());
+    }
     repository
         .run(WorkerTask::Forget(snapshot.id.clone(), listed), None)
         .await
