@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Pass;
 use super::dependencies::waits_for;
-use super::deployments::{DeploymentMode, mode};
+use super::deployments::{DeploymentMode, fallback_version, mode};
 use super::pass::follows_others;
 use super::progress::{SettledReplicas, expendable_at, is_unpromoted};
 use super::replacements::ReplacementReadiness;
@@ -58,6 +58,8 @@ struct ServicePass<'p, 's> {
     settled: SettledReplicas<'s>,
     /// The current version can't start yet.
     blocked: bool,
+    /// See [`fallback_version`].
+    fallback: Option<u64>,
     /// The allocations to replace on their own version.
     outdated: BTreeSet<AllocId>,
     desired: u32,
@@ -79,6 +81,7 @@ impl<'s> ServicePass<'_, 's> {
     ) -> ServicePass<'p, 's> {
         let mode = mode(pass.state, job, deployment);
         let waits = waits_for(pass.state, job).is_some();
+        let fallback = fallback_version(pass.state, job, waits);
         let outdated = outdated_replicas(pass.state, job, waits);
         let ready = 0;
         let in_flight = 0;
@@ -92,6 +95,7 @@ impl<'s> ServicePass<'_, 's> {
             mode,
             settled,
             blocked: waits,
+            fallback,
             outdated,
             desired: wanted,
             ready,
@@ -508,8 +512,7 @@ impl<'s> ServicePass<'_, 's> {
 
     /// Whether a replica that stops is placed again.
     fn can_fill(&self) -> bool {
-        let back = self.deployment.and_then(|deployment| deployment.from);
-        !self.blocked || back.is_some_and(|back| !self.job.runs_current(back))
+        !self.blocked || self.fallback.is_some()
     }
 
     /// The order is that of the current version, which the allocation's own may not allow.
@@ -555,8 +558,7 @@ impl<'s> ServicePass<'_, 's> {
     }
 
     fn fill_with_old(&mut self, index: u32, slot: &ReplicaSlot<'s>) {
-        let back = self.deployment.and_then(|deployment| deployment.from);
-        let Some(back) = back.filter(|back| !self.job.runs_current(*back)) else { return };
+        let Some(back) = self.fallback else { return };
         if !self.is_delayed(index, slot, false) {
             self.request_placement(index, slot, back, slot.last_old);
         }
@@ -565,8 +567,7 @@ impl<'s> ServicePass<'_, 's> {
     /// The version for a missing replica: the previous one until the deployment reaches it.
     fn version_for(&self, index: u32, slot: &ReplicaSlot<'s>) -> u64 {
         let current = self.job.current().version;
-        let back = self.deployment.and_then(|deployment| deployment.from);
-        let Some(back) = back.filter(|back| !self.job.runs_current(*back)) else { return current };
+        let Some(back) = self.fallback else { return current };
         let gone = slot.stopping.iter().copied().chain(slot.last()).max_by_key(|a| a.id);
         let goes_on = match self.mode {
             // It may have stopped for a version that was superseded by one that can't start yet.

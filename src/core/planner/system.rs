@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Pass;
 use super::dependencies::waits_for;
-use super::deployments::{DeploymentMode, mode};
+use super::deployments::{DeploymentMode, fallback_version, mode};
 use super::progress::{SettledReplicas, expendable_at};
 use super::replacements::ReplacementReadiness;
 use super::replicas::{
@@ -48,8 +48,7 @@ pub(super) fn plan<'s>(pass: &mut Pass<'s>, id: &'s JobId, job: &'s Job) {
     let mode = mode(pass.state, job, deployment);
     let waits = waits_for(pass.state, job).is_some();
     roll(pass, id, job, mode, &copies);
-    let back = deployment.and_then(|deployment| deployment.from);
-    let back = back.filter(|back| !job.runs_current(*back));
+    let back = fallback_version(pass.state, job, waits);
     // Otherwise a replica that stops would not be placed again.
     if !waits || back.is_some() {
         restart_outdated(pass, id, job, waits, &copies);

@@ -371,24 +371,50 @@ fn a_drain_a_lost_node_and_a_scale_up_place_the_running_version() {
     }
 }
 
+/// Its replicas are ready, but it is not healthy by the end of a [`release`].
+fn slow_to_settle(mut spec: JobSpec) -> JobSpec {
+    spec.update.min_healthy = Millis::from_secs(90);
+    spec
+}
+
+#[test]
+fn a_running_version_that_was_never_healthy_is_placed_again_unless_it_was_stopped() {
+    for kind in [JobKind::Service { replicas: 3 }, JobKind::System] {
+        let app = |content| JobSpec { kind, ..web(content) };
+        let mut cluster = Cluster::new(3);
+        cluster.apply(Command::RaiseFormat { format: 5 });
+        release(&mut cluster, [migrate("one"), slow_to_settle(app("one"))]);
+        release(&mut cluster, [migrate("bad"), app("two")]);
+        assert_eq!(known(&cluster, "web").stable, None, "{kind:?}");
+        cluster.apply(Command::RegisterNode { spec: Node::example("n9").spec });
+        let lost = cluster.running("web")[0].node.clone();
+        cluster.silent.insert(lost.clone());
+        release(&mut cluster, []);
+        assert!(cluster.running("web").iter().all(|alloc| alloc.node != lost), "{kind:?}");
+        assert_eq!(live(&cluster, "web"), ["one"; 3], "{kind:?}");
+
+        cluster.apply(Command::StopJob { job: id("web"), purge: false });
+        release(&mut cluster, [app("three")]);
+        assert!(live(&cluster, "web").is_empty(), "{kind:?}");
+    }
+}
+
 #[test]
 fn a_drain_stops_no_replica_that_could_not_be_placed_again() {
     let stop_first = |content| {
-        let mut spec = JobSpec { kind: TWO_REPLICAS, ..web(content) };
+        let mut spec = web(content);
         spec.update.order = Some(UpdateOrder::StopFirst);
-        spec.update.max_parallel = 2;
-        spec.placement.max_per_node = Some(1);
         spec
     };
-    // One node takes one replica, so that no version has been healthy.
-    let mut cluster = Cluster::new(1);
-    cluster.apply(Command::RaiseFormat { format: 5 });
+    // The last healthy version is the one that waits.
+    let mut cluster = empty(5);
     release(&mut cluster, [migrate("one"), stop_first("one")]);
-    release(&mut cluster, [migrate("bad"), stop_first("two")]);
-    cluster.apply(Command::RegisterNode { spec: Node::example("n9").spec });
-    cluster.apply(Command::DrainNode { node: "n0".parse().unwrap(), deadline: None });
+    release(&mut cluster, [slow_to_settle(stop_first("two"))]);
+    release(&mut cluster, [migrate("bad"), stop_first("one")]);
+    let node = cluster.running("web")[0].node.clone();
+    cluster.apply(Command::DrainNode { node, deadline: None });
     release(&mut cluster, []);
-    assert_eq!(live(&cluster, "web"), ["one"]);
+    assert_eq!(live(&cluster, "web"), ["two"]);
 }
 
 #[test]
