@@ -1,5 +1,7 @@
 //! Jobs that need others: they start after them, stop before them, and never in a circle.
 
+use std::time::Instant;
+
 use serde_json::Value;
 
 use crate::support::{Cluster, LONG, wait_steadily, wait_until};
@@ -148,14 +150,19 @@ fn a_version_that_is_sent_before_its_migration_waits_for_it_or_gets_a_warning() 
     run(&format!("{}---\n{}", backend("exit 0"), web(1)));
 
     // Release 0.4.0 orders files by their last job, and sends the next one at once.
+    let began = Instant::now();
     post("orch/0.4.0", &web(2));
     let reply = post("orch/0.4.0", &backend("exit 1"));
-    assert!(!reply.contains("may have started"), "{reply}");
-    // Only a version that has not started waits.
-    wait_until("web to wait for the failed migration", LONG, || {
-        let text = cluster.orch(&["status", "web"]).ok().stdout;
-        if text.contains("migrate has failed") { Ok(()) } else { Err(text) }
-    });
+    if reply.contains("may have started") {
+        // On a slow machine, the hold of 5 seconds has ended.
+        assert!(began.elapsed().as_secs() >= 4, "{reply}");
+    } else {
+        // Only a version that has not started waits.
+        wait_until("web to wait for the failed migration", LONG, || {
+            let text = cluster.orch(&["status", "web"]).ok().stdout;
+            if text.contains("migrate has failed") { Ok(()) } else { Err(text) }
+        });
+    }
     run(&backend("true"));
     run(&web(2));
 

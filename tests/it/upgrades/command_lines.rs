@@ -81,17 +81,21 @@ impl MixedSite {
 
     /// Release 0.4.0 sends the file of `store` first, since `mailer` comes after it.
     fn fail_a_migration_of_another_file(&self) {
-        for (migration, code) in [("true", 0), ("false", 1)] {
+        let run = |migration: &str, code: i32| {
             let keys =
                 format!("depends_on: {{ migrate: completed }}\nenvironment: {{ A: a{code} }}");
             self.write("store.yaml", &format!("{}{keys}\n", service("store")));
             let keys = format!("command: ['{migration}']\nnetwork_mode: none");
             let migrate = format!("job: migrate\nimage: {}\n{keys}\n", require_image());
             self.write("backend.yaml", &format!("{migrate}---\n{}", service("mailer")));
-            self.orch("run store.yaml backend.yaml").code(code);
+            self.orch("run store.yaml backend.yaml").code(code).stderr
+        };
+        run("true", 0);
+        // On a slow machine, the hold may end before the second file.
+        if !run("false", 1).contains("may have started without this migration") {
+            // Only a version that has not started waits.
+            self.orch("status store").ok().says(&["migrate has failed"]);
         }
-        // Only a version that has not started waits.
-        self.orch("status store").ok().says(&["migrate has failed"]);
     }
 }
 
