@@ -6,9 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use self::removals::awaited_removal;
 pub use self::removals::due_removals;
+pub(super) use self::removals::unreplaced_predecessor;
 use super::Pass;
-use super::replicas::system_nodes;
-use crate::model::job::JobKind;
 use crate::model::name::JobId;
 use crate::model::release::{Release, RemovalCause};
 use crate::model::time::Timestamp;
@@ -119,20 +118,6 @@ fn predecessors(state: &State, job: &Job) -> Vec<JobId> {
 /// Why a job waits for the end of one of its [`predecessors`].
 pub(super) fn awaited_predecessor(state: &State, job: &Job) -> Option<String> {
     awaited_removal(state, job, &predecessors(state, job))
-}
-
-/// A system job among the [`predecessors`] of another that still serves, while that one has neither
-/// a replica nor a node for one. Its deployment would succeed, and leave the nodes with neither job.
-pub(super) fn unreplaced_predecessor(state: &State, job: &Job) -> Option<JobId> {
-    if job.spec().kind != JobKind::System || state.live_of(&job.spec().id()).next().is_some() {
-        return None;
-    }
-    let serves = |id: &JobId| {
-        state.job(id).is_some_and(|old| old.active() && old.spec().kind == JobKind::System)
-            && state.totals_of(id).available > 0
-    };
-    let old = predecessors(state, job).into_iter().find(serves)?;
-    system_nodes(state, job).next().is_none().then_some(old)
 }
 
 /// When the last of a job's [`predecessors`] was stopped.

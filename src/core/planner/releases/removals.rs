@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::Path;
 
-use super::unreplaced_predecessor;
+use super::predecessors;
 use crate::dependencies::{waits_for, waits_for_dependency};
 use crate::deployments::{DeploymentMode, mode};
 use crate::model::deployment::DeploymentStatus;
@@ -14,6 +14,7 @@ use crate::model::name::JobId;
 use crate::model::release::RemovalCause;
 use crate::model::time::Timestamp;
 use crate::model::writers::{CopyDirectory, WriterPolicy};
+use crate::replicas::system_nodes;
 use crate::scheduler::{Fleet, NodeRefusal, NodeRefusals, PlacementRequest, PreparedNodes};
 use crate::state::releases::ReleasedJobStatus;
 use crate::state::{Job, State};
@@ -87,6 +88,20 @@ fn is_starting(state: &State, job: &Job) -> bool {
         && state.inactive_block(&job.spec().project).is_none()
         && waits_for_dependency(state, job).is_none()
         && unreplaced_predecessor(state, job).is_none()
+}
+
+/// A system job among the [`predecessors`] of another that still serves, while that one has neither
+/// a replica nor a node for one. Its deployment would succeed, and leave the nodes with neither job.
+pub(crate) fn unreplaced_predecessor(state: &State, job: &Job) -> Option<JobId> {
+    if job.spec().kind != JobKind::System || state.live_of(&job.spec().id()).next().is_some() {
+        return None;
+    }
+    let serves = |id: &JobId| {
+        state.job(id).is_some_and(|old| old.active() && old.spec().kind == JobKind::System)
+            && state.totals_of(id).available > 0
+    };
+    let old = predecessors(state, job).into_iter().find(serves)?;
+    system_nodes(state, job).next().is_none().then_some(old)
 }
 
 /// What two jobs may be unable to use at the same time.
