@@ -8,6 +8,10 @@ use crate::agent::volume_check::{DirectoryRecords, check_running};
 
 impl EventLoop {
     pub(super) fn check_running_volumes(&mut self) {
+        // Checks that hang with the engine would hold the permits that processes need to start.
+        if self.engine_down_since.is_some() {
+            return;
+        }
         let owner = self.owner.borrow().clone();
         let (Some(owner), Some(runtime)) = (owner, self.runtimes.get("docker").cloned()) else {
             return;
