@@ -35,8 +35,10 @@ impl FileTimes {
     /// Adds what a probe has found that began at `now`.
     pub(crate) fn with(self, found: PathTimes, now: u64, is_mounted: bool) -> Self {
         let limit = if is_mounted { now.saturating_sub(WRITEBACK_SECONDS) } else { now };
-        // Only a program that sets times can put one into the future.
-        let found = Vec::from_iter(found.into_iter().filter(|(_, at)| *at <= now));
+        // A new time outside of this range was set by a program, such as `cp -a` from an image,
+        // which may also set it back.
+        let since_last_probe = self.seen_at..=now;
+        let found = found.into_iter().filter(|(_, at)| since_last_probe.contains(at));
         let all = self.durable.into_iter().chain(self.recent).chain(found);
         let (durable, recent): (Vec<_>, Vec<_>) = all.partition(|(_, at)| *at <= limit);
         Self { durable: newest(durable), recent: newest(recent), seen_at: now }
@@ -94,5 +96,12 @@ mod tests {
         assert_eq!(second.durable, times(&[("pg/b", 99), ("log", 2)]));
         let stopped = second.with(found(401), 402, false);
         assert_eq!(stopped.durable, times(&[("pg/b", 401), ("log", 2)]));
+    }
+
+    #[test]
+    fn a_time_that_a_program_has_copied_is_no_change() {
+        let first = FileTimes::default().with(times(&[("app.js", 10)]), 100, false);
+        let updated = first.with(times(&[("app.js", 50)]), 200, false);
+        assert_eq!(updated.durable, times(&[("app.js", 10)]));
     }
 }
