@@ -457,11 +457,16 @@ impl Fleet {
         }
     }
 
-    /// Undoes all faults, and waits until the cluster has converged.
-    pub fn heal(&mut self, cluster: &mut Cluster) {
+    /// Starts, resumes and reconnects all agents.
+    pub fn undo_faults(&mut self, cluster: &mut Cluster) {
         for (_, what) in std::mem::take(&mut self.recoveries) {
             self.undo(cluster, what);
         }
+    }
+
+    /// Undoes all faults, and waits until the cluster has converged.
+    pub fn heal(&mut self, cluster: &mut Cluster) {
+        self.undo_faults(cluster);
         cluster.until("revocations", CONVERGENCE_TIMEOUT, |_| {
             self.revoking.iter().all(|(_, done)| done.load(Ordering::Relaxed))
         });

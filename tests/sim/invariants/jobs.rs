@@ -8,8 +8,8 @@ use orch::model::name::AllocId;
 use orch::state::State;
 
 use super::{
-    autoscale, availability, batches, budgets, capacity, formats, quotas, releases, replica_slots,
-    runs, traffic, ttl,
+    autoscale, availability, batches, budgets, capacity, formats, pushed_images, quotas, releases,
+    replica_slots, runs, traffic, ttl,
 };
 
 /// The observed history of jobs.
@@ -57,6 +57,7 @@ impl JobHistory {
                 runs::check(index, before, now);
                 releases::check(index, before, now);
                 quotas::check(index, before, now);
+                pushed_images::check(index, before, now);
                 autoscale::check(index, before, now);
                 crate::automation::check(index, before, now);
             }

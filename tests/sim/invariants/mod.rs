@@ -17,6 +17,7 @@ mod leaders;
 mod one_cluster;
 mod replica_slots;
 mod availability;
+pub mod pushed_images;
 mod quotas;
 pub mod releases;
 mod runs;

@@ -1,6 +1,7 @@
 //! Short scenarios that follow the storm of a seed. Each has a cluster of its own, since it needs
 //! one fault without any other, or breaks invariants that the storm must keep.
 
+mod images;
 mod lasting_fault;
 mod recovery;
 mod releases;
@@ -28,6 +29,7 @@ pub enum ShortScenario {
     Volumes,
     Backups,
     Releases,
+    Images,
 }
 
 impl ShortScenario {
@@ -44,7 +46,11 @@ impl ShortScenario {
 
     /// The one that a seed runs alone, so that CI has it without the time of another storm.
     pub fn instead_of_storm(seed: u64) -> Option<Self> {
-        (seed % 16 == 9).then_some(Self::Releases)
+        match seed % 16 {
+            8 => Some(Self::Images),
+            9 => Some(Self::Releases),
+            _ => None,
+        }
     }
 
     /// Runs it; returns the kinds of events that have happened. The seed's remainder chooses the
@@ -57,6 +63,7 @@ impl ShortScenario {
             Self::Volumes => volumes::run(seed, trace),
             Self::Backups => volumes::backups::run(trace),
             Self::Releases => releases::run(trace),
+            Self::Images => images::run(trace),
         };
         happened.into_iter().map(|what| (what.to_owned(), 1))
     }
@@ -71,6 +78,7 @@ pub fn expected() -> impl Iterator<Item = &'static str> {
         .chain(volumes::EXPECTED)
         .chain(volumes::backups::EXPECTED)
         .chain(releases::EXPECTED)
+        .chain(images::EXPECTED)
 }
 
 /// Starts the servers, and waits until all of them vote.
