@@ -14,6 +14,7 @@ mod api;
 mod architecture;
 mod bad_input;
 mod backups;
+mod bench_image;
 mod bench_schedule;
 mod bench_mesos;
 mod bench_volume;

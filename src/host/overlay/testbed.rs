@@ -1,5 +1,5 @@
-//! Two hosts in anonymous network namespaces, for `orch bench network` and tests. Changes nothing
-//! in the caller's namespace.
+//! Hosts in anonymous network namespaces, for benchmarks and tests. Changes nothing in the caller's
+//! namespace.
 
 use std::io::{self, BufRead as _, BufReader, Write as _};
 use std::net::Ipv4Addr;
@@ -27,7 +27,7 @@ fn bring_up(name: &str, address: Ipv4Addr, mtu: u32) -> io::Result<()> {
     add_address(index, address, RANGE.prefix_len())
 }
 
-/// One of the two hosts.
+/// One of the hosts.
 pub struct TestHost {
     pub namespace: Namespace,
     /// On the veth between the hosts.
@@ -36,23 +36,45 @@ pub struct TestHost {
 }
 
 impl TestHost {
+    fn new(number: u8, backend: Backend) -> io::Result<Self> {
+        let block = Ipv4Net::new_assert(Ipv4Addr::new(10, 80, number, 0), 24);
+        Ok(Self {
+            namespace: Namespace::new()?,
+            address: Ipv4Addr::new(10, 77, 0, number),
+            config: Config {
+                range: RANGE,
+                block,
+                port: PORT,
+                key: PrivateKey::generate()?,
+                backend,
+            },
+        })
+    }
+
+    /// Hosts on a bridge, which is in the first one.
+    pub fn on_bridge(count: u8, backend: Backend) -> io::Result<Vec<Self>> {
+        let first = Self::new(1, backend)?;
+        first.namespace.enter(|| links::create("eth0", "bridge", attrs()))?;
+        let mut hosts = vec![first];
+        for number in 2..=count {
+            let host = Self::new(number, backend)?;
+            let name = format!("veth{number}");
+            hosts[0].namespace.enter(|| {
+                host.namespace.connect(&name, "eth0", [2, 0, 0, 0, 0, number])?;
+                let port = links::up(links::index(&name)?);
+                links::change(&port.u32(IFLA_MASTER, links::index("eth0")?))
+            })?;
+            hosts.push(host);
+        }
+        for host in &hosts {
+            host.namespace.enter(|| bring_up("eth0", host.address, 1500))?;
+        }
+        Ok(hosts)
+    }
+
     /// Two hosts with a veth between them.
     pub fn pair(backend: Backend) -> io::Result<[Self; 2]> {
-        let host = |number| -> io::Result<Self> {
-            let block = Ipv4Net::new_assert(Ipv4Addr::new(10, 80, number, 0), 24);
-            Ok(Self {
-                namespace: Namespace::new()?,
-                address: Ipv4Addr::new(10, 77, 0, number),
-                config: Config {
-                    range: RANGE,
-                    block,
-                    port: PORT,
-                    key: PrivateKey::generate()?,
-                    backend,
-                },
-            })
-        };
-        let hosts = [host(1)?, host(2)?];
+        let hosts = [Self::new(1, backend)?, Self::new(2, backend)?];
         hosts[0]
             .namespace
             .enter(|| hosts[1].namespace.connect("eth0", "eth0", [2, 0, 0, 0, 0, 2]))?;

@@ -34,6 +34,7 @@ pub mod error;
 pub mod machine_info;
 pub mod figures;
 pub mod forecast;
+mod image;
 pub mod limits;
 pub mod marathon;
 mod mesos;

@@ -144,6 +144,7 @@ pub fn run(args: BenchArgs, context: &BenchContext<'_>) -> Outcome {
             crate::topology::append(crate::tunnel::run(run.as_duration(), runs, context)?, context)
         }
         BenchVerb::Volume(args) => crate::volume::run(&args, context),
+        BenchVerb::Image(args) => crate::image::run(&args, context),
         BenchVerb::Backup(args) => crate::backup::run(&args, context),
         BenchVerb::Anomalies { dir } => crate::anomalies::run(&dir, context),
         BenchVerb::Alerts { rules, dir } => {

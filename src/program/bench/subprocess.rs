@@ -43,7 +43,16 @@ impl ServerProcess {
         rpc: String,
         adjust: impl FnOnce(&mut Command) -> &mut Command,
     ) -> Result<Self, BenchError> {
-        let api = free_address()?;
+        Self::start_at(dir, name, [free_address()?, rpc], adjust).await
+    }
+
+    /// The same with the API's address too.
+    pub(super) async fn start_at(
+        dir: &Path,
+        name: &str,
+        [api, rpc]: [String; 2],
+        adjust: impl FnOnce(&mut Command) -> &mut Command,
+    ) -> Result<Self, BenchError> {
         let program = std::env::current_exe().map_err(BenchError::api)?;
         let process = adjust(Command::new(program).arg("server"))
             .args(["--insecure", "--name", name, "--api-addr", &api, "--rpc-addr", &rpc])
@@ -55,7 +64,8 @@ impl ServerProcess {
             .kill_on_drop(true)
             .spawn()
             .map_err(BenchError::api)?;
-        let http = Client::builder().tls_certs_only([]).build().map_err(BenchError::api)?;
+        let http =
+            Client::builder().no_proxy().tls_certs_only([]).build().map_err(BenchError::api)?;
         let cluster =
             ClusterClient::new(&BenchApi { addr: format!("http://{api}"), http, bearer: None })?;
         let is_ready = async || cluster.jobs().await.is_ok() && cluster.has_newest_format().await;

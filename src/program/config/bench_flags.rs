@@ -22,6 +22,7 @@ use crate::zookeeper::client::Ensemble;
   orch bench network                                cluster networks, compared with wireguard-go
   orch bench volume                                 moves of volumes: pause, speed and memory
   orch bench backup --size 10G                      backups and a restore, compared with restic
+  orch bench image                                  pushes of images, compared with a registry
   orch bench alerts                                 CPU time of 1,000 alert rules
   orch bench series                                 cost of measurements that a server keeps
   orch bench console                                the web console with 10,000 replicas
@@ -183,6 +184,8 @@ pub enum BenchVerb {
     Volume(VolumeBenchArgs),
     /// Save a volume twice and restore it, and do the same with restic for comparison
     Backup(BackupBenchArgs),
+    /// Push images to three nodes in network namespaces, and use a registry for comparison; needs root
+    Image(ImageBenchArgs),
     /// Score the anomaly detector on series with labelled anomalies
     Anomalies {
         /// Directory with windows.json and the CSV files that it lists
@@ -452,6 +455,23 @@ pub struct BackupBenchArgs {
     /// Save without a local copy, as restic does
     #[arg(long)]
     pub live: bool,
+    /// Directory on the disk to measure [default: the one for temporary files]
+    #[arg(long)]
+    pub dir: Option<PathBuf>,
+}
+
+/// Flags of `orch bench image`.
+#[derive(Debug, Clone, clap::Args)]
+pub struct ImageBenchArgs {
+    /// Size of the first image
+    #[arg(long, value_name = "SIZE", default_value = "200M")]
+    pub base_size: ByteSize,
+    /// Size of the layer that is added to it
+    #[arg(long, value_name = "SIZE", default_value = "1M")]
+    pub change_size: ByteSize,
+    /// Size of the image whose push is measured on the servers
+    #[arg(long, value_name = "SIZE", default_value = "2G")]
+    pub large_size: ByteSize,
     /// Directory on the disk to measure [default: the one for temporary files]
     #[arg(long)]
     pub dir: Option<PathBuf>,

@@ -36,8 +36,8 @@ mod zk_flags;
 
 pub use self::acme_flags::{AcmeFlags, tsig_key};
 pub use self::bench_flags::{
-    BackupBenchArgs, BenchArgs, BenchVerb, MesosBenchArgs, PartArg, VolumeBenchArgs, VolumePart,
-    WorkloadArg,
+    BackupBenchArgs, BenchArgs, BenchVerb, ImageBenchArgs, MesosBenchArgs, PartArg,
+    VolumeBenchArgs, VolumePart, WorkloadArg,
 };
 pub use self::bench_runner::{BenchApi, BenchContext, BenchFailure, BenchOutput};
 pub use self::bench_schedule_flags::{ScheduleBenchArgs, ScheduleCase};

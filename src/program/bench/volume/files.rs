@@ -86,7 +86,7 @@ pub(super) async fn first_copy(
 }
 
 /// The milliseconds of small writes, one after another.
-async fn write_until(
+pub(crate) async fn write_until(
     api: &ClusterClient,
     is_done: impl Fn() -> bool,
 ) -> Result<Vec<f64>, BenchError> {
@@ -161,13 +161,13 @@ async fn memory_growth(cluster: &MoveCluster<'_>) -> Result<[f64; 3], BenchError
 }
 
 /// Sets the peak to what is resident now, and returns it.
-fn reset_peak(agent: &Child) -> io::Result<f64> {
-    fs::write(format!("/proc/{}/clear_refs", agent.id().unwrap_or_default()), "5")?;
-    peak_mb(agent)
+pub(crate) fn reset_peak(child: &Child) -> io::Result<f64> {
+    fs::write(format!("/proc/{}/clear_refs", child.id().unwrap_or_default()), "5")?;
+    peak_mb(child)
 }
 
-fn peak_mb(agent: &Child) -> io::Result<f64> {
-    let process = procfs::process::Process::new(agent.id().unwrap_or_default().cast_signed());
+pub(crate) fn peak_mb(child: &Child) -> io::Result<f64> {
+    let process = procfs::process::Process::new(child.id().unwrap_or_default().cast_signed());
     let status = process.and_then(|process| process.status()).map_err(io::Error::other)?;
-    Ok(status.vmhwm.ok_or_else(|| io::Error::other("an agent has ended"))? as f64 * 1024e-6)
+    Ok(status.vmhwm.ok_or_else(|| io::Error::other("a process has ended"))? as f64 * 1024e-6)
 }

@@ -50,12 +50,7 @@ impl<'a> MoveCluster<'a> {
 
     /// Starts a process on a host; it is killed when dropped.
     pub(super) fn spawn(&self, host: usize, command: &mut Command) -> Result<Child, BenchError> {
-        let runtime = tokio::runtime::Handle::current();
-        command.stdin(Stdio::null()).stdout(Stdio::null()).process_group(0).kill_on_drop(true);
-        Ok(self.hosts[host].namespace.enter(|| {
-            let _guard = runtime.enter();
-            command.spawn()
-        })?)
+        spawn_on(&self.hosts[host], command)
     }
 
     async fn add_agent(&mut self, host: usize) -> Result<(), BenchError> {
@@ -121,8 +116,18 @@ impl<'a> MoveCluster<'a> {
     }
 }
 
+/// Starts a process in the namespace of a host; it is killed when dropped.
+pub(crate) fn spawn_on(host: &TestHost, command: &mut Command) -> Result<Child, BenchError> {
+    let runtime = tokio::runtime::Handle::current();
+    command.stdin(Stdio::null()).stdout(Stdio::null()).process_group(0).kill_on_drop(true);
+    Ok(host.namespace.enter(|| {
+        let _guard = runtime.enter();
+        command.spawn()
+    })?)
+}
+
 /// Runs a program to its end, and returns its output.
-pub(super) async fn output_of(command: &mut Command) -> Result<String, BenchError> {
+pub(crate) async fn output_of(command: &mut Command) -> Result<String, BenchError> {
     let output = command.stdin(Stdio::null()).kill_on_drop(true).output().await?;
     if !output.status.success() {
         let program = command.as_std().get_program().to_string_lossy();

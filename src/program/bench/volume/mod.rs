@@ -3,7 +3,7 @@
 //! Each part has a new cluster, so that no agent reuses memory of an earlier one. Start at `hosts`.
 
 pub(crate) mod files;
-mod hosts;
+pub(crate) mod hosts;
 mod postgres;
 
 use std::io;
