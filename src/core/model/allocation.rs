@@ -543,12 +543,17 @@ pub struct AllocReport {
 impl AllocReport {
     /// Whether it has what servers of format 4 can't store.
     pub fn needs_format_5(&self) -> bool {
-        self.tasks.values().any(|task| !task.databases.is_empty())
+        self.tasks.values().any(|task| {
+            !task.databases.is_empty() || task.image.iter().any(|image| image.content.is_some())
+        })
     }
 
-    /// Drops what servers of format 4 can't store: the databases in volumes.
+    /// Drops what servers of format 4 can't store: the databases in volumes, and images' content.
     pub fn reduce_to_format_4(&mut self) {
-        self.tasks.values_mut().for_each(|task| task.databases = Sparse::default());
+        for task in self.tasks.values_mut() {
+            task.databases = Sparse::default();
+            task.image.iter_mut().for_each(|image| image.content = None);
+        }
     }
 
     /// Whether it has what servers of format 3 can't store.

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::image_content::ImageContent;
 use super::job::TaskSpec;
 use super::name::NodeName;
 use super::pushed_image::PushedImage;
@@ -65,6 +66,9 @@ pub struct Image {
     /// The metadata that the image declares.
     #[serde(default)]
     pub config: ImageConfig,
+    /// The image's content; none from agents of release 0.4.0, and below format 5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub content: Option<ImageContent>,
 }
 
 impl Image {
@@ -73,6 +77,7 @@ impl Image {
     pub fn bounded(mut self) -> Self {
         self.config.volumes.retain(|path| path.len() <= IMAGE_VOLUME_BYTES_MAX);
         self.config.volumes.truncate(IMAGE_VOLUMES_SHOWN_MAX);
+        self.content = self.content.filter(ImageContent::is_valid);
         if !self.reference.is_valid() {
             self.reference = ImageRef::default();
         }

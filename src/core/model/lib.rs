@@ -35,6 +35,7 @@ pub mod gpu;
 pub mod health;
 pub mod htpasswd;
 pub mod image;
+pub mod image_content;
 pub mod incident;
 pub mod issuer;
 pub mod job;

@@ -46,6 +46,31 @@ pub struct JobPlan {
     /// node has them already.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub new_volumes: Vec<String>,
+    /// The images that the job's first nodes would run. Names that a registry resolves at each start
+    /// are left out.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub images: Vec<PlannedImage>,
+}
+
+/// The image that a node would run under a name.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
+pub struct PlannedImage {
+    /// The name in the job file.
+    pub name: String,
+    /// The node.
+    pub node: String,
+    /// The image's ID, which differs between image stores; absent if there is a problem.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub id: Option<String>,
+    /// The image's digest in its registry.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub digest: Option<String>,
+    /// A hash of the image's layers and configuration, which is the same in all image stores.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fingerprint: Option<String>,
+    /// Why the image is not known, for example that the node lacks it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub problem: Option<String>,
 }
 
 /// What submitting a job file would do to the data of its jobs.

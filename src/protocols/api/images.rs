@@ -103,9 +103,11 @@ impl ImageChanges {
                 after: Some(now.short().into()),
             });
         }
-        if let ImageLookup::Local(image) = lookup
+        if let ImageLookup::Local(mut image) = lookup
             && image.reference.is_valid()
         {
+            // Pins don't have it, and servers of format 4 would drop it.
+            image.content = None;
             self.update.found.push((name.to_owned(), query.node.clone(), image.bounded()));
         }
     }

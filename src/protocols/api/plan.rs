@@ -1,6 +1,7 @@
 //! `POST /v1/plan`: a dry run. Runs the planner on a copy of the state, with simulated agents that
 //! carry out every order at once. `POST /v1/plan/volumes` only compares the volumes.
 
+mod node_images;
 mod release;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -107,9 +108,9 @@ pub(super) async fn plan_submission(
         if let Some(first) = all.jobs.first_mut() {
             first.warnings.extend(request.removal_warnings(&state, cluster_time));
         }
-        Ok(all)
+        Ok((all, node_images::tasks(&copy.caller, &copy.state, &request.jobs)))
     });
-    let ReleasePlan { mut jobs, removals } = planned.await?;
+    let (ReleasePlan { mut jobs, removals }, tasks) = planned.await?;
     for ((plan, spec), ignored) in jobs.iter_mut().zip(specs).zip(&submission.ignored) {
         plan.warnings.extend_from_slice(ignored);
         if caller.may(Permission::new(Verb::Use, Kind::Secret), Some(&spec.project)) {
@@ -124,6 +125,7 @@ pub(super) async fn plan_submission(
     {
         plan.warnings.extend(warnings);
     }
+    node_images::add_to(context, tasks, &mut jobs).await;
     Ok(Indexed(view.applied_index, ReleasePlan { jobs, removals }))
 }
 
@@ -355,6 +357,7 @@ impl DryRun {
             },
             warnings: said,
             new_volumes: Vec::new(),
+            images: Vec::new(),
         })
     }
 

@@ -49,13 +49,14 @@ pub fn warnings(state: &State, job: &Job) -> Vec<String> {
     warnings
 }
 
-/// Those that are only known once a replica has started: of what its images declare, and of the
-/// anonymous volumes that it lacks.
+/// Those that are only known once a replica has started: of what its images declare, of images that
+/// differ or are missing, and of the anonymous volumes that it lacks.
 pub fn start_warnings(state: &State, job: &Job) -> Vec<String> {
     let spec = job.spec();
     let of_task =
         |task: &TaskSpec| Some(of_config(state, spec, task, &job.pin(task.image()?.0)?.config));
     let mut warnings: Vec<_> = spec.tasks.iter().filter_map(of_task).flatten().collect();
+    warnings.extend(crate::query::image_differences::warnings(state, job));
     warnings.extend(job.volumes_left_on.iter().map(|left| {
         // Before format 5, the records still have both nodes as they were before a return.
         let id = spec.id();

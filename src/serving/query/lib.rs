@@ -31,6 +31,7 @@ pub mod expose;
 mod framework;
 pub mod graph;
 pub mod image;
+pub mod image_differences;
 pub mod job;
 pub mod incident;
 pub mod logs;

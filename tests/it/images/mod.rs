@@ -1,6 +1,7 @@
 //! Versions keep their image, and Compose services their data and their order.
 
 mod dependents;
+mod differences;
 mod pins;
 mod pushed;
 mod volumes;

@@ -116,7 +116,7 @@ pub fn require_image() -> &'static str {
     IMAGE
 }
 
-/// Imports the image into an engine, unless it is there.
+/// Imports the image into an engine, unless it is there. Its content is the same in all engines.
 pub fn make_image(socket: Option<&Path>) -> Result<(), String> {
     let exists = || {
         request(socket, "GET", &format!("/images/{IMAGE}/json")).map(|(status, _)| status == 200)
@@ -135,7 +135,8 @@ pub fn make_image(socket: Option<&Path>) -> Result<(), String> {
     let script = format!(
         "set -e; cd '{root}'; mkdir -p bin tmp www etc; chmod 1777 tmp www; cp {busybox} bin/busybox; \
          for a in $({busybox} --list); do [ $a = busybox ] || ln -s busybox bin/$a; done; \
-         echo root:x:0:0:root:/:/bin/sh >etc/passwd; tar -c . | docker {host} import --change 'CMD [\"sh\"]' - {IMAGE}",
+         echo root:x:0:0:root:/:/bin/sh >etc/passwd; \
+         tar --sort=name --mtime=@0 -c . | docker {host} import --change 'CMD [\"sh\"]' - {IMAGE}",
         root = root.path().display(),
         host = socket.map(|s| format!("--host unix://{}", s.display())).unwrap_or_default(),
     );

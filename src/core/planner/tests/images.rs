@@ -36,7 +36,7 @@ impl Cluster {
         for (i, digit) in digits.chars().enumerate() {
             let reference = ImageRef { id: hash(digit), digest: pulled.then(|| hash(digit)) };
             let config = ImageConfig { volumes: vec!["/data".into()], has_check: false };
-            self.images.insert(name(&format!("n{i}")), Image { reference, config });
+            self.images.insert(name(&format!("n{i}")), Image { reference, config, content: None });
         }
     }
 

@@ -7,6 +7,7 @@ use super::client::Client as Engine;
 use crate::agent::launch_spec::LaunchSpec;
 use crate::agent::runtime::RuntimeError;
 use crate::model::image::{Image, ImageConfig, ImageRef, normalized, with_digest};
+use crate::model::image_content::ImageContent;
 use crate::model::job::{HealthCheck, Probe};
 use crate::model::time::Millis;
 
@@ -56,6 +57,7 @@ fn read(name: &str, found: &Value) -> Image {
     Image {
         reference: ImageRef { id: found["Id"].as_str().unwrap_or_default().to_owned(), digest },
         config: ImageConfig { volumes, has_check: check_in(&found["Config"]).is_some() },
+        content: ImageContent::of_inspection(found),
     }
 }
 

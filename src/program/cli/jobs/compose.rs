@@ -1,6 +1,7 @@
 //! Compose files on the command line: finds the files of an application, and its orphaned services.
 
 mod build;
+mod build_check;
 mod discovery;
 mod networks;
 mod prepare;
@@ -11,6 +12,7 @@ use clap::Args;
 use reqwest::Method;
 use serde_json::Value;
 
+pub(crate) use self::build_check::BuiltImages;
 pub(crate) use self::discovery::discover;
 use self::discovery::{DiscoveredFiles, override_of};
 pub(crate) use self::prepare::{Prepared, prepare, preview};

@@ -5,6 +5,7 @@
 pub(crate) mod call;
 pub(crate) mod dispatch;
 pub(crate) mod encoder;
+pub(crate) mod expected_image;
 pub(crate) mod hub;
 pub(crate) mod images;
 pub(crate) mod leave;

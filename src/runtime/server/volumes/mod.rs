@@ -4,6 +4,7 @@
 //! files. `operations` carries out restores, removals and recoveries.
 
 mod attempt;
+mod images;
 mod inspection;
 mod listings;
 mod moves;

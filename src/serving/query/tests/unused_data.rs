@@ -93,6 +93,7 @@ impl Cluster {
         let image = Image {
             reference: ImageRef { id: format!("sha256:{}", "1".repeat(64)), digest: None },
             config: ImageConfig { volumes: vec!["/pg".into()], has_check: false },
+            content: None,
         };
         let environment = &self.state.spec_of(alloc).unwrap().tasks[0].environment;
         let mut databases = BTreeMap::<u32, DatabaseKind>::new();

@@ -26,7 +26,7 @@ impl Site {
             let hash = format!("sha256:{}", "1".repeat(64));
             let reference = ImageRef { id: hash.clone(), digest: Some(hash) };
             let config = ImageConfig { volumes: vec!["/data".into()], has_check: false };
-            self.cluster.images.insert(on(node).node, Image { reference, config });
+            self.cluster.images.insert(on(node).node, Image { reference, config, content: None });
         }
     }
 

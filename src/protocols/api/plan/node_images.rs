@@ -1,0 +1,279 @@
+//! Asks the nodes of a plan which images they would run.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, timeout, timeout_at};
+
+use crate::control::{Caller, Context};
+use crate::limits::{IMAGE_QUERY_NODES_MAX, IMAGE_QUERY_TIMEOUT_MS};
+use crate::model::access::{Kind, Permission, Verb};
+use crate::model::capability::Capability;
+use crate::model::image::{Image, ImageChoice, ImageLookup, ImageQuery, ImageRef, ResolveOptions};
+use crate::model::job::{JobSpec, PullPolicy, TaskSpec};
+use crate::model::name::ProjectName;
+use crate::model::node::{Node, NodeState};
+use crate::model::pushed_image::platform_of_arch;
+use crate::query::image_differences::{difference_warning, missing_warning};
+use crate::server::{expected_image, look_up_image};
+use crate::state::State;
+use crate::view::plan::{JobPlan, PlannedImage};
+
+/// Number of concurrent queries per plan.
+const CONCURRENT_QUERIES: usize = 32;
+/// How long a plan waits for a registry.
+const REGISTRY_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A task of a planned job, and its nodes.
+pub(super) struct TaskNodes {
+    /// The index of the job in the plan.
+    job: usize,
+    project: ProjectName,
+    task: TaskSpec,
+    /// The caller could make a node contact the image's registry by a submission too.
+    may_ask_registry: bool,
+    nodes: Vec<(Arc<Node>, ImageChoice)>,
+}
+
+/// What a task would get on a node.
+#[derive(Clone)]
+enum NodeImage {
+    Found(Image),
+    /// The node lacks the image, and its registry was not asked.
+    Absent,
+    /// The node lacks the image, and would not get it for this reason.
+    Unavailable(String),
+    /// The node was not asked, or did not answer.
+    Unknown(String),
+}
+
+/// The tasks whose images are checked; `planned` is the state after the dry run.
+pub(super) fn tasks(caller: &Caller, planned: &State, specs: &[JobSpec]) -> Vec<TaskNodes> {
+    let mut all = Vec::new();
+    for (index, spec) in specs.iter().enumerate() {
+        let id = spec.id();
+        let Some(job) = planned.job(&id) else { continue };
+        let mut allocs = Vec::from_iter(planned.live_of(&id).filter(|alloc| alloc.is_active()));
+        // A batch job that needs no new run counts as up with the image of its last one.
+        if !job.active() {
+            allocs.extend(planned.newest_of(&id).take(1));
+        }
+        let nodes: BTreeMap<_, _> = allocs
+            .iter()
+            .filter_map(|alloc| Some((&alloc.node, planned.node(&alloc.node)?)))
+            .filter(|(_, node)| node.can(Capability::InspectsImages) && !node.is_simulated())
+            .collect();
+        let may_submit = caller.may(Permission::new(Verb::Write, Kind::Job), Some(&spec.project));
+        for task in &job.spec().tasks {
+            let Some((_, policy)) = task.image() else { continue };
+            let mut choices = Vec::new();
+            // One node beyond the limit shows that the list is incomplete.
+            for node in nodes.values().copied().take(IMAGE_QUERY_NODES_MAX + 1) {
+                let of_node = planned.image_choices(job, job.current().version, &node.name);
+                match of_node.get(&task.name) {
+                    // The registry decides at the start.
+                    Some(ImageChoice::Resolve(options))
+                        if options.pull && policy != PullPolicy::Never => {}
+                    None | Some(ImageChoice::Unpinned | ImageChoice::Expired) => {}
+                    Some(choice) => choices.push((Arc::clone(node), choice.clone())),
+                }
+            }
+            all.push(TaskNodes {
+                job: index,
+                project: spec.project.clone(),
+                task: task.clone(),
+                // A node gets credentials in a secret only with a replica.
+                may_ask_registry: may_submit && task.options.secrets.registry.is_none(),
+                nodes: choices,
+            });
+        }
+    }
+    all
+}
+
+/// Adds the images of the nodes to the plans, and the warnings about them.
+pub(super) async fn add_to(context: &Context, tasks: Vec<TaskNodes>, plans: &mut [JobPlan]) {
+    let queries = NodeQueries {
+        context,
+        permits: Semaphore::new(CONCURRENT_QUERIES),
+        deadline: Instant::now() + Duration::from_millis(IMAGE_QUERY_TIMEOUT_MS),
+    };
+    let pending = Vec::from_iter(tasks.iter().map(|task| queries.images_of(task)));
+    let answers = join_all(pending).await;
+    for (task, images) in tasks.iter().zip(answers) {
+        let Some(plan) = plans.get_mut(task.job) else { continue };
+        plan.images.extend(task.rows(&images));
+        for warning in task.warnings(&images) {
+            if !plan.warnings.contains(&warning) {
+                plan.warnings.push(warning);
+            }
+        }
+    }
+}
+
+struct NodeQueries<'c> {
+    context: &'c Context,
+    permits: Semaphore,
+    deadline: Instant,
+}
+
+impl NodeQueries<'_> {
+    /// The image of each node. One of those that lack it asks the registry for all.
+    async fn images_of(&self, task: &TaskNodes) -> Vec<NodeImage> {
+        let pending = Vec::from_iter((0..task.nodes.len()).map(|index| self.image_on(task, index)));
+        let mut images = join_all(pending).await;
+        let absent = images.iter().position(|image| matches!(image, NodeImage::Absent));
+        if let Some(index) = absent
+            && task.may_ask_registry
+            && can_ask_registry(&task.nodes[index].0)
+        {
+            let remote = self.ask_registry(&task.nodes[index].0, &task.task).await;
+            for image in &mut images {
+                if matches!(image, NodeImage::Absent) {
+                    *image = remote.clone();
+                }
+            }
+        }
+        images
+    }
+
+    async fn image_on(&self, task: &TaskNodes, index: usize) -> NodeImage {
+        let (node, choice) = &task.nodes[index];
+        match choice {
+            ImageChoice::Pushed(pushed) => {
+                let arch = node.attributes.get("arch").map_or("", String::as_str);
+                let Some(config) = pushed.0.get(&platform_of_arch(arch)) else {
+                    return NodeImage::Unknown("the pushed image is for another platform".into());
+                };
+                return without_content(ImageRef { id: config.to_string(), digest: None });
+            }
+            ImageChoice::Pinned(pinned) if task.has_one_digest() => {
+                return without_content(pinned.clone());
+            }
+            _ => {}
+        }
+        if index == IMAGE_QUERY_NODES_MAX {
+            return NodeImage::Unknown(format!("only {IMAGE_QUERY_NODES_MAX} nodes are asked"));
+        }
+        if node.state != NodeState::Ready {
+            return NodeImage::Unknown(format!("the node is {}", node.state.as_str()));
+        }
+        let query = async {
+            let _permit = self.permits.acquire().await;
+            expected_image(self.context, &node.name, &task.task, choice).await
+        };
+        match timeout_at(self.deadline, query).await {
+            Ok(Ok(Some(image))) => NodeImage::Found(image),
+            Ok(Ok(None)) if matches!(choice, ImageChoice::Pinned(_)) => {
+                NodeImage::Unavailable("this version is pinned to the one that was removed".into())
+            }
+            Ok(Ok(None)) if matches!(task.task.image(), Some((_, PullPolicy::Never))) => {
+                NodeImage::Unavailable("its pull_policy is never".into())
+            }
+            Ok(Ok(None)) => NodeImage::Absent,
+            Ok(Err(error)) => NodeImage::Unknown(error.to_string()),
+            Err(_) => NodeImage::Unknown("timed out".into()),
+        }
+    }
+
+    async fn ask_registry(&self, node: &Node, task: &TaskSpec) -> NodeImage {
+        let Ok(_permit) = timeout_at(self.deadline, self.permits.acquire()).await else {
+            return NodeImage::Absent;
+        };
+        let query = ImageQuery {
+            task: TaskSpec::new(task.name.clone(), task.runtime.clone()),
+            options: Some(ResolveOptions { pull: true, ..ResolveOptions::default() }),
+        };
+        let answer = look_up_image(self.context, &node.name, None, &query);
+        match timeout(REGISTRY_TIMEOUT, answer).await {
+            Ok(Ok(ImageLookup::Remote(ImageRef { digest: Some(digest), .. }))) => {
+                without_content(ImageRef { id: digest.clone(), digest: Some(digest) })
+            }
+            Ok(Ok(_)) => NodeImage::Absent,
+            Ok(Err(error)) => {
+                NodeImage::Unavailable(format!("can't be pulled ({}: {error})", node.name))
+            }
+            Err(_) => NodeImage::Unavailable("its registry did not answer in time".into()),
+        }
+    }
+}
+
+fn without_content(reference: ImageRef) -> NodeImage {
+    NodeImage::Found(Image { reference, ..Image::default() })
+}
+
+/// Podman, whose versions are below all of Docker's, can only ask a registry by pulling the image.
+fn can_ask_registry(node: &Node) -> bool {
+    let version = node.attributes.get("docker.version");
+    let major = version.and_then(|version| version.split('.').next()?.parse::<u32>().ok());
+    major.is_some_and(|major| major >= 17)
+}
+
+impl TaskNodes {
+    fn name(&self) -> &str {
+        self.task.image().map_or("", |(name, _)| name)
+    }
+
+    /// Whether all nodes are pinned to the image of a registry.
+    fn has_one_digest(&self) -> bool {
+        self.nodes.iter().all(
+            |(_, choice)| matches!(choice, ImageChoice::Pinned(pinned) if pinned.digest.is_some()),
+        )
+    }
+
+    fn rows(&self, images: &[NodeImage]) -> Vec<PlannedImage> {
+        let mut rows = Vec::new();
+        for ((node, _), image) in self.nodes.iter().zip(images) {
+            let mut row = PlannedImage {
+                name: self.name().to_owned(),
+                node: node.name.to_string(),
+                ..PlannedImage::default()
+            };
+            match image {
+                NodeImage::Found(image) => {
+                    row.id = Some(image.reference.id.clone());
+                    row.digest.clone_from(&image.reference.digest);
+                    row.fingerprint = image.content.as_ref().map(|it| it.fingerprint.clone());
+                }
+                NodeImage::Absent => row.problem = Some("the image is missing there".to_owned()),
+                NodeImage::Unavailable(why) => {
+                    row.problem = Some(format!("the image is missing there, and {why}"));
+                }
+                NodeImage::Unknown(why) => {
+                    row.problem = Some(format!("its image can't be checked: {why}"));
+                }
+            }
+            rows.push(row);
+        }
+        rows
+    }
+
+    fn warnings(&self, images: &[NodeImage]) -> Vec<String> {
+        let mut found = Vec::new();
+        let mut absent = Vec::new();
+        let mut missing: BTreeMap<&str, Vec<_>> = BTreeMap::new();
+        for ((node, _), image) in self.nodes.iter().zip(images) {
+            match image {
+                NodeImage::Found(image) => found.push((&node.spec, image)),
+                NodeImage::Absent => absent.push(&node.name),
+                NodeImage::Unavailable(why) => {
+                    missing.entry(why.as_str()).or_default().push(&node.name);
+                }
+                NodeImage::Unknown(_) => {}
+            }
+        }
+        let mut warnings = Vec::new();
+        // Of images with a digest, the first one that a node reports is pinned for all.
+        if found.iter().any(|(_, image)| image.reference.digest.is_none()) {
+            warnings.extend(difference_warning(&self.project, self.name(), &found));
+            missing.insert("another node has one that is not from a registry", absent);
+        }
+        for (why, nodes) in missing {
+            warnings.extend(missing_warning(&self.project, self.name(), &nodes, why));
+        }
+        warnings
+    }
+}
