@@ -1,6 +1,6 @@
 //! Decides which of an agent's images and anonymous volumes the cluster no longer needs. Pure.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::model::image::normalized;
 use crate::model::name::AllocId;
@@ -14,9 +14,14 @@ pub(crate) fn select(state: &State, request: v1::RemovableRequest) -> v1::Remova
         volume.job.parse().is_ok_and(|job| state.purged_up_to(&job) >= Some(AllocId(volume.alloc)))
     };
     let used = if request.images.is_empty() { BTreeSet::new() } else { used_images(state) };
+    let names = request.images.iter().flat_map(|image| &image.names);
+    let mut users = BTreeMap::new();
+    for (project, _) in names.filter_map(|name| pushed_tag::parse(name)) {
+        users.entry(project).or_insert_with_key(|project| state.users_by_image(project));
+    }
     let is_used = |name: &String| {
         if let Some((project, config)) = pushed_tag::parse(name) {
-            return !state.image_users(&project, &config).is_empty();
+            return users.get(&project).is_some_and(|users| users.contains_key(&config));
         }
         let digest = name.split_once('@').map(|(_, digest)| digest);
         used.contains(&normalized(name)) || digest.is_some_and(|digest| used.contains(digest))

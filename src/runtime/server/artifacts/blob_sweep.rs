@@ -8,11 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::StreamExt as _;
 use tokio::time::Instant;
 
 use super::store::{BlobId, LocalFileStore};
-use super::transfer::{CopySource, ReadSelection};
+use super::transfer::CopySource;
 use crate::state::{Event, ProjectEvent, State};
 
 const HOLD: Duration = Duration::from_secs(12 * 3600);
@@ -68,7 +67,7 @@ impl BlobSweep {
             && let Some(id) = self.unverified.pop()
         {
             if let Ok(source) = CopySource::open(store, &id.file()).await {
-                source.stream(ReadSelection::Archive).for_each(|_| async {}).await;
+                source.check().await;
             }
         }
     }

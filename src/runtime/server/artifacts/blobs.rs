@@ -5,18 +5,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join_all;
-use tokio::time::{Instant, timeout_at};
+use futures::future::{join, join_all};
+use tokio::time::{Instant, timeout, timeout_at};
 use tonic::Status;
 
 use super::ArtifactStore;
 use super::peers::PeerClient;
-use super::repair::{FILES_PER_REQUEST, replicate};
+use super::repair::{FILES_PER_REQUEST, READ_TIMEOUT, replicate};
 use super::store::{BlobId, FileId};
-use super::transfer::blocking;
+use super::transfer::{CopyCheck, own_copies};
 use crate::consensus::{Consistency, ProposeError};
 use crate::limits::IMAGE_LAYERS_MAX;
-use crate::model::name::ProjectName;
+use crate::model::name::{ProjectName, ServerName};
 use crate::model::pushed_image::BlobDigest;
 use crate::rpc::v1::CopyStatus;
 use crate::state::{Command, ImageBlob, ImageChange, ProjectImages, Rejected, State};
@@ -77,12 +77,30 @@ pub(super) struct BlobLocations {
 }
 
 impl BlobLocations {
+    /// Those of the peers, and then this server's.
+    fn answers(&self) -> impl Iterator<Item = Option<CopyStatus>> {
+        self.others.iter().copied().chain([self.own])
+    }
+
     fn copies(&self) -> ImageCopies {
-        let answers = || self.others.iter().chain([&self.own]);
         ImageCopies {
-            found: answers().flatten().filter(|copy| copy.version.is_some()).count(),
-            wanted: answers().count().min(2),
-            unreachable: answers().filter(|answer| answer.is_none()).count(),
+            found: self.answers().flatten().filter(|copy| copy.version.is_some()).count(),
+            wanted: self.answers().count().min(2),
+            unreachable: self.answers().filter(Option::is_none).count(),
+        }
+    }
+
+    /// The copies that have to be made before the server at this index of the answers is removed.
+    fn lacking_without(&self, leaving: usize) -> usize {
+        let found = self.copies().found;
+        match self.answers().nth(leaving).flatten() {
+            // Two, so that the next server can be removed at the same time.
+            Some(copy) if copy.version.is_some() => {
+                self.others.len().min(2).saturating_sub(found - 1)
+            }
+            Some(_) => 0,
+            // It may only be stopped, and have the last copy.
+            None => usize::from(found == 0),
         }
     }
 
@@ -99,7 +117,7 @@ impl BlobLocations {
 
 impl ArtifactStore {
     /// The blobs that a client has to upload: those that are not stored, or that too few servers
-    /// have after an attempt to copy them. Renews the time of last use of the stored ones.
+    /// have intact after an attempt to copy them. Renews the time of last use of the stored ones.
     ///
     /// # Errors
     /// The cluster has no leader.
@@ -120,7 +138,7 @@ impl ArtifactStore {
             self.change_images(ImageChange::Touch { project: project.clone(), digests }).await?;
         }
         let peers = PeerClient::all(&self.consensus);
-        let located = self.locate_blobs(project, &stored, &peers).await;
+        let located = self.locate_blobs(project, &stored, &peers, CopyCheck::Checksum).await;
         let deadline = Instant::now() + COPY_TIMEOUT;
         let mut present = BTreeSet::new();
         for (digest, locations) in located {
@@ -149,6 +167,61 @@ impl ArtifactStore {
         let mut targets = locations.targets(peers);
         targets.retain(|(_, copy)| copy.version.is_none());
         replicate(id, targets).await.is_ok()
+    }
+
+    /// Copies the images of a server that is to be removed to the others. Returns the number of
+    /// those that its removal would still leave with too few copies, or possibly with none.
+    pub async fn copy_images_from(&self, server: &ServerName) -> usize {
+        // Without a leader, the removal fails anyway.
+        let _ = timeout(READ_TIMEOUT, self.consensus.read(Consistency::Linearizable)).await;
+        let state = self.state();
+        let projects: Vec<_> = state.pushed_images().projects().collect();
+        let peers = PeerClient::all(&self.consensus);
+        let leaving = peers.iter().position(|peer| peer.server.name == *server);
+        let leaving = leaving.unwrap_or(peers.len());
+        // A single server has nothing to replace a corrupt copy from.
+        let check = if peers.len() == 1 { CopyCheck::Checksum } else { CopyCheck::Size };
+        let mut at_risk = 0;
+        for (project, images) in projects {
+            let digests: Vec<_> = images.blobs.keys().copied().collect();
+            let mut lacking = BTreeSet::new();
+            for (digest, locations) in self.locate_blobs(project, &digests, &peers, check).await {
+                let id = FileId::Blob(BlobId { project: project.clone(), digest });
+                if !self.replace_copy(&id, &locations, &peers, leaving).await {
+                    lacking.insert(digest);
+                }
+            }
+            for (config, image) in &images.images {
+                let mut blobs = image.manifest.layers.iter().chain([config]);
+                at_risk += usize::from(blobs.any(|digest| lacking.contains(digest)));
+            }
+        }
+        at_risk
+    }
+
+    /// Returns whether a blob has enough copies without that of the server at `leaving`.
+    async fn replace_copy(
+        &self,
+        id: &FileId,
+        locations: &BlobLocations,
+        peers: &[PeerClient],
+        leaving: usize,
+    ) -> bool {
+        let mut lacking = locations.lacking_without(leaving);
+        let answers: Vec<_> = locations.answers().collect();
+        for (i, answer) in answers.into_iter().enumerate() {
+            if lacking == 0 || locations.copies().found == 0 {
+                break;
+            }
+            if i != leaving && answer.is_some_and(|copy| copy.version.is_none()) {
+                let copied = match peers.get(i) {
+                    Some(peer) => peer.replicate(id).await,
+                    None => self.restore(id, peers).await,
+                };
+                lacking -= usize::from(copied.is_ok());
+            }
+        }
+        lacking == 0
     }
 
     /// The copies of each image of a project, by its config digest. Asks the servers.
@@ -183,7 +256,7 @@ impl ArtifactStore {
     ) -> BTreeMap<BlobDigest, ImageCopies> {
         let Some(images) = state.pushed_images().project(project) else { return BTreeMap::new() };
         let digests: Vec<_> = images.blobs.keys().copied().collect();
-        let located = self.locate_blobs(project, &digests, peers).await;
+        let located = self.locate_blobs(project, &digests, peers, CopyCheck::Size).await;
         fewest_copies(images, &located)
     }
 
@@ -192,6 +265,7 @@ impl ArtifactStore {
         project: &ProjectName,
         digests: &[BlobDigest],
         peers: &[PeerClient],
+        check: CopyCheck,
     ) -> BTreeMap<BlobDigest, BlobLocations> {
         let mut located = BTreeMap::new();
         for batch in digests.chunks(FILES_PER_REQUEST) {
@@ -199,10 +273,8 @@ impl ArtifactStore {
             for digest in batch {
                 ids.push(FileId::Blob(BlobId { project: project.clone(), digest: *digest }));
             }
-            let others = join_all(peers.iter().map(|peer| peer.locate(&ids))).await;
-            let store = self.store.clone();
-            let status = move || Ok(ids.iter().map(|id| store.status(id)).collect::<Vec<_>>());
-            let own = blocking(self.store.offload, status).await;
+            let others = join_all(peers.iter().map(|peer| peer.locate(&ids, check)));
+            let (others, own) = join(others, own_copies(&self.store, &ids, check)).await;
             for (i, digest) in batch.iter().enumerate() {
                 let answer = |reply: &Result<Vec<CopyStatus>, Status>| {
                     reply.as_ref().ok().map(|copies| copies[i])
@@ -260,6 +332,27 @@ mod tests {
         ] {
             let ImageCopies { found, wanted, unreachable } = BlobLocations { own, others }.copies();
             assert_eq!((found, wanted, unreachable), expected);
+        }
+    }
+
+    #[test]
+    fn a_server_leaves_once_others_have_what_it_may_have() {
+        let good = Some(CopyStatus { version: Some(0), damaged: false });
+        let absent = Some(CopyStatus::default());
+        for (own, others, expected) in [
+            (good, vec![], 0),
+            (good, vec![good], 0),
+            (good, vec![absent], 1),
+            (good, vec![good, absent], 1),
+            (good, vec![absent, None], 2),
+            (good, vec![good, good, absent], 0),
+            (absent, vec![absent, absent], 0),
+            (None, vec![good, absent], 0),
+            (None, vec![absent, absent], 1),
+        ] {
+            let locations = BlobLocations { own, others };
+            let lacking = locations.lacking_without(locations.others.len());
+            assert_eq!(lacking, expected, "{locations:?}");
         }
     }
 }

@@ -9,7 +9,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
 
 use super::store::FileId;
-use super::transfer::Download;
+use super::transfer::{CopyCheck, Download};
 use crate::consensus::Consensus;
 use crate::limits::RPC_MESSAGE_BYTES_MAX;
 use crate::model::server::Server;
@@ -20,6 +20,8 @@ use crate::rpc::v1::file_copies_client::FileCopiesClient;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout for a response to begin.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Timeout for verifying files. A repeated request continues with those that are left.
+const VERIFY_TIMEOUT: Duration = Duration::from_secs(240);
 /// Timeout for copying a file. The other server notices a stalled transfer earlier, and keepalive
 /// notices a frozen server.
 const REPLICATE_TIMEOUT: Duration = Duration::from_secs(3600);
@@ -78,9 +80,29 @@ impl PeerClient {
     }
 
     /// The state of its copies, in the order of `ids`.
-    pub(super) async fn locate(&self, ids: &[FileId]) -> Result<Vec<v1::CopyStatus>, Status> {
-        let request = v1::LocateRequest { files: ids.iter().map(FileId::to_message).collect() };
-        let reply = self.call(RESPONSE_TIMEOUT, async |mut client| client.locate(request).await);
+    pub(super) async fn locate(
+        &self,
+        ids: &[FileId],
+        check: CopyCheck,
+    ) -> Result<Vec<v1::CopyStatus>, Status> {
+        // First without checksums, so that a server that does not answer is not waited for long.
+        let copies = self.request_copies(ids, CopyCheck::Size).await?;
+        if check == CopyCheck::Size || copies.iter().all(|copy| copy.version.is_none()) {
+            return Ok(copies);
+        }
+        self.request_copies(ids, check).await
+    }
+
+    async fn request_copies(
+        &self,
+        ids: &[FileId],
+        check: CopyCheck,
+    ) -> Result<Vec<v1::CopyStatus>, Status> {
+        let verify = check == CopyCheck::Checksum;
+        let limit = if verify { VERIFY_TIMEOUT } else { RESPONSE_TIMEOUT };
+        let files = ids.iter().map(FileId::to_message).collect();
+        let request = v1::LocateRequest { files, verify };
+        let reply = self.call(limit, async |mut client| client.locate(request).await);
         let copies = reply.await?.copies;
         if copies.len() == ids.len() {
             Ok(copies)
@@ -91,7 +113,8 @@ impl PeerClient {
 
     /// The version of its copy.
     pub(super) async fn version(&self, id: &FileId) -> Result<u64, Status> {
-        let copy = self.locate(std::slice::from_ref(id)).await?.pop().unwrap_or_default();
+        let mut copies = self.locate(std::slice::from_ref(id), CopyCheck::Size).await?;
+        let copy = copies.pop().unwrap_or_default();
         copy.version.ok_or_else(|| {
             if copy.damaged {
                 Status::data_loss("its copy is corrupt")

@@ -14,6 +14,7 @@ use super::ArtifactStore;
 use super::blob_sweep::BlobSweep;
 use super::peers::PeerClient;
 use super::store::{FileId, LocalCopy, StepFile};
+use super::transfer::CopyCheck;
 use crate::consensus::Consistency;
 use crate::consensus::controller::{Controller, ControllerResult, RunContext, Scope};
 use crate::model::run::RunId;
@@ -29,7 +30,7 @@ const SWEEP_INTERVAL_FACTOR: u32 = 100;
 const OUTAGE_GRACE: Duration = Duration::from_secs(60);
 /// The agent of a running attempt has this long to send the second copy itself.
 const UPLOAD_GRACE: Duration = Duration::from_secs(600);
-const READ_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) const FILES_PER_REQUEST: usize = 500;
 
 pub(super) struct ArtifactRepair(pub(super) ArtifactStore);
@@ -179,7 +180,7 @@ impl Repairer {
         peers: &'p [PeerClient],
         ids: &[FileId],
     ) -> Vec<(&'p PeerClient, Vec<CopyStatus>)> {
-        let replies = join_all(peers.iter().map(|peer| peer.locate(ids))).await;
+        let replies = join_all(peers.iter().map(|peer| peer.locate(ids, CopyCheck::Size))).await;
         let mut answers = Vec::new();
         for (peer, reply) in peers.iter().zip(replies) {
             if let Ok(copies) = reply {

@@ -9,7 +9,7 @@ use tonic::{Code, Request, Response, Status, Streaming};
 use super::ArtifactStore;
 use super::peers::PeerClient;
 use super::store::{ARTIFACTS, BlobId, CHECKOUT, FileId, StepFile};
-use super::transfer::{self, ChunkStream, CopySource, Download, ReadSelection, blocking};
+use super::transfer::{self, ChunkStream, CopyCheck, CopySource, Download, ReadSelection};
 use crate::agents::validate;
 use crate::auth::members::GrpcCaller;
 use crate::consensus::Consistency;
@@ -145,11 +145,10 @@ impl v1::file_copies_server::FileCopies for ArtifactStore {
         &self,
         request: Request<v1::LocateRequest>,
     ) -> Result<Response<v1::LocateReply>, Status> {
-        let files = request.into_inner().files;
-        let store = self.store.clone();
-        let status = move |file| Ok(store.status(&FileId::from_message(&file)?));
-        let copies =
-            blocking(self.store.offload, move || files.into_iter().map(status).collect()).await?;
+        let v1::LocateRequest { files, verify } = request.into_inner();
+        let ids = files.iter().map(FileId::from_message).collect::<Result<Vec<_>, _>>()?;
+        let check = if verify { CopyCheck::Checksum } else { CopyCheck::Size };
+        let copies = transfer::own_copies(&self.store, &ids, check).await?;
         Ok(Response::new(v1::LocateReply { copies }))
     }
 

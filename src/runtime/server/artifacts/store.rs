@@ -3,7 +3,7 @@
 //! version. Release 0.2.0 wrote none. A checksum without its file marks a damaged copy. Blobs are
 //! outside of `files`, where older releases remove what they don't know. Blocks its thread.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -14,6 +14,7 @@ use std::time::{Duration, SystemTime};
 use parking_lot::Mutex;
 use tempfile::NamedTempFile;
 use tokio::sync::Notify;
+use tokio::time::Instant;
 use tonic::{Code, Status};
 
 use crate::env::archive::checksum::ChecksumWriter;
@@ -37,6 +38,8 @@ const PARTIAL_SUFFIX: &str = ".part";
 const UNKNOWN_RUN_GRACE: Duration = Duration::from_secs(3600);
 /// Bytes between two syncs, so that the last one does not exceed the sender's timeout.
 const SYNC_BYTES: u64 = 32 << 20;
+/// How long the verification of a file that has not changed counts.
+const VERIFICATION_LIFETIME: Duration = Duration::from_secs(3600);
 
 /// Names a file in the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -146,6 +149,17 @@ pub(super) struct OpenFile {
     pub(super) header: v1::FileHeader,
 }
 
+/// A file's inode and the time of its last change, which every write sets.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct ChangeStamp(u64, i64, i64);
+
+impl ChangeStamp {
+    pub(super) fn of(file: &File) -> Option<Self> {
+        let data = file.metadata().ok()?;
+        Some(Self(data.ino(), data.ctime(), data.ctime_nsec()))
+    }
+}
+
 /// A copy that this server has, or should have.
 #[derive(Debug)]
 pub(super) struct LocalCopy {
@@ -168,6 +182,8 @@ pub(super) struct LocalFileStore {
     /// Held while files and directories are opened, created or removed. Has the blobs that were
     /// written since the last sweep began, whose rows that sweep may not know.
     names: Mutex<BTreeSet<BlobId>>,
+    /// When a blob was last written, or found to have its checksum.
+    verified: Mutex<BTreeMap<FileId, (Instant, ChangeStamp)>>,
     /// A file is being received.
     pub(super) receiving: Notify,
     /// A copy was found to be corrupt.
@@ -183,6 +199,7 @@ impl LocalFileStore {
             offload: env.offload,
             partial_prefix: format!("{}-", env.clock.now().0),
             names: Mutex::default(),
+            verified: Mutex::default(),
             receiving: Notify::new(),
             damaged: Notify::new(),
         }
@@ -232,6 +249,20 @@ impl LocalFileStore {
             Ok(copy) => v1::CopyStatus { version: Some(copy.header.version), damaged: false },
             Err(error) => v1::CopyStatus { version: None, damaged: error.code() == Code::DataLoss },
         }
+    }
+
+    pub(super) fn set_verified(&self, id: &FileId, stamp: Option<ChangeStamp>) {
+        if let (FileId::Blob(_), Some(stamp)) = (id, stamp) {
+            self.verified.lock().insert(id.clone(), (Instant::now(), stamp));
+        }
+    }
+
+    /// Whether a copy was verified recently, and has not changed since.
+    pub(super) fn is_verified(&self, id: &FileId, copy: &OpenFile) -> bool {
+        let known = self.verified.lock().get(id).copied();
+        known.is_some_and(|(at, stamp)| {
+            at.elapsed() < VERIFICATION_LIFETIME && ChangeStamp::of(&copy.file) == Some(stamp)
+        })
     }
 
     /// Stops serving a corrupt copy, unless it was replaced meanwhile. Returns the error for its
@@ -314,7 +345,8 @@ impl LocalFileStore {
             }
             // A crash in between leaves a file without a checksum, never with that of another.
             let _ = fs::remove_file(self.path(id, CHECKSUM_SUFFIX));
-            data.persist(self.path(id, ""))?;
+            let file = data.persist(self.path(id, ""))?;
+            self.set_verified(id, ChangeStamp::of(&file));
             record.persist(self.path(id, CHECKSUM_SUFFIX))?;
             drop(names);
             let _ = fs::remove_file(self.path(id, CORRUPT_SUFFIX));
@@ -377,6 +409,7 @@ impl LocalFileStore {
     #[expect(clippy::disallowed_methods, reason = "each simulated host has its own directory")]
     pub(super) fn list_blobs(&self) -> BTreeSet<BlobId> {
         self.names.lock().clear();
+        self.verified.lock().retain(|_, (at, _)| at.elapsed() < VERIFICATION_LIFETIME);
         let mut ids = BTreeSet::new();
         for entry in fs::read_dir(&self.blobs_dir).into_iter().flatten().flatten() {
             let Ok(project) = entry.file_name().to_string_lossy().parse::<ProjectName>() else {
@@ -423,7 +456,11 @@ impl PartialFile {
     fn check_reserve(&self, more: u64) -> Result<(), Status> {
         let available = self.file_systems.available_bytes(&self.dir).map_err(disk_error)?;
         if available < DISK_RESERVE_BYTES.saturating_add(more) {
-            return Err(disk_error(io::ErrorKind::StorageFull.into()));
+            // Without the free space, from which a project could learn of the pushes of others.
+            return Err(Status::resource_exhausted(format!(
+                "not enough disk space for the file beside the {} GiB that stay free for the log",
+                DISK_RESERVE_BYTES >> 30
+            )));
         }
         Ok(())
     }
@@ -551,7 +588,9 @@ pub(super) mod tests {
         let env = Env { file_systems: std::sync::Arc::new(SmallDisk(100)), ..Env::machine() };
         let store = LocalFileStore::new(dir.path(), &env);
         for id in [file_id(ARTIFACTS), blob_id("shop", b"a").file()] {
-            assert_eq!(store.create(&id, 101).err().unwrap().code(), Code::ResourceExhausted);
+            let error = store.create(&id, 101).err().unwrap();
+            assert_eq!(error.code(), Code::ResourceExhausted);
+            assert!(error.message().contains("2 GiB that stay free"), "{error}");
             let mut first = store.create(&id, 0).unwrap();
             let mut second = store.create(&id, 100).unwrap();
             first.write(&[0; 60]).unwrap();

@@ -11,9 +11,9 @@ use futures::stream::BoxStream;
 use futures::{Stream, StreamExt as _, TryStreamExt as _};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::time::timeout;
-use tonic::Status;
+use tonic::{Code, Status};
 
-use super::store::{FileId, LocalFileStore, OpenFile, disk_error};
+use super::store::{ChangeStamp, FileId, LocalFileStore, OpenFile, disk_error};
 use crate::env::Offload;
 use crate::env::archive::checksum::ChecksumWriter;
 use crate::env::archive::index::{self, Content};
@@ -101,6 +101,42 @@ impl Download {
     }
 }
 
+/// What a copy must have in order to count.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum CopyCheck {
+    Size,
+    /// Reads the file, unless it was verified recently.
+    Checksum,
+}
+
+/// The state of this server's copies, in the order of `ids`.
+pub(super) async fn own_copies(
+    store: &Arc<LocalFileStore>,
+    ids: &[FileId],
+    check: CopyCheck,
+) -> Result<Vec<v1::CopyStatus>, Status> {
+    let reading = store.clone();
+    let files = ids.to_vec();
+    let status = move || Ok(files.iter().map(|id| reading.status(id)).collect::<Vec<_>>());
+    let mut copies = blocking(store.offload, status).await?;
+    if check == CopyCheck::Size {
+        return Ok(copies);
+    }
+    for (id, copy) in ids.iter().zip(&mut copies) {
+        if copy.version.is_none() {
+            continue;
+        }
+        let is_intact = match CopySource::open(store, id).await {
+            Ok(source) => store.is_verified(id, &source.copy) || source.check().await,
+            Err(_) => false,
+        };
+        if !is_intact {
+            *copy = v1::CopyStatus { version: None, damaged: true };
+        }
+    }
+    Ok(copies)
+}
+
 /// The part of a copy that is sent.
 pub(super) enum ReadSelection {
     /// All of it; a checksum mismatch ends the stream.
@@ -161,6 +197,23 @@ impl CopySource {
         let verifying = self.clone().stream(ReadSelection::Archive);
         tokio::spawn(verifying.for_each(|_| async {}));
         Err(Status::data_loss("this server's copy is not a valid archive"))
+    }
+
+    /// Reads all of it, and returns whether it is intact. If not, it is no longer served.
+    pub(super) async fn check(self) -> bool {
+        let stamp = ChangeStamp::of(&self.copy.file);
+        let pieces = self.clone().stream(ReadSelection::Archive);
+        let Err(error) = pieces.try_for_each(|_| async { Ok(()) }).await else {
+            self.store.set_verified(&self.id, stamp);
+            return true;
+        };
+        // Bad sectors, and file systems with checksums, show damage as an error of the read.
+        if error.code() != Code::DataLoss {
+            let Self { store, id, copy } = self;
+            let offload = store.offload;
+            let _ = offload.run(move || store.mark_corrupt(&id, &copy)).await;
+        }
+        false
     }
 
     pub(super) fn stream(self, selection: ReadSelection) -> ChunkStream {
@@ -253,10 +306,8 @@ async fn push(to: &Sender, piece: v1::FilePiece) -> Result<(), Status> {
 mod tests {
     use std::fs;
 
-    use tonic::Code;
-
     use super::super::store::ARTIFACTS;
-    use super::super::store::tests::{file_id, put};
+    use super::super::store::tests::{blob_id, file_id, put};
     use super::*;
     use crate::env::Env;
 
@@ -291,6 +342,40 @@ mod tests {
             read(&store, ReadSelection::Verified { path: None }).await.unwrap(),
             b"from 0.2.0"
         );
+    }
+
+    #[tokio::test]
+    async fn a_verified_blob_is_read_again_once_it_has_changed() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = Arc::new(LocalFileStore::new(dir.path(), &Env::machine()));
+        let ids = [blob_id("shop", b"a").file()];
+        let id = &ids[0];
+        put(&store, id, b"abc", 0);
+        assert!(store.is_verified(id, &store.open(id).unwrap()));
+        for (content, is_intact) in [("abc", true), ("abd", false)] {
+            // File systems have a coarse clock.
+            while store.is_verified(id, &store.open(id).unwrap()) {
+                fs::write(store.path(id, ""), content).unwrap();
+            }
+            assert!(!own_copies(&store, &ids, CopyCheck::Size).await.unwrap()[0].damaged);
+            let copies = own_copies(&store, &ids, CopyCheck::Checksum).await.unwrap();
+            assert_eq!(copies[0].version.is_some(), is_intact);
+            assert_eq!(store.open(id).is_ok_and(|copy| store.is_verified(id, &copy)), is_intact);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_blob_that_cannot_be_read_is_damaged() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = Arc::new(LocalFileStore::new(dir.path(), &Env::machine()));
+        let id = blob_id("shop", b"a").file();
+        put(&store, &id, b"abc", 0);
+        let header = store.open(&id).unwrap().header;
+        let file = fs::OpenOptions::new().write(true).open(store.path(&id, "")).unwrap();
+        let copy = Arc::new(OpenFile { file, header });
+        let source = CopySource { store: store.clone(), id: id.clone(), copy };
+        assert!(!source.check().await);
+        assert!(store.status(&id).damaged);
     }
 
     #[tokio::test]

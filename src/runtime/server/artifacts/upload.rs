@@ -23,11 +23,10 @@ use super::blobs::BlobError;
 use super::peers::PeerClient;
 use super::repair::replicate;
 use super::store::{BlobId, LocalFileStore, PartialFile};
-use super::transfer::{SENDER_TIMEOUT, blocking};
+use super::transfer::{CopyCheck, SENDER_TIMEOUT, blocking};
 use crate::env::archive::checksum::ChecksumWriter;
 use crate::limits::{
-    DISK_RESERVE_BYTES, FILE_CHUNK_BYTES, IMAGE_BLOB_BYTES_MAX, IMAGE_LAYER_BYTES_MAX,
-    IMAGE_UPLOADS_MAX,
+    FILE_CHUNK_BYTES, IMAGE_BLOB_BYTES_MAX, IMAGE_LAYER_BYTES_MAX, IMAGE_UPLOADS_MAX,
 };
 use crate::model::name::ProjectName;
 use crate::model::pushed_image::BlobDigest;
@@ -113,11 +112,19 @@ impl ArtifactStore {
     }
 
     async fn store_blob(&self, id: &BlobId, bytes: u64, body: Body) -> Result<(), BlobError> {
-        let partial = receive(&self.store, &self.uploads.threads, id, bytes, body).await?;
+        let name_server = |error| match error {
+            BlobError::DiskFull(why) => {
+                BlobError::DiskFull(format!("server {}: {why}", self.consensus.me().name))
+            }
+            error => error,
+        };
+        let partial = receive(&self.store, &self.uploads.threads, id, bytes, body).await;
+        let partial = partial.map_err(name_server)?;
         // An earlier attempt that has failed meanwhile has released the row.
         self.reserve(id, bytes).await?;
         let peers = PeerClient::all(&self.consensus);
-        let located = self.locate_blobs(&id.project, &[id.digest], &peers).await;
+        let located =
+            self.locate_blobs(&id.project, &[id.digest], &peers, CopyCheck::Checksum).await;
         let locations = &located[&id.digest];
         if locations.has_enough() && id.is_stored(&self.state()) {
             // The first upload stays, whose size the quota counts.
@@ -128,7 +135,7 @@ impl ArtifactStore {
         let commit = move || store.commit(&file, partial, &v1::FileHeader::default());
         blocking(self.store.offload, commit)
             .await
-            .map_err(|error| not_stored(id.digest, &error))?;
+            .map_err(|error| name_server(not_stored(id.digest, &error)))?;
         if !peers.is_empty() {
             // Also if another server has the file: it may be about to remove one that had no row.
             replicate(&id.file(), locations.targets(&peers)).await.map_err(|error| {
@@ -264,14 +271,13 @@ fn not_decoded(digest: BlobDigest, error: &io::Error) -> BlobError {
 }
 
 fn not_stored(digest: BlobDigest, error: &Status) -> BlobError {
-    let what = format!("{digest} was not stored: {}", error.message());
+    let why = error.message();
     if error.code() != Code::ResourceExhausted {
-        return BlobError::unavailable(what);
+        return BlobError::unavailable(format!("{digest} was not stored: {why}"));
     }
-    let reserve = DISK_RESERVE_BYTES >> 30;
     BlobError::DiskFull(format!(
-        "{what} ({reserve} GiB stay free for the log); remove images with orch image rm, or \
-         enlarge the disk"
+        "{why}; free up or enlarge the disk of its data directory, or remove images with orch \
+         image rm"
     ))
 }
 

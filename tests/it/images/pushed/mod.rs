@@ -2,6 +2,7 @@
 
 mod application;
 mod archive;
+mod copies;
 mod store;
 
 use crate::support::shell::Shell;

@@ -1,0 +1,40 @@
+//! The copies of an image on three servers.
+
+use std::fs;
+use std::path::PathBuf;
+
+use super::archive::{Image, Layout, digest};
+use crate::support::Cluster;
+
+#[test]
+fn two_servers_have_an_intact_copy() {
+    let cluster = Cluster::start(3);
+    let image = Image::of(&[("code", b"one".as_slice())]);
+    let archive = cluster.path().join("image.tar");
+    fs::write(&archive, image.archive(Layout::Gzip)).unwrap();
+    let push = ["image", "push", "web:1", "--file", archive.to_str().unwrap()];
+    cluster.orch(&push).ok().says(&["sent 1 of 1 layer"]);
+
+    let layer = digest(&image.layers[0]).replace("sha256:", "");
+    let path = |cluster: &Cluster, server: &str| -> PathBuf {
+        cluster.member(server).data_dir.join(format!("pushed-images/default/{layer}.gz"))
+    };
+    let intact = cluster.servers().iter().find_map(|server| fs::read(path(&cluster, server)).ok());
+    let intact = intact.unwrap();
+    let holders = |cluster: &Cluster| {
+        let mut servers = cluster.servers();
+        servers.retain(|server| fs::read(path(cluster, server)).is_ok_and(|bytes| bytes == intact));
+        servers
+    };
+
+    let mut corrupt = intact.clone();
+    corrupt[20] ^= 1;
+    for count in [1, 3] {
+        for server in holders(&cluster).iter().take(count) {
+            fs::write(path(&cluster, server), &corrupt).unwrap();
+        }
+        let sent = if count == 1 { "sent 0 of 1 layer" } else { "sent 1 of 1 layer" };
+        cluster.orch(&push).ok().says(&[sent]);
+        assert!(holders(&cluster).len() >= 2);
+    }
+}
