@@ -45,7 +45,7 @@ pub struct ProjectRow {
     /// weight. Of equal priorities, the project with the lowest is served first.
     pub share: f64,
     /// The amounts that the project reserves and may reserve: `cpu`, `memory`, `disk`, `gpu`,
-    /// `replicas`, `jobs`, `volumes`, `messages`.
+    /// `replicas`, `jobs`, `volumes`, `messages`, `images`.
     pub quota: BTreeMap<String, QuotaRow>,
     /// The number of replicas that are not placed.
     pub waiting: u32,
@@ -249,7 +249,7 @@ pub struct ProjectRequest {
     #[schema(value_type = BTreeMap<String, Amount>)]
     pub guaranteed: BTreeMap<String, Option<Amount>>,
     /// The project's maximums: `cpu`, `memory`, `disk`, `gpu`, `replicas`, `jobs`, `volumes`,
-    /// `messages`.
+    /// `messages`, `images`.
     #[schema(value_type = BTreeMap<String, Amount>)]
     pub max: BTreeMap<String, Option<Amount>>,
     /// The project's weight when projects share capacity beyond their guarantees.

@@ -211,6 +211,7 @@ pub(super) async fn rollback_job(
     OptionalJsonBody(ask): OptionalJsonBody<RollbackRequest>,
 ) -> Result<Json<JobChanged>, ProblemResponse> {
     let job = JobId { project: project(query.project.as_deref())?, name };
+    // An older state may lack the version, and with it the warnings.
     let state = context.newest().await?.state;
     let target = state.job(&job).and_then(|known| state.rollback_target(known, ask.version));
     if caller.token()?.is_some() {
@@ -263,7 +264,10 @@ pub(super) async fn restart_job(
     IdempotencyKey(key): IdempotencyKey,
 ) -> Result<Json<JobChanged>, ProblemResponse> {
     let job = JobId { project: project(query.project.as_deref())?, name };
-    let state = context.newest().await?.state;
+    let mut state = context.consensus.views().borrow().state.clone();
+    if state.pushed_images().project(&job.project).is_some() {
+        state = context.newest().await?.state;
+    }
     if let Some(known) = state.job(&job) {
         check_pushed_images(&context, &state, std::slice::from_ref(&**known.spec())).await?;
     }

@@ -24,6 +24,7 @@ use crate::model::name::{AllocId, NodeName};
 use crate::model::node::NodeState;
 use crate::model::pushed_image::PushedImage;
 use crate::query::image::of_config;
+use crate::query::pushed_image::first_use_warnings;
 use crate::server::look_up_image;
 use crate::state::format::Rule;
 use crate::state::images::ImagePin;
@@ -121,6 +122,15 @@ fn image_names(spec: &JobSpec) -> BTreeSet<&str> {
     spec.tasks.iter().filter_map(|task| Some(task.image()?.0)).collect()
 }
 
+/// Whether a push that `state` lacks could leave a job with an earlier image. If the job is new or
+/// changes its names, and none of them is known to be pushed, apply pins them by itself.
+pub(super) fn depends_on_pushes(state: &State, spec: &JobSpec) -> bool {
+    let names = image_names(spec);
+    let active = state.job(&spec.id()).filter(|job| job.active());
+    names.iter().any(|name| state.pushed_images().named(&spec.project, name).is_some())
+        || (!names.is_empty() && active.is_some_and(|job| image_names(job.spec()) == names))
+}
+
 fn short_pin(pin: &ImagePin) -> Option<String> {
     let resolved = || {
         let local = || pin.local_ids().next().map(|id| short(id));
@@ -210,6 +220,10 @@ pub(super) async fn changes(
         if let Some(job) = job {
             queries.extend(queries_for(state, job, (index, spec), found));
         }
+        found.warnings.extend(first_use_warnings(state, spec, &|name| {
+            pushed.contains_key(&normalized(name))
+                || (pull && spec.workflow.is_none() && names_registry(name))
+        }));
     }
     let timeout = Duration::from_millis(IMAGE_QUERY_TIMEOUT_MS);
     for (query, answer) in send_all(context, queries, timeout).await {
@@ -327,4 +341,29 @@ pub(super) async fn warnings(
         }
     }
     all
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::jobfile::{Format, read};
+    use crate::state::{Command, Stamp};
+
+    #[test]
+    fn only_a_job_that_keeps_its_image_names_needs_the_newest_pushes() {
+        let spec = |text: &str| read(text, Format::Yaml).unwrap().remove(0);
+        let known = Arc::new(spec("{ job: web, image: 'a:1', replicas: 1 }"));
+        let command = Command::SubmitJob { spec: known, if_version: None };
+        let mut state = State::default();
+        state.apply(Stamp::default(), &command.into()).reply.unwrap();
+        for (text, expected) in [
+            ("{ job: web, image: 'a:1', replicas: 2 }", true),
+            ("{ job: web, image: 'a:2', replicas: 1 }", false),
+            ("{ job: new, image: 'a:1', replicas: 1 }", false),
+        ] {
+            assert_eq!(depends_on_pushes(&state, &spec(text)), expected, "{text}");
+        }
+    }
 }

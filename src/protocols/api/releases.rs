@@ -89,8 +89,8 @@ async fn read_request(
     if ask.files.is_empty() {
         return Err(Problem::invalid("files is empty; add a job file, or stop jobs one by one"));
     }
-    let mut all = JobSubmission { atomic: ask.atomic, pull: ask.pull, bytes, ..Default::default() };
-    all.if_version = ask.if_version;
+    let ReleaseRequest { atomic, pull, if_version, .. } = ask;
+    let mut all = JobSubmission { atomic, pull, if_version, bytes, ..Default::default() };
     for (name, digests) in ask.pushed {
         let invalid = |why: String| Problem::invalid(format!("pushed: image {name}: {why}"));
         if digests.is_empty() {

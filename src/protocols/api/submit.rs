@@ -30,12 +30,12 @@ use crate::model::access::{Kind, Permission, Verb};
 use crate::model::alert::{RuleFile, RuleFileId};
 use crate::model::job::JobSpec;
 use crate::model::name::{JobId, ProjectName};
-use crate::model::policy::Policy;
+use crate::model::policy::{self, Policy};
 use crate::model::pushed_image::PushedImage;
 use crate::model::time::Timestamp;
 use crate::query::job::warnings;
 use crate::query::volumes::{submission as volume_warnings, unused_data};
-use crate::query::{expose, network_warnings, release, source, workflow_warnings};
+use crate::query::{expose, network_warnings, pushed_image, release, source, workflow_warnings};
 use crate::server::ProxyReach;
 use crate::server::alerts::read_rule_file;
 use crate::state::State as ClusterState;
@@ -257,23 +257,24 @@ pub(super) async fn submit(
     let submission = Arc::new(submission);
     let jobs = &submission.jobs;
     let bytes = submission.bytes;
+    let mut state = context.consensus.views().borrow().state.clone();
     // What they are checked against may have been written just now, at another server.
     let takes = |job: &JobSpec| {
         job.has_identity()
             || job.secrets().next().is_some()
             || job.workflow.is_some()
-            || migrations::is_needed_batch(&context.consensus.views().borrow().state, job)
-            || job.tasks.iter().any(|task| task.image().is_some())
+            || job.is_compose()
+            || migrations::is_needed_batch(&state, job)
+            || images::depends_on_pushes(&state, job)
     };
-    let state = if submission.is_release()
+    let needs_newest = submission.is_release()
         || submission.pull
+        || !submission.pushed.is_empty()
         || !caller.may_all()
-        || jobs.iter().any(takes)
-    {
-        context.newest().await?.state
-    } else {
-        context.consensus.views().borrow().state.clone()
-    };
+        || jobs.iter().any(takes);
+    if needs_newest {
+        state = context.newest().await?.state;
+    }
     let admitted = admit(context, caller, &state, jobs.clone(), MissingSecret::Refuse).await?;
     submission.check_removals(caller, Verb::Write)?;
     if submission.if_version.is_some() && jobs.len() > 1 {
@@ -304,9 +305,15 @@ pub(super) async fn submit(
     let mut submitted = Vec::with_capacity(admitted.len());
     for (i, known) in previews.into_iter().enumerate() {
         let spec = Arc::clone(&admitted[i]);
-        let Some(job) = proposed.jobs.remove(&spec.id()) else {
+        let Some(mut job) = proposed.jobs.remove(&spec.id()) else {
             return Err(Problem::internal("the state machine has lost a job (bug)"));
         };
+        // This server has missed the job's last version, and so perhaps a push.
+        if !needs_newest && !job.changed && !policy::images(&spec).is_empty() {
+            let newest = context.newest().await?.state;
+            let stored = newest.job(&spec.id());
+            job.warnings.extend(stored.and_then(|it| pushed_image::outdated_warning(&newest, it)));
+        }
         submitted.push(SubmittedJob {
             project: spec.project.to_string(),
             job: spec.name.to_string(),

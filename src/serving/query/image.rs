@@ -40,12 +40,7 @@ pub fn warnings(state: &State, job: &Job) -> Vec<String> {
     let mut warnings = start_warnings(state, job);
     warnings.extend(unchecked_dependencies(state, job.spec()));
     warnings.extend(old_agents(state, job.spec()));
-    if job.active() && job.spec().workflow.is_none() && state.has_newer_images(job) {
-        let id = job.spec().id();
-        warnings.push(format!(
-            "this version does not have the image that was pushed last; to run that: orch restart {id}"
-        ));
-    }
+    warnings.extend(super::pushed_image::outdated_warning(state, job));
     warnings
 }
 

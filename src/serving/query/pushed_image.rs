@@ -6,11 +6,14 @@ use serde::{Deserialize, Serialize};
 
 use super::restore::first_names;
 use crate::model::capability::Capability;
+use crate::model::job::{JobSpec, TaskSpec};
 use crate::model::name::{JobId, ProjectName};
 use crate::model::node::{Node, NodeState};
+use crate::model::policy;
 use crate::model::pushed_image::{BlobDigest, PushedImage, platform_of_arch};
 use crate::server::ImageCopies;
-use crate::state::{ProjectImages, State};
+use crate::state::images::ImagePin;
+use crate::state::{Job, ProjectImages, State};
 use crate::view::image::ImageView;
 
 /// Identifies a row of the list of images.
@@ -119,6 +122,62 @@ fn problem(copies: Option<&ImageCopies>, push: &str) -> Option<String> {
 /// The digest of the config for each platform.
 pub fn digests(image: &PushedImage) -> BTreeMap<String, String> {
     image.0.iter().map(|(platform, config)| (platform.clone(), config.to_string())).collect()
+}
+
+/// The warning for a job whose current version lacks what one of its names now stands for.
+pub fn outdated_warning(state: &State, job: &Job) -> Option<String> {
+    let spec = job.spec();
+    if !job.active() || spec.workflow.is_some() {
+        return None;
+    }
+    let (name, _) = spec.tasks.iter().filter_map(TaskSpec::image).find(|(name, _)| {
+        let named = state.pushed_images().named(&spec.project, name);
+        named.is_some() && named != job.pin(name).and_then(ImagePin::pushed)
+    })?;
+    Some(format!(
+        "image {name}: this version does not have the one that was pushed last; to run that: orch \
+         restart {}",
+        spec.id()
+    ))
+}
+
+/// Says which names of a submitted job stand for pushed images, unless the submitter has chosen the
+/// image. A push is only checked against the jobs of its time, so a name is mentioned if the job
+/// first takes it, or gains access.
+pub fn first_use_warnings(
+    state: &State,
+    spec: &JobSpec,
+    is_chosen: &dyn Fn(&str) -> bool,
+) -> Vec<String> {
+    let project = &spec.project;
+    let Some(pushed) = state.pushed_images().project(project) else { return Vec::new() };
+    let id = spec.id();
+    let before = state.job(&id).filter(|job| !job.purged && !gains_access(state, job.spec(), spec));
+    let mut warnings = Vec::new();
+    for name in policy::images(spec) {
+        let Some(named) = pushed.name(name) else { continue };
+        let is_known = before.is_some_and(|job| match job.spec().workflow {
+            Some(_) => policy::images(job.spec()).contains(name),
+            None => job.pin(name).and_then(ImagePin::pushed).is_some(),
+        });
+        if !is_known && !is_chosen(name) {
+            warnings.push(format!(
+                "job {id}: image {name} is the one that was pushed to its project ({}), not a \
+                 registry's; see: orch image ls --project {project}",
+                named.image.short()
+            ));
+        }
+    }
+    warnings
+}
+
+/// Whether a job gets powers, secrets or an identity that it did not have.
+fn gains_access(state: &State, before: &JobSpec, after: &JobSpec) -> bool {
+    let powers = BTreeSet::from_iter(state.powers(before));
+    let secrets = BTreeSet::from_iter(before.secrets());
+    state.powers_of_new(after).iter().any(|power| !power.is_covered_by(&powers))
+        || after.secrets().any(|name| !secrets.contains(name))
+        || (after.has_identity() && !before.has_identity())
 }
 
 fn engine_nodes(state: &State) -> impl Iterator<Item = &Node> {

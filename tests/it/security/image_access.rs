@@ -77,3 +77,37 @@ fn a_push_changes_jobs_only_within_permissions_and_policies() {
         assert_eq!(post(&admin, "/v1/releases", &release(web, &none)).0, expected);
     }
 }
+
+#[test]
+fn a_pushed_image_gains_no_access_unnoticed() {
+    let mut cluster = Cluster::empty();
+    cluster.set_secure(true);
+    cluster.server("s1", &[]);
+    let admin = cluster.http("s1");
+    let developer = with_token(&cluster, "s1", &json!({ "name": "dev", "role": "developer" }));
+    let push = |name: &str| post(&developer, "/v1/images", &image(name, "one")).0;
+    let says_pushed = |path: &str, text: &str| {
+        let (status, reply) = post(&admin, path, &release(text, &json!({})));
+        assert_eq!(status, 200, "{reply}");
+        reply.contains("the one that was pushed to its project")
+    };
+
+    // The submitter is told when the job first takes the image, and when it gains access.
+    assert_eq!(push("postgres:16"), 200);
+    let plain = "job: db\nimage: postgres:16\nreplicas: 1\n";
+    let privileged = format!("{plain}privileged: true\n");
+    let flow = "job: flow\nsteps: { one: { image: 'postgres:16', command: ls } }\n";
+    for text in [plain, privileged.as_str(), flow] {
+        assert!(says_pushed("/v1/plan/release", text), "{text}");
+        assert!(says_pushed("/v1/releases", text), "{text}");
+        assert!(!says_pushed("/v1/releases", text), "{text}");
+    }
+    assert_eq!(push("postgres:16"), 403);
+
+    // A run keeps the version with which it has started. Without a node, it stays active.
+    let old = "job: flow\nsteps: { one: { image: tool, command: ls, privileged: true } }\n";
+    assert!(!says_pushed("/v1/releases", old));
+    cluster.orch(&["runs", "start", "flow", "--detach"]).ok();
+    says_pushed("/v1/releases", flow);
+    assert_eq!(push("tool"), 403);
+}

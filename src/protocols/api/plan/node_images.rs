@@ -12,20 +12,23 @@ use crate::control::{Caller, Context};
 use crate::limits::{IMAGE_QUERY_NODES_MAX, IMAGE_QUERY_TIMEOUT_MS};
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::capability::Capability;
-use crate::model::image::{Image, ImageChoice, ImageLookup, ImageQuery, ImageRef, ResolveOptions};
+use crate::model::image::{
+    Image, ImageChoice, ImageLookup, ImageQuery, ImageRef, ResolveOptions, names_registry,
+};
 use crate::model::job::{JobSpec, PullPolicy, TaskSpec};
-use crate::model::name::ProjectName;
+use crate::model::name::{NodeName, ProjectName};
 use crate::model::node::{Node, NodeState};
 use crate::model::pushed_image::platform_of_arch;
 use crate::query::image_differences::{difference_warning, missing_warning};
-use crate::server::{expected_image, look_up_image};
+use crate::rpc::AgentErrorCode;
+use crate::server::{AgentCallError, expected_image, look_up_image};
 use crate::state::State;
 use crate::view::plan::{JobPlan, PlannedImage};
 
 /// Number of concurrent queries per plan.
 const CONCURRENT_QUERIES: usize = 32;
 /// How long a plan waits for a registry.
-const REGISTRY_TIMEOUT: Duration = Duration::from_secs(5);
+const REGISTRY_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A task of a planned job, and its nodes.
 pub(super) struct TaskNodes {
@@ -35,6 +38,8 @@ pub(super) struct TaskNodes {
     task: TaskSpec,
     /// The caller could make a node contact the image's registry by a submission too.
     may_ask_registry: bool,
+    /// An earlier version of the job has got the name from its registry.
+    was_pulled: bool,
     nodes: Vec<(Arc<Node>, ImageChoice)>,
 }
 
@@ -42,7 +47,7 @@ pub(super) struct TaskNodes {
 #[derive(Clone)]
 enum NodeImage {
     Found(Image),
-    /// The node lacks the image, and its registry was not asked.
+    /// The node lacks the image, and its registry was not asked or has not answered.
     Absent,
     /// The node lacks the image, and would not get it for this reason.
     Unavailable(String),
@@ -68,7 +73,7 @@ pub(super) fn tasks(caller: &Caller, planned: &State, specs: &[JobSpec]) -> Vec<
             .collect();
         let may_submit = caller.may(Permission::new(Verb::Write, Kind::Job), Some(&spec.project));
         for task in &job.spec().tasks {
-            let Some((_, policy)) = task.image() else { continue };
+            let Some((name, policy)) = task.image() else { continue };
             let mut choices = Vec::new();
             // One node beyond the limit shows that the list is incomplete.
             for node in nodes.values().copied().take(IMAGE_QUERY_NODES_MAX + 1) {
@@ -87,6 +92,7 @@ pub(super) fn tasks(caller: &Caller, planned: &State, specs: &[JobSpec]) -> Vec<
                 task: task.clone(),
                 // A node gets credentials in a secret only with a replica.
                 may_ask_registry: may_submit && task.options.secrets.registry.is_none(),
+                was_pulled: job.last_pin(name).is_some_and(|pin| pin.shared().is_some()),
                 nodes: choices,
             });
         }
@@ -128,6 +134,7 @@ impl NodeQueries<'_> {
         let absent = images.iter().position(|image| matches!(image, NodeImage::Absent));
         if let Some(index) = absent
             && task.may_ask_registry
+            && !is_public(task.name(), task.was_pulled, &images)
             && can_ask_registry(&task.nodes[index].0)
         {
             let remote = self.ask_registry(&task.nodes[index].0, &task.task).await;
@@ -188,16 +195,30 @@ impl NodeQueries<'_> {
             options: Some(ResolveOptions { pull: true, ..ResolveOptions::default() }),
         };
         let answer = look_up_image(self.context, &node.name, None, &query);
-        match timeout(REGISTRY_TIMEOUT, answer).await {
-            Ok(Ok(ImageLookup::Remote(ImageRef { digest: Some(digest), .. }))) => {
-                without_content(ImageRef { id: digest.clone(), digest: Some(digest) })
-            }
-            Ok(Ok(_)) => NodeImage::Absent,
-            Ok(Err(error)) => {
-                NodeImage::Unavailable(format!("can't be pulled ({}: {error})", node.name))
-            }
-            Err(_) => NodeImage::Unavailable("its registry did not answer in time".into()),
+        let answer = timeout(REGISTRY_TIMEOUT, answer).await;
+        of_registry(&node.name, answer.unwrap_or(Err(AgentCallError::NoResponse)))
+    }
+}
+
+/// Whether a name is known to be in the default registry, which then need not be asked.
+fn is_public(name: &str, was_pulled: bool, images: &[NodeImage]) -> bool {
+    let has_digest = |image: &NodeImage| match image {
+        NodeImage::Found(image) => image.reference.digest.is_some(),
+        _ => false,
+    };
+    !names_registry(name) && (was_pulled || images.iter().any(has_digest))
+}
+
+/// Only the agent's own error shows that a pull fails: a registry or its mirror may just be slow.
+fn of_registry(node: &NodeName, answer: Result<ImageLookup, AgentCallError>) -> NodeImage {
+    match answer {
+        Ok(ImageLookup::Remote(ImageRef { digest: Some(digest), .. })) => {
+            without_content(ImageRef { id: digest.clone(), digest: Some(digest) })
         }
+        Err(AgentCallError::Reported { code, message }) if code != AgentErrorCode::Unreachable => {
+            NodeImage::Unavailable(format!("can't be pulled ({node}: {message})"))
+        }
+        _ => NodeImage::Absent,
     }
 }
 
@@ -275,5 +296,29 @@ impl TaskNodes {
             warnings.extend(missing_warning(&self.project, self.name(), &nodes, why));
         }
         warnings
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_public_image_costs_no_needless_query_and_gets_no_false_warning() {
+        let found = |digest: Option<&str>| {
+            let reference = ImageRef { id: "sha256:1".into(), digest: digest.map(Into::into) };
+            [without_content(reference), NodeImage::Absent]
+        };
+        assert!(is_public("postgres:16", false, &found(Some("sha256:2"))));
+        assert!(is_public("postgres:16", true, &[NodeImage::Absent]));
+        assert!(!is_public("postgres:16", false, &found(None)));
+        assert!(!is_public("r.example.org/app", true, &found(Some("sha256:2"))));
+
+        let node: NodeName = "n1".parse().unwrap();
+        let warns = |error| matches!(of_registry(&node, Err(error)), NodeImage::Unavailable(_));
+        let reported = |code| AgentCallError::Reported { code, message: "denied".into() };
+        assert!(!warns(AgentCallError::NoResponse));
+        assert!(!warns(reported(AgentErrorCode::Unreachable)));
+        assert!(warns(reported(AgentErrorCode::Refused)));
     }
 }

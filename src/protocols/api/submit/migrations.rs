@@ -91,7 +91,10 @@ pub(super) fn late_warnings(
     else {
         return Vec::new();
     };
-    let has_new_image = spec.image_update.as_ref().is_some_and(|update| update.replace);
+    let has_new_image = spec.image_update.as_ref().is_some_and(|update| {
+        update.replace
+            || before.pushed_for(spec, update) != known.pushed_of(known.current().version)
+    });
     if known.spec().runs_the_same_as(spec) && !has_new_image {
         return Vec::new();
     }

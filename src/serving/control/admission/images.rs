@@ -1,6 +1,6 @@
 //! Pushed images: who may change what a name stands for, and whether a job can get its images.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::permissions::check_jobs;
 use crate::control::{Caller, Context, Problem};
@@ -10,6 +10,7 @@ use crate::model::job::JobSpec;
 use crate::model::name::{JobId, ProjectName};
 use crate::model::policy::images;
 use crate::model::pushed_image::PushedImage;
+use crate::model::run::RunId;
 use crate::state::State;
 
 /// Whether a job has a normalized name, or an expression that may evaluate to it.
@@ -21,7 +22,7 @@ fn may_name(spec: &JobSpec, name: &str) -> bool {
     })
 }
 
-/// The jobs that have a normalized name.
+/// The jobs that have a normalized name, in their current version or in that of an active run.
 ///
 /// # Errors
 /// The caller may not submit one of them, whose restarts and runs take what the name stands for.
@@ -31,15 +32,27 @@ pub fn check_image_users(
     project: &ProjectName,
     name: &str,
 ) -> Result<Vec<JobId>, Problem> {
-    let jobs = state.jobs_of(project).filter(|(_, job)| !job.purged && may_name(job.spec(), name));
     let mut users = Vec::new();
-    for (id, job) in jobs {
-        let spec: &JobSpec = job.spec();
-        check_jobs(caller, state, Verb::Write, std::slice::from_ref(spec)).map_err(|problem| {
-            let detail = format!("image {name} changes what a job runs: {}", problem.detail);
-            Problem { detail, ..problem }
-        })?;
-        users.push(id.clone());
+    for (id, job) in state.jobs_of(project).filter(|(_, job)| !job.purged) {
+        let mut versions = BTreeSet::from([job.current().version]);
+        for number in state.runs().active_of(id) {
+            let run = state.runs().get(&RunId { job: id.clone(), number });
+            versions.extend(run.map(|run| run.version));
+        }
+        versions.retain(|version| may_name(job.spec_of(*version), name));
+        for version in &versions {
+            let spec: &JobSpec = job.spec_of(*version);
+            check_jobs(caller, state, Verb::Write, std::slice::from_ref(spec)).map_err(
+                |problem| {
+                    let detail =
+                        format!("image {name} changes what a job runs: {}", problem.detail);
+                    Problem { detail, ..problem }
+                },
+            )?;
+        }
+        if !versions.is_empty() {
+            users.push(id.clone());
+        }
     }
     Ok(users)
 }
@@ -120,10 +133,17 @@ async fn check_stored(
         } else {
             continue;
         };
-        return Err(Problem::conflict(format!(
-            "image {name} {what}; push it again: orch image push {name} --project {project}; to use \
-             a registry's image of that name instead: orch image rm {name} --project {project}"
-        )));
+        let mut detail = format!(
+            "image {name} {what}; push it again: orch image push {name} --project {project}"
+        );
+        // The name of a lost image can't be removed while a job runs it.
+        if image.0.is_empty() {
+            detail.push_str(&format!(
+                "; to use a registry's image of that name instead: orch image rm {name} --project \
+                 {project}"
+            ));
+        }
+        return Err(Problem::conflict(detail));
     }
     Ok(())
 }
