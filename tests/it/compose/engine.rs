@@ -83,10 +83,10 @@ fn one_service_is_built_and_a_failed_build_changes_nothing() {
   broken: { build: { dockerfile_inline: "FROM IMAGE\nCOPY absent /" }, depends_on: [app] }
 "#,
     );
-    assert_eq!(
-        project.orch(&["run", "--build", "--only", "app", "-o", "json"]).ok().json()[0]["outcome"],
-        "up"
-    );
+    // The node's engine is the builder, so that a refused push does no harm.
+    project.orch(&["project", "create", &project.name, "--max", "images=1Ki"]).ok();
+    let run = project.orch(&["run", "--build", "--only", "app", "-o", "json"]).ok();
+    assert_eq!(run.says(&["is not pushed, but", "quota of images"]).json()[0]["outcome"], "up");
     let app = project.container("app");
     assert_eq!(app["Config"]["Labels"]["word"], "one");
     let resources = ["Memory", "MemoryReservation", "CpuShares"].map(|key| &app["HostConfig"][key]);
@@ -100,6 +100,10 @@ fn one_service_is_built_and_a_failed_build_changes_nothing() {
     let image = docker(&["image", "inspect", "-f", "{{.Id}}", &format!("{}-app", project.name)]);
     assert_eq!(app["Image"], image.unwrap());
     project.orch(&["plan"]).ok().says(&["app: no changes", "broken: new service job"]);
+
+    project.orch(&["project", "set", &project.name, "--max", "images=none"]).ok();
+    let refused = project.orch(&["run", "--build", "--only", "app", "--if-version", "9"]);
+    refused.code(4).says(&["-app:latest stays pushed"]);
 }
 
 #[test]

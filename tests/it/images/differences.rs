@@ -53,21 +53,27 @@ fn another_image_under_a_name_is_noticed_by_plan_status_build_and_move() {
         assert!(!output.contains("between nodes"), "{output}");
     }
 
-    let placement = "placement: { prefer: [{ 'node.name == n1': 100 }] }";
-    let job = format!("{{ job: db, replicas: 1, {service}, {placement}, volumes: ['data:/d'] }}");
-    shell.write("db.yaml", &job);
-    shell.run("orch run db.yaml").ok();
-    build(&two, 2);
-    shell.run("orch volume move data --to n2").code(4).says(&["would change", &push]);
-    build(&two, 1);
-    shell.run("orch volume move data --to n2").ok();
-
-    let app = format!("build: ., image: '{NAME}', {TASK}, deploy: {{ mode: global }}");
-    shell.write("compose.yaml", &format!("name: default\nservices: {{ app: {{ {app} }} }}\n"));
+    // A plan places no job that waits for a migration.
+    let migrate = format!("image: {IMAGE}, command: ['true'], network_mode: none");
+    let needs = "depends_on: { migrate: { condition: service_completed_successfully } }";
+    let app = format!("build: ., image: '{NAME}', {TASK}, {needs}, deploy: {{ mode: global }}");
+    let services = format!("migrate: {{ {migrate} }}, app: {{ {app} }}");
+    shell.write("compose.yaml", &format!("name: default\nservices: {{ {services} }}\n"));
     shell.write("Dockerfile", &format!("FROM {IMAGE}\nENV CODE=3\n"));
     let run = format!("{} orch run --build", host(&one));
     shell.run(&run).code(1).says(&["n2 would run another image", "no job was changed", &push]);
     assert_ne!(shell.run("orch status app").code, 0);
     build(&two, 3);
     shell.run(&run).ok().says(&["app version 1 is up"]);
+
+    let placement = "placement: { prefer: [{ 'node.name == n1': 100 }] }";
+    let job = format!("{{ job: db, replicas: 1, {service}, {placement}, volumes: ['data:/d'] }}");
+    shell.write("db.yaml", &job);
+    shell.run("orch run db.yaml").ok();
+    shell.run("orch volume move data --to n2 --dry-run").ok();
+    build(&two, 2);
+    let refused = shell.run("orch volume move data --to n2").code(4);
+    refused.says(&["would change", &push, "orch restart"]);
+    shell.run(&format!("{} {push}; orch restart db", host(&one))).ok();
+    shell.run("orch volume move data --to n2").ok();
 }

@@ -136,7 +136,10 @@ pub(crate) fn print_project(application: &Application) {
     note(&format!("project {project}, {services}{how}"));
     if !application.unbuilt.is_empty() {
         let images = printable(&application.unbuilt.join(", "));
-        note(&format!("images without a registry: {images}; orch run --build builds them"));
+        note(&format!(
+            "images without a registry: {images}; to build them and send them to the nodes: orch \
+             run --build"
+        ));
     }
 }
 

@@ -114,7 +114,7 @@ async fn push_image(
     context.output.value(&pushed, || describe(&pushed))?;
     if pushed.is_changed && !pushed.jobs.is_empty() {
         let jobs = printable(&pushed.jobs.join(", "));
-        note(&format!("  used by {jobs}; to update them, submit their files with orch run"));
+        note(&format!("  used by {jobs}; to update them: orch run or orch restart"));
     }
     Ok(())
 }

@@ -120,6 +120,20 @@ impl SubmitResult {
 }
 
 pub(crate) async fn run(args: RunArgs, context: &Context) -> Outcome {
+    let mut changed_images = Vec::new();
+    let outcome = submit(args, &mut changed_images, context).await;
+    if outcome.as_ref().map_or_else(|failure| failure.exit, |exit| *exit) != Exit::DONE {
+        for name in changed_images {
+            warn(&format!(
+                "image {name} stays pushed: restarts, later submissions and runs of workflows take \
+                 the new build"
+            ));
+        }
+    }
+    outcome
+}
+
+async fn submit(args: RunArgs, changed_images: &mut Vec<String>, context: &Context) -> Outcome {
     let compose = ComposeFlags { build: args.build, ..args.compose.clone() };
     let paths = if args.file.is_empty() { &args.files } else { &args.file };
     let JobFiles { mut files, application } = read_all(paths, &args.project, &compose)?;
@@ -158,7 +172,9 @@ pub(crate) async fn run(args: RunArgs, context: &Context) -> Outcome {
         pushed: &PushedDigests::new(),
     };
     let prepared = match &application {
-        Some(application) => prepare(application, submission, args.timeout, context).await?,
+        Some(application) => {
+            prepare(application, submission, args.timeout, changed_images, context).await?
+        }
         None => Prepared::default(),
     };
     let reply = Submission { pushed: &prepared.pushed, ..submission }.send(context).await?;

@@ -3,6 +3,9 @@
 //! An image gets its names as soon as it is built, since the next one may be built from it. If one
 //! fails, all names are set back, so that no later start mixes old and new images. For the same
 //! reason, the names in the cluster change only after all layers of all images are there.
+//!
+//! A failed push does not fail the run if the nodes are known to have the image, as a single host
+//! whose engine has built it does.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Seek as _, Write as _};
@@ -10,86 +13,211 @@ use std::process::Stdio;
 
 use tokio::process::Command;
 
+use super::build_check::check_builds;
 use crate::client::ApiCall;
 use crate::context::Context;
 use crate::failure::{Exit, Failure};
 use crate::jobfile::compose::{Application, Build, normalize_name};
 use crate::jobs::image::describe;
 use crate::jobs::image::push::{Push, save};
-use crate::jobs::release::submit::PushedDigests;
+use crate::jobs::release::submit::{PushedDigests, Submission};
 use crate::model::dependency::topological_ranks;
 use crate::model::image::normalized;
+use crate::model::image_content::push_command;
 use crate::model::policy::images;
 use crate::output::format::printable;
 use crate::output::{note, warn};
 use crate::view::image::ImageTargets;
 use crate::view::query::ProjectWrite;
 
-/// A build, and how its image reaches the nodes.
-pub(super) struct PlannedBuild<'a> {
-    build: &'a Build,
-    /// Those of its names that are pushed.
-    pub(super) pushed_names: Vec<String>,
-    /// The platform of the nodes, if it is pushed and the file names none.
-    platform: Option<String>,
-}
-
-/// The builds whose services run an image that is not pushed.
-pub(super) fn unpushed<'a>(builds: &[PlannedBuild<'a>]) -> Vec<&'a Build> {
-    let is_pushed = |planned: &PlannedBuild<'_>| {
-        planned
-            .build
-            .tags
-            .first()
-            .is_some_and(|tag| planned.pushed_names.contains(&normalized(tag)))
-    };
-    builds.iter().filter(|planned| !is_pushed(planned)).map(|planned| planned.build).collect()
-}
-
-/// The builds, each after those of the services that it depends on.
-pub(super) async fn select<'a>(
+/// The builds of an application, and how their images reach the nodes.
+pub(super) struct Builds<'a> {
     application: &'a Application,
-    context: &Context,
-) -> Result<Vec<PlannedBuild<'a>>, Failure> {
-    if application.builds.is_empty() {
-        return Ok(Vec::new());
-    }
-    let call = ApiCall::get(["images", "targets"]).query(&project_of(application));
-    let targets: ImageTargets = match context.client.json(call).await {
-        Err(failure) if failure.exit == Exit::NOT_FOUND => {
-            let refusal = Some("the server's release can't store images".to_owned());
-            ImageTargets { refusal, ..ImageTargets::default() }
-        }
-        reply => reply?,
-    };
-    let used = BTreeSet::from_iter(application.jobs.iter().flat_map(images).map(normalized));
-    let mut builds = Vec::new();
-    let mut platform = None;
-    for build in &application.builds {
-        let pushed_names = pushed_names(build, &used, &targets)?;
-        let has_platform = build.options.iter().any(|option| option.starts_with("--platform="));
-        if pushed_names.is_empty() || has_platform {
-            builds.push(PlannedBuild { build, pushed_names, platform: None });
-            continue;
-        }
-        if platform.is_none() {
-            platform = node_platform(build, &targets.platforms, engine_platform()).await?;
-        }
-        builds.push(PlannedBuild { build, pushed_names, platform: platform.clone() });
-    }
-    if let Some(why) = &targets.refusal
-        && !targets.is_dev
-    {
-        note(&printable(&format!("the images are not pushed: {why}")));
-    }
-    let order = topological_ranks(&application.jobs);
-    let order: BTreeMap<_, _> = order.iter().map(|(id, place)| (id.name.as_str(), place)).collect();
-    builds.sort_by_key(|planned| order.get(normalize_name(&planned.build.service).as_str()));
-    Ok(builds)
+    /// Each after those of the services that it depends on, with the names to push.
+    ordered: Vec<(&'a Build, Vec<String>)>,
+    /// The platform for pushed images whose file names none; none if it is the builder's.
+    platform: Option<String>,
+    targets: ImageTargets,
 }
 
-fn project_of(application: &Application) -> ProjectWrite {
-    ProjectWrite { project: Some(application.project.to_string()) }
+impl<'a> Builds<'a> {
+    pub(super) async fn select(
+        application: &'a Application,
+        submission: Submission<'_>,
+        context: &Context,
+    ) -> Result<Self, Failure> {
+        let targets = ImageTargets::default();
+        let mut builds = Self { application, ordered: Vec::new(), platform: None, targets };
+        if application.builds.is_empty() {
+            return Ok(builds);
+        }
+        let call = ApiCall::get(["images", "targets"]).query(&builds.project());
+        builds.targets = match context.client.json(call).await {
+            Err(failure) if failure.exit == Exit::NOT_FOUND => {
+                let refusal = Some("the server's release can't store images".to_owned());
+                ImageTargets { refusal, ..ImageTargets::default() }
+            }
+            reply => reply?,
+        };
+        let used = |is_own: bool| -> BTreeSet<String> {
+            let jobs = submission.files.iter().flat_map(|file| &file.jobs);
+            let jobs = jobs.filter(|job| (job.project == application.project) == is_own);
+            jobs.flat_map(images).map(normalized).collect()
+        };
+        // Jobs of other projects can't get a pushed image.
+        let used = &used(true) - &used(false);
+        for build in &application.builds {
+            builds.ordered.push((build, pushed_names(build, &used, &builds.targets)?));
+        }
+        let order = topological_ranks(&application.jobs);
+        let order: BTreeMap<_, _> =
+            order.iter().map(|(id, place)| (id.name.as_str(), place)).collect();
+        builds.ordered.sort_by_key(|(build, _)| order.get(normalize_name(&build.service).as_str()));
+        let first = builds.ordered.iter().find(|(build, names)| needs_platform(build, names));
+        if let Some(&(build, _)) = first {
+            let own = builder_platform().await;
+            builds.platform = node_platform(build, &builds.targets.platforms, own)?;
+        }
+        if let Some(why) = &builds.targets.refusal
+            && !builds.targets.is_dev
+        {
+            note(&printable(&format!("the images are not pushed: {why}")));
+        }
+        Ok(builds)
+    }
+
+    fn project(&self) -> ProjectWrite {
+        ProjectWrite { project: Some(self.application.project.to_string()) }
+    }
+
+    /// Whether a name that was pushed before is pushed again.
+    pub(super) fn replaces_pushed(&self) -> bool {
+        let mut names = self.ordered.iter().flat_map(|(_, names)| names);
+        names.any(|name| self.targets.names.contains(name))
+    }
+
+    /// Builds and pushes the images. `changed` gets the names that stand for another image since.
+    pub(super) async fn run(
+        &self,
+        submission: Submission<'_>,
+        changed: &mut Vec<String>,
+        context: &Context,
+    ) -> Result<PushedDigests, Failure> {
+        if self.ordered.is_empty() {
+            return Ok(PushedDigests::new());
+        }
+        let mut before = BTreeMap::new();
+        for tag in self.ordered.iter().flat_map(|(build, _)| &build.tags) {
+            before.insert(tag, image_id(tag).await);
+        }
+        match run_step(self.build_all()).await {
+            Ok(ids) => run_step(self.push_all(&ids, submission, changed, context)).await,
+            Err(failure) => {
+                restore(before).await;
+                Err(failure)
+            }
+        }
+    }
+
+    /// Returns the ID for each name to push, since another build may take the name meanwhile.
+    async fn build_all(&self) -> Result<BTreeMap<String, String>, Failure> {
+        let mut ids = BTreeMap::new();
+        for (one, names) in &self.ordered {
+            let service = &one.service;
+            note(&printable(&format!("building {} for {service}", one.tags.join(", "))));
+            let failed = |why: String| Failure::failed(format!("services.{service}.build: {why}"));
+            let platform = if needs_platform(one, names) { self.platform.as_deref() } else { None };
+            build(one, platform).await.map_err(failed)?;
+            for name in names {
+                let why =
+                    format!("the engine has no image {name}; use a builder that loads images");
+                ids.insert(name.clone(), image_id(name).await.ok_or_else(|| failed(why))?);
+            }
+        }
+        Ok(ids)
+    }
+
+    async fn push_all(
+        &self,
+        ids: &BTreeMap<String, String>,
+        submission: Submission<'_>,
+        changed: &mut Vec<String>,
+        context: &Context,
+    ) -> Result<PushedDigests, Failure> {
+        let project = &self.project();
+        let mut pushes = Vec::new();
+        for (name, id) in ids {
+            let failure = match self.upload(name, id, project, context).await {
+                Ok(push) => {
+                    pushes.push(push);
+                    continue;
+                }
+                Err(failure) => failure,
+            };
+            // Nodes would prefer the image of the earlier push to their own.
+            if self.targets.names.contains(name) {
+                return Err(failure);
+            }
+            let checked = check_builds(&BTreeSet::from([name.clone()]), submission, context).await;
+            if !checked.is_ok_and(|built| built.are_on_nodes()) {
+                return Err(failure);
+            }
+            warn(&format!("image {name} is not pushed, but its nodes have it: {failure}"));
+        }
+        let mut pushed = PushedDigests::new();
+        for push in pushes {
+            let reply = push.commit().await?;
+            note(&describe(&reply));
+            if reply.is_changed {
+                changed.push(reply.name.clone());
+            }
+            pushed.insert(reply.name, reply.digests);
+        }
+        Ok(pushed)
+    }
+
+    /// Sends the layers of an image, and returns the push that has yet to set its name.
+    async fn upload<'p>(
+        &self,
+        name: &'p str,
+        id: &str,
+        project: &'p ProjectWrite,
+        context: &'p Context,
+    ) -> Result<Push<'p>, Failure> {
+        let image = save(id, name).await?;
+        let platforms = &self.targets.platforms;
+        if !platforms.is_empty() && !image.configs.keys().any(|own| platforms.contains(own)) {
+            let what = format!(
+                "image {name} was built for {}, and the nodes have {}; set platform beside build",
+                Vec::from_iter(image.configs.into_keys()).join(", "),
+                platforms.join(", ")
+            );
+            let push = push_command(&self.application.project, name);
+            let hint = format!("for nodes that join later: {push}, then orch run without --build");
+            return Err(Failure::failed(printable(&what)).hint(hint));
+        }
+        let mut push = Push { name, image, project, context };
+        push.upload().await?;
+        // Frees the temporary file before the next image is saved.
+        push.image.layers.clear();
+        Ok(push)
+    }
+}
+
+/// Runs work that changes no job, until Ctrl-C.
+async fn run_step<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+    let result = tokio::select! {
+        result = work => result,
+        _ = tokio::signal::ctrl_c() => Err(Failure::new(Exit::INTERRUPTED, "interrupted")),
+    };
+    result.map_err(|mut failure| {
+        failure.message.push_str("; no job was changed");
+        failure
+    })
+}
+
+fn needs_platform(build: &Build, pushed_names: &[String]) -> bool {
+    !pushed_names.is_empty() && !build.options.iter().any(|one| one.starts_with("--platform="))
 }
 
 /// The names of a build to push, of those that jobs use. One with a slash belongs to a registry.
@@ -123,99 +251,48 @@ fn pushed_names(
     Ok(names)
 }
 
-/// The platform to build for: that of the nodes; if they differ, the engine's own.
-async fn node_platform(
+/// The platform to build for; none if that is the builder's `own`.
+fn node_platform(
     build: &Build,
     platforms: &[String],
-    of_engine: impl Future<Output = Option<String>>,
+    own: Option<String>,
 ) -> Result<Option<String>, Failure> {
-    if platforms.len() <= 1 {
-        return Ok(platforms.first().cloned());
-    }
     let all = printable(&platforms.join(", "));
-    let Some(own) = of_engine.await.filter(|own| platforms.contains(own)) else {
-        return Err(Failure::failed(format!(
+    match (platforms, own.filter(|own| platforms.contains(own))) {
+        ([], _) | ([_], Some(_)) => Ok(None),
+        ([only], None) => Ok(Some(only.clone())),
+        (_, Some(own)) => {
+            note(&format!("the nodes have the platforms {all}; the images will run only on {own}"));
+            Ok(None)
+        }
+        (_, None) => Err(Failure::failed(format!(
             "services.{}.build: the nodes have the platforms {all}; choose one with platform \
              beside build",
             build.service
-        )));
-    };
-    note(&format!("the nodes have the platforms {all}; the images will run only on {own}"));
-    Ok(Some(own))
+        ))),
+    }
 }
 
-async fn engine_platform() -> Option<String> {
-    docker(&["version", "--format", "{{.Server.Os}}/{{.Server.Arch}}"]).await
+/// The platform that `docker build` takes by default.
+async fn builder_platform() -> Option<String> {
+    match variable("DOCKER_DEFAULT_PLATFORM") {
+        None => docker(&["version", "--format", "{{.Server.Os}}/{{.Server.Arch}}"]).await,
+        chosen => chosen,
+    }
 }
 
-/// Builds the images, and returns the digests of those that it has pushed.
-pub(super) async fn build_all(
-    builds: &[PlannedBuild<'_>],
-    application: &Application,
-    context: &Context,
-) -> Result<PushedDigests, Failure> {
-    let mut pushed = PushedDigests::new();
-    if builds.is_empty() {
-        return Ok(pushed);
-    }
-    let mut before = BTreeMap::new();
-    for tag in builds.iter().flat_map(|planned| &planned.build.tags) {
-        before.insert(tag, image_id(tag).await);
-    }
-    let project = project_of(application);
-    let result = tokio::select! {
-        result = build_and_push(builds, &project, &mut pushed, context) => result,
-        _ = tokio::signal::ctrl_c() => Err(Failure::new(Exit::INTERRUPTED, "interrupted")),
-    };
-    if let Err(mut failure) = result {
-        restore(before).await;
-        failure.message.push_str("; no job was changed");
-        return Err(failure.after(pushed.keys().map(|name| format!("image {name}"))));
-    }
-    Ok(pushed)
+fn variable(name: &str) -> Option<String> {
+    std::env::var(name).ok().filter(|value| !value.is_empty())
 }
 
-async fn build_and_push(
-    builds: &[PlannedBuild<'_>],
-    project: &ProjectWrite,
-    pushed: &mut PushedDigests,
-    context: &Context,
-) -> Result<(), Failure> {
-    // By ID, since another build on this engine may take the name meanwhile.
-    let mut ids = BTreeMap::new();
-    for planned in builds {
-        let Build { service, tags, .. } = planned.build;
-        note(&printable(&format!("building {} for {service}", tags.join(", "))));
-        let failed = |why: String| Failure::failed(format!("services.{service}.build: {why}"));
-        build(planned).await.map_err(failed)?;
-        for name in &planned.pushed_names {
-            let absent = || {
-                failed(format!("the engine has no image {name}; use a builder that loads images"))
-            };
-            ids.insert(name.as_str(), image_id(name).await.ok_or_else(absent)?);
-        }
-    }
-    let mut pushes = Vec::new();
-    for (name, id) in ids {
-        let mut push = Push { name, image: save(&id, name).await?, project, context };
-        push.upload().await?;
-        // Frees the temporary file before the next image is saved.
-        push.image.layers.clear();
-        pushes.push(push);
-    }
-    for push in pushes {
-        let reply = push.commit().await?;
-        note(&describe(&reply));
-        pushed.insert(reply.name, reply.digests);
-    }
-    Ok(())
-}
-
-async fn build(planned: &PlannedBuild<'_>) -> Result<(), String> {
-    let build = planned.build;
+async fn build(build: &Build, platform: Option<&str>) -> Result<(), String> {
     let mut command = Command::new("docker");
     command.args(["build", "--force-rm"]).args(&build.options);
-    command.args(planned.platform.iter().map(|platform| format!("--platform={platform}")));
+    command.args(platform.map(|platform| format!("--platform={platform}")));
+    // Another builder would keep its result, and leave the names to the previous image.
+    if variable("BUILDX_BUILDER").is_some() && variable("DOCKER_BUILDKIT").as_deref() != Some("0") {
+        command.arg("--load");
+    }
     command.args(build.tags.iter().map(|tag| format!("--tag={tag}")));
     // Standard output is for the result of the run.
     command.stdin(Stdio::null()).stdout(std::io::stderr()).kill_on_drop(true);
@@ -257,15 +334,13 @@ async fn image_id(tag: &str) -> Option<String> {
 }
 
 /// The output of a command that has succeeded.
-async fn docker(arguments: &[&str]) -> Option<String> {
+pub(super) async fn docker(arguments: &[&str]) -> Option<String> {
     let done = Command::new("docker").args(arguments).output().await.ok()?;
     done.status.success().then(|| String::from_utf8_lossy(&done.stdout).trim().to_owned())
 }
 
 #[cfg(test)]
 mod tests {
-    use std::future::ready;
-
     use super::*;
 
     fn service(tags: &[&str]) -> Build {
@@ -300,17 +375,17 @@ mod tests {
         assert!(refused.message.contains("no permission"), "{refused}");
     }
 
-    #[tokio::test]
-    async fn images_are_built_for_the_nodes() {
+    #[test]
+    fn images_are_built_for_the_nodes() {
         let build = service(&["app"]);
         let nodes = ["linux/amd64", "linux/arm64"].map(str::to_owned);
-        let engine = |platform: &str| ready(Some(platform.to_owned()));
-        assert_eq!(node_platform(&build, &[], engine("linux/arm64")).await.unwrap(), None);
-        let same = node_platform(&build, &nodes[..1], engine("linux/arm64")).await;
-        assert_eq!(same.unwrap().unwrap(), "linux/amd64");
-        let mixed = node_platform(&build, &nodes, engine("linux/arm64")).await;
-        assert_eq!(mixed.unwrap().unwrap(), "linux/arm64");
-        let refused = node_platform(&build, &nodes, engine("linux/s390x")).await.unwrap_err();
+        let chosen =
+            |count: usize, own: &str| node_platform(&build, &nodes[..count], Some(own.to_owned()));
+        assert_eq!(chosen(0, "linux/arm64").unwrap(), None);
+        assert_eq!(chosen(1, "linux/amd64").unwrap(), None);
+        assert_eq!(chosen(1, "linux/arm64").unwrap().unwrap(), "linux/amd64");
+        assert_eq!(chosen(2, "linux/arm64").unwrap(), None);
+        let refused = chosen(2, "linux/s390x").unwrap_err();
         assert!(refused.message.contains("choose one with platform"), "{refused}");
     }
 }

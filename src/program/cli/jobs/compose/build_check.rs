@@ -6,16 +6,16 @@
 use std::collections::BTreeSet;
 
 use serde_json::Value;
-use tokio::process::Command;
 
+use super::build::docker;
 use crate::context::Context;
 use crate::failure::Failure;
-use crate::jobfile::compose::{Build, normalize_name};
-use crate::jobs::release::submit::Submission;
+use crate::jobs::job_file::JobFile;
+use crate::jobs::release::submit::{Submission, merged};
 use crate::model::image::{normalized, short};
 use crate::model::image_content::{ImageContent, push_command};
-use crate::model::job::JobSpec;
 use crate::model::name::JobId;
+use crate::model::policy::images;
 use crate::observe::status::fetch;
 use crate::output::format::printable;
 use crate::output::warn;
@@ -41,45 +41,92 @@ struct BuiltImage {
     is_on_nodes: bool,
 }
 
-/// Fails if a node would run another image than a built one, or if its answer leaves that open.
+/// Why a job may not run a built image.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+enum Mismatch {
+    #[error("{node} would get a replica, but {problem}")]
+    Unavailable { node: String, problem: String },
+    #[error("{node} would run another image, {hash}")]
+    Other { node: String, hash: String },
+    /// Only the ID is known, which differs between image stores.
+    #[error("{subject} {hash}, which is not known to be the same image")]
+    Unconfirmed { subject: String, hash: String },
+}
+
+fn unconfirmed(subject: &str, hash: &str) -> Mismatch {
+    Mismatch::Unconfirmed { subject: subject.to_owned(), hash: short(hash).to_owned() }
+}
+
+/// Fails if a node would run another image than the local engine has under one of these normalized
+/// names, or if its answer leaves that open.
 pub(super) async fn check_builds(
-    builds: &[&Build],
+    names: &BTreeSet<String>,
     submission: Submission<'_>,
     context: &Context,
 ) -> Result<BuiltImages, Failure> {
-    let mut images = Vec::new();
-    for build in builds {
-        let Some(tag) = build.tags.first() else { continue };
-        let found = inspect(tag).await.ok_or_else(|| {
-            let what = format!("image {tag} is not in the local engine after its build");
-            Failure::failed(printable(&format!("{what}; {UNCHANGED}")))
-                .hint("a builder that loads its images, for example: docker buildx use default")
-        })?;
-        for spec in submission.files.iter().flat_map(|file| &file.jobs) {
-            for name in names_in(spec, build) {
-                images.push(BuiltImage::new(spec.id(), name, &found));
-            }
+    let mut built = Vec::new();
+    for spec in submission.files.iter().flat_map(|file| &file.jobs) {
+        for name in images(spec).into_iter().filter(|name| names.contains(&normalized(name))) {
+            built.push(BuiltImage::new(spec.id(), name, &inspect(name).await?));
         }
     }
-    if images.is_empty() {
+    if built.is_empty() {
         return Ok(BuiltImages::default());
     }
     let plans = submission.plan(context).await?.jobs;
-    for image in &mut images {
-        let id = image.job.clone();
-        let is_own =
-            |plan: &&JobPlan| plan.project == id.project.as_str() && plan.job == id.name.as_str();
-        let Some(plan) = plans.iter().find(is_own) else { continue };
-        let mut checked = image.check_plan(plan);
-        if checked.is_ok() && !image.is_on_nodes && image.is_kept_by(plan) {
-            checked = image.check_pins(&fetch(&id, context).await?.images).map(drop);
+    let mut unblocked = None;
+    for image in &mut built {
+        let Some(plan) = image.plan_in(&plans) else { continue };
+        let mut checked = image.check_nodes(plan);
+        if checked.is_ok() && !image.is_on_nodes {
+            if unblocked.is_none() {
+                unblocked = Some(plan_without_dependencies(submission, context).await);
+            }
+            if let Some(later) = image.plan_in(unblocked.as_deref().unwrap_or_default()) {
+                checked = image.check_nodes(later);
+            }
         }
-        checked.map_err(|problem| image.failure(&problem, UNCHANGED))?;
+        if checked.is_ok() && !image.is_on_nodes {
+            checked = match image.change_in(plan) {
+                Some(hash) if !image.is_known_as(hash) => {
+                    Err(unconfirmed("the job would run", hash))
+                }
+                None if keeps_pins(plan) => {
+                    image.check_pins(&fetch(&image.job, context).await?.images).map(drop)
+                }
+                _ => Ok(()),
+            };
+        }
+        checked.map_err(|why| image.failure(&why, UNCHANGED))?;
     }
-    Ok(BuiltImages(images))
+    Ok(BuiltImages(built))
+}
+
+/// A plan completes no batch job, and so has no nodes for the jobs that wait for one. This one has;
+/// it is empty if it is refused.
+async fn plan_without_dependencies(submission: Submission<'_>, context: &Context) -> Vec<JobPlan> {
+    let mut files: Vec<JobFile> = submission.files.to_vec();
+    let jobs = files.iter_mut().flat_map(|file| &mut file.jobs);
+    let removed: usize = jobs.map(|job| std::mem::take(&mut job.depends_on).len()).sum();
+    if removed == 0 {
+        return Vec::new();
+    }
+    let files = &[merged(files)];
+    let trial = Submission { files, atomic: false, if_version: None, ..submission };
+    trial.plan(context).await.map(|plan| plan.jobs).unwrap_or_default()
+}
+
+/// Whether the planned version has the pins of the running one.
+fn keeps_pins(plan: &JobPlan) -> bool {
+    plan.action == "none" || (plan.action == "update" && plan.in_place)
 }
 
 impl BuiltImages {
+    /// Whether a plan has listed the nodes of each job, and all have its images.
+    pub(super) fn are_on_nodes(&self) -> bool {
+        self.0.iter().all(|image| image.is_on_nodes)
+    }
+
     /// Compares the pins of the jobs if they are up, and warns of images that were never checked.
     pub(crate) async fn confirm(&self, is_up: bool, context: &Context) -> Result<(), Failure> {
         for image in &self.0 {
@@ -102,22 +149,14 @@ impl BuiltImages {
     }
 }
 
-/// The names by which a job runs the image of a build.
-fn names_in<'a>(spec: &'a JobSpec, build: &'a Build) -> BTreeSet<&'a str> {
-    let is_built = |name: &str| build.tags.iter().any(|tag| normalized(tag) == normalized(name));
-    let all = spec.tasks.iter().filter_map(|task| Some(task.image()?.0));
-    let mut names: BTreeSet<&str> = all.filter(|name| is_built(name)).collect();
-    // A scheduled service has its task in a step.
-    if names.is_empty() && spec.name.as_str() == normalize_name(&build.service).as_str() {
-        names.extend(build.tags.first().map(String::as_str));
-    }
-    names
-}
-
-async fn inspect(tag: &str) -> Option<Value> {
-    let arguments = ["image", "inspect", "--format", "{{json .}}", tag];
-    let done = Command::new("docker").args(arguments).output().await.ok()?;
-    serde_json::from_slice(&done.stdout).ok().filter(|_| done.status.success())
+/// The local engine's description of an image.
+async fn inspect(name: &str) -> Result<Value, Failure> {
+    let text = docker(&["image", "inspect", "--format", "{{json .}}", name]).await;
+    text.and_then(|text| serde_json::from_str(&text).ok()).ok_or_else(|| {
+        let what = format!("image {name} is not in the local engine after its build");
+        Failure::failed(printable(&format!("{what}; {UNCHANGED}")))
+            .hint("a builder that loads its images, for example: docker buildx use default")
+    })
 }
 
 impl BuiltImage {
@@ -135,15 +174,20 @@ impl BuiltImage {
         self.hashes.contains(short(hash))
     }
 
+    fn plan_in<'p>(&self, plans: &'p [JobPlan]) -> Option<&'p JobPlan> {
+        let JobId { project, name } = &self.job;
+        plans.iter().find(|plan| plan.project == project.as_str() && plan.job == name.as_str())
+    }
+
     /// Compares the images that a plan lists, and records their IDs.
-    fn check_plan(&mut self, plan: &JobPlan) -> Result<(), String> {
+    fn check_nodes(&mut self, plan: &JobPlan) -> Result<(), Mismatch> {
         for row in &plan.images {
             if row.name != self.name {
                 continue;
             }
-            let node = &row.node;
+            let node = row.node.clone();
             if let Some(problem) = &row.problem {
-                return Err(format!("{node} would get a replica, but {problem}"));
+                return Err(Mismatch::Unavailable { node, problem: problem.clone() });
             }
             let hashes = Vec::from_iter(row.id.iter().chain(&row.digest).map(|hash| short(hash)));
             let shown = hashes.first().copied().unwrap_or_default();
@@ -151,19 +195,14 @@ impl BuiltImage {
                 _ if hashes.iter().any(|hash| self.is_known_as(hash)) => {}
                 (Some(theirs), Some(own)) if theirs == own => {}
                 (Some(_), Some(_)) => {
-                    return Err(format!("{node} would run another image, {shown}"));
+                    return Err(Mismatch::Other { node, hash: shown.to_owned() });
                 }
                 _ => return Err(unconfirmed(&format!("{node} would run"), shown)),
             }
             self.hashes.extend(hashes.into_iter().map(str::to_owned));
             self.is_on_nodes = true;
         }
-        match self.change_in(plan) {
-            Some(hash) if !self.is_on_nodes && !self.is_known_as(hash) => {
-                Err(unconfirmed("the job would run", hash))
-            }
-            _ => Ok(()),
-        }
+        Ok(())
     }
 
     /// The image that the name has changed to on the job's nodes.
@@ -173,26 +212,17 @@ impl BuiltImage {
         change.after.as_ref()?.as_str()?.split(' ').next()
     }
 
-    /// Whether the job is active, and the name still stands for the image that it runs.
-    fn is_kept_by(&self, plan: &JobPlan) -> bool {
-        matches!(plan.action.as_str(), "none" | "update") && self.change_in(plan).is_none()
-    }
-
     /// Compares the pin of the name; returns whether there is one.
-    fn check_pins(&self, pins: &[PinnedImage]) -> Result<bool, String> {
+    fn check_pins(&self, pins: &[PinnedImage]) -> Result<bool, Mismatch> {
         let Some(pin) = pins.iter().find(|pin| pin.name == self.name) else { return Ok(false) };
-        let mut hashes = Vec::from_iter(pin.digest.iter().chain(&pin.local_ids));
-        // Only one of the platforms was built here.
-        if !pin.pushed.values().any(|hash| self.is_known_as(hash)) {
-            hashes.extend(pin.pushed.values());
-        }
-        match hashes.into_iter().find(|hash| !self.is_known_as(hash)) {
-            Some(hash) => Err(unconfirmed("the job runs", short(hash))),
+        let mut hashes = pin.digest.iter().chain(&pin.local_ids).chain(pin.pushed.values());
+        match hashes.find(|hash| !self.is_known_as(hash)) {
+            Some(hash) => Err(unconfirmed("the job runs", hash)),
             None => Ok(true),
         }
     }
 
-    fn failure(&self, problem: &str, result: &str) -> Failure {
+    fn failure(&self, problem: &Mismatch, result: &str) -> Failure {
         let Self { job, name, id, .. } = self;
         let what = format!("job {job}: image {name} was built as {id}; {problem}; {result}");
         Failure::failed(printable(&what)).hint(printable(&format!(
@@ -200,11 +230,6 @@ impl BuiltImage {
             push_command(&job.project, name)
         )))
     }
-}
-
-/// The problem with an image of which only the ID is known, which differs between image stores.
-fn unconfirmed(subject: &str, hash: &str) -> String {
-    format!("{subject} {hash}, which is not known to be the same image")
 }
 
 #[cfg(test)]
@@ -249,7 +274,7 @@ mod tests {
             row["name"] = json!("shop/app");
             row["node"] = json!("n1");
             let mut image = built();
-            assert_eq!(image.check_plan(&plan("images", row.clone())).is_ok(), passes, "{row}");
+            assert_eq!(image.check_nodes(&plan("images", row.clone())).is_ok(), passes, "{row}");
             if passes {
                 assert_eq!(image.check_pins(&pins(row["id"].as_str().unwrap())), Ok(true));
             }
@@ -260,12 +285,13 @@ mod tests {
     fn an_older_server_is_checked_by_its_changes_and_pins() {
         let change =
             |field: &str, id: &str| plan("changes", json!({ "field": field, "after": id }));
-        let mut image = built();
-        assert!(image.check_plan(&change("image shop/app", "bb")).is_err());
-        assert!(image.check_plan(&change("image shop/app", "aa")).is_ok());
-        assert!(!image.is_on_nodes);
-        assert!(!image.is_kept_by(&change("image shop/app", "aa")));
-        assert!(image.is_kept_by(&change("replicas", "2")));
+        let image = built();
+        assert_eq!(image.change_in(&change("image shop/app", "bb")), Some("bb"));
+        // A changed task resolves its name again, also if the server has asked no node.
+        let update = change("secrets", "a");
+        assert_eq!(image.change_in(&update), None);
+        assert!(!keeps_pins(&update));
+        assert!(keeps_pins(&JobPlan { in_place: true, ..update }));
         assert!(image.check_pins(&pins("sha256:bb")).is_err());
         assert_eq!(image.check_pins(&pins("sha256:aa")), Ok(true));
         assert_eq!(image.check_pins(&[]), Ok(false));

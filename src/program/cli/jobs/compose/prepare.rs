@@ -3,15 +3,17 @@
 
 use std::collections::BTreeSet;
 
+use super::build::Builds;
 use super::build_check::check_builds;
 use super::networks::{self, ChangedNetwork};
-use super::{BuiltImages, build, stop, store_secrets};
+use super::{BuiltImages, stop, store_secrets};
 use crate::client::ApiCall;
 use crate::context::Context;
 use crate::failure::Failure;
 use crate::jobfile::compose::Application;
 use crate::jobs::release::submit::{PushedDigests, Submission, refuse_atomic};
 use crate::jobs::stop::wait_until_stopped;
+use crate::model::image::normalized;
 use crate::model::name::JobId;
 use crate::model::time::Millis;
 use crate::observe::graph::dependents_first;
@@ -31,10 +33,12 @@ pub(crate) struct Prepared {
 }
 
 /// Builds and pushes images, stores secrets, and stops the services of changed networks.
+/// `changed_images` gets the names that stand for another image since, also after an error.
 pub(crate) async fn prepare(
     application: &Application,
     submission: Submission<'_>,
     timeout: Option<Millis>,
+    changed_images: &mut Vec<String>,
     context: &Context,
 ) -> Result<Prepared, Failure> {
     let changed = networks::changed(application, context).await?;
@@ -54,18 +58,20 @@ pub(crate) async fn prepare(
     // Nothing is stopped for jobs that the cluster would refuse, and no secret is written for a
     // release that can't be atomic.
     let needs_plan = submission.atomic || !changed.is_empty();
-    let builds = build::select(application, context).await?;
+    let builds = Builds::select(application, submission, context).await?;
     // Before the push, a job would be refused for an image that has expired.
-    let has_pushes = builds.iter().any(|build| !build.pushed_names.is_empty());
-    if needs_plan && !has_pushes {
+    if needs_plan && !builds.replaces_pushed() {
         Submission { pull: false, ..submission }.plan(context).await?;
     }
-    let pushed = build::build_all(&builds, application, context).await?;
+    let pushed = builds.run(submission, changed_images, context).await?;
     let submission = Submission { pushed: &pushed, ..submission };
-    if needs_plan && has_pushes {
+    if needs_plan && builds.replaces_pushed() {
         Submission { pull: false, ..submission }.plan(context).await?;
     }
-    let built = check_builds(&build::unpushed(&builds), submission, context).await?;
+    let tags = application.builds.iter().flat_map(|build| &build.tags);
+    let mut unpushed = BTreeSet::from_iter(tags.map(|tag| normalized(tag)));
+    unpushed.retain(|name| !pushed.contains_key(name));
+    let built = check_builds(&unpushed, submission, context).await?;
     let deployments = store_secrets(application, context).await?;
     warn_without_proxy(application, context).await;
     if changed.is_empty() {

@@ -195,7 +195,8 @@ pub(super) fn in_dependency_order(files: &[JobFile]) -> Vec<JobFile> {
     ordered
 }
 
-fn merged(files: Vec<JobFile>) -> JobFile {
+/// One file with the jobs of all.
+pub(crate) fn merged(files: Vec<JobFile>) -> JobFile {
     let name = Vec::from_iter(files.iter().map(|file| file.name.as_str())).join(", ");
     let jobs: Vec<JobSpec> = files.into_iter().flat_map(|file| file.jobs).collect();
     let documents: Vec<_> = jobs.iter().map(writer::with_secrets).collect();
