@@ -148,7 +148,7 @@ async fn wait_until_voter(api: Client, number: usize, id: u64, votes: Arc<Atomic
 }
 
 async fn remove_server(api: Client, servers: usize, number: usize, gone: Arc<AtomicBool>) {
-    let path = format!("/v1/servers/s{}", number + 1);
+    let path = format!("/v1/servers/s{}?force=true", number + 1);
     loop {
         // Another one, whichever answers.
         let server = (number + 1 + below(servers as u64 - 1) as usize) % servers;

@@ -577,6 +577,16 @@ pub struct WriteZkNode {
     pub create: bool,
 }
 
+/// Parameters for removing a server.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(default)]
+pub struct RemoveServer {
+    /// Whether to remove it without copying its pushed images, even if some are then lost.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub force: bool,
+}
+
 /// Parameters for deleting znodes.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]

@@ -6,6 +6,7 @@ use axum::{Extension, Json};
 use serde_json::json;
 
 use super::view::Page;
+use super::view::query::RemoveServer;
 use super::view::server::{
     ChecksumReply, ControllerErrorRow, ServerFault, ServerRow, TransferReply, TransferRequest,
 };
@@ -90,17 +91,17 @@ pub(super) async fn list_controller_errors(
 }
 
 /// Removes a server from the cluster, and revokes its certificate. Takes no Idempotency-Key: membership is not part of the
-/// replicated state. A server that is already removed is not found.
+/// replicated state. A server that is already removed is not found. Its pushed images are first copied to the others.
 #[utoipa::path(
     delete, path = "/v1/servers/{name}", tag = "servers",
-    params(("name" = String, Path, description = "The server's name")),
+    params(("name" = String, Path, description = "The server's name"), RemoveServer),
     responses((status = 204)),
 )]
 pub(super) async fn remove_server(
     State(context): State<Context>,
     Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<ServerName>,
-    Params(NoParams {}): Params<NoParams>,
+    Params(RemoveServer { force }): Params<RemoveServer>,
     NoIdempotencyKey: NoIdempotencyKey,
 ) -> Result<StatusCode, ProblemResponse> {
     let found = check_exists(&context, &name).await;
@@ -108,7 +109,12 @@ pub(super) async fn remove_server(
     let is_secure = context.security.is_some();
     let admitted = || context.consensus.views().borrow().state.access().has_admitted(&member);
     match found {
-        Ok(()) => context.remove_server(name.as_str()).await?,
+        Ok(()) => {
+            if !force {
+                copy_images(&context, &name).await?;
+            }
+            context.remove_server(name.as_str()).await?;
+        }
         // An earlier request has removed it, and could not revoke its certificate.
         Err(problem) if problem.code == "not_found" && is_secure && admitted() => {}
         Err(unknown) => return Err(unknown.into()),
@@ -125,6 +131,21 @@ pub(super) async fn remove_server(
         })?;
     }
     Ok(StatusCode::NO_CONTENT)
+}
+
+/// Refuses the removal of a server unless the others have its pushed images, or can copy them.
+async fn copy_images(context: &Context, name: &ServerName) -> Result<(), Problem> {
+    let Some(files) = &context.files else { return Ok(()) };
+    let images = match files.copy_images_from(name).await {
+        0 => return Ok(()),
+        1 => "1 pushed image".to_owned(),
+        count => format!("{count} pushed images"),
+    };
+    Err(Problem::conflict(format!(
+        "server {name} may have {images} that the other servers lack and can't copy; start the \
+         servers that are down and check their disks, or remove it with --force and push again \
+         what orch image ls then shows as lost"
+    )))
 }
 
 /// Returns 404 for an unknown server.

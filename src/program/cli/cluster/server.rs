@@ -1,6 +1,8 @@
 //! `orch server ls|remove|transfer|set-time|upgrade`: manages the cluster's servers. `start` implements `orch server`
 //! without a verb, which starts one.
 
+use std::time::Duration;
+
 use clap::{Args, Subcommand};
 use reqwest::Method;
 use serde_json::json;
@@ -16,6 +18,7 @@ use crate::model::name::ServerName;
 use crate::model::time::ahead_or_behind;
 use crate::output::format::or_dash;
 use crate::output::{Cell, note, warn};
+use crate::view::query::RemoveServer;
 use crate::view::server::{ServerRow, SetTimeReply, TimeStatus, TransferReply, TransferRequest};
 
 /// Verbs and flags of `orch server`.
@@ -44,6 +47,9 @@ pub(crate) enum ServerVerb {
         /// The server
         #[arg(value_name = "SERVER")]
         server: ServerName,
+        /// Remove it without copying its pushed images, even if some are then lost
+        #[arg(long)]
+        force: bool,
     },
     /// Transfer leadership to another server
     Transfer {
@@ -70,6 +76,8 @@ impl ServerArgs {
 }
 
 const HINT: &str = "orch server ls";
+/// The images of a server are copied before it is removed.
+const REMOVE_TIMEOUT: Duration = Duration::from_secs(600);
 
 pub(crate) async fn run(verb: ServerVerb, context: &Context, backends: &Backends) -> Outcome {
     let output = &context.output;
@@ -136,9 +144,12 @@ pub(crate) async fn run(verb: ServerVerb, context: &Context, backends: &Backends
         }
         ServerVerb::Upgrade(args) => return upgrade::run(args, context).await,
         ServerVerb::Recover(args) => return recover::run(&args, context, backends).await,
-        ServerVerb::Remove { server } => {
-            let call =
-                ApiCall::new(Method::DELETE, ["servers", server.as_str()]).without_key().hint(HINT);
+        ServerVerb::Remove { server, force } => {
+            let call = ApiCall::new(Method::DELETE, ["servers", server.as_str()])
+                .query(&RemoveServer { force })
+                .with_timeout(REMOVE_TIMEOUT)
+                .without_key()
+                .hint(HINT);
             context.client.send(call).await?;
             let removed = json!({ "removed": server });
             let said = || format!("{server} removed");

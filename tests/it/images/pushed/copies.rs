@@ -8,7 +8,7 @@ use crate::support::Cluster;
 
 #[test]
 fn two_servers_have_an_intact_copy() {
-    let cluster = Cluster::start(3);
+    let mut cluster = Cluster::start(3);
     let image = Image::of(&[("code", b"one".as_slice())]);
     let archive = cluster.path().join("image.tar");
     fs::write(&archive, image.archive(Layout::Gzip)).unwrap();
@@ -37,4 +37,20 @@ fn two_servers_have_an_intact_copy() {
         cluster.orch(&push).ok().says(&[sent]);
         assert!(holders(&cluster).len() >= 2);
     }
+
+    let leaving = holders(&cluster).remove(0);
+    let mut staying = cluster.servers();
+    staying.retain(|server| *server != leaving);
+    cluster.stop(&leaving);
+    for server in &staying {
+        let _ = fs::remove_file(path(&cluster, server));
+    }
+    let refused = cluster.orch_at(&staying[0], &["server", "remove", &leaving]);
+    assert_ne!(refused.code, 0, "{refused}");
+    refused.says(&["may have 1 pushed image", "--force"]);
+    cluster.start_member(&leaving);
+    cluster.wait_for_voters(3);
+    cluster.remove_server(&staying[0], &leaving);
+    let found = holders(&cluster);
+    assert!(staying.iter().all(|server| found.contains(server)), "{found:?}");
 }
