@@ -15,6 +15,7 @@ use orch::model::access::MemberRole;
 use orch::model::allocation::AllocStatus;
 use orch::model::gpu::MODEL_ATTRIBUTE;
 use orch::model::name::{AllocId, JobId, NodeName};
+use orch::model::node::NodeSpec;
 use orch::model::run::RunStatus;
 use orch::node::join_agent;
 use orch::state::State;
@@ -202,9 +203,17 @@ impl Fleet {
         let servers = (0..cluster.servers.len()).map(|server| server_addr(server, RPC).to_string());
         let config = Config {
             // Nothing of the real machine may be seen: one seed decides everything.
-            attributes: ["os", "arch", "kernel", "hostname", "cpus", MODEL_ATTRIBUTE]
-                .map(|key| (key.to_owned(), "simulated".to_owned()))
-                .into(),
+            attributes: [
+                "os",
+                "arch",
+                NodeSpec::DETECTED_ARCH,
+                "kernel",
+                "hostname",
+                "cpus",
+                MODEL_ATTRIBUTE,
+            ]
+            .map(|key| (key.to_owned(), "simulated".to_owned()))
+            .into(),
             runtime: agent::RuntimeChoice::Docker,
             address: ip.to_string(),
             class: CLASS.to_owned(),

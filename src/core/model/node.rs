@@ -8,6 +8,7 @@ use super::capability::{Capabilities, Capability};
 use super::fetch::MESOS_SANDBOX;
 use super::job::{HealthCheck, LegacyEnvironment, TaskSpec, VolumeSource};
 use super::name::NodeName;
+use super::pushed_image::platform_of_arch;
 use super::reason::Reason;
 use super::resources::Resources;
 use super::time::{Millis, Timestamp};
@@ -57,6 +58,8 @@ impl NodeSpec {
     /// The attribute from which [`Capability::TaskOptions`] is derived. Agents still send it, for
     /// clusters below format 5.
     pub const OPTIONS: &str = "task.options";
+    /// The attribute with the host's architecture, if the operator has set `arch`.
+    pub const DETECTED_ARCH: &str = "arch.detected";
     /// The address of simulated nodes. It never resolves, so that no host gets their traffic.
     pub const SIMULATED_ADDRESS: &str = "simulated.invalid";
 
@@ -71,6 +74,12 @@ impl NodeSpec {
             Ok(_) => &self.address,
             Err(_) => self.attributes.get(Self::IP).unwrap_or(&self.address),
         }
+    }
+
+    /// The platform of the images that its agent loads, for example `linux/amd64`.
+    pub fn platform(&self) -> Option<String> {
+        let arch = self.attributes.get(Self::DETECTED_ARCH).or(self.attributes.get("arch"))?;
+        Some(platform_of_arch(arch))
     }
 
     /// Whether its agent has a capability.

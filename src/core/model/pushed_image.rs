@@ -11,7 +11,7 @@ use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
-use super::image::{Image, ImageConfig, ImageRef};
+use super::image::{Image, ImageConfig};
 use crate::limits::{IMAGE_BYTES_MAX, IMAGE_CONFIG_BYTES_MAX, IMAGE_LAYERS_MAX};
 
 /// Bytes of the name of an operating system or an architecture. Internal.
@@ -230,7 +230,7 @@ impl ImageManifest {
             volumes: run.volumes.unwrap_or_default().into_keys().collect(),
             has_check: test.first().is_some_and(|kind| kind != "NONE"),
         };
-        let declared = Image { reference: ImageRef::default(), config: declared }.bounded().config;
+        let declared = Image { config: declared, ..Image::default() }.bounded().config;
         Ok(Self { platform: format!("{}/{}", file.os, file.architecture), layers, declared })
     }
 }

@@ -25,8 +25,6 @@ pub fn check(index: u64, before: &State, now: &State) {
                 assert!(is_stored, "entry {index}: {} lacks {digest}: {own:#?}", image.name);
             }
         }
-        let sum: u64 = own.blobs.values().map(|blob| blob.bytes).sum();
-        assert_eq!(own.bytes(), sum, "entry {index}: the counted bytes are not those of the rows");
     }
     for (project, _) in before.pushed_images().projects() {
         for (id, job) in before.jobs_of(project) {

@@ -2,7 +2,9 @@
 
 use super::*;
 use crate::jobfile::{Format, read};
-use crate::limits::{IMAGE_KEPT_MS, IMAGE_NAMES_MAX, IMAGE_UPLOAD_KEPT_MS};
+use crate::limits::{
+    IMAGE_EXPRESSION_NAMES_KEPT, IMAGE_KEPT_MS, IMAGE_NAMES_MAX, IMAGE_UPLOAD_KEPT_MS,
+};
 use crate::model::image::{ImageConfig, ImageUpdate};
 use crate::model::project::SettingsPatch;
 use crate::model::pushed_image::{BlobDigest, ImageManifest, PushedImage};
@@ -251,6 +253,35 @@ fn an_image_expires_after_a_day_unless_a_version_needs_it_and_its_name_stays() {
     assert_eq!(blobs(&state), [0, 1, 3], "the pinned image, and that of the name");
     assert_eq!(state.pushed_images().named(&project(), "old"), Some(&PushedImage::default()));
     assert!(!expire_after(&mut state, IMAGE_KEPT_MS));
+}
+
+#[test]
+fn the_newest_names_that_an_expression_may_give_do_not_expire() {
+    let mut state = cluster();
+    let flow = "job: flow\ninputs: { tag: { type: string } }\n\
+                steps: { a: { image: 'docker.io/app:${{ inputs.tag }}' } }\n";
+    apply(&mut state, [submit_with(flow, None)]);
+    apply(&mut state, push("app:old", 1));
+    expire_after(&mut state, 1000);
+    apply(&mut state, push("app:0", 2));
+    apply(&mut state, (1..IMAGE_EXPRESSION_NAMES_KEPT).map(|n| put(&format!("app:{n}"), 2)));
+    apply(&mut state, push("application", 3));
+    expire_after(&mut state, IMAGE_KEPT_MS);
+    assert_eq!(blobs(&state), [0, 2]);
+}
+
+#[test]
+fn a_pin_of_an_expired_name_gives_way_to_a_new_push() {
+    let mut state = cluster();
+    apply(&mut state, push("app", 1));
+    expire_after(&mut state, IMAGE_KEPT_MS);
+    apply(&mut state, [web("app")]);
+    apply(&mut state, push("app", 2));
+    let mut spec = (**state.job(&id("web")).unwrap().spec()).clone();
+    spec.tasks[0].resources.cpu_reserved = Some(7);
+    let resize = Command::ResizeJob { spec: Arc::new(spec), if_version: 1, marathon: None };
+    apply(&mut state, [resize]);
+    assert_eq!(pinned(&state, "web"), (2, Some(2)));
 }
 
 #[test]

@@ -22,5 +22,7 @@ pub const IMAGE_BLOBS_MAX: usize = 10_000;
 pub const CLUSTER_IMAGE_ROWS_MAX: u64 = 125_000;
 /// The time after its push for which an image is kept although nothing needs it.
 pub const IMAGE_KEPT_MS: u64 = 24 * 3_600_000;
+/// The newest pushed names that are kept for each `image` with an expression that may give them.
+pub const IMAGE_EXPRESSION_NAMES_KEPT: usize = 50;
 /// The time for which an unfinished upload of a layer counts for the quota.
 pub const IMAGE_UPLOAD_KEPT_MS: u64 = 6 * 3_600_000;

@@ -281,7 +281,8 @@ impl<'s> Fleet<'s> {
         let (job, left) = self.begin_search(request);
         let why = |name: &NodeName| {
             let at = self.view.nodes.find(name)?;
-            refusal::kind_refusal(self.state, request, &self.view.nodes[at])
+            let images = request.image_needs(self.state);
+            refusal::kind_refusal(self.state, request, &images, &self.view.nodes[at])
                 .or_else(|| self.refusal(&job, request, at))
         };
         let mut refusals = job.suitable.refusals.clone();

@@ -420,6 +420,7 @@ pub(super) fn address_refusal(state: &State, node: &Node) -> Option<NodeRefusal>
 pub(super) fn kind_refusal(
     state: &State,
     request: &PlacementRequest<'_>,
+    images: &ImageNeeds,
     node: &Node,
 ) -> Option<NodeRefusal> {
     if request.step.is_some() && !node.can(Capability::ReportsUsage) && request.is_budgeted(state) {
@@ -431,7 +432,7 @@ pub(super) fn kind_refusal(
     status_refusal(node)
         .or_else(|| project_refusal(state, request.spec, node))
         .or_else(|| requirement_refusal(request.spec, node))
-        .or_else(|| image_refusal(&request.image_needs(state), node))
+        .or_else(|| image_refusal(images, node))
         .or_else(|| network_fault_refusal(request.spec, node))
 }
 

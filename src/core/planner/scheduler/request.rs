@@ -92,15 +92,15 @@ impl<'s> PlacementRequest<'s> {
 
     /// What a node needs for its pushed images.
     pub(super) fn image_needs(&self, state: &State) -> ImageNeeds {
-        let Some((step, _)) = self.step else {
+        let Some(cell) = self.step else {
             return match state.job(self.id) {
                 Some(job) => job.image_needs(self.version),
                 None => state.image_needs(self.spec),
             };
         };
         let run = state.runs().get(&RunId { job: self.id.clone(), number: self.index });
-        match run.and_then(|run| run.steps.get(usize::from(step))) {
-            Some(known) => state.step_image_needs(&known.images, self.spec),
+        match run {
+            Some(run) => state.cell_image_needs(run, cell, self.spec),
             None => state.image_needs(self.spec),
         }
     }

@@ -74,12 +74,13 @@ impl SuitableNodes {
     fn new(state: &State, nodes: &mut NodeTable, request: &PlacementRequest<'_>) -> Self {
         let spread: Vec<_> =
             request.spec.placement.spread.iter().map(|subject| nodes.domains(subject)).collect();
+        let images = request.image_needs(state);
         let mut refusals = NodeRefusals::default();
         let mut groups = Vec::new();
         let mut positions = vec![None; nodes.len()];
         let mut numbers: BTreeMap<(Vec<usize>, i64), usize> = BTreeMap::new();
         for (at, node) in nodes.iter() {
-            if let Some(refusal) = refusal::kind_refusal(state, request, node) {
+            if let Some(refusal) = refusal::kind_refusal(state, request, &images, node) {
                 refusals.add(refusal);
                 continue;
             }

@@ -7,6 +7,7 @@ use crate::model::capability::Capabilities;
 use crate::model::image::{ImageChoice, ImageConfig};
 use crate::model::limits::IMAGE_KEPT_MS;
 use crate::model::name::ProjectName;
+use crate::model::node::NodeSpec;
 use crate::model::pushed_image::{BlobDigest, ImageManifest};
 use crate::state::ImageChange;
 use crate::state::format::FORMAT;
@@ -19,7 +20,7 @@ fn cluster() -> Cluster {
     for (node, arch) in cluster.state.clone().nodes().zip(["x86_64", "aarch64", "aarch64"]) {
         let mut spec = node.spec.clone();
         spec.attributes.insert("arch".into(), arch.into());
-        spec.attributes.insert(crate::model::node::NodeSpec::OPTIONS.into(), "yes".into());
+        spec.attributes.insert(NodeSpec::OPTIONS.into(), "yes".into());
         spec.version = "0.4.0".into();
         spec.capabilities = (spec.name.as_str() != "n2").then(Capabilities::of_agent);
         cluster.apply(Command::RegisterNode { spec });
@@ -74,6 +75,63 @@ fn replicas_run_only_where_their_pushed_image_can() {
     let why = cluster.plan().unplaced.values().next().unwrap().refusals.to_string();
     assert!(why.contains("linux/amd64, and the image was pushed for linux/riscv64"), "{why}");
     assert!(why.contains("no pushed images without a newer agent"), "{why}");
+}
+
+#[test]
+fn a_system_job_keeps_its_replicas_if_the_new_image_fits_no_node() {
+    let mut cluster = cluster();
+    push(&mut cluster, "app", 1, "arm64");
+    let spec = read("job: web\nimage: app\nreplicas: 1\n", Format::Yaml).unwrap().remove(0);
+    cluster.submit(JobSpec { kind: JobKind::System, ..spec });
+    cluster.live_through(Millis::from_secs(60));
+    push(&mut cluster, "app", 2, "riscv64");
+    cluster.apply(Command::RestartJob { job: "web".parse().unwrap() });
+    cluster.live_through(Millis::from_secs(10));
+    assert_eq!(placed(&cluster), ["n1 01"]);
+    assert_ne!(cluster.deployment("web").status, DeploymentStatus::Successful);
+}
+
+#[test]
+fn an_operators_arch_does_not_change_the_platform() {
+    let mut cluster = cluster();
+    let mut spec = cluster.state.node(&name("n0")).unwrap().spec.clone();
+    spec.attributes.insert("arch".into(), "aarch64".into());
+    spec.attributes.insert(NodeSpec::DETECTED_ARCH.into(), "x86_64".into());
+    cluster.apply(Command::RegisterNode { spec });
+    push(&mut cluster, "app", 1, "amd64");
+    run(&mut cluster, "job: web\nimage: app\nreplicas: 1\n");
+    assert_eq!(placed(&cluster), ["n0 01"]);
+}
+
+#[test]
+fn each_cell_runs_where_its_own_image_can() {
+    let mut cluster = cluster();
+    run(
+        &mut cluster,
+        "job: web\nsteps:\n  a: { image: 'app:${{ matrix.tag }}', matrix: { tag: [one, two] } }\n",
+    );
+    push(&mut cluster, "app:one", 1, "amd64");
+    push(&mut cluster, "app:two", 2, "arm64");
+    start(&mut cluster);
+    cluster.settle();
+    assert_eq!(placed(&cluster), ["n0 01", "n1 02"]);
+}
+
+#[test]
+fn a_step_runs_what_was_pushed_during_the_step_before_it() {
+    let mut cluster = cluster();
+    push(&mut cluster, "builder", 1, "amd64");
+    push(&mut cluster, "app", 2, "amd64");
+    run(
+        &mut cluster,
+        "job: web\nsteps:\n  a: { image: builder }\n  b: { image: app, needs: [a] }\n",
+    );
+    start(&mut cluster);
+    cluster.settle();
+    push(&mut cluster, "app", 3, "arm64");
+    cluster.step(|_| AllocStatus::Complete);
+    cluster.settle();
+    assert_eq!(placed(&cluster), ["n1 03"]);
 }
 
 #[test]

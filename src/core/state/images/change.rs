@@ -3,6 +3,7 @@
 //! A blob has a row from before its upload, so that it counts for the quota and no sweep takes its
 //! file. A name is only set while all its blobs are stored, which ends every race with a removal.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
@@ -10,8 +11,9 @@ use serde::{Deserialize, Serialize};
 use super::usage::{ImageUse, Need};
 use super::{ImageBlob, ImageName, ProjectImages, StoredImage};
 use crate::limits::{
-    CLUSTER_IMAGE_ROWS_MAX, IMAGE_BLOB_BYTES_MAX, IMAGE_BLOBS_MAX, IMAGE_KEPT_MS, IMAGE_LAYERS_MAX,
-    IMAGE_NAMES_MAX, IMAGE_PLATFORMS_MAX, IMAGE_UPLOAD_KEPT_MS, IMAGES_MAX,
+    CLUSTER_IMAGE_ROWS_MAX, IMAGE_BLOB_BYTES_MAX, IMAGE_BLOBS_MAX, IMAGE_EXPRESSION_NAMES_KEPT,
+    IMAGE_KEPT_MS, IMAGE_LAYERS_MAX, IMAGE_NAMES_MAX, IMAGE_PLATFORMS_MAX, IMAGE_UPLOAD_KEPT_MS,
+    IMAGES_MAX,
 };
 use crate::model::image::normalized;
 use crate::model::name::ProjectName;
@@ -291,6 +293,20 @@ impl ProjectImages {
         Ok(())
     }
 
+    /// The newest names that an expression after this text may give. Keeping all would fill the
+    /// limits of a project that pushes a name for each commit.
+    fn newest_with(&self, prefix: &str, meter: &WorkMeter) -> Vec<&ImageName> {
+        // With this end, no `:latest` is added.
+        let whole = normalized(&format!("{prefix}_:_"));
+        let prefix = whole.strip_suffix("_:_").unwrap_or(prefix);
+        meter.add_each(self.names.len(), cost::SCAN);
+        let matching = self.names.iter().filter(|(name, _)| name.starts_with(prefix));
+        let mut newest = Vec::from_iter(matching.map(|(_, named)| named));
+        newest.sort_by_key(|named| Reverse(named.pushed_at));
+        newest.truncate(IMAGE_EXPRESSION_NAMES_KEPT);
+        newest
+    }
+
     /// Removes those of the blobs that belong to no image.
     fn remove_unused(&mut self, mut blobs: BTreeSet<BlobDigest>, meter: &WorkMeter) {
         for (config, image) in &self.images {
@@ -345,9 +361,16 @@ impl State {
         let old = own.images.iter().filter(|(_, image)| is_old(image.pushed_at, IMAGE_KEPT_MS));
         let mut configs: BTreeSet<BlobDigest> = old.map(|(config, _)| *config).collect();
         if !configs.is_empty() {
+            let mut prefixes = BTreeSet::new();
             for one in self.image_uses(project, meter) {
+                prefixes.extend(one.name.split_once("${{").map(|(prefix, _)| prefix));
                 let named = own.name(one.name).into_iter().flat_map(|named| named.image.0.values());
                 for config in one.configs().chain(named) {
+                    configs.remove(config);
+                }
+            }
+            for named in prefixes.into_iter().flat_map(|prefix| own.newest_with(prefix, meter)) {
+                for config in named.image.0.values() {
                     configs.remove(config);
                 }
             }

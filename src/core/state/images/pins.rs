@@ -35,6 +35,11 @@ impl ImagePin {
         self.pushed.as_ref()
     }
 
+    /// Whether the name had expired when it was pinned.
+    pub(super) fn is_expired(&self) -> bool {
+        self.pushed.as_ref().is_some_and(|image| image.0.is_empty())
+    }
+
     /// The image for a node; none if that has to resolve the name itself.
     pub fn for_node(&self, node: &NodeName) -> Option<ImageRef> {
         match self.nodes.get(node).and_then(|index| self.ids.get(*index)) {
@@ -98,10 +103,12 @@ impl ImagePins {
         self.names.iter().filter_map(|(name, pin)| Some((name.as_str(), pin.pushed()?)))
     }
 
-    /// Pins a pushed image, unless the name has a pin.
+    /// Pins a pushed image, unless the name has a pin of an image.
     pub(super) fn add_pushed(&mut self, name: String, image: PushedImage, config: ImageConfig) {
-        let pin = ImagePin { config, pushed: Some(image), ..ImagePin::default() };
-        self.names.entry(name).or_insert(pin);
+        if self.get(&name).is_none_or(ImagePin::is_expired) {
+            let pin = ImagePin { config, pushed: Some(image), ..ImagePin::default() };
+            self.names.insert(name, pin);
+        }
     }
 
     /// Removes the pushed images whose names the tasks no longer have.

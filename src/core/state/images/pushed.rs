@@ -8,11 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::ImagePins;
 use crate::model::capability::Capability;
 use crate::model::image::{ImageUpdate, names_registry};
-use crate::model::job::{JobSpec, TaskSpec};
+use crate::model::job::{JobKind, JobSpec, TaskSpec};
 use crate::model::name::ProjectName;
 use crate::model::node::Node;
-use crate::model::pushed_image::{PushedImage, platform_of_arch};
-use crate::state::format::Rule;
+use crate::model::pushed_image::PushedImage;
 use crate::state::{Job, Rejected, RejectedCode, State};
 
 /// Pushed images by the name that a task has for them.
@@ -37,7 +36,7 @@ pub enum ImageMismatch {
 }
 
 impl ImageNeeds {
-    pub(crate) fn of<'i>(images: impl IntoIterator<Item = &'i PushedImage>) -> Self {
+    fn of<'i>(images: impl IntoIterator<Item = &'i PushedImage>) -> Self {
         let mut needs = Self::default();
         for image in images {
             needs.loads = true;
@@ -56,7 +55,7 @@ impl ImageNeeds {
             return Some(ImageMismatch::OldAgent);
         }
         // The nodes that a pool has yet to create have no facts.
-        let own = platform_of_arch(node.attributes.get("arch")?);
+        let own = node.platform()?;
         let image = self.platforms.iter().find(|platforms| !platforms.contains(&own))?;
         Some(ImageMismatch::Platform { node: own, image: image.clone() })
     }
@@ -121,14 +120,12 @@ impl State {
     pub(crate) fn pin_pushed(&self, job: &mut Job, pushed: PushedPins) {
         let current = job.current();
         let runs_as = current.runs_as;
-        if runs_as != current.version {
-            return;
-        }
+        let is_new = runs_as == current.version;
         let spec = current.spec.clone();
         if let Some(inherited) = job.images.get_mut(&runs_as) {
             inherited.remove_unused_pushed(&spec);
         }
-        if !pushed.is_empty() {
+        if is_new && !pushed.is_empty() {
             self.add_pushed(job.images.entry(runs_as).or_default(), &spec.project, pushed);
         }
     }
@@ -148,24 +145,38 @@ impl State {
         }
     }
 
-    /// What a node needs for an attempt at a step that has these pins so far.
-    pub fn step_image_needs(&self, pins: &ImagePins, spec: &JobSpec) -> ImageNeeds {
-        let names = spec.tasks.iter().filter_map(TaskSpec::image).map(|(name, _)| name);
-        let open = names.filter(|name| pins.get(name).is_none());
-        let named = open.filter_map(|name| self.pushed_images.named(&spec.project, name));
-        ImageNeeds::of(pins.pushed().map(|(_, image)| image).chain(named))
+    /// What a node needs for the images with these names, of which some may have a pin. The other
+    /// pins of a step are those of its other cells.
+    pub(crate) fn needs_of_names(
+        &self,
+        project: &ProjectName,
+        pins: &ImagePins,
+        names: impl Iterator<Item = impl AsRef<str>>,
+    ) -> ImageNeeds {
+        let Some(own) = self.pushed_images.project(project) else { return ImageNeeds::default() };
+        ImageNeeds::of(names.filter_map(|name| match pins.get(name.as_ref()) {
+            Some(pin) if !pin.is_expired() => pin.pushed(),
+            _ => Some(&own.name(name.as_ref())?.image),
+        }))
     }
 
     /// What a node needs for a specification: by the pins of the newest version that has it, or
     /// else by its names.
     pub fn image_needs(&self, spec: &JobSpec) -> ImageNeeds {
-        if !self.has(Rule::PushedImages) {
+        if self.pushed_images.project(&spec.project).is_none() {
             return ImageNeeds::default();
         }
-        let of_version = self.job(&spec.id()).and_then(|job| {
-            let known = job.versions.iter().rfind(|known| std::ptr::eq(&*known.spec, spec))?;
-            Some(job.image_needs(known.version))
-        });
-        of_version.unwrap_or_else(|| self.step_image_needs(&ImagePins::default(), spec))
+        if let Some(job) = self.job(&spec.id()) {
+            let known = job.versions.iter().rfind(|known| std::ptr::eq(&*known.spec, spec));
+            if let Some(known) = known {
+                return job.image_needs(known.version);
+            }
+            // Its tasks get no pushed images: a push can't check who may change what they run.
+            if job.spec().kind == JobKind::Framework {
+                return ImageNeeds::default();
+            }
+        }
+        let names = spec.tasks.iter().filter_map(TaskSpec::image).map(|(name, _)| name);
+        self.needs_of_names(&spec.project, &ImagePins::default(), names)
     }
 }

@@ -13,6 +13,7 @@ use crate::limits::{
 use crate::model::allocation::{
     AllocStatus, Allocation, Desired, Grant, Health, StopReason, TaskState,
 };
+use crate::model::expression::text::{fill_text, has_expression};
 use crate::model::expression::{LongNumbers, Value};
 use crate::model::image::ImageUpdate;
 use crate::model::job::JobSpec;
@@ -25,7 +26,7 @@ use crate::model::work;
 use crate::model::workflow::{Step, StepAction, StepFailure, TaskStep};
 use crate::state::apply::ApplyContext;
 use crate::state::format::Rule;
-use crate::state::images::ImagePins;
+use crate::state::images::{ImageNeeds, ImagePins};
 use crate::state::{AllocChange, Placement, Rejected, RejectedCode, State, cost};
 
 /// The number of earlier attempts that are kept, since they may have left a checkpoint.
@@ -40,6 +41,25 @@ impl State {
             Some(own) => Some(own),
             None => self.jobs.get(&alloc.job).map(|job| job.spec_of(alloc.version)),
         }
+    }
+
+    /// What a node needs for the pushed images of a cell, whose names may have expressions.
+    pub fn cell_image_needs(
+        &self,
+        run: &Run,
+        (step, cell): (u16, u32),
+        spec: &JobSpec,
+    ) -> ImageNeeds {
+        let Some(known) = run.steps.get(usize::from(step)) else { return ImageNeeds::default() };
+        let fill = |name: &str| {
+            if !has_expression(name) {
+                return Some(name.to_owned());
+            }
+            let meter = self.check_meter();
+            self.in_scope(run, Some((step, cell)), &meter, |scope| fill_text(name, scope).ok())
+        };
+        let names = spec.tasks.iter().filter_map(|task| fill(task.image()?.0));
+        self.needs_of_names(&run.id.job.project, &known.images, names)
     }
 }
 
@@ -115,16 +135,13 @@ impl ApplyContext<'_> {
                 return None;
             }
         };
+        if self.state.cell_image_needs(&run, (step, cell), &spec).mismatch(&node).is_some() {
+            return None;
+        }
         let pushed = self.state.pushed_for(&spec, &ImageUpdate::default());
         if !pushed.is_empty() {
             let pins = &mut Arc::make_mut(&mut run.steps[usize::from(step)]).images;
             self.state.add_pushed(pins, &row.job.project, pushed);
-        }
-        let pins = &run.steps[usize::from(step)].images;
-        if self.state.step_image_needs(pins, &spec).mismatch(&node).is_some() {
-            // The planner learns the names with expressions from the pins.
-            self.store_run(run);
-            return None;
         }
         let spec = super::resources::resized(spec, sized.as_deref());
         let spec = run.with_time_variables(spec, task.cache.is_some());
