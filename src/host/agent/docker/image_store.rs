@@ -1,4 +1,4 @@
-//! Finds the directories in which an engine keeps its images.
+//! Finds the directories in which an engine keeps its images, and checks their free space.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -7,6 +7,8 @@ use std::time::Duration;
 use http::uri::PathAndQuery;
 use serde_json::Value;
 use tonic::transport::Endpoint;
+
+use crate::limits::DISK_FREE_BYTES_MIN;
 
 /// Where engines before Docker 27, which do not tell, look for containerd.
 const SOCKETS: [&str; 2] =
@@ -52,6 +54,17 @@ pub(super) async fn directories(info: &Value) -> Vec<PathBuf> {
         return vec![own, DEFAULT_ROOT.into()];
     }
     found.into_iter().map(PathBuf::from).collect()
+}
+
+/// Whether their disks can take these bytes without being nearly full. True for those that the agent
+/// can't measure.
+pub(super) fn has_space(directories: &[PathBuf], bytes: u64) -> bool {
+    let disks = directories.iter().filter_map(|path| rustix::fs::statvfs(path).ok());
+    disks.filter(|disk| disk.f_blocks > 0).all(|disk| {
+        let block = disk.f_frsize.max(1);
+        let reserve = (DISK_FREE_BYTES_MIN / block).min(disk.f_blocks / 20);
+        disk.f_bavail.saturating_sub(reserve) >= bytes.div_ceil(block)
+    })
 }
 
 async fn plugins(socket: &str) -> Option<Vec<Plugin>> {

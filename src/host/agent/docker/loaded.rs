@@ -7,7 +7,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use bollard::query_parameters::ImportImageOptionsBuilder;
+use bollard::query_parameters::{ImportImageOptionsBuilder, RemoveImageOptionsBuilder};
 use bytes::Bytes;
 use futures::StreamExt as _;
 use serde::{Deserialize, Serialize};
@@ -17,6 +17,7 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use super::client::Client as Engine;
 use super::engine::error;
+use super::image_store;
 use super::images::{self, texts};
 use super::messages::is_unpack_failure;
 use super::records::RecordFile;
@@ -34,6 +35,8 @@ const CHUNKS_IN_FLIGHT: usize = 4;
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 struct LoadRecord {
     tag: String,
+    /// The classic store lists the image under this ID before it has its tag.
+    classic_id: String,
     /// The engine's ID; none for a load that has begun.
     id: Option<String>,
     /// None unless the load is known to have succeeded.
@@ -47,10 +50,8 @@ impl LoadRecord {
         Some((config, self.id.as_deref()?, self.layers.as_deref()?))
     }
 
-    /// In the classic store, the ID is the config digest.
     fn has_id(&self, id: &str) -> bool {
-        self.id.as_deref() == Some(id)
-            || pushed_tag::parse(&self.tag).is_some_and(|(_, config)| config.to_string() == id)
+        self.id.as_deref() == Some(id) || self.classic_id == id
     }
 }
 
@@ -110,22 +111,37 @@ impl LoadedImages {
         let (config, manifest) = load.read_config().await?;
         let known = self.prune(engine).await?;
         let tag = pushed_tag::tag(load.project, load.name, &load.config);
-        self.add(&tag, None, None).await;
+        let info: Value = engine.get("/info").await?;
+        let directories = image_store::directories(&info).await;
+        let has_space = |bytes: u64| image_store::has_space(&directories, bytes);
+        let diff_ids = &manifest.layers;
+        let whole = ImageArchive {
+            tag: &tag,
+            config: &config,
+            diff_ids,
+            lower: &[],
+            has_space: &has_space,
+        };
+        self.add(&whole, None, None).await;
         // An earlier image would lose the tag, and must stay hidden and removable.
-        self.add_tagged(engine, &tag).await?;
-        let whole =
-            ImageArchive { tag: &tag, config: &config, diff_ids: &manifest.layers, lower: &[] };
-        if let Some((base, lower)) = shared_layers(&known, load.project, &manifest.layers) {
+        self.add_tagged(engine, &whole).await?;
+        if let Some((base, lower)) = shared_layers(&known, load.project, diff_ids) {
             match self.attempt(engine, load, ImageArchive { lower, ..whole }, Some(base)).await {
                 Ok(image) => return Ok(image),
                 Err(LoadError::Other(error)) => return Err(error),
                 Err(why) => tracing::info!(%tag, %why, "loading the image again with all layers"),
             }
         }
-        self.attempt(engine, load, whole, None).await.map_err(|failure| match failure {
-            LoadError::Rejected(why) => load.error(&format!("can't be loaded: {why}")),
-            LoadError::Other(error) => error,
-        })
+        match self.attempt(engine, load, whole, None).await {
+            Ok(image) => Ok(image),
+            Err(LoadError::Other(error)) => Err(error),
+            Err(LoadError::Rejected(why)) => {
+                // containerd's store keeps an image that it could not unpack.
+                let options = RemoveImageOptionsBuilder::new().noprune(true).build();
+                let _ = engine.remove_image(&tag, Some(options), None).await;
+                Err(load.error(&format!("can't be loaded ({why})")))
+            }
+        }
     }
 
     /// One load. `base` is the image that has the lower layers.
@@ -138,8 +154,9 @@ impl LoadedImages {
     ) -> Result<Image, LoadError> {
         let (sink, body) = mpsc::channel(CHUNKS_IN_FLIGHT);
         let write = async { archive.write(load, sink).await.map_err(LoadError::Other) };
-        let sent = futures::future::try_join(write, import(engine, body)).await;
-        let image = self.add_tagged(engine, archive.tag).await?;
+        let import = spawn_import(engine.with_timeout(LOAD_TIMEOUT), body);
+        let sent = futures::future::try_join(write, import).await;
+        let image = self.add_tagged(engine, &archive).await?;
         let (layers, ()) = sent?;
         let rejected = |why: &str| LoadError::Rejected(why.to_owned());
         let image = image.ok_or_else(|| rejected("the engine lacks it after the load"))?;
@@ -148,21 +165,35 @@ impl LoadedImages {
         {
             return Err(rejected("its lower layers were removed during the load"));
         }
-        self.add(archive.tag, Some(image.reference.id.clone()), Some(layers)).await;
+        self.add(&archive, Some(image.reference.id.clone()), Some(layers)).await;
         Ok(image)
     }
 
     /// Records and returns the image that has the tag, which may be incomplete.
-    async fn add_tagged(&self, engine: &Engine, tag: &str) -> Result<Option<Image>, RuntimeError> {
-        let image = images::inspect(engine, "", tag).await?;
+    async fn add_tagged(
+        &self,
+        engine: &Engine,
+        archive: &ImageArchive<'_>,
+    ) -> Result<Option<Image>, RuntimeError> {
+        let image = images::inspect(engine, "", archive.tag).await?;
         if let Some(image) = &image {
-            self.add(tag, Some(image.reference.id.clone()), None).await;
+            self.add(archive, Some(image.reference.id.clone()), None).await;
         }
         Ok(image)
     }
 
-    async fn add(&self, tag: &str, id: Option<String>, layers: Option<Vec<ArchiveLayer>>) {
-        let new = LoadRecord { tag: tag.to_owned(), id, layers };
+    async fn add(
+        &self,
+        archive: &ImageArchive<'_>,
+        id: Option<String>,
+        layers: Option<Vec<ArchiveLayer>>,
+    ) {
+        let new = LoadRecord {
+            tag: archive.tag.to_owned(),
+            classic_id: archive.classic_id(),
+            id,
+            layers,
+        };
         let add = |all: &mut Vec<LoadRecord>| {
             let is_replaced = |old: &LoadRecord| {
                 old.tag == new.tag
@@ -187,11 +218,19 @@ impl LoadedImages {
     }
 }
 
-/// Sends an archive to the engine.
-async fn import(engine: &Engine, body: mpsc::Receiver<Bytes>) -> Result<(), LoadError> {
+/// Sends an archive to the engine, and reads the response even if the result is dropped: after a
+/// closed connection, containerd's store keeps what it has received for a day.
+fn spawn_import(
+    engine: bollard::Docker,
+    body: mpsc::Receiver<Bytes>,
+) -> impl Future<Output = Result<(), LoadError>> {
+    let task = tokio::spawn(import(engine, body));
+    async move { task.await.map_err(|why| LoadError::Rejected(why.to_string()))? }
+}
+
+async fn import(engine: bollard::Docker, body: mpsc::Receiver<Bytes>) -> Result<(), LoadError> {
     let body = ReceiverStream::new(body).map(Ok::<_, std::io::Error>);
     let options = ImportImageOptionsBuilder::new().quiet(true).build();
-    let engine = engine.with_timeout(LOAD_TIMEOUT);
     let mut messages = engine.import_image_stream(options, body, None).boxed();
     while let Some(message) = messages.next().await {
         // As with a pull, an unavailable engine is noticed elsewhere.
@@ -219,7 +258,7 @@ fn shared_layers<'r>(
     shared.filter(|(_, layers)| !layers.is_empty()).max_by_key(|(_, layers)| layers.len())
 }
 
-/// An image that was also pulled, built or tagged on the node is the node's, like any other.
+/// An image that also has another name on the node is the node's, like any other.
 fn is_hidden(records: &[LoadRecord], reference: &str, found: &Value) -> bool {
     let names = texts(&found["RepoTags"]).chain(texts(&found["RepoDigests"]));
     let names = Vec::from_iter(names.filter(|name| !name.starts_with("<none>")));
@@ -235,6 +274,7 @@ fn is_hidden(records: &[LoadRecord], reference: &str, found: &Value) -> bool {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
+    use tokio::io::AsyncReadExt as _;
 
     use super::*;
 
@@ -247,6 +287,7 @@ mod tests {
         let layer = |diff_id| ArchiveLayer { diff_id, checksum: diff_id, size: 1 };
         LoadRecord {
             tag: pushed_tag::tag(&project.parse().unwrap(), "web", &BlobDigest::of(id.as_bytes())),
+            classic_id: format!("classic-{id}"),
             id: Some(id.to_owned()),
             layers: Some(digests(layers).into_iter().map(layer).collect()),
         }
@@ -278,10 +319,28 @@ mod tests {
         // The tag is enough, for example after the loss of the records.
         assert!(is_hidden(&[], "i", &loaded));
         assert!(is_hidden(&records, "i", &json!({ "Id": "id", "RepoTags": [] })));
-        assert!(is_hidden(&records, "i", &json!({ "Id": BlobDigest::of(b"id") })));
+        assert!(is_hidden(&records, "i", &json!({ "Id": "classic-id" })));
         assert!(!is_hidden(&records, "o", &json!({ "Id": "other", "RepoTags": [] })));
         let pulled = json!({ "Id": "id", "RepoTags": [tag], "RepoDigests": ["nginx@sha256:0"] });
         assert!(!is_hidden(&records, "nginx@sha256:0", &pulled));
         assert!(is_hidden(&records, tag, &pulled));
+    }
+
+    #[tokio::test]
+    async fn the_engine_gets_the_end_of_an_abandoned_archive() {
+        let directory = tempfile::tempdir().unwrap();
+        let socket = directory.path().join("engine").display().to_string();
+        let listener = tokio::net::UnixListener::bind(&socket).unwrap();
+        let engine = bollard::Docker::connect_with_unix(&socket, 60, bollard::API_DEFAULT_VERSION);
+        let (sink, body) = mpsc::channel(1);
+        sink.send(Bytes::from_static(b"layer")).await.unwrap();
+        drop(spawn_import(engine.unwrap(), body));
+        drop(sink);
+        let accepted = tokio::time::timeout(Duration::from_secs(60), listener.accept()).await;
+        let (mut connection, _) = accepted.unwrap().unwrap();
+        let mut request = Vec::<u8>::new();
+        while !request.ends_with(b"layer\r\n0\r\n\r\n") {
+            assert_ne!(connection.read_buf(&mut request).await.unwrap(), 0);
+        }
     }
 }

@@ -13,9 +13,10 @@ use crate::agent::runtime::RuntimeError;
 use crate::model::pushed_image::BlobDigest;
 
 const BLOCK_BYTES: u64 = 512;
-const MANIFEST_TYPE: &str = "application/vnd.oci.image.manifest.v1+json";
-const CONFIG_TYPE: &str = "application/vnd.oci.image.config.v1+json";
-const LAYER_TYPE: &str = "application/vnd.oci.image.layer.v1.tar+gzip";
+/// With OCI's media types, Podman drops the image's `HEALTHCHECK`.
+const MANIFEST_TYPE: &str = "application/vnd.docker.distribution.manifest.v2+json";
+const CONFIG_TYPE: &str = "application/vnd.docker.container.image.v1+json";
+const LAYER_TYPE: &str = "application/vnd.docker.image.rootfs.diff.tar.gzip";
 
 /// A layer as an engine has received it. Servers may have different gzip files of one layer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,9 +34,23 @@ pub(crate) struct ImageArchive<'a> {
     pub(crate) diff_ids: &'a [BlobDigest],
     /// The lowest layers, which the engine has; they are listed, but not sent.
     pub(crate) lower: &'a [ArchiveLayer],
+    /// Whether the engine's disk can take this many more bytes.
+    pub(crate) has_space: &'a (dyn Fn(u64) -> bool + Sync),
 }
 
 impl ImageArchive<'_> {
+    /// The config as the engine gets it, with another digest than the pushed one. A pull takes a
+    /// config and its layers from the engine if that has them, so any registry could otherwise give
+    /// a name to a project's image, by the digest that orch shows.
+    fn engine_config(&self) -> Vec<u8> {
+        [self.config, b"\n".as_slice()].concat()
+    }
+
+    /// The ID that the image gets in the classic image store.
+    pub(crate) fn classic_id(&self) -> String {
+        BlobDigest::of(&self.engine_config()).to_string()
+    }
+
     /// Downloads the layers and sends the archive; returns all layers of the image. Errors of `sink`
     /// are ignored: an engine that stops reading gives its reason in the response.
     pub(crate) async fn write(
@@ -43,7 +58,15 @@ impl ImageArchive<'_> {
         load: &ImageLoad<'_>,
         sink: mpsc::Sender<Bytes>,
     ) -> Result<Vec<ArchiveLayer>, RuntimeError> {
+        let check_space = |bytes: u64| {
+            if (self.has_space)(bytes) {
+                Ok(())
+            } else {
+                Err(load.error("does not fit on this node's disk; free some space there"))
+            }
+        };
         let mut layers = self.lower.to_vec();
+        let mut unpacked_bytes = 0;
         for &diff_id in &self.diff_ids[self.lower.len()..] {
             // Engines find a layer that they have only on top of the same layers.
             let sent = layers[self.lower.len()..].iter().find(|layer| layer.diff_id == diff_id);
@@ -54,25 +77,37 @@ impl ImageArchive<'_> {
             let mut download = load.open(diff_id).await?;
             let layer = ArchiveLayer { diff_id, checksum: download.checksum, size: download.size };
             let _ = sink.send(header(&path(&layer.checksum), layer.size).into()).await;
+            let mut remaining = layer.size;
+            let mut trailer = [0; 4];
             while let Some(data) = download.next().await? {
+                check_space(remaining)?;
+                remaining = remaining.saturating_sub(data.len() as u64);
+                for &byte in &data[data.len().saturating_sub(trailer.len())..] {
+                    trailer = [trailer[1], trailer[2], trailer[3], byte];
+                }
                 let _ = sink.send(data).await;
             }
+            // A gzip file ends with the size of its last member's content, modulo 4 GiB.
+            unpacked_bytes += layer.size.max(u64::from(u32::from_le_bytes(trailer)));
             let _ = sink.send(padding(layer.size).into()).await;
             layers.push(layer);
         }
+        // Engines unpack the layers at the end of the archive.
+        check_space(unpacked_bytes)?;
         let _ = sink.send(self.metadata(&layers).into()).await;
         Ok(layers)
     }
 
     /// All that follows the layers.
     fn metadata(&self, layers: &[ArchiveLayer]) -> Vec<u8> {
-        let config = BlobDigest::of(self.config);
+        let content = self.engine_config();
+        let config = BlobDigest::of(&content);
         let descriptors =
             layers.iter().map(|layer| descriptor(LAYER_TYPE, &layer.checksum, layer.size));
         let manifest = json!({
             "schemaVersion": 2,
             "mediaType": MANIFEST_TYPE,
-            "config": descriptor(CONFIG_TYPE, &config, self.config.len() as u64),
+            "config": descriptor(CONFIG_TYPE, &config, content.len() as u64),
             "layers": Value::from_iter(descriptors),
         });
         let manifest = manifest.to_string().into_bytes();
@@ -84,7 +119,7 @@ impl ImageArchive<'_> {
         let classic = json!([{ "Config": path(&config), "RepoTags": [self.tag], "Layers": paths }]);
         let mut bytes = Vec::new();
         for (name, content) in [
-            (path(&config), self.config.to_vec()),
+            (path(&config), content),
             (path(&digest), manifest),
             ("oci-layout".to_owned(), br#"{"imageLayoutVersion":"1.0.0"}"#.to_vec()),
             ("index.json".to_owned(), index.to_string().into_bytes()),

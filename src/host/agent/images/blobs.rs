@@ -291,7 +291,7 @@ impl ImageLoad<'_> {
             while download.next().await?.is_some() {}
         }
         let reference = ImageRef { id: self.config.to_string(), digest: None };
-        Ok(Image { reference, config: manifest.declared })
+        Ok(Image { reference, config: manifest.declared, content: None })
     }
 }
 

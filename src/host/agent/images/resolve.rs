@@ -136,8 +136,7 @@ impl<'r> ImageResolver<'r> {
     }
 
     async fn pinned(&self, pinned: &ImageRef) -> Result<Image, RuntimeError> {
-        // The job has resolved this image before, so that a push of the same one does not hide it.
-        if let Some(image) = self.inspect(&pinned.id).await? {
+        if let Some(image) = self.local(&pinned.id).await? {
             return Ok(image);
         }
         let failed = |why: &dyn std::fmt::Display| {
@@ -162,20 +161,15 @@ impl<'r> ImageResolver<'r> {
 
     /// The node's image. Pushed images count as absent: a task gets one only by the cluster's choice.
     async fn local(&self, reference: &str) -> Result<Option<Image>, RuntimeError> {
-        let Some(image) = self.inspect(reference).await? else { return Ok(None) };
-        let is_hidden = self.runtime.is_image_hidden(reference, &image.reference.id).await?;
-        Ok((!is_hidden).then_some(image))
-    }
-
-    async fn inspect(&self, reference: &str) -> Result<Option<Image>, RuntimeError> {
-        let mut image = self.runtime.image(self.task, reference).await?;
-        if self.policy == PullPolicy::Never
-            && let Some(image) = &mut image
-        {
+        let Some(mut image) = self.runtime.image(self.task, reference).await? else {
+            return Ok(None);
+        };
+        if self.policy == PullPolicy::Never {
             // No other node could pull it.
             image.reference.digest = None;
         }
-        Ok(image)
+        let is_hidden = self.runtime.is_image_hidden(reference, &image.reference.id).await?;
+        Ok((!is_hidden).then_some(image))
     }
 
     async fn pull(&self, reference: &str) -> Result<Image, RuntimeError> {

@@ -20,7 +20,7 @@ use crate::model::pushed_image::BlobDigest;
 use crate::rpc::v1;
 use crate::rpc::v1::files_server::{Files, FilesServer};
 
-const LAYERS: [&[u8]; 4] = [b"base", b"empty", b"code", b"empty"];
+const LAYERS: [&[u8]; 4] = [&[0; 100_000], b"empty", b"code", b"empty"];
 
 fn diff_ids() -> [BlobDigest; 4] {
     LAYERS.map(BlobDigest::of)
@@ -149,8 +149,9 @@ async fn an_image_is_lost_only_if_no_server_can_have_an_intact_copy() {
     assert!(error.contains("its reason") && !error.contains("push it again"), "{error}");
 }
 
-/// The files of the archive without the lowest layers.
-async fn archive(left_out: usize) -> BTreeMap<String, Vec<u8>> {
+/// The result of sending the archive without the lowest layers to a disk with `free` bytes, and the
+/// bytes that were sent.
+async fn send(left_out: usize, free: u64) -> (Result<Vec<ArchiveLayer>, String>, Vec<u8>) {
     let client = client(&[Fault::None], false).await;
     let project: ProjectName = "shop".parse().unwrap();
     let config = config();
@@ -158,12 +159,19 @@ async fn archive(left_out: usize) -> BTreeMap<String, Vec<u8>> {
     let diff_ids = diff_ids();
     let lower = diff_ids.map(|diff_id| ArchiveLayer { diff_id, checksum: diff_id, size: 7 });
     let lower = &lower[..left_out];
-    let archive = ImageArchive { tag: "a:1", config: &config, diff_ids: &diff_ids, lower };
+    let has_space = &|bytes: u64| bytes <= free;
+    let archive =
+        ImageArchive { tag: "a:1", config: &config, diff_ids: &diff_ids, lower, has_space };
     let (sink, chunks) = mpsc::channel(1);
     let chunks = ReceiverStream::new(chunks).collect::<Vec<_>>();
     let (layers, chunks) = tokio::join!(archive.write(&load, sink), chunks);
-    assert_eq!(Vec::from_iter(layers.unwrap().iter().map(|layer| layer.diff_id)), diff_ids);
-    let bytes = chunks.concat();
+    (layers.map_err(|error| error.to_string()), chunks.concat())
+}
+
+/// The files of the archive without the lowest layers.
+async fn archive(left_out: usize) -> BTreeMap<String, Vec<u8>> {
+    let (layers, bytes) = send(left_out, u64::MAX).await;
+    assert_eq!(Vec::from_iter(layers.unwrap().iter().map(|layer| layer.diff_id)), diff_ids());
     let mut files = BTreeMap::new();
     for entry in tar::Archive::new(&bytes[..]).entries().unwrap() {
         let mut entry = entry.unwrap();
@@ -186,13 +194,30 @@ async fn an_archive_lists_all_layers_and_has_those_above_the_shared_ones() {
         };
         let manifest = read(&path(&read("index.json")["manifests"][0]));
         let classic = read("manifest.json");
-        assert_eq!(files[&path(&manifest["config"])], config());
+        assert_eq!(files[&path(&manifest["config"])].trim_ascii_end(), config());
+        // A pull would find the image by the digest that users see.
+        assert_ne!(manifest["config"]["digest"], BlobDigest::of(&config()).to_string());
+        // Podman keeps a health check only with this type.
+        assert_eq!(manifest["mediaType"], "application/vnd.docker.distribution.manifest.v2+json");
         for (at, layer) in LAYERS.into_iter().enumerate() {
             let name = path(&manifest["layers"][at]);
             assert_eq!(classic[0]["Layers"][at], name);
             assert_eq!(files.get(&name).cloned(), (at >= left_out).then(|| gzip(layer)));
         }
     }
+}
+
+#[tokio::test]
+async fn an_image_that_does_not_fit_is_not_sent_or_not_unpacked() {
+    let (result, bytes) = send(0, 10).await;
+    assert!(result.unwrap_err().contains("does not fit"));
+    assert_eq!(bytes.len(), 512);
+    // The first layer fits only while it is compressed.
+    let (result, bytes) = send(0, 90_000).await;
+    assert!(result.unwrap_err().contains("does not fit"));
+    assert!(bytes.len() > 512 && !String::from_utf8_lossy(&bytes).contains("manifest.json"));
+    assert!(send(1, 90_000).await.0.is_ok());
+    assert!(send(0, 110_000).await.0.is_ok());
 }
 
 #[tokio::test]

@@ -13,7 +13,7 @@ use super::output::OutputCopier;
 use super::pool::{WarmAttempt, WarmContainer, WarmSettings, now};
 use super::{ALLOC_LABEL, blocking, failed};
 use crate::agent::docker::engine::{Docker, LABEL_ALLOC, LABEL_CLUSTER, LABEL_NODE, error};
-use crate::agent::docker::{cgroups, create, files, images};
+use crate::agent::docker::{cgroups, create, files};
 use crate::agent::launch_spec::{LaunchSpec, StepInputs};
 use crate::agent::runtime::RuntimeError;
 use crate::clock;
@@ -61,10 +61,8 @@ impl Docker {
 
     /// The container of a step, without all that belongs to one attempt.
     async fn warm_settings(&self, order: &LaunchSpec) -> Result<Arc<WarmSettings>, RuntimeError> {
-        let image = match &order.image_id {
-            Some(id) => id.clone(),
-            None => images::for_container(&self.engine, order).await?.1.reference.id,
-        };
+        let missing = || RuntimeError::ImageMissing("its image is not resolved yet".to_owned());
+        let image = order.image_id.clone().ok_or_else(missing)?;
         let body = create::checked_body(&self.engine, order, &self.settings.allowed).await?;
         let mut host = body.host_config.unwrap_or_default();
         (host.mounts, host.init) = (None, Some(false));
