@@ -96,6 +96,9 @@ fn attributes(config: &Config) -> BTreeMap<String, String> {
         ("cpus".to_owned(), cores().to_string()),
         (NodeSpec::OPTIONS.to_owned(), "yes".to_owned()),
     ]);
+    if config.attributes.contains_key("arch") {
+        attributes.insert(NodeSpec::DETECTED_ARCH.to_owned(), std::env::consts::ARCH.to_owned());
+    }
     add_gpu_model(&mut attributes);
     if config.allow_privileged {
         attributes.insert(NodeSpec::PRIVILEGED.to_owned(), "allowed".to_owned());

@@ -10,7 +10,7 @@ use crate::model::job::{JobSpec, TaskSpec};
 use crate::model::name::{JobId, ProjectName};
 use crate::model::node::{Node, NodeState};
 use crate::model::policy;
-use crate::model::pushed_image::{BlobDigest, PushedImage, platform_of_arch};
+use crate::model::pushed_image::{BlobDigest, PushedImage};
 use crate::server::ImageCopies;
 use crate::state::images::ImagePin;
 use crate::state::{Job, ProjectImages, State};
@@ -187,8 +187,7 @@ fn engine_nodes(state: &State) -> impl Iterator<Item = &Node> {
 
 /// The platforms of the nodes that have an engine.
 pub fn platforms(state: &State) -> BTreeSet<String> {
-    let archs = engine_nodes(state).filter_map(|node| node.spec.attributes.get("arch"));
-    archs.map(|arch| platform_of_arch(arch)).collect()
+    engine_nodes(state).filter_map(|node| node.platform()).collect()
 }
 
 /// Names the nodes that can't load pushed images, if there are any.

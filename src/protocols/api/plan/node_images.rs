@@ -18,7 +18,6 @@ use crate::model::image::{
 use crate::model::job::{JobSpec, PullPolicy, TaskSpec};
 use crate::model::name::{NodeName, ProjectName};
 use crate::model::node::{Node, NodeState};
-use crate::model::pushed_image::platform_of_arch;
 use crate::query::image_differences::{difference_warning, missing_warning};
 use crate::rpc::AgentErrorCode;
 use crate::server::{AgentCallError, expected_image, look_up_image};
@@ -151,8 +150,7 @@ impl NodeQueries<'_> {
         let (node, choice) = &task.nodes[index];
         match choice {
             ImageChoice::Pushed(pushed) => {
-                let arch = node.attributes.get("arch").map_or("", String::as_str);
-                let Some(config) = pushed.0.get(&platform_of_arch(arch)) else {
+                let Some(config) = node.platform().and_then(|own| pushed.0.get(&own)) else {
                     return NodeImage::Unknown("the pushed image is for another platform".into());
                 };
                 return without_content(ImageRef { id: config.to_string(), digest: None });
