@@ -124,6 +124,9 @@ pub struct ImageQuery {
     pub task: TaskSpec,
     /// The options that decide when the image's registry is queried; none: never.
     pub options: Option<ResolveOptions>,
+    /// Whether the query fails if only a pull could answer it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_dry_run: bool,
 }
 
 /// The reply to an [`ImageQuery`].

@@ -17,6 +17,40 @@ use crate::limits::{IMAGE_BYTES_MAX, IMAGE_CONFIG_BYTES_MAX, IMAGE_LAYERS_MAX};
 /// Bytes of the name of an operating system or an architecture. Internal.
 const PLATFORM_PART_BYTES_MAX: usize = 16;
 
+/// Why a digest, a name or a config is not valid.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum PushedImageError {
+    /// The beginning of a text that is not a digest.
+    #[error("{0:?} is not a valid digest; use sha256: and 64 lower-case hex digits")]
+    Digest(String),
+    /// The name has too many bytes.
+    #[error("name: has {0} bytes; use at most {IMAGE_BYTES_MAX}")]
+    NameSize(usize),
+    /// The name has a digest, an empty part or a character that is not allowed.
+    #[error(
+        "name: {0:?} is not a valid image name; use one without a digest, for example shop/web:1.2"
+    )]
+    Name(String),
+    /// The config has too many bytes.
+    #[error("config: has {0} bytes; the limit is {IMAGE_CONFIG_BYTES_MAX}")]
+    ConfigSize(usize),
+    /// The beginning of the parser's error.
+    #[error("config: is not the config of an image: {0}")]
+    Config(String),
+    /// The first key differs from the second only in case.
+    #[error("config: has the key {0:?} beside {1:?}; remove it")]
+    KeyVariant(String, &'static str),
+    /// The operating system or the architecture is not valid.
+    #[error(
+        "config: os and architecture are not a platform; build the image for one, for example \
+         linux/amd64"
+    )]
+    Platform,
+    /// The config has too many layers.
+    #[error("config: has {0} layers; build the image with at most {IMAGE_LAYERS_MAX}")]
+    Layers(usize),
+}
+
 /// The SHA-256 of the uncompressed content of a layer or a config: `sha256:` and 64 hex digits.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
@@ -52,26 +86,24 @@ impl fmt::Debug for BlobDigest {
 }
 
 impl FromStr for BlobDigest {
-    type Err = String;
+    type Err = PushedImageError;
 
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn from_str(text: &str) -> Result<Self, PushedImageError> {
         let mut bytes = [0; 32];
         let digits = text.strip_prefix("sha256:").unwrap_or_default();
         let has_upper_case = digits.bytes().any(|digit| digit.is_ascii_uppercase());
         if has_upper_case || hex::decode_to_slice(digits, &mut bytes).is_err() {
             let shown = &text[..text.floor_char_boundary(80)];
-            return Err(format!(
-                "{shown:?} is not a valid digest; use sha256: and 64 lower-case hex digits"
-            ));
+            return Err(PushedImageError::Digest(shown.to_owned()));
         }
         Ok(Self(bytes))
     }
 }
 
 impl TryFrom<String> for BlobDigest {
-    type Error = String;
+    type Error = PushedImageError;
 
-    fn try_from(text: String) -> Result<Self, String> {
+    fn try_from(text: String) -> Result<Self, PushedImageError> {
         text.parse()
     }
 }
@@ -100,17 +132,14 @@ pub fn platform_of_arch(arch: &str) -> String {
 ///
 /// # Errors
 /// What is wrong with it.
-pub fn check_name(name: &str) -> Result<(), String> {
+pub fn check_name(name: &str) -> Result<(), PushedImageError> {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-/:".contains(&byte);
     let is_word = |part: &str| part.starts_with(|c: char| c.is_ascii_alphanumeric() || c == '_');
     if name.len() > IMAGE_BYTES_MAX {
-        return Err(format!("name: has {} bytes; use at most {IMAGE_BYTES_MAX}", name.len()));
+        return Err(PushedImageError::NameSize(name.len()));
     }
     if !name.bytes().all(is_allowed) || !name.split(['/', ':']).all(is_word) {
-        return Err(format!(
-            "name: {name:?} is not a valid image name; use one without a digest, for example \
-             shop/web:1.2"
-        ));
+        return Err(PushedImageError::Name(name.to_owned()));
     }
     Ok(())
 }
@@ -171,11 +200,14 @@ struct Healthcheck {
 
 /// Refuses a key that differs from `known` only in case. Engines take it for that key, and would
 /// load other layers than those that the servers have verified.
-fn check_spelling<V>(object: &BTreeMap<String, V>, known: &str) -> Result<(), String> {
+fn check_spelling<V>(
+    object: &BTreeMap<String, V>,
+    known: &'static str,
+) -> Result<(), PushedImageError> {
     // Go folds the long s to `s`, as its upper case does.
     let is_variant = |key: &&String| *key != known && key.to_uppercase() == known.to_uppercase();
     match object.keys().find(is_variant) {
-        Some(key) => Err(format!("config: has the key {key:?} beside {known:?}; remove it")),
+        Some(key) => Err(PushedImageError::KeyVariant(key.clone(), known)),
         None => Ok(()),
     }
 }
@@ -190,17 +222,14 @@ impl ImageManifest {
     ///
     /// # Errors
     /// What is wrong with it.
-    pub fn parse(config: &[u8]) -> Result<Self, String> {
+    pub fn parse(config: &[u8]) -> Result<Self, PushedImageError> {
         if config.len() > IMAGE_CONFIG_BYTES_MAX {
-            return Err(format!(
-                "config: has {} bytes; the limit is {IMAGE_CONFIG_BYTES_MAX}",
-                config.len()
-            ));
+            return Err(PushedImageError::ConfigSize(config.len()));
         }
         let invalid = |error: serde_json::Error| {
             let error = error.to_string();
             let shown = &error[..error.floor_char_boundary(300)];
-            format!("config: is not the config of an image: {shown}")
+            PushedImageError::Config(shown.to_owned())
         };
         let file: ConfigFile = serde_json::from_slice(config).map_err(invalid)?;
         let keys: BTreeMap<String, IgnoredAny> = serde_json::from_slice(config).map_err(invalid)?;
@@ -213,16 +242,11 @@ impl ImageManifest {
                 && part.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit())
         };
         if !is_word(&file.os) || !is_word(&file.architecture) {
-            return Err("config: os and architecture are not a platform; build the image for \
-                        one, for example linux/amd64"
-                .to_owned());
+            return Err(PushedImageError::Platform);
         }
         let layers = file.rootfs.diff_ids.unwrap_or_default();
         if layers.len() > IMAGE_LAYERS_MAX {
-            return Err(format!(
-                "config: has {} layers; build the image with at most {IMAGE_LAYERS_MAX}",
-                layers.len()
-            ));
+            return Err(PushedImageError::Layers(layers.len()));
         }
         let run = file.config.unwrap_or_default();
         let test = run.healthcheck.and_then(|check| check.test).unwrap_or_default();
@@ -239,7 +263,7 @@ impl ImageManifest {
 mod tests {
     use super::*;
 
-    fn config(rest: &str) -> Result<ImageManifest, String> {
+    fn config(rest: &str) -> Result<ImageManifest, PushedImageError> {
         ImageManifest::parse(
             format!(r#"{{"os":"linux","architecture":"arm64",{rest}}}"#).as_bytes(),
         )
@@ -278,7 +302,7 @@ mod tests {
             (r#""rootfs":{},"rootfs":{}"#, "duplicate field"),
             (r#""rootfs":{"diff_ids":["md5:0"]}"#, "not a valid digest"),
         ] {
-            let error = config(rest).unwrap_err();
+            let error = config(rest).unwrap_err().to_string();
             assert!(error.contains(said), "{rest}: {error}");
         }
     }

@@ -140,8 +140,7 @@ impl Plan {
 
     /// Counts a replica that no node can take.
     fn add_unplaced(&mut self, job: &JobId, refusals: NodeRefusals) -> &mut Unplaced {
-        let known = self.unplaced.entry(job.clone());
-        let known = known.or_insert_with(|| Unplaced { count: 0, refusals });
+        let known = self.unplaced.entry(job.clone()).or_insert(Unplaced { count: 0, refusals });
         known.count += 1;
         known
     }

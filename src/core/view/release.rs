@@ -35,7 +35,7 @@ pub struct ReleaseRequest {
     #[serde(default)]
     pub pull: bool,
     /// For names of pushed images, the digest for each platform, as a push has returned them. The
-    /// jobs get exactly these, also if the name was pushed again meanwhile.
+    /// jobs of their project get exactly these, also if the name was pushed again meanwhile.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub pushed: BTreeMap<String, BTreeMap<String, String>>,
     /// The version that the job must currently have; 0: the job must not exist. Requires one job,

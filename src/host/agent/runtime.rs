@@ -287,9 +287,9 @@ pub trait Runtime: std::any::Any + Send + Sync + std::fmt::Debug {
         Box::pin(async { Ok(false) })
     }
 
-    /// The digest that the registry has for the task's image; none if only a pull can show that.
-    fn registry_digest<'a>(&'a self, _: &'a TaskSpec) -> RuntimeFuture<'a, Option<String>> {
-        Box::pin(async { Ok(None) })
+    /// The digest that the registry has for the task's image. If this fails, a pull may work.
+    fn registry_digest<'a>(&'a self, _: &'a TaskSpec) -> RuntimeFuture<'a, String> {
+        Box::pin(async { Err(RuntimeError::Failed("the runtime can't ask a registry".into())) })
     }
 
     /// The health check that the image of a container declares.

@@ -11,6 +11,7 @@ use futures::StreamExt as _;
 use tokio::time::{Instant, timeout_at};
 
 use super::view::job::FieldChange;
+use crate::control::admission::workflow_image_warnings;
 use crate::control::{Context, Problem};
 use crate::limits::{IMAGE_QUERY_NODES_MAX, IMAGE_QUERY_TIMEOUT_MS};
 use crate::model::capability::Capability;
@@ -21,7 +22,8 @@ use crate::model::image::{
 };
 use crate::model::job::{JobSpec, PullPolicy, TaskRuntime, TaskSpec};
 use crate::model::name::{AllocId, NodeName};
-use crate::model::node::NodeState;
+use crate::model::node::{Node, NodeState};
+use crate::model::policy;
 use crate::model::pushed_image::PushedImage;
 use crate::query::image::of_config;
 use crate::query::pushed_image::first_use_warnings;
@@ -56,7 +58,7 @@ impl ImageChanges {
     }
 
     /// Pins the pushed names of a job, to the images of `exact` if that has them.
-    fn add_pushed(&mut self, state: &State, spec: &JobSpec, exact: &BTreeMap<String, PushedImage>) {
+    fn add_pushed(&mut self, state: &State, spec: &JobSpec, exact: &BTreeMap<&str, &PushedImage>) {
         let job = state.job(&spec.id());
         let running = job.filter(|job| job.active()).map(|job| image_names(job.spec()));
         for name in image_names(spec) {
@@ -65,7 +67,7 @@ impl ImageChanges {
             let asks_registry = self.update.pull && names_registry(name);
             let named =
                 if asks_registry { None } else { state.pushed_images().named(&spec.project, name) };
-            let after = match exact.get(&normalized(name)).or(named) {
+            let after = match exact.get(name).copied().or(named) {
                 Some(image) => {
                     self.update.pushed.push((name.to_owned(), image.clone()));
                     (before != Some(image)).then(|| format!("{} (pushed)", image.short()))
@@ -122,6 +124,25 @@ fn image_names(spec: &JobSpec) -> BTreeSet<&str> {
     spec.tasks.iter().filter_map(|task| Some(task.image()?.0)).collect()
 }
 
+/// The images of `pushed` that are meant for a job, by its names: not those that only the project
+/// of another job has. One that none has stays, so that apply refuses it.
+fn exact_images<'a>(
+    state: &State,
+    spec: &'a JobSpec,
+    jobs: &[JobSpec],
+    pushed: &'a BTreeMap<String, PushedImage>,
+) -> BTreeMap<&'a str, &'a PushedImage> {
+    let mut exact = BTreeMap::new();
+    for name in policy::images(spec) {
+        let Some(image) = pushed.get(&normalized(name)) else { continue };
+        let has_image = |job: &JobSpec| state.pushed_images().has(&job.project, image);
+        if has_image(spec) || !jobs.iter().any(has_image) {
+            exact.insert(name, image);
+        }
+    }
+    exact
+}
+
 /// Whether a push that `state` lacks could leave a job with an earlier image. If the job is new or
 /// changes its names, and none of them is known to be pushed, apply pins them by itself.
 pub(super) fn depends_on_pushes(state: &State, spec: &JobSpec) -> bool {
@@ -137,6 +158,13 @@ fn short_pin(pin: &ImagePin) -> Option<String> {
         pin.shared().map(ImageRef::short).or_else(local).map(str::to_owned)
     };
     pin.pushed().map(PushedImage::short).or_else(resolved)
+}
+
+/// Podman, whose versions are below all of Docker's, can only ask a registry by pulling the image.
+pub(super) fn can_ask_registry(node: &Node) -> bool {
+    let version = node.attributes.get("docker.version");
+    let major = version.and_then(|version| version.split('.').next()?.parse::<u32>().ok());
+    major.is_some_and(|major| major >= 17)
 }
 
 /// A query to one node about one task.
@@ -156,7 +184,11 @@ impl NodeQuery {
     fn new(job: usize, node: &NodeName, task: &TaskSpec) -> Self {
         let (image, pull) = task.image().unwrap_or_default();
         let runtime = TaskRuntime::Docker { image: image.to_owned(), pull, registry: None };
-        let query = ImageQuery { task: TaskSpec::new(task.name.clone(), runtime), options: None };
+        let query = ImageQuery {
+            task: TaskSpec::new(task.name.clone(), runtime),
+            options: None,
+            is_dry_run: false,
+        };
         Self { job, node: node.clone(), alloc: None, query, pinned: None }
     }
 
@@ -191,13 +223,15 @@ async fn send_all(
 /// Finds the changed images of pushed names and Compose services, and with `pull` those of all jobs.
 ///
 /// # Errors
-/// With `pull`, if a node or registry does not answer.
+/// With `pull`, if a node or registry does not answer. A dry run, which pulls nothing, only warns
+/// if the node has no other way to ask.
 pub(super) async fn changes(
     context: &Context,
     state: &State,
     jobs: &[JobSpec],
     pull: bool,
     pushed: &BTreeMap<String, PushedImage>,
+    is_dry_run: bool,
 ) -> Result<Vec<ImageChanges>, Problem> {
     if !pushed.is_empty() && !state.has(Rule::PushedImages) {
         return Err(Problem::conflict("pushed: needs all servers to be upgraded; leave it out"));
@@ -214,16 +248,20 @@ pub(super) async fn changes(
             found.warnings.push(format!("--pull has no effect on {}: {remedy}", spec.id()));
         }
         found.update.pull = pull && spec.tasks.iter().any(|task| task.image().is_some());
-        found.add_pushed(state, spec, pushed);
+        let exact = exact_images(state, spec, jobs, pushed);
+        found.add_pushed(state, spec, &exact);
         // Any other version resolves its names when it starts.
         let job = state.job(&spec.id()).filter(|job| job.active() && (pull || spec.is_compose()));
         if let Some(job) = job {
             queries.extend(queries_for(state, job, (index, spec), found));
         }
         found.warnings.extend(first_use_warnings(state, spec, &|name| {
-            pushed.contains_key(&normalized(name))
-                || (pull && spec.workflow.is_none() && names_registry(name))
+            exact.contains_key(name) || (pull && spec.workflow.is_none() && names_registry(name))
         }));
+        found.warnings.extend(workflow_image_warnings(context, state, spec).await);
+    }
+    for query in &mut queries {
+        query.query.is_dry_run = is_dry_run;
     }
     let timeout = Duration::from_millis(IMAGE_QUERY_TIMEOUT_MS);
     for (query, answer) in send_all(context, queries, timeout).await {
@@ -237,7 +275,8 @@ pub(super) async fn changes(
                 let what = format!(
                     "job {id}: can't check on {node} whether image {name} has changed: {why}"
                 );
-                if pull {
+                let needs_pull = state.node(node).is_some_and(|node| !can_ask_registry(node));
+                if pull && !(is_dry_run && needs_pull) {
                     return Err(Problem::invalid(format!("{what}; nothing was changed")));
                 }
                 found.warnings.push(format!("{what}; if it has: orch restart {id}"));

@@ -90,7 +90,8 @@ pub(super) async fn plan_submission(
     let timeout = ("the plan", "plan fewer jobs or replicas at once");
     check_pushed_images(context, &view.state, specs).await?;
     let changes =
-        images::changes(context, &view.state, specs, submission.pull, &submission.pushed).await?;
+        images::changes(context, &view.state, specs, submission.pull, &submission.pushed, true)
+            .await?;
     let state = (*view.state).clone();
     let reader = caller.clone();
     let reports = context.proxies.clone();

@@ -29,7 +29,7 @@ use crate::limits::{RELEASE_FILES_BYTES_MAX, RELEASE_JOBS_MAX};
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::image::normalized;
 use crate::model::name::{JobId, ProjectName};
-use crate::model::pushed_image::PushedImage;
+use crate::model::pushed_image::{BlobDigest, PushedImage};
 use crate::model::release::ReleaseId;
 use crate::query::release;
 use crate::state::Rejected;
@@ -98,7 +98,8 @@ async fn read_request(
         }
         let mut image = PushedImage::default();
         for (platform, digest) in digests {
-            image.0.insert(platform, digest.parse().map_err(invalid)?);
+            let digest = digest.parse::<BlobDigest>().map_err(|why| invalid(why.to_string()))?;
+            image.0.insert(platform, digest);
         }
         all.pushed.insert(normalized(&name), image);
     }

@@ -290,7 +290,7 @@ pub(super) async fn submit(
     };
     let of_removals = submission.removal_warnings(&state, context.consensus.state_time());
     let images =
-        images::changes(context, &state, jobs, submission.pull, &submission.pushed).await?;
+        images::changes(context, &state, jobs, submission.pull, &submission.pushed, false).await?;
     let updated = admitted.into_iter().zip(&images);
     let admitted: Vec<_> =
         updated.map(|(job, images)| job.with_image_update(images.effective())).collect();

@@ -42,7 +42,8 @@ pub(crate) fn warnings(state: &State, job: &Job) -> Vec<String> {
                 }
             }
             // A new attempt may have no error yet.
-            let attempts = previous.filter(|_| alloc.began_at.is_none()).into_iter().chain([alloc]);
+            let earlier = if alloc.began_at.is_none() { previous } else { None };
+            let attempts = earlier.into_iter().chain([alloc]);
             lacking.extend(attempts.filter(|one| lacks_image(one, task)).map(|one| &one.node));
         }
         let images = Vec::from_iter(images.into_values());

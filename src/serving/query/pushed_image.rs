@@ -160,7 +160,7 @@ pub fn first_use_warnings(
             Some(_) => policy::images(job.spec()).contains(name),
             None => job.pin(name).and_then(ImagePin::pushed).is_some(),
         });
-        if !is_known && !is_chosen(name) {
+        if !is_known && !is_chosen(name) && !named.image.0.is_empty() {
             warnings.push(format!(
                 "job {id}: image {name} is the one that was pushed to its project ({}), not a \
                  registry's; see: orch image ls --project {project}",

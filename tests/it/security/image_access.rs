@@ -51,6 +51,15 @@ fn a_push_changes_jobs_only_within_permissions_and_policies() {
     assert_eq!(rows.len(), 2, "{listed}");
     assert!(rows.iter().all(|row| row["jobs"] == json!(["web"]) && row["copies"] == 1), "{listed}");
 
+    // Exact digests are those of one project.
+    cluster.orch(&["project", "create", "lab"]).ok();
+    let both = format!("{web}---\n{web}project: lab\n");
+    let exact = json!({ "web": pinned() });
+    let (status, text) = post(&admin, "/v1/plan/release", &release(&both, &exact));
+    assert_eq!(status, 200, "{text}");
+    let foreign = release(&format!("{web}project: lab\n"), &exact);
+    assert_eq!(post(&admin, "/v1/releases", &foreign).0, 409);
+
     // The name of a job's image needs the permission to submit that job.
     let pusher = with_token(&cluster, "s1", &json!({ "name": "push", "allow": ["write:images"] }));
     assert_eq!(post(&pusher, "/v1/images", &image("free", "one")).0, 200);

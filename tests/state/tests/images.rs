@@ -230,7 +230,8 @@ fn a_removal_spares_what_is_in_use_and_frees_the_rest_at_once() {
     apply(&mut state, [web("app")]);
     assert!(refusal(&mut state, remove("app", true)).contains("in use by job"));
     apply(&mut state, [web("next")]);
-    assert_eq!(state.image_users(&project(), &digest(1)), [(id("web"), false)]);
+    let users = state.users_by_image(&project());
+    assert_eq!(Vec::from_iter(&users[&digest(1)]), [(&id("web"), &false)]);
     assert!(refusal(&mut state, remove("app", false)).contains("--force"));
     apply(&mut state, [remove("app", true)]);
     assert_eq!(blobs(&state), [0, 2]);

@@ -145,8 +145,8 @@ fn each_run_pins_what_was_pushed_last() {
     start(&mut cluster);
     cluster.settle();
     assert_eq!(placed(&cluster), ["n0 02", "n1 01"]);
-    let users = cluster.state.image_users(&ProjectName::default(), &BlobDigest([1; 32]));
-    assert_eq!(users.len(), 1, "the first run still needs its image");
+    let users = cluster.state.users_by_image(&ProjectName::default());
+    assert_eq!(users[&BlobDigest([1; 32])].len(), 1, "the first run still needs its image");
 }
 
 #[test]

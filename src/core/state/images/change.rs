@@ -201,7 +201,7 @@ impl ProjectImages {
         at: Timestamp,
     ) -> Result<(), Rejected> {
         let invalid = |message: String| Rejected::new(RejectedCode::Invalid, message);
-        check_name(name).map_err(invalid)?;
+        check_name(name).map_err(|why| invalid(why.to_string()))?;
         let name = normalized(name);
         let platforms = images.iter().map(|(config, one)| (one.platform.clone(), *config));
         let image = PushedImage(platforms.collect());

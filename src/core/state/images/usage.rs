@@ -59,7 +59,9 @@ impl State {
         for (id, job) in self.jobs_of(project) {
             meter.add_each(1 + self.live_count(id), cost::LOOKUP);
             let mut running: BTreeSet<u64> = self.live_of(id).map(|alloc| alloc.version).collect();
-            running.extend(job.stable.filter(|_| job.active()));
+            if job.active() {
+                running.extend(job.stable);
+            }
             let mut found = BTreeMap::new();
             let mut add = |name: &'s str, pinned: Option<&'s PushedImage>, need: Need| {
                 meter.add(cost::LOOKUP);
@@ -116,11 +118,6 @@ impl State {
             }
         }
         users
-    }
-
-    /// The same for one config.
-    pub fn image_users(&self, project: &ProjectName, config: &BlobDigest) -> Vec<(JobId, bool)> {
-        self.users_by_image(project).remove(config).into_iter().flatten().collect()
     }
 
     /// Whether a node has a task that needs a blob, or may be about to get one. The node of a

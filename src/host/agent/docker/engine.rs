@@ -357,7 +357,7 @@ impl Runtime for Docker {
                 // The origin of an image that is pinned by its ID is known, and never asked for.
                 let may_ask = policy != PullPolicy::Never && reference != found.id;
                 let ask = registry::digest(&self.engine, &self.settings.credentials, task, &pinned);
-                let ask = may_ask.then_some(ask.map(|digest| digest.is_some()));
+                let ask = may_ask.then_some(ask.map(|digest| digest.is_ok()));
                 if reference != pinned && !self.pulled.is_from_registry(&found.id, ask).await {
                     found.digest = None;
                 }
@@ -380,9 +380,9 @@ impl Runtime for Docker {
         self.pulled.loaded.is_hidden(&self.engine, reference, id).boxed()
     }
 
-    fn registry_digest<'a>(&'a self, task: &'a TaskSpec) -> RuntimeFuture<'a, Option<String>> {
+    fn registry_digest<'a>(&'a self, task: &'a TaskSpec) -> RuntimeFuture<'a, String> {
         let name = task.image().map_or("", |(name, _)| name);
-        registry::digest(&self.engine, &self.settings.credentials, task, name).map(Ok).boxed()
+        registry::digest(&self.engine, &self.settings.credentials, task, name).boxed()
     }
 
     fn image_check<'a>(&'a self, handle: &'a str) -> RuntimeFuture<'a, Option<HealthCheck>> {

@@ -36,18 +36,19 @@ fn with_tag(image: &str) -> String {
     if has_tag_or_digest(image) { image.to_owned() } else { format!("{image}:latest") }
 }
 
-/// The digest of a name or digest in the registry of the task's image. None after any error: Podman
-/// lacks this call, and a pull explains the others.
+/// The digest of a name or digest in the registry of the task's image. Podman lacks this call.
 pub(super) async fn digest(
     engine: &Engine,
     own: &NodeCredentials,
     task: &TaskSpec,
     reference: &str,
-) -> Option<String> {
+) -> Result<String, RuntimeError> {
     let name = with_tag(reference);
     let credentials = credentials(own, task).await;
     let found = engine.inspect_registry_image(&name, credentials.unwrap_or_default()).await;
-    found.ok()?.descriptor.digest
+    let failed = |text: &str| RuntimeError::Failed(pull_problem(&name, text));
+    let found = found.map_err(|why| failed(&error(why).to_string()))?;
+    found.descriptor.digest.ok_or_else(|| failed("its registry has sent no digest"))
 }
 
 /// Pulls a name or digest with the task's credentials.

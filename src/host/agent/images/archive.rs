@@ -13,6 +13,8 @@ use crate::agent::runtime::RuntimeError;
 use crate::model::pushed_image::BlobDigest;
 
 const BLOCK_BYTES: u64 = 512;
+/// By how much gzip usually shrinks a layer.
+const USUAL_RATIO: u64 = 3;
 /// With OCI's media types, Podman drops the image's `HEALTHCHECK`.
 const MANIFEST_TYPE: &str = "application/vnd.docker.distribution.manifest.v2+json";
 const CONFIG_TYPE: &str = "application/vnd.docker.container.image.v1+json";
@@ -87,8 +89,7 @@ impl ImageArchive<'_> {
                 }
                 let _ = sink.send(data).await;
             }
-            // A gzip file ends with the size of its last member's content, modulo 4 GiB.
-            unpacked_bytes += layer.size.max(u64::from(u32::from_le_bytes(trailer)));
+            unpacked_bytes += unpacked_size(layer.size, u32::from_le_bytes(trailer));
             let _ = sink.send(padding(layer.size).into()).await;
             layers.push(layer);
         }
@@ -131,6 +132,17 @@ impl ImageArchive<'_> {
         bytes.extend([0; 2 * BLOCK_BYTES as usize]);
         bytes
     }
+}
+
+/// Estimates the content of a gzip file, which ends with the size of its last member's content,
+/// modulo 4 GiB. A size below that of the file has wrapped around, or is that of one of several
+/// members; it is then raised by a multiple of 4 GiB, but only to a usual compression ratio.
+pub(super) fn unpacked_size(compressed: u64, trailer: u32) -> u64 {
+    let last = u64::from(trailer);
+    // Gzip adds less than one percent to what it can't compress.
+    let shortfall = (compressed - compressed / 100).saturating_sub(last);
+    let raised = last + shortfall.next_multiple_of(1 << 32);
+    raised.min(USUAL_RATIO * compressed).max(last).max(compressed)
 }
 
 fn descriptor(media_type: &str, digest: &BlobDigest, size: u64) -> Value {

@@ -182,10 +182,13 @@ impl<'r> ImageResolver<'r> {
         self.local(reference).await?.ok_or_else(|| failed("was removed right after its pull"))
     }
 
-    /// What the registry has under the name; without a download, if the engine can do that.
-    async fn remote(&self) -> Result<ImageRef, RuntimeError> {
-        let Some(digest) = self.runtime.registry_digest(self.task).await? else {
-            return Ok(self.pull(self.name).await?.reference);
+    /// What the registry has under the name. If the engine can't ask for that, the image is pulled,
+    /// except in a dry run.
+    async fn remote(&self, is_dry_run: bool) -> Result<ImageRef, RuntimeError> {
+        let digest = match self.runtime.registry_digest(self.task).await {
+            Ok(digest) => digest,
+            Err(error) if is_dry_run => return Err(error),
+            Err(_) => return Ok(self.pull(self.name).await?.reference),
         };
         let local = self.local(&with_digest(self.name, &digest)).await?;
         let id = local.map(|image| image.reference.id).unwrap_or_default();
@@ -209,19 +212,20 @@ pub(crate) async fn lookup(
     };
     let Some(local) = local else {
         return if options.pull || policy == PullPolicy::Always {
-            resolver.remote().await.map(ImageLookup::Remote)
+            resolver.remote(query.is_dry_run).await.map(ImageLookup::Remote)
         } else {
             Ok(ImageLookup::Unknown)
         };
     };
     Ok(match registry_use(name, policy, &local.reference, options) {
         RegistryUse::None => ImageLookup::Local(local),
-        RegistryUse::Required => ImageLookup::Remote(resolver.remote().await?),
-        RegistryUse::Optional if options.pull => {
-            resolver.remote().await.map_or(ImageLookup::Local(local), ImageLookup::Remote)
-        }
+        RegistryUse::Required => ImageLookup::Remote(resolver.remote(query.is_dry_run).await?),
+        RegistryUse::Optional if options.pull => resolver
+            .remote(query.is_dry_run)
+            .await
+            .map_or(ImageLookup::Local(local), ImageLookup::Remote),
         RegistryUse::Optional => {
-            if resolver.remote().await?.is_same(&local.reference) {
+            if resolver.remote(query.is_dry_run).await?.is_same(&local.reference) {
                 ImageLookup::Local(local)
             } else {
                 ImageLookup::Unknown
@@ -233,6 +237,24 @@ pub(crate) async fn lookup(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::agent::process::ProcessRuntime;
+    use crate::model::job::TaskRuntime;
+
+    #[tokio::test]
+    async fn a_dry_run_pulls_nothing_if_the_runtime_gets_no_digest() {
+        let dir = tempfile::tempdir().unwrap();
+        // It has no images, and its pulls succeed.
+        let runtime = ProcessRuntime::new(dir.path().join("tasks"), None).unwrap();
+        let docker =
+            TaskRuntime::Docker { image: "app".into(), pull: PullPolicy::Always, registry: None };
+        let task = TaskSpec::new("web".parse().unwrap(), docker);
+        for (is_dry_run, expected) in [(true, "can't ask a registry"), (false, "after its pull")] {
+            let options = Some(ResolveOptions::default());
+            let query = ImageQuery { task: task.clone(), options, is_dry_run };
+            let error = lookup(&runtime, &query).await.unwrap_err();
+            assert!(error.to_string().contains(expected), "{error}");
+        }
+    }
 
     #[test]
     fn the_registry_is_only_asked_where_it_can_know_better() {

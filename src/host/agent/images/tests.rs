@@ -13,6 +13,7 @@ use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::{ReceiverStream, TcpListenerStream};
 use tonic::{Code, Request, Response, Status, Streaming};
 
+use super::archive::unpacked_size;
 use super::{ArchiveLayer, BlobClient, ImageArchive};
 use crate::env::Env;
 use crate::model::name::ProjectName;
@@ -218,6 +219,19 @@ async fn an_image_that_does_not_fit_is_not_sent_or_not_unpacked() {
     assert!(bytes.len() > 512 && !String::from_utf8_lossy(&bytes).contains("manifest.json"));
     assert!(send(1, 90_000).await.0.is_ok());
     assert!(send(0, 110_000).await.0.is_ok());
+}
+
+#[test]
+fn a_size_that_is_too_low_for_its_gzip_file_is_raised() {
+    for (compressed, trailer, expected) in [
+        (100, 900, 900),
+        // Not compressible, larger than 4 GiB, and with several members.
+        (1000, 999, 1000),
+        (2048, 1024, 5120),
+        (100, 1, 300),
+    ] {
+        assert_eq!(unpacked_size(compressed << 20, trailer << 20), expected << 20);
+    }
 }
 
 #[tokio::test]

@@ -91,7 +91,7 @@ async fn push_image(
     flag: &ProjectFlag,
     context: &Context,
 ) -> Result<(), Failure> {
-    check_name(name).map_err(Failure::usage)?;
+    check_name(name).map_err(|why| Failure::usage(why.to_string()))?;
     let name = &normalized(name);
     let project = &ProjectWrite { project: flag.name() };
     // A refusal should not wait for the image to be saved.

@@ -135,7 +135,9 @@ pub(crate) async fn remove_backup_snapshot(
     }
     let census = plan.losses.census.next(&all, now);
     // The census of a paused backup is from a snapshot of the state.
-    if let Some(warning) = census.warning(&plan.id).filter(|_| !plan.is_paused) {
+    if !plan.is_paused
+        && let Some(warning) = census.warning(&plan.id)
+    {
         // Only what is recorded can be accepted, and on a full target no run gets that far.
         if let Some(last) = plan.runs.first().filter(|run| run.ended_at.is_some()) {
             let command = BackupAction::Counted { run: last.id, census }.on(&plan.id);

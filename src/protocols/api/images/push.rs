@@ -159,7 +159,8 @@ fn parse_configs(texts: &[String]) -> Result<BTreeMap<String, ParsedConfig>, Pro
     }
     let mut configs = BTreeMap::new();
     for text in texts {
-        let manifest = ImageManifest::parse(text.as_bytes()).map_err(Problem::invalid)?;
+        let manifest = ImageManifest::parse(text.as_bytes())
+            .map_err(|why| Problem::invalid(why.to_string()))?;
         let platform = manifest.platform.clone();
         if configs.contains_key(&platform) {
             return Err(Problem::invalid(format!("configs: two are for {platform}; remove one")));
@@ -190,7 +191,7 @@ pub(crate) async fn push_image(
 ) -> Result<Json<PushedImageView>, ProblemResponse> {
     let project = project(query.project.as_deref())?;
     let ImagePush { name, configs } = ask;
-    check_name(&name).map_err(Problem::invalid)?;
+    check_name(&name).map_err(|why| Problem::invalid(why.to_string()))?;
     let name = normalized(&name);
     let configs = context.work.parse(bytes, move || parse_configs(&configs)).await??;
     let (files, state) = prepare(&context, &caller, &project).await?;
@@ -249,7 +250,7 @@ pub(crate) async fn remove_image(
     IdempotencyKey(key): IdempotencyKey,
 ) -> Result<StatusCode, ProblemResponse> {
     let project = project(query.project.as_deref())?;
-    check_name(&query.name).map_err(Problem::invalid)?;
+    check_name(&query.name).map_err(|why| Problem::invalid(why.to_string()))?;
     let name = normalized(&query.name);
     let state = context.newest().await?.state;
     users(&context, &caller, state, &project, &name).await?;

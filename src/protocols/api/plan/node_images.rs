@@ -9,6 +9,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::control::{Caller, Context};
+use crate::images::can_ask_registry;
 use crate::limits::{IMAGE_QUERY_NODES_MAX, IMAGE_QUERY_TIMEOUT_MS};
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::capability::Capability;
@@ -135,6 +136,8 @@ impl NodeQueries<'_> {
             && task.may_ask_registry
             && !is_public(task.name(), task.was_pulled, &images)
             && can_ask_registry(&task.nodes[index].0)
+            // Older agents pull the image if they get no digest.
+            && task.nodes[index].0.can(Capability::LoadsImages)
         {
             let remote = self.ask_registry(&task.nodes[index].0, &task.task).await;
             for image in &mut images {
@@ -191,6 +194,7 @@ impl NodeQueries<'_> {
         let query = ImageQuery {
             task: TaskSpec::new(task.name.clone(), task.runtime.clone()),
             options: Some(ResolveOptions { pull: true, ..ResolveOptions::default() }),
+            is_dry_run: true,
         };
         let answer = look_up_image(self.context, &node.name, None, &query);
         let answer = timeout(REGISTRY_TIMEOUT, answer).await;
@@ -222,13 +226,6 @@ fn of_registry(node: &NodeName, answer: Result<ImageLookup, AgentCallError>) -> 
 
 fn without_content(reference: ImageRef) -> NodeImage {
     NodeImage::Found(Image { reference, ..Image::default() })
-}
-
-/// Podman, whose versions are below all of Docker's, can only ask a registry by pulling the image.
-fn can_ask_registry(node: &Node) -> bool {
-    let version = node.attributes.get("docker.version");
-    let major = version.and_then(|version| version.split('.').next()?.parse::<u32>().ok());
-    major.is_some_and(|major| major >= 17)
 }
 
 impl TaskNodes {

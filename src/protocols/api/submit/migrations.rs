@@ -58,10 +58,11 @@ pub(crate) fn old_image_warnings(
     spec: &JobSpec,
     file: &[JobSpec],
 ) -> Vec<String> {
-    let id = spec.id();
-    let Some(known) = state.job(&id).filter(|_| !spec.depends_on.is_empty()) else {
+    if spec.depends_on.is_empty() {
         return Vec::new();
-    };
+    }
+    let id = spec.id();
+    let Some(known) = state.job(&id) else { return Vec::new() };
     let dropped = &images(known.spec()) - &images(spec);
     let warning = |needed: &Dependency| {
         let migration = state.job(&needed.job)?;

@@ -43,7 +43,11 @@ async fn local(
     pull: PullPolicy,
 ) -> Result<Option<Image>, AgentCallError> {
     let runtime = TaskRuntime::Docker { image: reference.to_owned(), pull, registry: None };
-    let query = ImageQuery { task: TaskSpec::new(task.name.clone(), runtime), options: None };
+    let query = ImageQuery {
+        task: TaskSpec::new(task.name.clone(), runtime),
+        options: None,
+        is_dry_run: false,
+    };
     Ok(match look_up_image(agents, node, None, &query).await? {
         ImageLookup::Local(image) => Some(image.bounded()),
         ImageLookup::Unknown | ImageLookup::Remote(_) => None,

@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::StreamExt as _;
 use futures::future::{join, join_all};
+use futures::stream::FuturesUnordered;
 use tokio::time::{Instant, timeout, timeout_at};
 use tonic::Status;
 
@@ -222,6 +224,48 @@ impl ArtifactStore {
             }
         }
         lacking == 0
+    }
+
+    /// Those of a project's images, by config digest, that have a blob on no server.
+    pub async fn lost_images(
+        &self,
+        project: &ProjectName,
+        configs: BTreeSet<BlobDigest>,
+    ) -> BTreeSet<BlobDigest> {
+        let state = self.state();
+        let mut lost = BTreeSet::new();
+        let Some(images) = state.pushed_images().project(project) else { return lost };
+        let peers = PeerClient::all(&self.consensus);
+        for config in configs {
+            let Some(image) = images.images.get(&config) else { continue };
+            let id =
+                |digest: &BlobDigest| BlobId { project: project.clone(), digest: *digest }.file();
+            let ids: Vec<_> = image.manifest.layers.iter().chain([&config]).map(id).collect();
+            if self.is_any_lost(&ids, &peers).await {
+                lost.insert(config);
+            }
+        }
+        lost
+    }
+
+    /// Whether all servers answer that they lack one of the files. Waits for the others only until
+    /// each file is found, so not at all if this server has them.
+    async fn is_any_lost(&self, ids: &[FileId], peers: &[PeerClient]) -> bool {
+        let mut pending = FuturesUnordered::new();
+        for peer in peers {
+            pending.push(peer.locate(ids, CopyCheck::Size));
+        }
+        let mut absent = BTreeSet::from_iter(0..ids.len());
+        let mut answer = own_copies(&self.store, ids, CopyCheck::Size).await;
+        loop {
+            let Ok(copies) = answer else { return false };
+            absent.retain(|i| copies[*i].version.is_none());
+            if absent.is_empty() {
+                return false;
+            }
+            let Some(next) = pending.next().await else { return true };
+            answer = next;
+        }
     }
 
     /// The copies of each image of a project, by its config digest. Asks the servers.

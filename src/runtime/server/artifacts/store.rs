@@ -94,7 +94,8 @@ impl BlobId {
         let project = message.project.parse::<ProjectName>();
         let project =
             project.map_err(|error| Status::invalid_argument(format!("project: {error}")))?;
-        let digest = message.digest.parse::<BlobDigest>().map_err(Status::invalid_argument)?;
+        let digest = message.digest.parse::<BlobDigest>();
+        let digest = digest.map_err(|error| Status::invalid_argument(error.to_string()))?;
         Ok(Self { project, digest })
     }
 

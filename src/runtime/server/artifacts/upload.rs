@@ -191,17 +191,20 @@ async fn receive(
 }
 
 /// At least `FILE_CHUNK_BYTES` of a body, or its rest; empty at its end.
-async fn next_chunk(body: &mut Body) -> Result<Vec<u8>, String> {
+async fn next_chunk(body: &mut Body) -> io::Result<Vec<u8>> {
     let mut chunk = Vec::new();
     while chunk.len() < FILE_CHUNK_BYTES {
         match timeout(SENDER_TIMEOUT, body.next()).await {
-            Ok(Some(piece)) => chunk.extend_from_slice(&piece.map_err(|error| error.to_string())?),
+            Ok(Some(piece)) => chunk.extend_from_slice(&piece?),
             Ok(None) => {
                 // A stream must not be polled after its end.
                 *body = futures::stream::empty().boxed();
                 break;
             }
-            Err(_) => return Err(format!("no progress for {}s", SENDER_TIMEOUT.as_secs())),
+            Err(_) => {
+                let why = format!("no progress for {}s", SENDER_TIMEOUT.as_secs());
+                return Err(io::Error::new(io::ErrorKind::TimedOut, why));
+            }
         }
     }
     Ok(chunk)

@@ -193,8 +193,11 @@ impl CacheLookups {
         let first = nodes.first().ok_or(ImageResolutionError::NoNode)?;
         let (name, pull) = task.image().unwrap_or_default();
         let runtime = TaskRuntime::Docker { image: name.to_owned(), pull, registry: None };
-        let mut query =
-            ImageQuery { task: TaskSpec::new(task.name.clone(), runtime), options: None };
+        let mut query = ImageQuery {
+            task: TaskSpec::new(task.name.clone(), runtime),
+            options: None,
+            is_dry_run: false,
+        };
         let mut found: Vec<ImageRef> = Vec::new();
         if pull != PullPolicy::Always {
             for batch in nodes.chunks(IMAGE_QUERY_NODES_MAX) {

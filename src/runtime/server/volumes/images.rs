@@ -9,9 +9,11 @@ use crate::limits::IMAGE_QUERY_TIMEOUT_MS;
 use crate::model::image::{Image, ImageChoice};
 use crate::model::image_content::{ImageDifference, push_command};
 use crate::model::job::TaskSpec;
-use crate::model::name::NodeName;
+use crate::model::name::{JobId, NodeName};
+use crate::model::node::Node;
 use crate::model::volume_move::{MoveMembers, MoveOrder};
 use crate::state::State;
+use crate::state::format::Rule;
 use crate::{AgentCallError, OperationError, SessionOpener, expected_image};
 
 /// Compares the images of the services on both nodes. Until `is_fetched`, the new node may lack
@@ -57,17 +59,29 @@ pub(super) async fn check_images(
                 }
             };
             return Err(OperationError::Failed(if id.project == order.project {
-                let push = push_command(&id.project, name);
-                format!(
-                    "{id} can't move to {to}: {problem}; give both nodes the same image with {push} \
-                     and orch restart {id}, or stop the job for the move"
-                )
+                format!("{id} can't move to {to}: {problem}; {}", remedy(state, old_node, id, name))
             } else {
                 format!("a job of project {} would not keep its image on {to}", id.project)
             }));
         }
     }
     Ok(())
+}
+
+/// A restart can't place a replica on a node that is draining.
+fn remedy(state: &State, node: &Node, id: &JobId, image: &str) -> String {
+    let stop = "stop the job for the move";
+    if !state.has(Rule::PushedImages) {
+        return stop.to_owned();
+    }
+    let from = &node.spec.name;
+    let push = push_command(&id.project, image);
+    let remedy = format!("on {from}, run {push}, then orch restart {id}; or {stop}");
+    if node.drain.is_some() {
+        format!("end the drain with orch node eligible {from}; {remedy}")
+    } else {
+        remedy
+    }
 }
 
 async fn ask(

@@ -62,7 +62,8 @@ pub fn pushed_images_refusal(state: &State, project: &ProjectName) -> Option<Str
     state.rules().applying_to(project).find_map(|policy| policy.refusal_of_pushed())
 }
 
-/// Refuses jobs that name a pushed image which a policy forbids, or which no node can get.
+/// Refuses jobs that name a pushed image which a policy forbids, or, unless they are workflows,
+/// which no node can get.
 pub async fn check_pushed_images(
     context: &Context,
     state: &State,
@@ -81,16 +82,35 @@ pub async fn check_pushed_images(
                 job.project
             )));
         }
-        for name in images(job) {
-            if let Some(known) = pushed.name(name) {
-                needed.entry(&job.project).or_default().push((name, &known.image));
-            }
+        if job.workflow.is_none() {
+            needed.entry(&job.project).or_default().extend(named_images(state, job));
         }
     }
     for (project, needed) in needed {
         check_stored(context, state, project, needed).await?;
     }
     Ok(())
+}
+
+/// The pushed names of a job, with their images.
+fn named_images<'a>(state: &'a State, job: &'a JobSpec) -> Vec<(&'a str, &'a PushedImage)> {
+    let names = images(job).into_iter();
+    names
+        .filter_map(|name| Some((name, state.pushed_images().named(&job.project, name)?)))
+        .collect()
+}
+
+/// The pushed images of a workflow that no node can get. One of its steps may push them.
+pub async fn workflow_image_warnings(
+    context: &Context,
+    state: &State,
+    job: &JobSpec,
+) -> Vec<String> {
+    if job.workflow.is_none() {
+        return Vec::new();
+    }
+    let problems = unavailable(context, state, &job.project, named_images(state, job)).await;
+    problems.iter().map(|problem| format!("job {}: {problem}", job.id())).collect()
 }
 
 /// Refuses the return to a version whose pushed images no node can get.
@@ -110,25 +130,36 @@ pub async fn check_pinned_images(
     })
 }
 
-/// A server that does not answer may have an image, so that only the answers of all refuse one.
 async fn check_stored(
     context: &Context,
     state: &State,
     project: &ProjectName,
     needed: Vec<(&str, &PushedImage)>,
 ) -> Result<(), Problem> {
-    let Some(files) = &context.files else { return Ok(()) };
+    let first = unavailable(context, state, project, needed).await.into_iter().next();
+    first.map_or(Ok(()), |detail| Err(Problem::conflict(detail)))
+}
+
+/// For each image that no node can get, the reason and the remedy.
+async fn unavailable(
+    context: &Context,
+    state: &State,
+    project: &ProjectName,
+    needed: Vec<(&str, &PushedImage)>,
+) -> Vec<String> {
+    let Some(files) = &context.files else { return Vec::new() };
     if needed.is_empty() {
-        return Ok(());
+        return Vec::new();
     }
-    let copies = files.image_copies(project).await;
+    let configs = needed.iter().flat_map(|(_, image)| image.0.values().copied()).collect();
+    let lost = files.lost_images(project, configs).await;
+    let mut problems = Vec::new();
     for (name, image) in needed {
-        let mut known = image.0.values().filter_map(|config| copies.get(config));
         let what = if image.0.is_empty() {
             "has expired"
         } else if !state.pushed_images().has(project, image) {
             "was removed"
-        } else if known.any(|one| one.found == 0 && one.unreachable == 0) {
+        } else if image.0.values().any(|config| lost.contains(config)) {
             "is on no server"
         } else {
             continue;
@@ -143,9 +174,9 @@ async fn check_stored(
                  {project}"
             ));
         }
-        return Err(Problem::conflict(detail));
+        problems.push(detail);
     }
-    Ok(())
+    problems
 }
 
 #[cfg(test)]

@@ -290,6 +290,9 @@ fn a_push_repairs_a_loss(site: &Site, one: &Image, two: &Image) {
     shell.run("orch status web").says(&["web:1", "is on no server"]);
     wait_for_files(shell, "web", "/code", "two");
     assert_fails(shell.run("orch rollback web --to 1"), "push it again");
+    // One of its steps may push the image.
+    shell.write("flow.yaml", "{ job: flow, steps: { one: { image: 'web:1', command: ls } } }");
+    shell.run("orch plan flow.yaml").ok().says(&["flow: image web:1 is on no server"]);
     let restored = shell.run("orch snapshot restore cluster.snap --yes").ok();
     assert!(!restored.to_string().contains("lab/late"), "{restored}");
     restored.says(&["default/web:1"]);

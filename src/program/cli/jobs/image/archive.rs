@@ -127,7 +127,8 @@ pub fn read(file: File, name: &str) -> io::Result<SavedImage> {
             // An engine saves the index of all platforms, and the files of those that it has.
             let Some(layers) = layers else { continue };
             let Some(config) = archive.text(&manifest.config)? else { continue };
-            let image = ImageManifest::parse(config.as_bytes()).map_err(invalid)?;
+            let image =
+                ImageManifest::parse(config.as_bytes()).map_err(|why| invalid(why.to_string()))?;
             if image.layers.len() != layers.len() {
                 return Err(damaged(&manifest.config, "its layers are not those of the manifest"));
             }

@@ -1,5 +1,7 @@
 //! Rules on the copies of pushed images. A lost image that only older versions need is a warning.
 
+use std::collections::BTreeMap;
+
 use super::condition::{Condition, RuleInput};
 use crate::artifacts::ImageCopies;
 use crate::model::name::ProjectName;
@@ -9,8 +11,9 @@ use crate::model::pushed_image::BlobDigest;
 type LocatedImage = (ProjectName, BlobDigest, ImageCopies);
 
 pub(super) fn lost(input: &RuleInput, all: &[LocatedImage]) -> Vec<Condition> {
+    let needed = needed_without_copy(input, all);
     let condition = |(project, config, copies): &LocatedImage| {
-        if copies.found > 0 || !is_current(input, project, config) {
+        if needed.get(&(project.clone(), *config)) != Some(&true) {
             return None;
         }
         let action = "Push it again; until then its tasks start only on nodes that have it";
@@ -22,15 +25,15 @@ pub(super) fn lost(input: &RuleInput, all: &[LocatedImage]) -> Vec<Condition> {
 }
 
 pub(super) fn too_few_copies(input: &RuleInput, all: &[LocatedImage]) -> Vec<Condition> {
+    let needed = needed_without_copy(input, all);
     let condition = |(project, config, copies): &LocatedImage| {
         if copies.found >= copies.wanted {
             return None;
         }
         let repair = "Check the servers and their disks, or push it again";
         let (problem, action) = match (copies.found, copies.unreachable) {
-            (0, 0) if is_current(input, project, config) => return None,
-            // It expires by itself.
-            (0, 0) if input.state.image_users(project, config).is_empty() => return None,
+            // It raises `ImageLost`, or expires by itself.
+            (0, 0) if needed.get(&(project.clone(), *config)) != Some(&false) => return None,
             (0, 0) => ("is on no server", "Push it again before a rollback to its versions"),
             (0, _) => ("is on no server that answers", repair),
             (_, 0) => ("is on only one server", repair),
@@ -41,11 +44,26 @@ pub(super) fn too_few_copies(input: &RuleInput, all: &[LocatedImage]) -> Vec<Con
     all.iter().filter_map(condition).collect()
 }
 
-/// Whether a name stands for an image, or the current version of a job needs it.
-fn is_current(input: &RuleInput, project: &ProjectName, config: &BlobDigest) -> bool {
-    let Some(images) = input.state.pushed_images().project(project) else { return false };
-    images.names.values().any(|name| name.image.0.values().any(|digest| digest == config))
-        || input.state.image_users(project, config).iter().any(|(_, is_current)| *is_current)
+/// The images that were found on no server and that a name or a job needs, with whether a name
+/// stands for it or the current version of a job needs it.
+fn needed_without_copy(
+    input: &RuleInput,
+    all: &[LocatedImage],
+) -> BTreeMap<(ProjectName, BlobDigest), bool> {
+    let mut users = BTreeMap::new();
+    let mut needed = BTreeMap::new();
+    for (project, config, _) in all.iter().filter(|(.., copies)| copies.found == 0) {
+        let Some(images) = input.state.pushed_images().project(project) else { continue };
+        let of_project =
+            users.entry(project).or_insert_with(|| input.state.users_by_image(project));
+        let key = (project.clone(), *config);
+        if images.names.values().any(|name| name.image.contains(config)) {
+            needed.insert(key, true);
+        } else if let Some(jobs) = of_project.get(config) {
+            needed.insert(key, jobs.values().any(|is_current| *is_current));
+        }
+    }
+    needed
 }
 
 /// None if the image no longer exists.
