@@ -49,7 +49,7 @@ environment:                   # or a list of KEY=VALUE; variables such as ${A} 
   MODE: production
   # DB: { var: db/host }       # from a variable; or { template: "${{ var.db.host }}:5432" }
                                # on_change: restart or none [restart]
-  # PW: { secret: db-password } # from a secret
+  # PW: { secret: db-password } # from a secret; or { template: "pw=${{ secret.db-password }}" }
 # secrets:                     # files in /run/secrets, or for a process in $ORCH_SECRETS
 #   - db-password
 #   - { source: tls.key, target: /etc/tls.key, mode: "0400", uid: 1000, gid: 1000, on_change: SIGHUP }

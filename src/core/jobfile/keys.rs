@@ -495,7 +495,7 @@ pub(super) const SECRET_FILE: &[Key] = &[
 pub(super) const VALUE_FROM: &[Key] = &[
     key("secret", "the secret that has the value"),
     key("var", "the variable that has the value"),
-    key("template", "the value, with ${{ var.NAME }} for variables"),
+    key("template", "the value, with ${{ var.NAME }} and ${{ secret.NAME }}"),
     key("on_change", "when its secret or variables change: restart or none [default: restart]"),
 ];
 

@@ -56,11 +56,24 @@ pub(super) struct DotEnvLoader {
 }
 
 impl DotEnvLoader {
-    /// Loads the `.env` beside the first file, and returns its problem, if any. `given` takes
-    /// precedence over it.
+    /// Like [`Self::read`], and warns of the variables without a value.
     pub(super) fn load(
         loader: Box<dyn FileLoader>,
         given: &BTreeMap<String, String>,
+        budget: &ExpansionBudget,
+    ) -> (Self, Option<(String, DiagnosticKind)>) {
+        let mut unset = Vec::new();
+        let (loaded, problem) = Self::read(loader, given, &mut unset, budget);
+        warn_of_unset_in(&loaded, ".env", &unset);
+        (loaded, problem)
+    }
+
+    /// Loads the `.env` beside the first file, and returns its problem, if any. `given` takes
+    /// precedence over it. `unset` gets the names of variables without a value.
+    pub(super) fn read(
+        loader: Box<dyn FileLoader>,
+        given: &BTreeMap<String, String>,
+        unset: &mut Vec<String>,
         budget: &ExpansionBudget,
     ) -> (Self, Option<(String, DiagnosticKind)>) {
         let mut variables = BTreeMap::new();
@@ -70,7 +83,7 @@ impl DotEnvLoader {
             Ok(Some(text)) => {
                 let look_up =
                     |name: &str| loader.variable(name).or_else(|| given.get(name).cloned());
-                match parse(&text, Dialect::Compose, &look_up, &mut Vec::new(), budget) {
+                match parse(&text, Dialect::Compose, &look_up, unset, budget) {
                     Ok(found) => variables.extend(found),
                     Err(mistake) => {
                         let message = format!("line {}: {}", mistake.line, mistake.message);
@@ -116,6 +129,13 @@ impl FileLoader for DotEnvLoader {
 
     fn committed_files(&self, path: &str) -> Result<Vec<(String, bool)>, String> {
         self.loader.committed_files(path)
+    }
+}
+
+/// Warns of each variable without a value that the file of variables at `path` refers to.
+pub(super) fn warn_of_unset_in(loader: &dyn FileLoader, path: &str, unset: &[String]) {
+    for name in BTreeSet::from_iter(unset) {
+        loader.warn(format!("{path}: variable {name} is not set; an empty text is used"));
     }
 }
 
@@ -210,9 +230,7 @@ fn add(
             parse_after(variables, &text, Dialect::Compose, &outer, &mut unset, &report.budget)
         }
     };
-    for name in BTreeSet::from_iter(unset) {
-        loader.warn(format!("{path}: variable {name} is not set; an empty text is used"));
-    }
+    warn_of_unset_in(loader.as_ref(), path, &unset);
     let entries = match read {
         Ok(entries) => entries,
         Err(mistake) => {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::container::permissions;
 use crate::keys;
 use crate::limits::{MAP_VALUE_BYTES_MAX, TASK_SECRETS_MAX};
-use crate::model::configuration::OnChange;
+use crate::model::configuration::{OnChange, Template};
 use crate::model::fetch::Fetch;
 use crate::model::job::ConfigFile;
 use crate::model::secret::{
@@ -14,7 +14,7 @@ use crate::model::secret::{
 };
 use crate::reader::{Diagnostics, Fields, Item};
 use crate::task::{MapKind, entry};
-use crate::templates::on_change;
+use crate::templates::{inserts, on_change};
 use crate::tree::{Node, Value};
 use crate::validate::path_problem;
 
@@ -30,10 +30,11 @@ pub(super) fn has_credentials(registry: &Node) -> bool {
     is_secret(registry) || registry.get("password").is_some_and(is_secret)
 }
 
-/// Reads all of them; `process`: the task has no image.
+/// Reads all of them; `templates`: those of the environment; `process`: the task has no image.
 pub(super) fn read(
     fields: &Fields<'_>,
     fetch: &[Fetch],
+    templates: &BTreeMap<String, Template>,
     process: bool,
     report: &mut Diagnostics,
 ) -> TaskSecrets {
@@ -47,6 +48,7 @@ pub(super) fn read(
         registry: credentials.and_then(|item| registry(&item, report)),
         fetch: fetch.iter().filter_map(|one| one.secret.clone()).collect(),
         identity: fields.get("identity").and_then(|item| item.boolean(report)).unwrap_or(false),
+        inserts: inserts(templates),
     };
     let count = secrets.names().count();
     if count > TASK_SECRETS_MAX {

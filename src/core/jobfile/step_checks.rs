@@ -223,6 +223,11 @@ pub(super) fn check_readable(
             }
             rest.first().map_or(Ok(()), |field| among("output", field, known))
         }
+        ["secret" | "secrets", ..] => Err(
+            "reads a secret, which only a template under environment can insert; use a variable \
+             with { template: \"${{ secret.NAME }}\" } or { secret: NAME }"
+                .to_owned(),
+        ),
         [other, ..] => Err(format!(
             "reads {other}, which does not exist; there are inputs, steps, matrix, trigger and run"
         )),

@@ -115,6 +115,8 @@ pub(super) fn read(
     );
     let fetch = fetch::read(fields, report);
     let options = container::read(fields, options::read(fields, pids, report), process, report);
+    let templated = fields.get("environment").map(|item| templates::environment(&item, report));
+    let templated = templated.unwrap_or_default();
     let mut options = TaskOptions {
         addresses,
         further_addresses,
@@ -128,7 +130,7 @@ pub(super) fn read(
         network: networks.mode,
         networks: networks.shared,
         network_of: networks.of_task,
-        secrets: secrets::read(fields, &fetch, process, report),
+        secrets: secrets::read(fields, &fetch, &templated, process, report),
         scratch: fetch::scratch(fields, process, report),
         fetch,
         ..options
@@ -139,11 +141,12 @@ pub(super) fn read(
         .unwrap_or_default();
     if let Some(item) = fields.get("environment") {
         environment.extend(text_map(&item, MapKind::Environment, report));
-        options.templates.environment = templates::environment(&item, report);
+        options.templates.environment = templated;
         environment.retain(|name, _| {
             !options.templates.environment.contains_key(name)
                 && !options.secrets.environment.contains_key(name)
         });
+        templates::warn_of_secrets(&item, &environment, &options.templates.environment, report);
     }
     let grace = fields.one_of(report, &["stop_grace_period", "stop_grace"]);
     let task = TaskSpec {

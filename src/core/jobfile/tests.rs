@@ -19,6 +19,7 @@ mod refusals;
 mod released;
 mod schedules;
 mod scheduling;
+mod secret_templates;
 mod workflows;
 mod writers;
 

@@ -69,6 +69,8 @@ pub enum Capability {
     CommandAddresses,
     /// The agent sends `host` and `headers` of a check.
     CheckHeaders,
+    /// The agent inserts secrets into the templates of environment variables.
+    InsertsSecrets,
     /// The agent can restore what is readable of a damaged snapshot.
     RestoresDamaged,
     /// The agent gets pushed images from the servers, and loads them into its engine.
@@ -108,6 +110,7 @@ impl Capability {
             | Self::ReplicaAddresses
             | Self::CommandAddresses
             | Self::CheckHeaders
+            | Self::InsertsSecrets
             | Self::RestoresDamaged
             | Self::LoadsImages => false,
         }

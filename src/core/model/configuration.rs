@@ -6,10 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::container::MountOptions;
-use super::expression::text::{expressions, fill_text};
-use super::expression::{LongNumbers, MeteredScope, Scope, Value};
+use super::expression::text::{TextPart, fill_text, pieces};
+use super::expression::{ExpressionError, LongNumbers, MeteredScope, Scope, Value};
 use super::fetch::MESOS_SANDBOX;
 use super::job::TaskSpec;
+use super::secret_template::{self, PLACEHOLDER, other_expressions};
 use super::variable::{Variable, VariablePath};
 use super::work::{self, WorkMeter};
 use crate::limits::{JOB_CONFIG_BYTES_MAX, MAP_VALUE_BYTES_MAX};
@@ -300,6 +301,7 @@ impl Template {
         meter: &WorkMeter,
     ) -> Result<String, String> {
         let max = max.min(*bytes_left);
+        let mut secrets = 0;
         let text = match &self.source {
             TemplateSource::Var(path) => {
                 tree.get(path).map(ToString::to_string).ok_or_else(|| {
@@ -307,14 +309,21 @@ impl Template {
                 })?
             }
             TemplateSource::Template(text) => {
-                fill_text(text, &MeteredScope(tree, meter)).map_err(|error| error.to_string())?
+                let scope = MeteredScope(tree, meter);
+                secrets = secret_template::references(text).len();
+                let filled = if secrets == 0 {
+                    fill_text(text, &scope)
+                } else {
+                    fill_with_placeholders(text, &scope, max)
+                };
+                filled.map_err(|error| error.to_string())?
             }
         };
         meter.add_each(text.len(), 2);
         if text.len() > max {
             return Err(format!("the result has {} bytes; the maximum is {max}", text.len()));
         }
-        if text.contains('\0') {
+        if text.matches(PLACEHOLDER).count() > secrets {
             return Err("the result has a NUL byte".to_owned());
         }
         *bytes_left -= text.len();
@@ -325,7 +334,7 @@ impl Template {
     fn add_paths(&self, paths: &mut PathSet) {
         let expressions = match &self.source {
             TemplateSource::Var(path) => return paths.insert(path.clone()),
-            TemplateSource::Template(text) => expressions(text),
+            TemplateSource::Template(text) => other_expressions(text),
         };
         paths.all |= expressions.is_err();
         for reference in expressions.iter().flatten().flat_map(|one| one.references()) {
@@ -336,6 +345,26 @@ impl Template {
             }
         }
     }
+}
+
+/// Fills in the variables of a template that has secrets. Stops once the result exceeds `max`.
+fn fill_with_placeholders(
+    text: &str,
+    scope: &dyn Scope,
+    max: usize,
+) -> Result<String, ExpressionError> {
+    let mut filled = String::new();
+    for part in pieces(text)? {
+        match part {
+            _ if filled.len() > max => break,
+            _ if secret_template::reference(&part).is_some() => filled.push(PLACEHOLDER),
+            TextPart::Text(text) => filled.push_str(text),
+            TextPart::Expression(inside) => {
+                filled.push_str(&fill_text(&format!("${{{{ {inside} }}}}"), scope)?);
+            }
+        }
+    }
+    Ok(filled)
 }
 
 impl Templates {

@@ -83,6 +83,7 @@ impl JobSpec {
         self.all_tasks().any(TaskSpec::has_exclusive_mount)
             || self.image_update.as_ref().is_some_and(|update| !update.pushed.is_empty())
             || self.expose.values().any(|exposed| exposed.rules.needs_format_5())
+            || self.all_tasks().any(|task| !task.options.secrets.inserts.is_empty())
             || self.all_tasks().flat_map(TaskSpec::checks).any(HealthCheck::needs_format_5)
     }
 

@@ -74,6 +74,7 @@ pub mod route_rules;
 pub mod run;
 pub mod schedule;
 pub mod secret;
+pub mod secret_template;
 pub mod server;
 pub mod share;
 pub mod small_map;

@@ -122,6 +122,10 @@ impl NodeSpec {
             (lacks(Capability::ExtendedHealthChecks) && task.checks().any(is_newer), "healthcheck"),
             (lacks(Capability::ProcessVolumes) && task.is_process_with_volumes(), "volumes"),
             (lacks(Capability::MountsSandbox) && task.names_mesos_sandbox(), "sandbox"),
+            (
+                lacks(Capability::InsertsSecrets) && !task.options.secrets.inserts.is_empty(),
+                "secret in a template",
+            ),
             (lacks(Capability::SharesGpus) && task.resources.gpu_milli > 0, "share of a GPU"),
             (lacks(Capability::DefaultWorkingDir) && has_default_dir, "default_working_dir"),
             (

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::access::KeyId;
 use super::configuration::OnChange;
 use super::name::ProjectName;
+use super::secret_template::SecretInsert;
 use super::time::Timestamp;
 use crate::limits::SECRET_NAME_CHARS_MAX;
 
@@ -199,6 +200,9 @@ pub struct TaskSecrets {
     /// Whether the task gets a token with its job's identity.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub identity: bool,
+    /// The secrets inside the templates of the environment, by the name of their variable, in order.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub inserts: BTreeMap<String, Vec<SecretInsert>>,
 }
 
 impl TaskSecrets {
@@ -209,7 +213,17 @@ impl TaskSecrets {
 
     /// The secrets that the task itself reads.
     pub fn uses(&self) -> impl Iterator<Item = &SecretUse> {
-        self.files.values().map(|file| &file.secret).chain(self.environment.values())
+        let inserted = self.inserts.values().flatten().map(|insert| &insert.secret);
+        self.files
+            .values()
+            .map(|file| &file.secret)
+            .chain(self.environment.values())
+            .chain(inserted)
+    }
+
+    /// Whether the environment has a secret, as a value or inside one.
+    pub fn is_in_environment(&self) -> bool {
+        !self.environment.is_empty() || !self.inserts.is_empty()
     }
 
     /// The names of all secrets, with duplicates.

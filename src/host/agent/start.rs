@@ -43,7 +43,7 @@ impl TaskStart {
             Some(ImageChoice::Pinned(_) | ImageChoice::Pushed(_))
         );
         let pulls = matches!(spec.image(), Some((_, PullPolicy::Always))) && !is_chosen;
-        if reuse.is_some() && !pulls && spec.options.secrets.environment.is_empty() {
+        if reuse.is_some() && !pulls && !spec.options.secrets.is_in_environment() {
             match self.start(reuse).await {
                 Err(RuntimeError::ImageMissing(_)) => {}
                 other => return other,

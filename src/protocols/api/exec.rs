@@ -113,6 +113,9 @@ pub(super) async fn check_options(
     let mut changed = (*job).clone();
     let spec = changed.tasks.iter_mut().find(|spec| spec.name.as_str() == task);
     let spec = spec.ok_or_else(|| Problem::not_found("task", task))?;
+    if !spec.options.secrets.inserts.is_empty() {
+        require_capability(node, Capability::InsertsSecrets, "secrets in templates")?;
+    }
     let is_process = spec.runtime == TaskRuntime::Process;
     if let Some(path) = query.workdir.as_ref().filter(|path| !is_process && !path.starts_with('/'))
     {

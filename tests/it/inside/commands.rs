@@ -15,15 +15,16 @@ fn a_command_has_its_own_environment_user_and_directory_if_the_caller_may() {
     cluster.agent("n1", &[]);
     cluster.put_secret(&["pw"], "hush-1").ok();
     let shell = Shell::admin(&cluster);
-    let keys = format!("{SERVICE}environment: {{ A: {{ secret: pw }}, C: c }}");
+    let template = "D: { template: 'd-${{ secret.pw }}' }";
+    let keys = format!("{SERVICE}environment: {{ A: {{ secret: pw }}, C: c, {template} }}");
     shell.write("web.yaml", &format!("job: web\nimage: {}\nuser: '5'\n{keys}", require_image()));
     shell.write("host.yaml", &format!("job: host\n{keys}"));
     shell.write("own.yaml", &format!("job: own\nproject: bank\n{SERVICE}"));
     shell.run("orch project create bank --isolate; orch run web.yaml host.yaml").ok();
-    let show = "sh -c 'echo $A $B $C $(id -u):$(id -g) $PWD'";
+    let show = "sh -c 'echo $A $B $C $(id -u):$(id -g) $PWD ${#D}'";
     for target in ["web", "host", "-t host", "--new web"] {
         let line = format!("B=hush-2 orch exec -e A=x=y -e B -u 7:8 -w /tmp {target} -- {show}");
-        shell.run(&line).ok().says(&["x=y hush-2 c 7:8 /tmp"]);
+        shell.run(&line).ok().says(&["x=y hush-2 c 7:8 /tmp 8"]);
     }
     shell.run("orch audit -o json").ok().says(&["user=7:8", "/v1/jobs/web/exec"]);
     shell.run("orch exec -e UNSET web true").code(2);

@@ -137,6 +137,26 @@ fn a_task_restarts_with_its_secrets_while_no_server_answers() {
 }
 
 #[test]
+fn the_agent_inserts_a_secret_into_a_template() {
+    let cluster = Cluster::single("process");
+    cluster.orch(&["var", "put", "host", "db"]).ok();
+    let keys = "environment: { U: { template: \
+                'p://a:${{ urlencode(secret.db-pw) }}@${{ var.host }}?${{ secret.db-pw }}' } }";
+    // Neither the script nor its output may have the mark of a secret.
+    let script = "echo $U | sed s/h.sh-/pw/g";
+    let job = service("web", &format!("{script}; exec sleep 1000"), keys);
+    cluster.orch(&["run", &cluster.job_file(&job)]).code(4).says(&["secret db-pw not found"]);
+    cluster.put_secret(&["db-pw"], "hush-1/@\n").ok();
+    cluster.run(&job);
+    printed(&cluster, "web", "p://a:pw1%2F%40@db?pw1/@", 1);
+    cluster.put_secret(&["db-pw"], "hush-2").ok();
+    printed(&cluster, "web", "p://a:pw2@db?pw2", 1);
+    cluster.orch(&["secret", "rm", "db-pw"]).code(4).says(&["job web takes secret db-pw"]);
+    let step = format!("run: '{script} | grep -F pw2@db', {keys}");
+    cluster.run(&format!("job: flow\nsteps:\n  one: {{ {step} }}\n"));
+}
+
+#[test]
 fn a_marathon_app_and_a_step_take_them_too() {
     let cluster = Cluster::single("process");
     let app = json!({

@@ -38,6 +38,6 @@ pub fn is_compose(text: &str) -> bool {
 /// The file can't be read or parsed.
 pub fn dot_env(loader: Box<dyn FileLoader>) -> Result<BTreeMap<String, String>, String> {
     let (found, problem) =
-        DotEnvLoader::load(loader, &BTreeMap::new(), &ExpansionBudget::default());
+        DotEnvLoader::read(loader, &BTreeMap::new(), &mut Vec::new(), &ExpansionBudget::default());
     problem.map_or(Ok(found.variables), |(message, _)| Err(message))
 }

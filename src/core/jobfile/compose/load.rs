@@ -10,6 +10,7 @@ use crate::env_file::{Dialect, parse};
 use crate::limits::{
     COMPOSE_EXTENDS_MAX, COMPOSE_FILES_MAX, JOB_FILE_DOCUMENTS_MAX, JOB_FILE_VALUES_MAX,
 };
+use crate::loader::warn_of_unset_in;
 use crate::reader::Diagnostics;
 use crate::tree::{Entry, Node, Position, Value};
 use crate::yaml;
@@ -275,7 +276,12 @@ impl<'r> ComposeLoader<'r> {
             let Some(text) = self.text(item.at, "include", &path) else { continue };
             self.report.spend(item.at, "include", text.len())?;
             let look_up = |name: &str| self.variable(name, scope);
-            match parse(&text, Dialect::Compose, &look_up, &mut Vec::new(), &self.report.budget) {
+            let mut unset = Vec::new();
+            let parsed = parse(&text, Dialect::Compose, &look_up, &mut unset, &self.report.budget);
+            if let Some(loader) = &self.report.loader {
+                warn_of_unset_in(loader.as_ref(), &path, &unset);
+            }
+            match parsed {
                 Ok(found) => variables.extend(found),
                 Err(mistake) => {
                     let message = format!("{path}, line {}: {}", mistake.line, mistake.message);

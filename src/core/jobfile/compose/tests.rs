@@ -7,6 +7,7 @@ mod names;
 mod selection;
 mod spellings;
 mod spread;
+mod warnings;
 
 use std::collections::BTreeMap;
 

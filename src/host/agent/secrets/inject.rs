@@ -7,6 +7,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use prost::Message;
 
 use super::SecretManager;
@@ -19,6 +20,7 @@ use crate::model::name::AllocId;
 use crate::model::secret::{
     AUTHORITIES_FILE, DIRECTORY, SecretFile, SecretName, TOKEN_FILE, TaskSecrets,
 };
+use crate::model::secret_template::{PLACEHOLDER, SecretEncoding, SecretInsert};
 use crate::rpc::v1::{JobIdentity, SecretValues};
 
 /// Delay before the request to the servers is retried.
@@ -32,6 +34,9 @@ pub(super) const IDENTITY: &str = "identity";
 pub(super) const GENERATION: &str = "generation";
 /// The environment variables of a process.
 const ENVIRONMENT: &str = "environment";
+/// All characters except the unreserved ones of RFC 3986.
+const URL_ENCODED: &AsciiSet =
+    &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
 /// Where a runtime finds a task's secrets.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -68,6 +73,30 @@ fn text(values: &SecretValues, name: &SecretName) -> io::Result<String> {
         io::Error::other(format!("{name} is not text; take it as a file, under secrets"))
     })?;
     Ok(text.strip_suffix("\r\n").or(text.strip_suffix('\n')).unwrap_or(text).to_owned())
+}
+
+/// A rendered template, with its placeholders replaced by the secrets.
+fn with_inserts(
+    rendered: &str,
+    inserts: &[SecretInsert],
+    values: &SecretValues,
+) -> io::Result<String> {
+    if rendered.matches(PLACEHOLDER).count() != inserts.len() {
+        return Err(io::Error::other(
+            "a template does not match its secrets; submit the job again",
+        ));
+    }
+    let mut parts = rendered.split(PLACEHOLDER);
+    let mut whole = parts.next().unwrap_or_default().to_owned();
+    for (insert, after) in inserts.iter().zip(parts) {
+        let value = text(values, &insert.secret.name)?;
+        match insert.encoding {
+            SecretEncoding::Plain => whole.push_str(&value),
+            SecretEncoding::Url => whole.extend(utf8_percent_encode(&value, URL_ENCODED)),
+        }
+        whole.push_str(after);
+    }
+    Ok(whole)
 }
 
 /// The cached response of an earlier request.
@@ -213,7 +242,13 @@ impl SecretManager {
         }
         let variables = secrets.environment.iter();
         let variables = variables.map(|(key, one)| Ok((key.clone(), text(values, &one.name)?)));
-        let variables = variables.collect::<io::Result<BTreeMap<_, _>>>()?;
+        let mut variables = variables.collect::<io::Result<BTreeMap<_, _>>>()?;
+        for (key, inserts) in &secrets.inserts {
+            // A process must not get the placeholders.
+            order.environment.remove(key);
+            let rendered = order.spec.environment.get(key).map_or("", String::as_str);
+            variables.insert(key.clone(), with_inserts(rendered, inserts, values)?);
+        }
         if !process {
             order.environment.extend(variables);
         } else if !variables.is_empty() {

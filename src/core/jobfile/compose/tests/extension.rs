@@ -52,6 +52,17 @@ fn only_the_extension_gives_a_secret_to_a_variable() {
 }
 
 #[test]
+fn a_template_takes_a_secret_also_with_the_escape_that_compose_needs() {
+    for dollar in ["$", "$$"] {
+        let value = format!("{{ template: 'v$TAG:{dollar}{{{{ secret.pw }}}}' }}");
+        let job =
+            service(&format!("environment: [X=2], x-orch: {{ environment: {{ X: {value} }} }}"));
+        assert_eq!(job.tasks[0].options.secrets.inserts["X"][0].secret.name.as_str(), "pw");
+        assert!(job.tasks[0].environment.is_empty());
+    }
+}
+
+#[test]
 fn only_a_wrong_value_of_a_known_key_is_an_error() {
     for other in ["x-orch: 5", "x-orch: { job: c, image: y, exposed: 1 }"] {
         assert_eq!(service(other), service(""));
