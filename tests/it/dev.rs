@@ -153,7 +153,29 @@ fn host_paths_are_those_below_the_directory_it_is_started_in() {
     let elsewhere = tempfile::tempdir().unwrap();
     let refused = dev.orch(&["run", &compose(elsewhere.path()), "-p", "develsewhere"]);
     assert_eq!(refused.code, 1, "{refused}");
-    refused.says(&["outside --volume-root; start the agent of a node that has it with this flag"]);
+    refused.says(&[
+        "outside --volume-root; start the agent of a node that has it with this flag",
+        "add --send-files",
+    ]);
+    let file = elsewhere.path().join("compose.yaml").display().to_string();
+    dev.orch(&["plan", &file, "-p", "develsewhere"]).ok().says(&["add --send-files"]);
+
+    // A file that appears where a stored version would create a directory restarts nothing.
+    let file = dev.directory.path().join("compose.yaml");
+    let text = std::fs::read_to_string(&file).unwrap();
+    let new = dev.directory.path().join("new");
+    std::fs::remove_dir_all(&new).unwrap();
+    std::fs::write(&new, "a file\n").unwrap();
+    let run = ["run", file.to_str().unwrap()];
+    dev.orch(&run).ok().says(&["version 1 is up"]);
+    // The next update guards it, and the guard stays without the file.
+    std::fs::write(&file, text.replace("sleep 1000", "sleep 1001")).unwrap();
+    dev.orch(&run).ok();
+    std::fs::remove_file(&new).unwrap();
+    dev.orch(&run).ok().says(&["version 2 is up"]);
+    let command = dev.orch(&["exec", "--new", "-p", "devpaths", "web", "--", "true"]);
+    command.says(&["new does not exist on this node"]);
+    assert!(!new.exists());
     // Only then does it remove its containers.
     dev.process.signal(Signal::TERM);
     dev.process.wait(LONG);

@@ -459,7 +459,10 @@ pub(super) const BIND: &[Key] = &[
 /// Keys of `volume` in a volume.
 pub(super) const ENGINE_VOLUME: &[Key] = &[
     key("nocopy", "true: a new volume stays empty [default: it gets what the image has there]"),
-    key("subpath", "mounts only this path of a named volume, which has to exist"),
+    key(
+        "subpath",
+        "mounts only this path of a named volume; a missing one is created, unless external",
+    ),
     key("external", "true: it has to exist on the node [default: it is made]"),
     key("driver", "the engine's volume driver [default: local]"),
     key("driver_opts", "options of the driver; the agent needs --allow-privileged"),

@@ -75,6 +75,8 @@ pub enum Capability {
     RestoresDamaged,
     /// The agent gets pushed images from the servers, and loads them into its engine.
     LoadsImages,
+    /// The agent mounts the time zone database read-only without a `--volume-root`.
+    MountsTimeZones,
 }
 
 impl Capability {
@@ -112,6 +114,7 @@ impl Capability {
             | Self::CheckHeaders
             | Self::InsertsSecrets
             | Self::RestoresDamaged
+            | Self::MountsTimeZones
             | Self::LoadsImages => false,
         }
     }

@@ -656,10 +656,22 @@ pub struct VolumeMount {
 }
 
 /// Files of the host that only reveal its time zone.
-const PUBLIC_FILES: [&str; 2] = ["/etc/localtime", "/etc/timezone"];
+pub const PUBLIC_FILES: [&str; 2] = ["/etc/localtime", "/etc/timezone"];
+
+/// Whether a host path has the host's time zone, or is part of its time zone database.
+pub fn is_time_zone_path(path: &str) -> bool {
+    PUBLIC_FILES.contains(&path)
+        || (std::path::Path::new(path).starts_with("/usr/share/zoneinfo") && !path.contains(".."))
+}
 
 impl VolumeMount {
-    /// Whether every node allows it: read access to the host's time zone.
+    /// Whether it only reads time zones, which needs no permission.
+    pub fn is_time_zone(&self) -> bool {
+        self.read_only
+            && matches!(&self.source, VolumeSource::Path(path) if is_time_zone_path(path))
+    }
+
+    /// Whether agents of all releases and `host_paths` of policies allow it. `apply` depends on it.
     pub fn is_public(&self) -> bool {
         let VolumeSource::Path(path) = &self.source else { return false };
         self.read_only && PUBLIC_FILES.contains(&path.as_str())

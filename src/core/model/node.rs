@@ -60,6 +60,8 @@ impl NodeSpec {
     pub const OPTIONS: &str = "task.options";
     /// The attribute with the host's architecture, if the operator has set `arch`.
     pub const DETECTED_ARCH: &str = "arch.detected";
+    /// The attribute of nodes that can't mount a part of a volume.
+    pub const SUBPATHS: &str = "docker.subpaths";
     /// The address of simulated nodes. It never resolves, so that no host gets their traffic.
     pub const SIMULATED_ADDRESS: &str = "simulated.invalid";
 
@@ -104,6 +106,17 @@ impl NodeSpec {
     /// Whether its agent has reached a container engine since its start.
     pub fn has_engine(&self) -> bool {
         self.runtimes.contains("docker") || self.attributes.contains_key("docker.version")
+    }
+
+    /// Whether it is known that the node can't mount a part of a volume. Agents up to 0.4 report
+    /// only the version of their engine.
+    fn lacks_subpaths(&self) -> bool {
+        let version = self.attributes.get("docker.version");
+        let major = version.and_then(|text| text.split('.').next()?.parse::<u32>().ok());
+        self.attributes.contains_key(Self::SUBPATHS)
+            || (self.capabilities.is_none()
+                && major.is_some_and(|major| major < 26)
+                && !self.attributes.contains_key(Self::PRIVILEGED))
     }
 
     /// The first option of a task that the node can't fulfill, and what it lacks.
@@ -156,6 +169,9 @@ impl NodeSpec {
             && let Some(option) = task.options.key_of_format_3()
         {
             return Some((option, "a newer agent"));
+        }
+        if task.options.mounts.values().any(|how| how.subpath.is_some()) && self.lacks_subpaths() {
+            return Some(("subpath of a volume", "Docker 26 or newer"));
         }
         let (key, _) = task.options.host_access()?;
         let allows = self.attributes.contains_key(Self::PRIVILEGED);

@@ -7,7 +7,9 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::access::Verb;
-use super::job::{JobSpec, Logging, NetworkMode, TaskRuntime, TaskSpec, VolumeSource};
+use super::job::{
+    JobSpec, Logging, NetworkMode, TaskRuntime, TaskSpec, VolumeSource, is_time_zone_path,
+};
 use super::ownership::{ClusterName, NameKind};
 use super::quota::{Measure, Quota};
 use super::resources::ByteSize;
@@ -105,6 +107,11 @@ impl Privilege {
             | Self::NewPrivileges => Verb::Engine,
             Self::MemoryLimit(_) | Self::CpuWeight(_) | Self::GpuVariable(_) => Verb::Overcommit,
         }
+    }
+
+    /// Whether it only reads time zones, for which a caller needs no permission.
+    pub fn is_time_zone(&self) -> bool {
+        matches!(self, Self::HostPath { path, writable: false } if is_time_zone_path(path))
     }
 
     /// Whether one of `others` covers it: the same privilege, or a larger amount.

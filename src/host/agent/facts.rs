@@ -77,6 +77,11 @@ pub(super) fn node_spec(config: &Config, agent_id: u64) -> NodeSpec {
 pub(super) fn offer_engine(spec: &mut NodeSpec, engine: &EngineFacts) {
     spec.runtimes.insert("docker".to_owned());
     spec.attributes.insert("docker.version".to_owned(), engine.version.clone());
+    if engine.has_subpaths {
+        spec.attributes.remove(NodeSpec::SUBPATHS);
+    } else {
+        spec.attributes.insert(NodeSpec::SUBPATHS.to_owned(), "no".to_owned());
+    }
     match engine.unenforced.as_str() {
         "" => drop(spec.attributes.remove("docker.limits")),
         unheld => drop(

@@ -15,8 +15,9 @@ pub(super) enum HostPathError {
     #[error("volume path {path} can't be mounted: {source} (allowed roots: {roots})")]
     Io { path: String, source: std::io::Error, roots: String },
     #[error(
-        "volume path {path} can't be mounted: {} does not exist on this node; copy it there, or \
-         keep the job on the node that has it with placement.require",
+        "volume path {path} can't be mounted: {} does not exist on this node; copy it there, keep \
+         the job on the node that has it with placement.require, or run a Compose file that has \
+         relative paths with --send-files",
         parent.display()
     )]
     ParentMissing { path: String, parent: PathBuf },

@@ -157,7 +157,10 @@ fn ports_and_subpaths_reach_the_containers() {
   setup: { image: IMAGE, command: sh -c 'mkdir /d/part; echo part >/d/part/file', volumes: ['data:/d'] }
   one:
     <<: { image: IMAGE, command: nc -ll -p 80 -e cat /d/file, ports: ['$FIRST:80', '$SECOND:80'], QUICK }
-    volumes: [{ type: volume, source: data, target: /d, volume: { subpath: part } }]
+    volumes:
+      - { type: volume, source: data, target: /d, volume: { subpath: part } }
+      - { type: volume, source: data, target: /new, volume: { subpath: part/new/er, nocopy: true } }
+      - /etc/timezone:/etc/timezone:ro
     depends_on: { setup: { condition: service_completed_successfully } }
   two:
     <<: { image: IMAGE, command: nc -ll -p 80 -e echo two, ports: ['8082:80'], QUICK }
@@ -165,6 +168,9 @@ fn ports_and_subpaths_reach_the_containers() {
 volumes: { data: }
 ");
     project.orch(&["run"]).ok().says(&["published by proxies, and none runs"]);
+    let created = "touch /new/x; ls /d/new/er; stat -c '%u %a' /new";
+    let created = project.orch(&["exec", "one", "--", "sh", "-c", created]);
+    assert_eq!(created.ok().stdout, "x\n0 755\n");
     let proxy = project.cluster.proxy("p1", &[]).port(8082);
     for (address, expected) in [(own[0], "part\n"), (own[1], "part\n"), (proxy, "two\n")] {
         wait_until("the port to answer", LONG, || {

@@ -83,6 +83,10 @@ fn every_way_to_change_a_job_needs_the_permissions_of_its_keys() {
         refused(developer.submit(&cluster, &job("a", keys)), &["job shop/a ", "lacks", permission]);
         trusted.submit(&cluster, &job("a", keys)).ok();
     }
+    let zones = "volumes: ['/etc/localtime:/etc/localtime:ro', '/usr/share/zoneinfo:/zones:ro']";
+    developer.submit(&cluster, &job("tz", zones)).ok();
+    let writable = job("a", "volumes: ['/etc/localtime:/etc/localtime']");
+    refused(developer.submit(&cluster, &writable), &["lacks host-path:job"]);
     let host = job("a", "networks: { n: { external: host } }");
     refused(trusted.submit(&cluster, &host), &["lacks host-network:job"]);
     let privileged =

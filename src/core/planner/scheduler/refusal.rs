@@ -393,8 +393,10 @@ fn requirement_refusal(spec: &JobSpec, node: &Node) -> Option<NodeRefusal> {
             return Some(NodeRefusal::ClusterNetwork { why: why.to_owned() });
         }
         for mount in &task.volumes {
+            let is_allowed = mount.is_public()
+                || (mount.is_time_zone() && node.can(Capability::MountsTimeZones));
             if let VolumeSource::Path(path) = &mount.source
-                && !mount.is_public()
+                && !is_allowed
                 && !node.volume_roots.iter().any(|root| Path::new(path).starts_with(root))
             {
                 return Some(NodeRefusal::VolumeRoot { path: path.clone() });
@@ -500,8 +502,59 @@ pub(super) fn lacking(node: &Node, used: &NodeUse, size: Resources) -> Option<Re
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::model::capability::Capabilities;
     use crate::model::cluster_network::SUPPORT_ATTRIBUTE;
-    use crate::model::job::{JobKind, SharedNetwork, TaskRuntime, TaskSpec};
+    use crate::model::job::{JobKind, SharedNetwork, TaskRuntime, TaskSpec, VolumeMount};
+    use crate::model::node::NodeSpec;
+
+    fn mounting(source: VolumeSource, read_only: bool) -> JobSpec {
+        let mut task = TaskSpec::new("a".parse().unwrap(), TaskRuntime::Process);
+        task.volumes.push(VolumeMount { source, target: "d".into(), read_only });
+        JobSpec::new("a".parse().unwrap(), JobKind::System, vec![task])
+    }
+
+    #[test]
+    fn time_zones_are_read_without_a_volume_root() {
+        let mut old = Node::example("n1");
+        old.version = "0.4.0".into();
+        let mut new = old.clone();
+        new.capabilities = Some(Capabilities::of_agent());
+        for (path, read_only, expected) in [
+            ("/etc/timezone", true, [true, true]),
+            ("/usr/share/zoneinfo", true, [false, true]),
+            ("/usr/share/zoneinfo/Europe/Berlin", true, [false, true]),
+            ("/usr/share/zoneinfo", false, [false, false]),
+            ("/usr/share/zoneinfo/../doc", true, [false, false]),
+            ("/usr/share/zoneinfo2", true, [false, false]),
+        ] {
+            let spec = mounting(VolumeSource::Path(path.into()), read_only);
+            assert_eq!([&old, &new].map(|node| refusal_of_job(&spec, node).is_none()), expected);
+        }
+    }
+
+    #[test]
+    fn a_subpath_needs_an_engine_that_can_mount_it() {
+        let whole = mounting(VolumeSource::Named("data".into()), false);
+        let mut part = whole.clone();
+        part.tasks[0].options.mounts.entry("d".into()).or_default().subpath = Some("a".into());
+        let privileged = (NodeSpec::PRIVILEGED, "allowed");
+        for (attributes, fits) in [
+            (vec![("docker.version", "28.2.2")], true),
+            (vec![("docker.version", "20.10.24")], false),
+            (vec![("docker.version", "20.10.24"), privileged], true),
+            (vec![("docker.version", "20.10.24"), privileged, (NodeSpec::SUBPATHS, "no")], false),
+        ] {
+            let mut node = Node::example("n1");
+            node.version = "0.4.0".into();
+            node.attributes.insert(NodeSpec::OPTIONS.into(), "yes".into());
+            node.attributes
+                .extend(attributes.iter().map(|&(key, text)| (key.to_owned(), text.to_owned())));
+            let why = refusal_of_job(&part, &node).map(|why| why.to_string());
+            let expected = (!fits).then_some("no subpath of a volume without Docker 26 or newer");
+            assert_eq!(why.as_deref(), expected, "{attributes:?}");
+            assert_eq!(refusal_of_job(&whole, &node), None);
+        }
+    }
 
     #[test]
     fn a_node_without_cluster_networks_gives_its_reason() {
@@ -512,7 +565,7 @@ mod tests {
         let refusal = |version: &str, support: &str| {
             let mut node = Node::example("n1");
             node.version = version.into();
-            node.attributes.insert(crate::model::node::NodeSpec::OPTIONS.into(), "yes".into());
+            node.attributes.insert(NodeSpec::OPTIONS.into(), "yes".into());
             node.attributes.insert(SUPPORT_ATTRIBUTE.into(), support.into());
             refusal_of_job(&spec, &node).map(|why| why.to_string()).unwrap_or_default()
         };

@@ -21,7 +21,7 @@ use super::engine::{
 };
 use super::files;
 use super::images;
-use super::messages::has_runtime_died;
+use super::messages::{has_runtime_died, is_missing_source};
 use super::networks::{self, SharedNetworks};
 use super::options::{self, HostAccess};
 use super::owners;
@@ -31,7 +31,9 @@ use crate::agent::host_ports;
 use crate::agent::launch_spec::{LaunchSpec, StepInputs, VolumeScope, check_addresses};
 use crate::agent::runtime::RuntimeError;
 use crate::agent::volumes::checked_path;
-use crate::model::job::{MountOptions, NetworkMode, TaskRuntime, VolumeMount, VolumeSource};
+use crate::model::job::{
+    MountOptions, NetworkMode, PUBLIC_FILES, TaskRuntime, VolumeMount, VolumeSource,
+};
 
 /// Timeout for checking the host paths of a task's volumes.
 const PATH_CHECK_TIMEOUT: Duration = Duration::from_secs(10);
@@ -60,13 +62,14 @@ pub(super) async fn start(
     }
     let mut body = checked_body(engine, order, allowed).await?;
     owners::prepare_volumes(engine, order).await?;
-    subpaths::apply(engine, order, allowed, &mut body.host_config).await?;
     let expected = ExpectedVolumes::mark(engine, order, &mut body).await?;
     let (reference, image) = images::for_container(engine, order).await?;
     body.working_dir = images::working_dir(engine, order, &reference).await?;
     body.image = Some(reference);
     anonymous.attach(engine, order, &image.config.volumes, &mut body).await?;
     wait_for_exchanges(engine, &body).await?;
+    subpaths::create_missing(engine, order, body.image.as_deref()).await?;
+    subpaths::apply(engine, order, allowed, &mut body.host_config).await?;
     let with_volumes = order.volumes_of == VolumeScope::Container;
     let kept = config.write(order).await?;
     let (mut joined, turn) = networks.prepare(engine, order, member).await?;
@@ -79,7 +82,11 @@ pub(super) async fn start(
         body.networking_config = Some(NetworkingConfig { endpoints_config: Some(endpoints) });
     }
     let options = || Some(CreateContainerOptionsBuilder::new().name(&name).build());
-    let created = match engine.create_container(options(), body.clone()).await {
+    let mut created = engine.create_container(options(), body.clone()).await;
+    while created.as_ref().is_err_and(|why| drop_missing_time_zone(&mut body, &why.to_string())) {
+        created = engine.create_container(options(), body.clone()).await;
+    }
+    let created = match created {
         Err(e) if is_taken(&e) && is_own(engine, &name, order).await => {
             remove(engine, &name, with_volumes).await?;
             engine.create_container(options(), body).await
@@ -135,6 +142,16 @@ pub(super) async fn start(
     }
 }
 
+/// Removes the mount of a time zone file that the engine has refused since its host lacks it, as
+/// many lack `/etc/timezone`. Returns whether there was one.
+pub(super) fn drop_missing_time_zone(body: &mut ContainerCreateBody, refusal: &str) -> bool {
+    let Some(HostConfig { mounts: Some(mounts), .. }) = &mut body.host_config else { return false };
+    let is_missing = |path: &str| PUBLIC_FILES.contains(&path) && is_missing_source(refusal, path);
+    let before = mounts.len();
+    mounts.retain(|mount| !mount.source.as_deref().is_some_and(is_missing));
+    mounts.len() < before
+}
+
 /// Starts a container, and opens its address on cluster networks.
 pub(super) async fn start_existing(
     engine: &Engine,
@@ -172,7 +189,8 @@ pub(super) async fn has_same_paths(
     let Ok(known) = engine.inspect(container).await else { return Ok(false) };
     let asked = asked.and_then(|config| config.mounts).unwrap_or_default();
     let known = known.host_config.and_then(|config| config.mounts).unwrap_or_default();
-    let is_path = |source: &String| source.starts_with('/');
+    // A time zone file is left out if the host lacks it.
+    let is_path = |path: &String| path.starts_with('/') && !PUBLIC_FILES.contains(&path.as_str());
     let asked = asked.into_iter().filter_map(|mount| mount.source).filter(is_path);
     Ok(asked.eq(known.into_iter().filter_map(|mount| mount.source).filter(is_path)))
 }
@@ -365,7 +383,9 @@ fn mounts(order: &LaunchSpec, allowed: &HostAccess) -> Result<Vec<Mount>, Runtim
     let mount = |volume: &VolumeMount| {
         let how = order.spec.options.mounts.get(&volume.target).unwrap_or(&usual);
         let (typ, source) = match &volume.source {
-            VolumeSource::Path(path) if volume.is_public() => (MountType::BIND, Some(path.clone())),
+            VolumeSource::Path(path) if volume.is_time_zone() => {
+                (MountType::BIND, Some(path.clone()))
+            }
             VolumeSource::Path(path) => {
                 let real = checked_path(path, &allowed.volume_roots, how.create.as_deref())
                     .map_err(|error| RuntimeError::Failed(error.to_string()))?;
@@ -426,4 +446,27 @@ fn mount_options(how: &MountOptions) -> (Option<MountBindOptions>, Option<MountV
         ..MountVolumeOptions::default()
     });
     (bind, volume)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_missing_time_zone_file_is_left_out() {
+        let mount = |path: &str| Mount { source: Some(path.to_owned()), ..Mount::default() };
+        let mounts = ["/etc/localtime", "/etc/timezone", "/etc/timezone.d"].map(mount).to_vec();
+        let host_config = Some(HostConfig { mounts: Some(mounts), ..HostConfig::default() });
+        let mut body = ContainerCreateBody { host_config, ..ContainerCreateBody::default() };
+        let refusal = |path: &str| {
+            format!(
+                "invalid mount config for type \"bind\": bind source path does not exist: {path}"
+            )
+        };
+        assert!(!drop_missing_time_zone(&mut body, &refusal("/etc/timezone.d")));
+        assert!(drop_missing_time_zone(&mut body, &refusal("/etc/timezone")));
+        assert!(!drop_missing_time_zone(&mut body, &refusal("/etc/timezone")));
+        let left = body.host_config.unwrap().mounts.unwrap();
+        assert_eq!(left, ["/etc/localtime", "/etc/timezone.d"].map(mount));
+    }
 }

@@ -24,7 +24,7 @@ use super::networks::{self, SharedNetworks};
 use super::options::HostAccess;
 use super::pulled::PulledImages;
 use super::warm::WarmPool;
-use super::{adopt, create, exec, files, images, logs, registry, usage};
+use super::{adopt, create, exec, files, images, logs, registry, subpaths, usage};
 use crate::agent::images::ImageLoad;
 use crate::agent::launch_spec::{LaunchSpec, TaskKey, TaskOwner};
 use crate::agent::log_files::LogFiles;
@@ -69,6 +69,8 @@ pub(crate) struct EngineFacts {
     pub(crate) version: String,
     /// The limits that it can't enforce on this host; empty if it enforces all.
     pub(crate) unenforced: String,
+    /// Whether a part of a volume can be mounted.
+    pub(crate) has_subpaths: bool,
 }
 
 /// The host's Docker engine as a runtime.
@@ -135,7 +137,9 @@ impl Docker {
             settings.network.engine_problem.send_replace(problem);
             let version = found.version.unwrap_or_default();
             let unheld = engine.unenforced_limits();
-            Ok::<_, EngineError>((engine, EngineFacts { version, unenforced: unheld }))
+            let has_subpaths = subpaths::is_native(&engine) || settings.allowed.is_unrestricted;
+            let facts = EngineFacts { version, unenforced: unheld, has_subpaths };
+            Ok::<_, EngineError>((engine, facts))
         };
         let (engine, facts) = tokio::time::timeout(Duration::from_secs(10), connected)
             .await

@@ -106,3 +106,9 @@ pub(crate) fn is_network_fault(text: &str) -> bool {
     let is_of_engine = !has_any(&lower, &["exec: ", "(os error "]);
     is_of_engine && has_any(&lower, &NETWORK_FAULTS)
 }
+
+/// Whether the engine has refused a container because its host lacks this path.
+pub(super) fn is_missing_source(text: &str, path: &str) -> bool {
+    text.trim_end().ends_with(&format!("bind source path does not exist: {path}"))
+        || text.contains(&format!("statfs {path}: no such file or directory"))
+}

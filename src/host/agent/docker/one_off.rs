@@ -94,9 +94,10 @@ impl Docker {
         volume_check::check(self, order).await?;
         owners::prepare_volumes(engine, order).await?;
         wait_for_exchanges(engine, &body).await?;
-        subpaths::apply(engine, order, &self.settings.allowed, &mut body.host_config).await?;
         let expected = ExpectedVolumes::mark(engine, order, &mut body).await?;
         body.image = image.or(body.image);
+        subpaths::create_missing(engine, order, body.image.as_deref()).await?;
+        subpaths::apply(engine, order, &self.settings.allowed, &mut body.host_config).await?;
         let image = body.image.as_deref().unwrap_or_default();
         body.working_dir = super::images::working_dir(engine, order, image).await?;
         body.tty = Some(command.tty);
@@ -123,7 +124,11 @@ impl Docker {
                 Some(NetworkingConfig { endpoints_config: Some([first].into()) });
             self.publish_networks().await;
         }
-        container.create(engine, &order.owner, body).await?;
+        while let Err(why) = container.create(engine, &order.owner, body.clone()).await {
+            if !create::drop_missing_time_zone(&mut body, &why.to_string()) {
+                return Err(why);
+            }
+        }
         expected.verify(engine, order, &container.name, true).await?;
         for network in joined {
             networks::connect(engine, &container.name, network).await?;

@@ -3,6 +3,7 @@
 mod build;
 mod build_check;
 mod discovery;
+mod host_paths;
 mod networks;
 mod prepare;
 
@@ -15,6 +16,7 @@ use serde_json::Value;
 pub(crate) use self::build_check::BuiltImages;
 pub(crate) use self::discovery::discover;
 use self::discovery::{DiscoveredFiles, override_of};
+pub(crate) use self::host_paths::{guard_files, guard_new_files, suggest_send_files};
 pub(crate) use self::prepare::{Prepared, prepare, preview};
 use super::job_file::{JobFile, LocalFiles, problem_lines, text_of};
 use super::stop::{JobActivity, has_job_file, jobs_in};

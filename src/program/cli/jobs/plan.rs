@@ -6,6 +6,7 @@ use clap::Args;
 use serde::Serialize;
 
 use super::compose::{ComposeFlags, orphans, preview, print_differences, print_project};
+use super::compose::{guard_files, suggest_send_files};
 use super::job_file::{JobFiles, read_all};
 use super::release::submit::{PushedDigests, Submission};
 use super::unused_data::new_volume_line;
@@ -79,7 +80,8 @@ pub(crate) async fn run(args: PlanArgs, context: &Context) -> Outcome {
         if_version: None,
         pushed: &PushedDigests::new(),
     };
-    let mut plan = submission.plan(context).await?;
+    let guarded = guard_files(submission, application.as_ref(), context).await?;
+    let mut plan = Submission { files: &guarded, ..submission }.plan(context).await?;
     if let Some(application) = &application {
         secrets::add_changes(&mut plan.jobs, application, context).await;
     }
@@ -94,6 +96,7 @@ pub(crate) async fn run(args: PlanArgs, context: &Context) -> Outcome {
     };
     context.output.value(&items, || Vec::from_iter(items.iter().map(text)).join("\n"))?;
     application.iter().for_each(print_differences);
+    suggest_send_files(application.as_ref(), plan.jobs.iter().flat_map(|job| &job.warnings));
     Ok(Exit::DONE)
 }
 

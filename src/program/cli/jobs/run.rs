@@ -6,6 +6,7 @@ use clap::Args;
 use serde::Serialize;
 
 use super::compose::{ComposeFlags, Prepared, orphans, prepare, print_differences, print_project};
+use super::compose::{guard_files, guard_new_files, suggest_send_files};
 use super::job_file::{JobFile, JobFiles, read_all};
 use super::progress::{self, WaitTarget};
 use super::release::follow::{WaitDeadline, conclude, note_unfinished};
@@ -139,7 +140,7 @@ async fn submit(args: RunArgs, changed_images: &mut Vec<String>, context: &Conte
     let JobFiles { mut files, application } = read_all(paths, &args.project, &compose)?;
     if args.dry_run {
         application.iter().for_each(print_differences);
-        return print_files(&files, context);
+        return print_files(&guard_new_files(&files, application.as_ref()), context);
     }
     if let Some(application) = &application {
         print_project(application);
@@ -177,7 +178,10 @@ async fn submit(args: RunArgs, changed_images: &mut Vec<String>, context: &Conte
         }
         None => Prepared::default(),
     };
-    let reply = Submission { pushed: &prepared.pushed, ..submission }.send(context).await?;
+    let submission = Submission { pushed: &prepared.pushed, ..submission };
+    let guarded = guard_files(submission, application.as_ref(), context).await?;
+    let reply = Submission { files: &guarded, ..submission }.send(context).await?;
+    suggest_send_files(application.as_ref(), reply.jobs.iter().flat_map(|job| &job.warnings));
     let releases = reply.releases.iter().map(release_id).collect::<Result<Vec<_>, _>>()?;
     let mut submitted = Vec::new();
     // Workflows are never up: they have runs.

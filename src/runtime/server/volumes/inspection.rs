@@ -224,12 +224,12 @@ fn check_sources(
     })
 }
 
-/// The paths of the host that the jobs mount.
+/// The paths of the host that the jobs mount, and can't start without.
 fn host_paths(state: &State, members: &MoveMembers) -> Vec<String> {
     let jobs = members.jobs().into_iter().filter_map(|id| state.job(id));
     let mounts = jobs.flat_map(|job| job.spec().all_tasks()).flat_map(|task| &task.volumes);
     let paths = mounts.filter_map(|mount| match &mount.source {
-        VolumeSource::Path(path) => Some(path.clone()),
+        VolumeSource::Path(path) if !mount.is_public() => Some(path.clone()),
         _ => None,
     });
     Vec::from_iter(BTreeSet::from_iter(paths))

@@ -188,7 +188,7 @@ fn check_powers(
     job: &JobSpec,
     powers: impl IntoIterator<Item = Privilege>,
 ) -> Result<(), Problem> {
-    powers.into_iter().try_for_each(|power| {
+    powers.into_iter().filter(|power| !power.is_time_zone()).try_for_each(|power| {
         require_on_job(caller, power.verb(), job)
             .map_err(with_cause(|| format!("job {} {power}", job.id())))
     })
