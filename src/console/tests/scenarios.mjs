@@ -78,6 +78,12 @@ async function first_job(page) {
   await button(page, 'Plan').click();
   await page.getByText('did you mean "replicas"?').first().waitFor();
   await page.locator('.cm-lintRange-error').first().waitFor();
+  const variables = page.getByRole('textbox', { name: 'Variables of a Compose file' });
+  await write(page, "{ name: shop, services: { db: { image: 'db:${TAG:?}' } } }");
+  await variables.fill('TAG=1');
+  await button(page, 'Plan').click();
+  await heading2(page, 'shop/db: create').waitFor();
+  await variables.fill('');
   await write(page, file);
   await button(page, 'Plan').click();
   await page.getByText('Starts 2 replicas: 2 on n1').waitFor();

@@ -35,6 +35,10 @@ pub trait FileLoader {
     fn variable(&self, name: &str) -> Option<String>;
     /// Shows a warning to the user.
     fn warn(&self, text: String);
+    /// Whether the file was sent to a server without its directory.
+    fn is_pasted(&self) -> bool {
+        false
+    }
     /// Whether the files are those of a commit, which no node has.
     fn is_repository(&self) -> bool {
         false
@@ -121,6 +125,10 @@ impl FileLoader for DotEnvLoader {
 
     fn warn(&self, text: String) {
         self.loader.warn(text);
+    }
+
+    fn is_pasted(&self) -> bool {
+        self.loader.is_pasted()
     }
 
     fn is_repository(&self) -> bool {

@@ -134,6 +134,14 @@ impl Allocation {
             && self.disconnected_at.is_none()
     }
 
+    /// Whether all tasks of a service's replica have exited with code 0, and are not restarted. It
+    /// stays [available](Self::available), so that it is not replaced and deployments continue.
+    pub fn has_exited(&self) -> bool {
+        let is_done =
+            |task: &TaskState| task.phase == TaskPhase::Ended && task.exit_code == Some(0);
+        self.available() && !self.tasks.is_empty() && self.tasks.values().all(is_done)
+    }
+
     /// Whether it is being moved.
     pub fn is_moving(&self, now: Timestamp) -> bool {
         self.moving.as_ref().is_some_and(|moving| !moving.has_expired(now))

@@ -21,7 +21,7 @@ impl State {
             .live_of(id)
             .filter(|alloc| alloc.available())
             .take(self.totals_of(id).available as usize)
-            .filter(|alloc| self.serves(job, alloc))
+            .filter(|alloc| self.serves(job, alloc) && !alloc.has_exited())
             .filter(|alloc| {
                 self.node(&alloc.node).is_some_and(|node| node.state == NodeState::Ready)
             })

@@ -33,7 +33,8 @@ pub struct JobRow {
     /// - Services and system jobs: `pending` (no replica is placed), `starting`, `updating` (old
     ///   replicas run until they are replaced), `running` (all replicas are ready and up to date),
     ///   `degraded` (some replicas are ready), `failed` (no replica is ready, and some have
-    ///   failed), `stopping`, `stopped`.
+    ///   failed), `exited` (all have exited with code 0, and are not restarted), `stopping`,
+    ///   `stopped`.
     /// - Batch jobs: `pending`, `starting`, `running`, `complete`, `failed`, `stopping`, `stopped`.
     /// - Workflows: `running` while a run has not ended, then `failed` or `waiting` by how the last
     ///   one has ended; `stopped`.
@@ -47,7 +48,10 @@ pub struct JobRow {
     pub running: u32,
     /// Replicas that pass their checks and receive traffic.
     pub healthy: u32,
-    /// Healthy replicas of the current version.
+    /// Replicas of a service that have exited with code 0, and are not restarted.
+    #[serde(default)]
+    pub exited: u32,
+    /// Healthy or exited replicas of the current version.
     pub up_to_date: u32,
     /// Replicas that failed, or were rescheduled after a failure and are not healthy yet.
     pub failing: u32,
@@ -80,6 +84,7 @@ open_enum! {
         Degraded = "degraded",
         Waiting = "waiting",
         Complete = "complete",
+        Exited = "exited",
         Failed = "failed",
         Stopping = "stopping",
         Stopped = "stopped",

@@ -52,9 +52,13 @@ pub struct ReleaseFile {
     pub name: String,
     /// The file's contents.
     pub text: String,
-    /// `application/yaml`, `application/json` or `application/toml` [default: detected].
+    /// `application/yaml`, `application/json` or `application/toml` [default: detected, also a
+    /// Compose file].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub content_type: Option<String>,
+    /// The variables of a Compose file, as the text of a `.env` file.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub variables: Option<String>,
 }
 
 /// The release that a submission has made or continues.

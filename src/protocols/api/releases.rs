@@ -3,6 +3,7 @@
 //! The handlers check the permission for each job, so that a rule with a pattern of names can follow
 //! its own releases, and learns of no other job.
 
+mod compose;
 mod undo;
 
 use std::cmp::Reverse;
@@ -58,7 +59,8 @@ pub(super) async fn submit_release(
     IdempotencyKey(key): IdempotencyKey,
     SizedJsonBody(ask, bytes): SizedJsonBody<ReleaseRequest>,
 ) -> Result<Json<SubmitReply>, ProblemResponse> {
-    let submission = read_request(&context, ask, bytes, project(query.project.as_deref())?).await?;
+    let submission =
+        read_request(&context, &caller, ask, bytes, project(query.project.as_deref())?).await?;
     Ok(Json(submit(&context, &caller, key, submission).await?))
 }
 
@@ -74,7 +76,8 @@ pub(super) async fn plan_release(
     Params(query): Params<ProjectRead>,
     SizedJsonBody(ask, bytes): SizedJsonBody<ReleaseRequest>,
 ) -> Result<Response, ProblemResponse> {
-    let submission = read_request(&context, ask, bytes, project(query.project.as_deref())?).await?;
+    let submission =
+        read_request(&context, &caller, ask, bytes, project(query.project.as_deref())?).await?;
     let plan = plan_submission(&context, &caller, submission, query.consistency).await?;
     Ok(blocking(&context, move || plan.into_response()).await?)
 }
@@ -82,6 +85,7 @@ pub(super) async fn plan_release(
 /// Parses all files; `project` applies to the jobs that name none.
 async fn read_request(
     context: &Context,
+    caller: &Caller,
     ask: ReleaseRequest,
     bytes: usize,
     project: ProjectName,
@@ -109,9 +113,18 @@ async fn read_request(
             detail: format!("{}: {}", file.name, problem.detail),
             ..problem
         };
-        let body =
-            JobFileBody::of_text(file.text, file.content_type.as_deref()).map_err(in_file)?;
-        let (jobs, ignored) = body.jobs(context, project.clone()).await.map_err(in_file)?;
+        let (jobs, ignored) = match compose::read(context, caller, &file).await.map_err(in_file)? {
+            Some(application) => {
+                all.atomic |= application.atomic;
+                let mut notes = vec![application.notes];
+                notes.resize(application.jobs.len(), Vec::new());
+                (application.jobs, notes)
+            }
+            None => {
+                let body = JobFileBody::of_text(file.text, file.content_type.as_deref());
+                body.map_err(in_file)?.jobs(context, project.clone()).await.map_err(in_file)?
+            }
+        };
         // Aliases make the jobs of a file much larger than its text.
         stored_bytes += codec::to_bytes(&jobs).map_or(0, |encoded| encoded.len());
         all.jobs.extend(jobs);

@@ -116,7 +116,7 @@ impl JobFileBody {
     }
 }
 
-fn invalid(kind: &str, problems: Vec<crate::model::problem::Problem>) -> Problem {
+pub(super) fn invalid(kind: &str, problems: Vec<crate::model::problem::Problem>) -> Problem {
     let count = problems.len();
     let detail = match problems.as_slice() {
         [only] => format!("invalid {kind} file: {only}"),

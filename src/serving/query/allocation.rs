@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::allocation::{AllocStatus, Allocation, CheckResult, Desired, TaskState};
+use crate::model::allocation::{AllocStatus, Allocation, CheckResult, Desired, Health, TaskState};
 use crate::model::job::JobKind;
 use crate::model::name::{AllocId, JobId, NodeName, TaskName};
 use crate::planner::dependencies::waits_for;
@@ -252,6 +252,7 @@ fn unplaced_reason(explanation: &PlacementExplanation) -> String {
 pub fn state_of(alloc: &Allocation) -> AllocationState {
     match alloc.desired {
         Desired::Stop(_) if !alloc.ended() => AllocationState::Stopping,
+        _ if alloc.has_exited() => AllocationState::Complete,
         _ => alloc.status.into(),
     }
 }
@@ -277,8 +278,8 @@ pub fn row(state: &State, alloc: &Allocation) -> AllocationRow {
         node: Some(alloc.node.to_string()),
         version: alloc.version,
         state: state_of(alloc),
-        health: alloc.health.as_str().to_owned(),
-        ready: alloc.available(),
+        health: if alloc.has_exited() { Health::Unknown } else { alloc.health }.as_str().to_owned(),
+        ready: alloc.available() && !alloc.has_exited(),
         gave_up: alloc.gave_up,
         moving: alloc.moving.as_ref().map(|to| to.reason.sentence()),
         checks: ordered_tasks(state, alloc).flat_map(|(name, task)| checks(name, task)).collect(),

@@ -1,7 +1,10 @@
 //! Converts jobs to the API's JSON types: counts replicas, derives the state, explains failures.
 
+mod summary_state;
+
 use std::collections::{BTreeMap, BTreeSet};
 
+use self::summary_state::state_of;
 use crate::jobfile::{warnings as variables_in, writer};
 use crate::limits::{API_FAILURES_SHOWN_MAX, API_PAGE_ROWS_MAX};
 use crate::model::allocation::{AllocStatus, Allocation, Health, TaskState};
@@ -22,8 +25,8 @@ use crate::query::{allocation, deployment, framework, image, incident, run};
 use crate::state::format::Rule;
 use crate::state::{Job, JobChange, JobOutcome, State};
 use crate::view::job::{
-    BlockingJob, ExposedPort, Failure, FieldChange, JobRow, JobState, JobStatus, JobVersionRow,
-    Refusal, Unplaced, VersionDeployment,
+    BlockingJob, ExposedPort, Failure, FieldChange, JobRow, JobStatus, JobVersionRow, Refusal,
+    Unplaced, VersionDeployment,
 };
 use crate::view::reason::Render;
 
@@ -44,6 +47,8 @@ pub struct ReplicaCounts {
     pub up_to_date: u32,
     /// Successful runs of a batch job.
     pub complete: u32,
+    /// Those of `running` and `healthy` that have exited with code 0.
+    pub exited: u32,
     failing: u32,
     unhealthy: u32,
     pub stopping: u32,
@@ -92,6 +97,7 @@ fn count_steady(state: &State, id: &JobId, job: &Job) -> Option<ReplicaCounts> {
     let desired = job.replicas();
     let is_steady = matches!(job.spec().kind, JobKind::Service { .. })
         && job.active()
+        && job.versions.iter().all(|known| !known.spec.restart.until_success)
         && totals.with_warning == 0
         && totals.count(AllocStatus::Failed) == 0
         && totals.count(AllocStatus::Complete) == 0
@@ -161,6 +167,7 @@ fn count(state: &State, id: &JobId, job: &Job) -> ReplicaCounts {
             && !alloc.available()
             && (alloc.ready_since > alloc.created_at || alloc.disconnected_at.is_some());
         counts.unhealthy += u32::from(alloc.health == Health::Unhealthy || stumbled);
+        counts.exited += u32::from(alloc.has_exited());
         counts.healthy += u32::from(alloc.available());
         counts.up_to_date += u32::from(alloc.available() && job.runs_current(alloc.version));
     }
@@ -210,56 +217,6 @@ fn failing<'s>(
     })
 }
 
-fn state_of(job: &Job, counts: &ReplicaCounts) -> JobState {
-    match job.outcome {
-        Some(JobOutcome::Complete) => return JobState::Complete,
-        Some(JobOutcome::Failed) => return JobState::Failed,
-        None if job.stopped => {
-            return if counts.stopping > 0 { JobState::Stopping } else { JobState::Stopped };
-        }
-        None => {}
-    }
-    if job.spec().kind == JobKind::Workflow {
-        return match (counts.live, counts.failing) {
-            (1.., _) => JobState::Running,
-            (0, 1..) => JobState::Failed,
-            (0, 0) => JobState::Waiting,
-        };
-    }
-    if job.spec().kind == JobKind::Framework {
-        return if counts.trouble.is_some() { JobState::Degraded } else { JobState::Running };
-    }
-    if let JobKind::Batch { .. } = job.spec().kind {
-        return match (counts.running, counts.live) {
-            (1.., _) => JobState::Running,
-            (_, 1..) => JobState::Starting,
-            _ => JobState::Pending,
-        };
-    }
-    let ReplicaCounts { desired, live, running, healthy, up_to_date, failing, unhealthy, .. } =
-        *counts;
-    let system = job.spec().kind == JobKind::System;
-    if desired == 0 && system {
-        JobState::Pending
-    } else if up_to_date >= desired {
-        JobState::Running
-    } else if healthy == 0 && failing > 0 {
-        JobState::Failed
-    } else if failing > 0 || (healthy > 0 && unhealthy > 0) {
-        JobState::Degraded
-    } else if healthy > up_to_date {
-        JobState::Updating
-    } else if healthy == 0 && unhealthy > 0 {
-        JobState::Failed
-    } else if live > running || (running > 0 && live >= desired) {
-        JobState::Starting
-    } else if live == 0 {
-        JobState::Pending
-    } else {
-        JobState::Degraded
-    }
-}
-
 /// A job as a row.
 pub fn row(state: &State, now: Timestamp, id: &JobId, job: &Job) -> JobRow {
     row_of(state, now, id, job, &count(state, id, job))
@@ -286,8 +243,9 @@ fn row_of(state: &State, now: Timestamp, id: &JobId, job: &Job, counts: &Replica
         r#type: job.spec().kind.as_str().to_owned(),
         state: state_of(job, counts),
         desired: counts.desired,
-        running: counts.running,
-        healthy: counts.healthy,
+        running: counts.running - counts.exited,
+        healthy: counts.healthy - counts.exited,
+        exited: counts.exited,
         up_to_date: counts.up_to_date,
         failing: counts.failing,
         priority: job.spec().priority,

@@ -337,7 +337,7 @@ impl SummaryInput<'_> {
     }
 
     fn of_replicas(&self) -> String {
-        let ReplicaCounts { desired, healthy, .. } = *self.counts;
+        let ReplicaCounts { desired, healthy, exited, .. } = *self.counts;
         if desired == 0 {
             return match self.job.spec().kind {
                 JobKind::System => {
@@ -351,6 +351,9 @@ impl SummaryInput<'_> {
             };
         }
         match self.worst_problem() {
+            None if exited >= desired => {
+                format!("has exited with code 0; to run it again: orch restart {}", self.id)
+            }
             None if healthy >= desired => format!("is running: {}", self.format_ready()),
             None => format!("is starting: {}", self.format_ready()),
             Some(trouble) => {
@@ -364,8 +367,11 @@ impl SummaryInput<'_> {
     fn format_ready(&self) -> String {
         let desired = self.counts.desired;
         // While old and new ones overlap, more are ready than desired.
-        let ready = self.counts.healthy.min(desired);
-        format!("{ready} of {desired} replicas ready")
+        let ready = (self.counts.healthy - self.counts.exited).min(desired);
+        match self.counts.exited {
+            0 => format!("{ready} of {desired} replicas ready"),
+            exited => format!("{ready} of {desired} replicas ready, {exited} exited with code 0"),
+        }
     }
 
     /// `1 of 3 replicas updated and ready`.

@@ -20,6 +20,7 @@ use crate::view::allocation::AllocationState;
 use crate::view::job::JobState;
 
 mod anonymous_volumes;
+mod exited;
 mod incidents;
 mod migrations;
 mod unused_data;

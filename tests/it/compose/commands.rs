@@ -1,5 +1,7 @@
 //! Commands on Compose files: what they print, and what becomes of services that leave the file.
 
+use serde_json::json;
+
 use crate::support::docker::require_image;
 use crate::support::{Cluster, LONG, wait_until};
 
@@ -42,6 +44,9 @@ fn an_application_is_planned_run_changed_and_stopped() {
     of(&["ps", "my_db"]).says(&["my-db.0"]);
     of(&["logs", "once"]).says(&["done"]);
     of(&["ps", "once"]).says(&["complete: exited with code 0"]);
+    of(&["status", "once"]).says(&["once has exited with code 0"]);
+    plans_are_short(&cluster);
+    a_server_reads_a_pasted_file(&cluster);
     cluster.orch(&["exec", "-p", "myshop", "web", "--", "nslookup", "my_db"]).ok();
 
     // The file beside it is merged; a service of a profile has not left, one that is gone has.
@@ -74,4 +79,68 @@ fn an_application_is_planned_run_changed_and_stopped() {
     let run = cluster.orch(&["run", &directory.join("failing.yaml").display().to_string()]);
     assert_eq!(run.code, 1, "{run}");
     run.says(&["no table", "app failed: waiting for another job: migrate has failed"]);
+}
+
+const FOUR_SERVICES: &str = "name: four
+services:
+  web:
+    image: shop:1
+    command: gunicorn shop.wsgi
+    restart: unless-stopped
+    container_name: web
+    environment: { DATABASE: db, CACHE: redis, DEBUG: '0', ALLOWED_HOSTS: shop.example.org }
+    depends_on: { db: { condition: service_healthy }, redis: { condition: service_started } }
+    healthcheck: { test: [CMD, curl, -f, 'localhost:8000/up'], interval: 10s }
+    x-orch: { expose: { 8000: { host: shop.example.org } } }
+  worker:
+    image: shop:1
+    command: celery worker
+    environment: { DATABASE: db, CACHE: redis }
+    depends_on: [db, redis]
+  db:
+    image: postgres:17
+    restart: always
+    environment: { POSTGRES_DB: shop, POSTGRES_USER: shop }
+    volumes: ['data:/var/lib/postgresql/data']
+    healthcheck: { test: pg_isready }
+  redis: { image: 'redis:7', ports: ['6379:6379'] }
+volumes: { data: }
+";
+
+fn plans_are_short(cluster: &Cluster) {
+    let file = cluster.job_file(FOUR_SERVICES);
+    let plan = cluster.orch(&["plan", &file]).ok().says(&[
+        "four/web: new service job; would place 1 replica on ",
+        "+ environment: ALLOWED_HOSTS, CACHE, DATABASE, DEBUG\n",
+        "+ also depends_on, healthcheck\n",
+        "+ also depends_on\n",
+        "+ volumes: four_data:/var/lib/postgresql/data\n",
+        "avoid with restart: \"no\" (redis, worker)",
+        "unhealthy_after: 3 } } (db, web)",
+        "order: start-first } } (web)",
+    ]);
+    assert!(plan.stdout.lines().chain(plan.stderr.lines()).count() < 40, "{plan}");
+    cluster.orch(&["plan", &file, "-o", "wide"]).ok().says(&["+ update.order: stop-first"]);
+}
+
+/// The services of `FILE` are running.
+fn a_server_reads_a_pasted_file(cluster: &Cluster) {
+    let post = |path: &str, text: &str| {
+        let variables = format!("IMAGE={}", require_image());
+        let file = json!({ "name": "pasted", "text": text, "variables": variables });
+        cluster.http("s1").json("POST", path, &json!({ "files": [file] }))
+    };
+    let named = format!("name: myshop\n{FILE}");
+    let plan = post("/v1/plan/release", &named).ok().value();
+    let jobs = plan["jobs"].as_array().unwrap();
+    assert!(jobs.len() == 3 && jobs.iter().all(|job| job["action"] == "none"), "{plan}");
+    assert!(jobs[0]["warnings"].to_string().contains("tty has no effect"), "{plan}");
+    for (text, message) in [
+        (named.replace("{ n: }", "{ n: { internal: true } }"), "new value of internal"),
+        (named.replace("tty: true", "env_file: a.env"), "a server reads no files"),
+        ("job: web\nimage: x\n".to_owned(), "variables apply only to a Compose file"),
+    ] {
+        let reply = post("/v1/releases", &text);
+        assert!(reply.status >= 400 && reply.text().contains(message), "{}", reply.text());
+    }
 }

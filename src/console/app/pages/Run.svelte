@@ -13,8 +13,8 @@ ports: { http: 80 }
   <h1 tabindex="-1">Run a job</h1>
   <p class="quiet">
     All keys are in <a href="/ui/manual/job-file">the manual</a>. Several jobs are separated by
-    <code>---</code>.
+    <code>---</code>. A <a href="/ui/manual/compose">Compose file</a> works too.
     {#if session.project}A job that names no project runs in {session.project}.{/if}
   </p>
-  <JobFile project={session.project} text={TEXT} />
+  <JobFile project={session.project} text={TEXT} hasVariables />
 </div>

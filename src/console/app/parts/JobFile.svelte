@@ -1,4 +1,4 @@
-<!-- A job file: its mistakes are marked, and it is planned before it runs. -->
+<!-- A job file or a Compose file: its mistakes are marked, and it is planned before it runs. -->
 <script lang="ts">
   import { onMount } from 'svelte';
   import type { Editor } from '../heavy/editor';
@@ -10,7 +10,9 @@
   import { count, jobPath, projectPath } from '../lib/words';
   import Plan from './Plan.svelte';
 
-  let { project, text }: { project?: string; text: string } = $props();
+  type Props = { project?: string; text: string; hasVariables?: boolean };
+  let { project, text, hasVariables = false }: Props = $props();
+  let variables = $state('');
   let box: HTMLElement;
   let editor: Editor | undefined;
   let problems = $state.raw<Schemas['FieldProblem'][]>([]);
@@ -18,9 +20,9 @@
   let plan = $state.raw<Schemas['PlanReply']>();
   let works = $state(false);
 
-  // A plan holds for one project.
+  // A plan holds for one project, and its variables.
   $effect(() => {
-    void project;
+    void [project, variables];
     plan = undefined;
   });
 
@@ -45,8 +47,12 @@
   async function ask<T>(path: string): Promise<T | undefined> {
     works = true;
     try {
-      const headers = { 'content-type': 'application/x-orch-job' };
-      const sent = { headers, body: editor?.text() ?? text, query: { project } };
+      const file = {
+        name: 'the file',
+        text: editor?.text() ?? text,
+        variables: variables.trim() ? variables : undefined,
+      };
+      const sent = { json: { files: [file] }, query: { project } };
       const reply = (await (await send('POST', path, sent)).json()) as T;
       [refusal, problems] = ['', []];
       return reply;
@@ -60,10 +66,10 @@
     }
   }
   async function look(): Promise<void> {
-    plan = await ask<Schemas['PlanReply']>('/v1/plan');
+    plan = await ask<Schemas['PlanReply']>('/v1/plan/release');
   }
   async function run(): Promise<void> {
-    const done = await ask<Schemas['SubmitReply']>('/v1/jobs');
+    const done = await ask<Schemas['SubmitReply']>('/v1/releases');
     const job = done?.jobs[0];
     if (!done || !job) return;
     talk.say(submitted(done, plan?.jobs.flatMap((one) => one.warnings) ?? []));
@@ -75,6 +81,12 @@
 
 <div class="stack">
   <div class="editor" bind:this={box}></div>
+  {#if hasVariables}
+    <label class="stack tight">
+      Variables of a Compose file, as in .env
+      <textarea rows="3" spellcheck="false" autocomplete="off" bind:value={variables}></textarea>
+    </label>
+  {/if}
   {#if refusal}
     <div class="card stack tight" role="alert">
       <p class="bad">

@@ -14,7 +14,10 @@
       'pending degraded unstable paused suspect retrying notice learner rolled_back out_of_sync drifted held suspended orphaned late',
     ],
     bad: ['✕', 'failed failing lost unhealthy unreachable aborted firing reverted blocked undone'],
-    quiet: ['■', 'stopped superseded left cancelled waiting inactive completed outdated discarded'],
+    quiet: [
+      '■',
+      'stopped exited superseded left cancelled waiting inactive completed outdated discarded',
+    ],
   };
   const KNOWN = new Map(
     Object.entries(SIGNS).flatMap(([tone, [sign, words]]) =>

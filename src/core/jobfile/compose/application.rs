@@ -8,8 +8,8 @@ use super::links::{self, Links};
 use super::load::{normalize_path, texts};
 use super::merge::as_map;
 use super::{
-    Application, Build, ComposeOptions, SecretValue, command, defaults, extension, network,
-    normalize_name, selection, service,
+    Application, Build, ComposeOptions, SecretValue, command, defaults, differences, extension,
+    network, normalize_name, pasted, selection, service,
 };
 use crate::job;
 use crate::limits::JOB_FILE_DOCUMENTS_MAX;
@@ -115,6 +115,7 @@ pub(super) fn application(
     let item = Item { node: tree, path: String::new() };
     let fields = item.fields(report, "a map that starts with services")?;
     check(&fields, keys::TOP, "", &mut notes, report);
+    pasted::check(tree, &compose_project, choice, report)?;
     let shared_project = if choice.separate { choice.project.clone() } else { None };
     let project = match shared_project
         .clone()
@@ -180,7 +181,9 @@ pub(super) fn application(
     for entry in selection::selected(&active, choice, report) {
         let Some(written) = service::job(&model, entry, &mut notes, report) else { continue };
         let item = Item { node: &written, path: format!("services.{}", entry.key) };
-        jobs.extend(job::read_item(&item, &project, report));
+        let Some(job) = job::read_item(&item, &project, report) else { continue };
+        differences::note(entry, &job, &mut notes);
+        jobs.push(job);
     }
     report_port_conflicts(&model, &active, &jobs, report);
     report_overwritten_secrets(&model, report);

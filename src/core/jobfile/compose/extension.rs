@@ -11,13 +11,14 @@ use crate::tree::{Entry, Node, Value};
 
 /// Keys of a job file that a service takes. Most others have a key in Compose, from which names,
 /// groups and the job's type follow.
-const KEYS: [&str; 22] = [
+const KEYS: [&str; 23] = [
     "expose",
     "autoscale",
     "update",
     "placement",
     "priority",
     "resources",
+    "healthcheck",
     "readiness",
     "metrics",
     "logs",

@@ -10,6 +10,7 @@ mod canonical;
 mod command;
 mod defaults;
 mod deploy;
+mod differences;
 mod environment;
 mod extension;
 mod files;
@@ -18,9 +19,11 @@ mod links;
 mod load;
 mod merge;
 mod network;
+pub mod pasted;
 mod ports;
 mod project;
 mod restart;
+mod secret_value;
 mod selection;
 mod service;
 mod spread;
@@ -33,6 +36,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub use build::Build;
 pub use files::{DEFAULT_NAMES, OVERRIDES, dot_env, is_compose};
 pub use project::normalize_name;
+pub use secret_value::SecretValue;
 
 use crate::loader::{DotEnvLoader, FileLoader};
 use crate::model::job::JobSpec;
@@ -90,16 +94,6 @@ pub struct Application {
     pub unbuilt: Vec<String>,
     /// Whether the failure of one service undoes the others: `x-orch: { atomic: true }`.
     pub atomic: bool,
-}
-
-/// The value of a secret that is to be uploaded to the cluster.
-#[derive(Clone, PartialEq, Eq)]
-pub struct SecretValue(pub Vec<u8>);
-
-impl std::fmt::Debug for SecretValue {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("SecretValue")
-    }
 }
 
 /// Why the files can't be used.

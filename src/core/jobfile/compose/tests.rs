@@ -1,9 +1,11 @@
 //! Tests with realistic Compose files.
 
 mod defaults;
+mod differences;
 mod expansion;
 mod extension;
 mod names;
+mod pasted;
 mod selection;
 mod spellings;
 mod spread;

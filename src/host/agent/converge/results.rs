@@ -309,8 +309,8 @@ impl AllocReconciler {
             }
             let is_new_kill = task.attribute_kill(now, &mut exit);
             let asked = std::mem::take(&mut task.asked);
-            // A batch task that handles the stop signal may exit with 0 before its work is done.
-            let is_complete = may_end && exit.code == 0 && !(batch && task.kill.is_some());
+            // A task that handles the stop signal may exit with 0 before its work is done.
+            let is_complete = may_end && exit.code == 0 && task.kill.is_none();
             let kind = match std::mem::take(&mut task.killed_by_check) {
                 true => ReportKind::KilledByCheck,
                 false if exit.code == 0 && !exit.oom_killed && !may_end && task.kill.is_none() => {

@@ -115,7 +115,7 @@ async fn apply(report: AdviceReport, yes: bool, context: &Context) -> Outcome {
     let mut plans = Vec::new();
     for change in &report.changes {
         let plan: JobPlan = context.client.json(call(change, Method::POST, Some("plan"))?).await?;
-        show(&format!("\n{}", describe(&plan, output)))?;
+        show(&format!("\n{}", describe(&plan, true, output)))?;
         plans.push(plan);
     }
     if !plans.is_empty() {

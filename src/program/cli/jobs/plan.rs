@@ -20,12 +20,14 @@ use crate::view::job::FieldChange;
 use crate::view::plan::JobPlan;
 use crate::view::release::PlannedRemoval;
 
+mod new_job;
 mod secrets;
 
 /// Flags of `orch plan`.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   orch plan web.yaml            changed fields, and replicas that would be stopped and placed
+  orch plan web.yaml -o wide    all fields of a new job, also defaults
   orch plan web.yaml -o json    the same as JSON
 Nothing is changed. The exit code is 0 whether or not there are changes.")]
 pub(crate) struct PlanArgs {
@@ -88,8 +90,9 @@ pub(crate) async fn run(args: PlanArgs, context: &Context) -> Outcome {
     let removals =
         plan.removals.iter().map(|removal| PlanItem::Removal { action: "stop", removal });
     let items: Vec<_> = plan.jobs.iter().map(PlanItem::Job).chain(removals).collect();
+    let is_full = context.output.is_wide();
     let text = |item: &PlanItem<'_>| match item {
-        PlanItem::Job(plan) => describe(plan, &context.output),
+        PlanItem::Job(plan) => describe(plan, is_full, &context.output),
         PlanItem::Removal { removal, .. } => {
             printable(&format!("{}: {}", job_name(&removal.project, &removal.job), removal.message))
         }
@@ -100,9 +103,12 @@ pub(crate) async fn run(args: PlanArgs, context: &Context) -> Outcome {
     Ok(Exit::DONE)
 }
 
-pub(super) fn describe(plan: &JobPlan, output: &Output) -> String {
+/// Without `is_full`, the plan of a new job is short.
+pub(super) fn describe(plan: &JobPlan, is_full: bool, output: &Output) -> String {
     let name = job_name(&plan.project, &plan.job);
+    let is_short = plan.action == "create" && !is_full;
     let mut text = match plan.action.as_str() {
+        "create" if is_short => format!("{name}: {}", new_job::summary(plan)),
         "create" => format!("{name}: new {} job\n", plan.r#type),
         "none" => format!("{name}: no changes (version {})\n", plan.version_now),
         "start" => format!("{name}: would start again as version {}\n", plan.version_then),
@@ -112,8 +118,10 @@ pub(super) fn describe(plan: &JobPlan, output: &Output) -> String {
         ),
         _ => format!("{name}: version {} to {}\n", plan.version_now, plan.version_then),
     };
-    for change in &plan.changes {
-        text.push_str(&format!("  {}\n", change_line(change)));
+    if !is_short {
+        for change in &plan.changes {
+            text.push_str(&format!("  {}\n", change_line(change)));
+        }
     }
     if !plan.stops.is_empty() {
         let replicas = count(plan.stops.len() as u64, "replica", "replicas");
@@ -130,7 +138,7 @@ pub(super) fn describe(plan: &JobPlan, output: &Output) -> String {
         text.push_str(&output.table(&["    REPLICA", "ID", "NODE", "WHY"], rows));
         text.push('\n');
     }
-    if !plan.placements.is_empty() {
+    if !plan.placements.is_empty() && !is_short {
         let replicas = count(plan.placements.len() as u64, "replica", "replicas");
         text.push_str(&format!("  would place {replicas}:\n"));
         let rows = plan.placements.iter().map(|placement| {
@@ -244,7 +252,7 @@ mod tests {
         }))
         .unwrap();
         assert_eq!(
-            describe(&plan, &Output::new(Format::Table, Timestamp(0))),
+            describe(&plan, false, &Output::new(Format::Table, Timestamp(0))),
             "web: version 1 to 2\n\
              \x20 ~ image: a:1 -> a:2\n\
              \x20 + environment.MODE: prod\n\

@@ -82,13 +82,8 @@ pub(crate) fn evaluate(goal: &WaitTarget, status: &JobStatus, context: &Context)
             printable(&other.message)
         ));
     }
-    if counted && row.healthy >= row.desired {
-        return JobVerdict::Up(format!(
-            "up: {} of {} {}",
-            row.healthy,
-            row.desired,
-            up_state(status)
-        ));
+    if counted && row.healthy + row.exited >= row.desired {
+        return JobVerdict::Up(format_up(status, row.healthy + row.exited));
     }
     if counted && is_failing(status) {
         return JobVerdict::Failed(reasons(status, context));
@@ -105,6 +100,18 @@ pub(crate) fn evaluate(goal: &WaitTarget, status: &JobStatus, context: &Context)
         .map(|reason| format!("; {}", printable(&reason)))
         .unwrap_or_default();
     JobVerdict::Waiting(format!("{}{reason}", row.state))
+}
+
+/// `ready` includes the replicas that have exited.
+fn format_up(status: &JobStatus, ready: u32) -> String {
+    let row = &status.row;
+    let up =
+        format!("up: {} of {} {}", ready.saturating_sub(row.exited), row.desired, up_state(status));
+    match row.exited {
+        0 => up,
+        _ if row.state == JobState::Exited => "complete: exited with code 0".to_owned(),
+        exited => format!("{up}, {exited} exited with code 0"),
+    }
 }
 
 fn is_finished(deployment: &DeploymentRow) -> bool {
@@ -128,16 +135,12 @@ fn evaluate_active(
             }
             // A system job doesn't need the nodes without free capacity.
             desired if row.up_to_date >= desired || row.r#type == "system" => {
-                JobVerdict::Up(format!("up: {} of {desired} {}", row.up_to_date, up_state(status)))
+                JobVerdict::Up(format_up(status, row.up_to_date))
             }
             // The others, usually those of a lost node, are placed when there is free capacity.
-            desired if row.up_to_date > 0 && status.unplaced.is_some() && !goal.scaled => {
-                JobVerdict::Up(format!(
-                    "up: {} of {desired} {}; no node can take the others now",
-                    row.up_to_date,
-                    up_state(status)
-                ))
-            }
+            _ if row.up_to_date > 0 && status.unplaced.is_some() && !goal.scaled => JobVerdict::Up(
+                format!("{}; no node can take the others now", format_up(status, row.up_to_date)),
+            ),
             // Waiting for free capacity might never end.
             _ => match &status.unplaced {
                 Some(unplaced) => JobVerdict::Failed(why_unplaced(unplaced)),
@@ -389,6 +392,18 @@ mod tests {
     fn service(state: &str, of_deployment: Value, mut more: Value) -> JobVerdict {
         more["deployments"] = json!([deployment(of_deployment)]);
         judged("service", state, more)
+    }
+
+    #[test]
+    fn replicas_that_have_exited_are_not_called_running() {
+        for (state, exited, text) in [
+            ("exited", 2, "complete: exited with code 0"),
+            ("running", 1, "up: 1 of 2 running, 1 exited with code 0"),
+        ] {
+            let verdict =
+                service(state, json!({"status": "successful"}), json!({"exited": exited}));
+            assert_eq!(verdict, JobVerdict::Up(text.to_owned()));
+        }
     }
 
     #[test]

@@ -406,7 +406,7 @@ fn map(state: &State, now: Timestamp, key: &ViewKey, sources: &ViewInputs, max: 
             node: alloc.node.to_string(),
             version: alloc.version,
             state: allocation::state_of(alloc),
-            ready: alloc.available(),
+            ready: alloc.available() && !alloc.has_exited(),
             used: used(alloc),
         };
         let job = format!("{}/{}", alloc.job.project, alloc.job.name);

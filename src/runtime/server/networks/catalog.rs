@@ -79,7 +79,7 @@ fn job_members(state: &State, id: &JobId, is_auth_job: bool) -> BTreeMap<Network
         let Some(address) = alloc.grant.address else { continue };
         let Some(spec) = state.spec_of(alloc) else { continue };
         let Some(task) = spec.cluster_task() else { continue };
-        let ready = state.serves(job, alloc);
+        let ready = state.serves(job, alloc) && !alloc.has_exited();
         let is_fallback = spec.is_compose()
             && alloc.is_active()
             && alloc.status == AllocStatus::Running

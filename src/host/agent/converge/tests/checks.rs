@@ -283,3 +283,21 @@ fn what_can_not_be_asked_while_the_engine_is_away_is_asked_anew_and_not_killed()
     bench.settle();
     assert_eq!(bench.world.started, 2, "now it is its own fault");
 }
+
+#[test]
+fn a_service_that_is_killed_by_its_check_is_not_complete_with_code_0() {
+    let mut bench = synced();
+    let mut order = service(1, 1);
+    let spec = Arc::make_mut(&mut order.spec);
+    spec.restart.until_success = true;
+    spec.tasks[0].healthcheck = Some(check());
+    bench.order(vec![order], Vec::new());
+    bench.settle();
+    bench.handle_event(checked_event(1, CheckKind::Liveness, CheckOutcome::Passes));
+    bench.handle_event(checked_event(1, CheckKind::Liveness, fails("no answer")));
+    // It handles the stop signal.
+    bench.world.tasks.get_mut(&key(1, "web")).unwrap().1 = Some(exit(0));
+    bench.settle();
+    assert!(bench.runs(&key(1, "web")));
+    assert_eq!(state(&bench).restarts, 1);
+}

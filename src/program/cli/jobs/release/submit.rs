@@ -146,6 +146,7 @@ impl Submission<'_> {
             name: file.name.clone(),
             text: file.text.clone(),
             content_type: Some(file.format.content_type().to_owned()),
+            variables: None,
         };
         ReleaseRequest {
             files: self.files.iter().map(file).collect(),

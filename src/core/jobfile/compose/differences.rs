@@ -1,0 +1,55 @@
+//! Notes on a service that is killed or unreachable where its file does not say so, each with the
+//! key that avoids it. They are taken from the finished job, which includes `x-orch`.
+
+use super::keys::ServiceNotes;
+use crate::model::job::{HealthCheck, JobKind, JobSpec, UpdateStrategy};
+use crate::tree::Entry;
+
+pub(super) fn note(service: &Entry, job: &JobSpec, notes: &mut ServiceNotes) {
+    for text in [killing_check(job), update_outage(service, job)].into_iter().flatten() {
+        notes.add(&service.key, text);
+    }
+}
+
+fn killing_check(job: &JobSpec) -> Option<String> {
+    let task = job.tasks.first()?;
+    let (check, key) = match (&task.healthcheck, &task.options.image_check) {
+        (Some(check), _) if check.retries != HealthCheck::UNLIMITED => {
+            let retries = check.retries;
+            let keys = format!("retries: unlimited, unhealthy_after: {retries}");
+            ("healthcheck", format!("x-orch: {{ healthcheck: {{ {keys} }} }}"))
+        }
+        (None, Some(_)) => {
+            ("image's check, if it has one,", "healthcheck: { disable: true }".to_owned())
+        }
+        _ => return None,
+    };
+    Some(format!("a service that fails its {check} is killed, unlike in Compose; avoid with {key}"))
+}
+
+fn update_outage(service: &Entry, job: &JobSpec) -> Option<String> {
+    let JobKind::Service { replicas } = job.kind else { return None };
+    let (unavailable, _) = job.unavailable_and_surge(replicas);
+    let is_down = job.update.strategy == UpdateStrategy::Rolling && unavailable >= replicas;
+    if job.expose.is_empty() || replicas == 0 || !is_down {
+        return None;
+    }
+    // Where `x-orch` has it, Compose's key does not count.
+    let stated = service.value.get("x-orch").and_then(|keys| keys.get("update")?.get("order"));
+    let key = match (job.update.limits, stated) {
+        (Some(_), _) => "x-orch: { update: { max_unavailable: 0, max_surge: 1 } }",
+        (None, Some(_)) => "x-orch: { update: { order: start-first } }",
+        (None, None) => "deploy: { update_config: { order: start-first } }",
+    };
+    let mut networks = job.tasks.iter().flat_map(|task| task.options.networks.values());
+    let condition = if job.ports().any(|port| port.host.is_some()) {
+        ", and no host port"
+    } else if networks.any(|network| network.address.is_some()) {
+        ", and no ipv4_address"
+    } else if job.has_local_data() {
+        ", if two containers may write to its volumes at once"
+    } else {
+        ""
+    };
+    Some(format!("an exposed service is down during its update; avoid with {key}{condition}"))
+}

@@ -1,0 +1,108 @@
+//! Reads a Compose file that was sent to a server as text, with that of its `.env`. Never reads a
+//! file or a variable of the server: what needs the user's directory is refused.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+
+use super::load::normalize_path;
+use super::network::is_external;
+use super::{Application, ComposeFile, ComposeOptions, selection};
+use crate::loader::FileLoader;
+use crate::model::problem::Problem;
+use crate::reader::Diagnostics;
+use crate::tree::{Node, Value};
+
+const RELATIVE: &str = "is a relative path, but a server does not have your directory; use a named \
+                        volume, configs with content, or orch run";
+
+struct PastedLoader {
+    dot_env: String,
+    warnings: Rc<RefCell<Vec<String>>>,
+}
+
+impl FileLoader for PastedLoader {
+    fn bytes(&self, path: &str) -> Result<Option<Vec<u8>>, String> {
+        if normalize_path(path) == ".env" {
+            return Ok(Some(self.dot_env.clone().into_bytes()));
+        }
+        // Not `None`: an optional file may exist where the user is.
+        Err("a server reads no files; put its contents into this file, or use orch run".to_owned())
+    }
+
+    fn directory(&self) -> String {
+        ".".to_owned()
+    }
+
+    fn variable(&self, _: &str) -> Option<String> {
+        None
+    }
+
+    fn warn(&self, text: String) {
+        self.warnings.borrow_mut().push(text);
+    }
+
+    fn is_pasted(&self) -> bool {
+        true
+    }
+}
+
+/// Reads a file with the variables in `dot_env`. Warnings are the first of its notes.
+///
+/// # Errors
+/// All problems.
+pub fn read(file: ComposeFile, dot_env: String) -> Result<Application, Vec<Problem>> {
+    let warnings = Rc::new(RefCell::new(Vec::new()));
+    let loader = PastedLoader { dot_env, warnings: Rc::clone(&warnings) };
+    let found = super::read(vec![file], Box::new(loader), &ComposeOptions::default());
+    let mut application = found.map_err(|error| error.problems)?;
+    application.notes = [warnings.take(), application.notes].concat();
+    Ok(application)
+}
+
+/// Reports what only `orch run` can do, if the file is pasted; none if reading can't continue.
+pub(super) fn check(
+    tree: &Node,
+    project: &str,
+    choice: &ComposeOptions,
+    report: &mut Diagnostics,
+) -> Option<()> {
+    if !report.loader.as_ref().is_some_and(|loader| loader.is_pasted()) {
+        return Some(());
+    }
+    let section = |name: &str| tree.get(name).map(Node::entries).unwrap_or_default();
+    for service in selection::active(section("services"), choice, report) {
+        let field = |key: &str| format!("services.{}.{key}", service.key);
+        if let Some(build) = service.value.get("build") {
+            let message = "a server builds no images; replace it by image, or use orch run --build";
+            report.add(build.at, &field("build"), message);
+        }
+        if let Some(Value::List(mounts)) = service.value.get("volumes").map(|node| &node.value) {
+            for (i, mount) in mounts.iter().enumerate().filter(|(_, mount)| is_relative(mount)) {
+                report.add(mount.at, &field(&format!("volumes[{i}]")), RELATIVE);
+            }
+        }
+    }
+    for volume in section("volumes") {
+        let device = volume.value.get("driver_opts").and_then(|options| options.get("device"));
+        if let Some(device) = device.filter(|device| is_relative(device)) {
+            report.add(device.at, &format!("volumes.{}.driver_opts.device", volume.key), RELATIVE);
+        }
+    }
+    for secret in section("secrets").iter().filter(|secret| !is_external(&secret.value)) {
+        let message = "is stored only by orch run; add it to the project's secrets, and set \
+                       external: true";
+        report.add(secret.at, &format!("secrets.{}", secret.key), message);
+    }
+    if project.is_empty() {
+        report.add(tree.at, "name", "is missing; add the project's name, for example name: shop");
+        return None;
+    }
+    Some(())
+}
+
+/// Whether a path, or the source of a mount in either form, begins in a directory of the user.
+fn is_relative(mount: &Node) -> bool {
+    let Some(source) = mount.get("source").unwrap_or(mount).as_str() else { return false };
+    let is_bind = mount.get("type").and_then(Node::as_str) == Some("bind");
+    source.starts_with(['.', '~']) || (is_bind && !source.starts_with('/'))
+}
