@@ -12,6 +12,7 @@ use orch_model::{self as model, limits};
 
 pub mod compose;
 pub mod source;
+pub mod passwords;
 pub mod writer;
 mod advice;
 mod alert;

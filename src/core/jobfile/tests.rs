@@ -14,6 +14,7 @@ mod check_headers;
 mod expose;
 mod networks;
 mod options;
+mod passwords;
 mod policies;
 mod refusals;
 mod released;

@@ -179,6 +179,9 @@ pub struct ListVersions {
     pub limit: Option<usize>,
     /// The `next_cursor` of the previous page.
     pub cursor: Option<String>,
+    /// Whether to show passwords and the contents of files; needs `write:job`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub show_passwords: bool,
 }
 
 /// A page of allocations.
@@ -306,6 +309,23 @@ pub struct PlanQuery {
     pub project: Option<String>,
     /// The consistency of the read [default: linearizable].
     pub consistency: ConsistencyChoice,
+    /// Whether to show passwords and the contents of files; needs `write:job`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub show_passwords: bool,
+}
+
+/// Parameters for planning a release.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(default)]
+pub struct PlanReleaseQuery {
+    /// The project of jobs that name none [default: default].
+    pub project: Option<String>,
+    /// The consistency of the read [default: linearizable].
+    pub consistency: ConsistencyChoice,
+    /// Whether to show passwords and the contents of files; needs `write:job`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub show_passwords: bool,
 }
 
 /// A write in a project.

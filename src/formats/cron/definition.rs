@@ -20,7 +20,7 @@ use crate::jobfile::writer::redacted;
 use crate::jobfile::{self, Format};
 
 /// The label with Chronos' fields, as JSON.
-pub const LABEL: &str = "chronos.job";
+pub const LABEL: &str = jobfile::passwords::CHRONOS_LABEL;
 const VARIABLES: &str = "environmentVariables";
 /// The remedy of findings about a run that no trigger starts.
 pub const START_REMEDY: &str = "start it with orch runs start JOB";

@@ -17,11 +17,10 @@ use crate::control::{Caller, Context, Problem, blocking, project};
 use crate::http::extract::{IdempotencyKey, JsonBody, ListScope, Params, PathParam};
 use crate::http::reply::{Indexed, ProblemResponse};
 use crate::http::routes::{Route, route};
-use crate::jobfile::writer;
 use crate::model::job::{JobKind, JobSpec};
 use crate::model::name::{JobId, JobName};
 use crate::model::time::Millis;
-use crate::query::{graph, job, release};
+use crate::query::{graph, job, passwords, release};
 use crate::server::ProxyReach;
 use crate::state::autoscale::{ScalingAction, ScalingChange};
 use crate::state::{Command, Reply};
@@ -86,6 +85,7 @@ pub(super) async fn read_graph(
 )]
 pub(super) async fn read_job(
     State(context): State<Context>,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<JobName>,
     Params(query): Params<ProjectRead>,
 ) -> Result<Indexed<JobStatus>, ProblemResponse> {
@@ -97,6 +97,7 @@ pub(super) async fn read_job(
     blocking(&context, move || {
         let known = view.state.job(&id).ok_or_else(|| Problem::not_found("job", &id))?;
         let mut status = job::status(&view.state, now, &id, known);
+        status.spec = passwords::file_for(&caller, &view.state, known.spec());
         if !status.exposed.is_empty() {
             let reach = ProxyReach::new(&proxies, &view.state, cluster_time);
             add_port_problems(&mut status.exposed, known.spec(), &reach);
@@ -106,7 +107,8 @@ pub(super) async fn read_job(
     .await?
 }
 
-/// A version of a job as a job file, without passwords; in YAML with `Accept: application/yaml`.
+/// A version of a job as a job file; in YAML with `Accept: application/yaml`. Passwords and the
+/// contents of files need `write:job`.
 #[utoipa::path(
     get, path = "/v1/jobs/{name}/spec", tag = "jobs",
     params(("name" = String, Path, description = "The job's name"), ReadSpec),
@@ -114,6 +116,7 @@ pub(super) async fn read_job(
 )]
 pub(super) async fn read_job_spec(
     State(context): State<Context>,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<JobName>,
     Params(query): Params<ReadSpec>,
     headers: HeaderMap,
@@ -136,7 +139,7 @@ pub(super) async fn read_job_spec(
             .map(|version| &version.spec)
             .ok_or_else(|| Problem::not_found("version", format!("{wanted} of job {id}")))?,
     };
-    let shown = writer::redacted(spec);
+    let shown = passwords::file_for(&caller, &view.state, spec);
     if headers.get(header::ACCEPT).is_none_or(|kind| kind != YAML) {
         return Ok(Indexed(view.applied_index, shown).into_response());
     }
@@ -153,6 +156,7 @@ pub(super) async fn read_job_spec(
 )]
 pub(super) async fn list_job_versions(
     State(context): State<Context>,
+    Extension(caller): Extension<Caller>,
     PathParam(name): PathParam<JobName>,
     Params(query): Params<ListVersions>,
 ) -> Result<Indexed<Page<JobVersionRow>>, ProblemResponse> {
@@ -160,7 +164,10 @@ pub(super) async fn list_job_versions(
     let ask: page::PageRequest<u64> = page::parse_request(query.limit, query.cursor.as_deref())?;
     let view = context.view(query.consistency).await?;
     let known = view.state.job(&id).ok_or_else(|| Problem::not_found("job", &id))?;
-    let rows = job::versions(&view.state, known)
+    if query.show_passwords {
+        passwords::require_permission(&caller, &id)?;
+    }
+    let rows = job::versions(&view.state, known, query.show_passwords)
         .into_iter()
         .filter(|row| ask.after.is_none_or(|after| row.version < after))
         .map(|row| (row.version, row));

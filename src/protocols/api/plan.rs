@@ -23,7 +23,7 @@ use crate::env::work::Cancellation;
 use crate::http::extract::Params;
 use crate::http::reply::{Indexed, ProblemResponse};
 use crate::http::routes::{Route, route};
-use crate::jobfile::writer;
+use crate::jobfile::passwords::Passwords;
 use crate::limits::PLAN_ROUNDS_MAX;
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::allocation::{AllocReport, AllocStatus, Allocation, Health, TaskState};
@@ -34,7 +34,8 @@ use crate::model::name::JobId;
 use crate::model::policy::ScanVerdict;
 use crate::model::time::{Millis, Timestamp};
 use crate::planner::{GROUP_PLACEMENT_DELAY, PlanInputs, PlanScope, plan};
-use crate::query::job::{changes, unplaced, warnings};
+use crate::query::job::{unplaced, warnings};
+use crate::query::passwords::{self, PlanPasswords};
 use crate::query::volumes::{submission as volume_warnings, unused_data};
 use crate::query::{expose, network_warnings, workflow_warnings};
 use crate::server::ProxyReach;
@@ -61,7 +62,8 @@ pub(super) async fn plan_jobs(
         JobSubmission::of_file(&context, file, project(query.project.as_deref())?).await?;
     let submission = JobSubmission { pull: query.pull, ..of_file };
     let Indexed(index, plan) =
-        plan_submission(&context, &caller, submission, query.consistency).await?;
+        plan_submission(&context, &caller, submission, query.consistency, query.show_passwords)
+            .await?;
     let reply = Indexed(index, PlanReply { jobs: plan.jobs });
     Ok(blocking(&context, move || reply.into_response()).await?)
 }
@@ -72,6 +74,7 @@ pub(super) async fn plan_submission(
     caller: &Caller,
     mut submission: JobSubmission,
     consistency: ConsistencyChoice,
+    show_passwords: bool,
 ) -> Result<Indexed<ReleasePlan>, Problem> {
     let known = context.consensus.views().borrow().state.clone();
     check_jobs(caller, &known, Verb::Read, &submission.jobs)?;
@@ -83,6 +86,17 @@ pub(super) async fn plan_submission(
         }
     }
     let view = context.view(consistency).await?;
+    let shown = if show_passwords {
+        for spec in &submission.jobs {
+            passwords::require_permission(caller, &spec.id())?;
+        }
+        PlanPasswords::Shown
+    } else {
+        PlanPasswords::hidden(&view.state, &submission.jobs)
+    };
+    for (spec, ignored) in submission.jobs.iter_mut().zip(&mut submission.ignored) {
+        ignored.extend(passwords::keep_stored(caller, &view.state, spec)?);
+    }
     crate::control::admission::fill_hidden(caller, &view.state, &mut submission.jobs)?;
     let submission = Arc::new(submission);
     let specs = &submission.jobs;
@@ -100,7 +114,8 @@ pub(super) async fn plan_submission(
     let planned = work_queues::read(&context.work.dry_runs, timeout, move |cancellation| {
         let reach = ProxyReach::new(&reports, &state, cluster_time);
         let cancellation = cancellation.clone();
-        let mut copy = DryRun { state: state.clone(), now, cancellation, caller: reader };
+        let mut copy =
+            DryRun { state: state.clone(), now, cancellation, caller: reader, passwords: shown };
         let mut all = copy.plan_all(&request, &changes)?;
         for (plan, spec) in all.jobs.iter_mut().zip(&request.jobs) {
             plan.warnings.extend(rename_warnings(&copy.caller, &state, spec, &request.jobs));
@@ -165,8 +180,14 @@ pub(super) fn rename_warnings(
     spec: &JobSpec,
     file: &[JobSpec],
 ) -> Vec<String> {
-    unused_data::of_new_job(state, spec, file, &|project| {
-        caller.may(Permission::new(Verb::Read, Kind::Job), Some(project))
+    // Equal variables are evidence for a rename, so a warning could confirm a guessed password.
+    let verb = if Passwords::of([spec]).is_empty() { Verb::Read } else { Verb::Write };
+    let mut spec = spec.clone();
+    if verb == Verb::Write && !passwords::may_see(caller, &spec.id()) {
+        spec.each_part(|part| part.tasks.iter_mut().for_each(|task| task.environment.clear()));
+    }
+    unused_data::of_new_job(state, &spec, file, &|project| {
+        caller.may(Permission::new(verb, Kind::Job), Some(project))
     })
 }
 
@@ -188,7 +209,8 @@ pub(super) async fn plan_change(
         let before = state.job(&spec.id()).cloned();
         let of_proxies = ProxyReach::new(&reports, &state, cluster_time).of_job(&spec);
         let said = [warnings(&state, &spec), of_proxies].concat();
-        let mut copy = DryRun { state, now, cancellation: cancellation.clone(), caller };
+        let passwords = PlanPasswords::hidden(&state, &[]);
+        let mut copy = DryRun { state, now, cancellation: cancellation.clone(), caller, passwords };
         copy.plan_command(command, spec, before.as_ref(), said)
     });
     planned.await
@@ -200,6 +222,7 @@ struct DryRun {
     now: Timestamp,
     cancellation: Cancellation,
     caller: Caller,
+    passwords: PlanPasswords,
 }
 
 impl DryRun {
@@ -337,7 +360,7 @@ impl DryRun {
                 "plan truncated after {PLAN_ROUNDS_MAX} rounds; more replicas would follow"
             ));
         }
-        let nothing = serde_json::Value::Object(serde_json::Map::new());
+        let stored = before.map(|job| &**job.spec());
         Ok(JobPlan {
             project: id.project.to_string(),
             job: id.name.to_string(),
@@ -346,10 +369,7 @@ impl DryRun {
             version_now: before.as_ref().map_or(0, |job| job.current().version),
             version_then: version,
             in_place,
-            changes: match &before {
-                Some(job) => changes(job.spec(), &spec),
-                None => crate::query::diff::changes(&nothing, &writer::with_secrets(&spec)),
-            },
+            changes: self.passwords.changes(&self.caller, stored, &spec),
             placements: outcome.placements,
             stops: outcome.stops,
             unplaced: match outcome.unplaced {
@@ -537,7 +557,8 @@ mod tests {
         let state = ClusterState::default();
         let cancellation = Cancellation::default();
         let caller = Caller::internal(None, Vec::new());
-        let mut copy = DryRun { state, now: Timestamp(1), cancellation, caller };
+        let passwords = PlanPasswords::Shown;
+        let mut copy = DryRun { state, now: Timestamp(1), cancellation, caller, passwords };
         assert_eq!(copy.plan_job(&spec, &[], None).unwrap().action, "create");
         copy.cancellation.cancel();
         assert_eq!(copy.run(&spec).err().unwrap().code, "timeout");

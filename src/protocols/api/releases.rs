@@ -20,7 +20,7 @@ use super::submit::{JobFileBody, JobSubmission, submit};
 use super::value_changes::may_read;
 use super::view::Page;
 use super::view::job::SubmitReply;
-use super::view::query::{ListJobs, ProjectRead, ProjectWrite, WriteHeaders};
+use super::view::query::{ListJobs, PlanReleaseQuery, ProjectRead, ProjectWrite, WriteHeaders};
 use super::view::release::{ReleasePlan, ReleaseRequest, ReleaseRow};
 use crate::control::{Caller, Context, Problem, blocking, only_project, project};
 use crate::http::extract::{IdempotencyKey, Params, PathParam, SizedJsonBody};
@@ -66,19 +66,21 @@ pub(super) async fn submit_release(
 
 /// Plans a release: returns what submitting it would change, and changes nothing.
 #[utoipa::path(
-    post, path = "/v1/plan/release", tag = "releases", params(ProjectRead),
+    post, path = "/v1/plan/release", tag = "releases", params(PlanReleaseQuery),
     request_body = ReleaseRequest,
     responses((status = 200, body = ReleasePlan)),
 )]
 pub(super) async fn plan_release(
     State(context): State<Context>,
     Extension(caller): Extension<Caller>,
-    Params(query): Params<ProjectRead>,
+    Params(query): Params<PlanReleaseQuery>,
     SizedJsonBody(ask, bytes): SizedJsonBody<ReleaseRequest>,
 ) -> Result<Response, ProblemResponse> {
     let submission =
         read_request(&context, &caller, ask, bytes, project(query.project.as_deref())?).await?;
-    let plan = plan_submission(&context, &caller, submission, query.consistency).await?;
+    let plan =
+        plan_submission(&context, &caller, submission, query.consistency, query.show_passwords)
+            .await?;
     Ok(blocking(&context, move || plan.into_response()).await?)
 }
 

@@ -4,6 +4,7 @@ use crate::control::{Caller, Context, Problem, blocking};
 use crate::cron::definition::ChronosDefinition;
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::name::{JobId, ProjectName};
+use crate::query::passwords;
 use crate::state::{Job, State};
 
 pub(super) const READ: Permission = Permission::new(Verb::Read, Kind::Job);
@@ -66,7 +67,12 @@ impl<'s> ChronosCatalog<'s> {
     pub(super) fn new(state: &'s State, caller: &'s Caller) -> Self {
         let visible = state.jobs().filter(|(id, job)| !job.purged && may(caller, READ, id));
         let jobs = visible.filter_map(|(id, job)| {
-            Some(ChronosJob { id, job, definition: ChronosDefinition::of(job.spec())? })
+            let mut definition = ChronosDefinition::of(job.spec())?;
+            if !passwords::may_see(caller, id) {
+                let shown = passwords::hide(state, job.spec(), definition.0.into());
+                definition = ChronosDefinition(shown.as_object()?.clone());
+            }
+            Some(ChronosJob { id, job, definition })
         });
         Self { state, caller, jobs: jobs.collect() }
     }

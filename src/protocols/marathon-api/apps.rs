@@ -6,9 +6,11 @@ use serde_json::{Map, Value, json};
 use super::call::{MarathonCall, object, text};
 use super::catalog::{AppEntry, instances_of};
 use super::draft::{AppEdit, DeploymentDraft};
+use super::passwords::restore_hidden;
 use super::render::{Embed, JsonWriter};
 use super::reply::{MarathonError, MarathonResult, created, json, raw_json};
 use crate::model::marathon::DefinitionKind::App;
+use crate::query::passwords::{hidden_labels, may_see};
 
 pub(super) async fn list(call: MarathonCall) -> MarathonResult {
     call.read(|call, catalog| {
@@ -18,12 +20,18 @@ pub(super) async fn list(call: MarathonCall) -> MarathonResult {
         let [cmd, part] = ["cmd", "id"].map(|name| call.one(name).map(str::to_lowercase));
         let is_wanted = |one: &AppEntry<'_>| {
             let has = |part: &String| {
-                one.form().json()["cmd"]
-                    .as_str()
-                    .is_some_and(|cmd| cmd.to_lowercase().contains(part))
+                let shown =
+                    AppDocument::from_declaration(one.id, &catalog.shown(&one.current()), 0);
+                shown.json()["cmd"].as_str().is_some_and(|cmd| cmd.to_lowercase().contains(part))
+            };
+            let spec = one.job.spec();
+            let is_selected = if may_see(catalog.caller, one.job_id) {
+                selector.matches(&spec.labels)
+            } else {
+                selector.matches(&hidden_labels(spec, &spec.labels))
             };
             part.as_ref().is_none_or(|part| one.id.contains(part))
-                && selector.matches(&one.job.spec().labels)
+                && is_selected
                 && cmd.as_ref().is_none_or(has)
         };
         let apps: Vec<_> = catalog.all(App).filter(is_wanted).collect();
@@ -71,7 +79,7 @@ pub(super) async fn version(call: MarathonCall, id: String, version: String) -> 
             .map_err(|_| MarathonError::unknown("App", &id, Some(&version)))?;
         let former = app.at(&version)?;
         let mut out = JsonWriter::default();
-        out.definition(&id, &former.declaration, instances_of(former.spec.kind));
+        out.definition(&id, &catalog.shown(&former), instances_of(former.spec.kind));
         Ok(raw_json(out.0))
     })
     .await
@@ -136,7 +144,7 @@ fn put(
     if before.is_none() && !may_create {
         return Err(MarathonError::unknown("App", id, None));
     }
-    let sent = with_dependencies_in(sent, id::ROOT);
+    let sent = with_dependencies_in(restore_hidden(draft.catalog, id, sent)?, id::ROOT);
     draft.edit(
         id,
         AppEdit::Put(AppDocument::from_request(id, App, sent, before.as_ref(), partial)),

@@ -55,6 +55,11 @@ impl<'s> AppCatalog<'s> {
         self.caller.may(job_permission(Verb::Read), Some(project))
     }
 
+    /// The definition of a version as the caller may see it.
+    pub(super) fn shown(&self, version: &FormerVersion) -> Arc<Declaration> {
+        super::passwords::shown(self.state, self.caller, &version.spec, &version.declaration)
+    }
+
     /// The id of a job.
     pub(super) fn id_of(&self, job: &JobId) -> Option<&str> {
         self.ids.get(job).map(String::as_str)

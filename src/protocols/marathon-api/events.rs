@@ -18,9 +18,9 @@ use tokio::sync::watch;
 use super::call::MarathonCall;
 use super::catalog::{AppCatalog, instances_of, job_permission, kind_of, task};
 use super::deployments::is_visible;
-use super::plans;
 use super::render::JsonWriter;
 use super::reply::MarathonResult;
+use super::{passwords, plans};
 use crate::consensus::View;
 use crate::control::StreamSlot;
 use crate::http::sse::KEEP_ALIVE_INTERVAL;
@@ -180,6 +180,15 @@ impl MarathonEventReader {
         }
     }
 
+    /// An app or pod as the client may see it.
+    fn definition(&self, id: &str, former: &FormerVersion) -> Value {
+        let declared =
+            passwords::shown(&self.state, &self.call.caller, &former.spec, &former.declaration);
+        let mut out = JsonWriter::default();
+        out.definition(id, &declared, instances_of(former.spec.kind));
+        serde_json::from_slice(&out.0).unwrap_or_default()
+    }
+
     /// The app or pod after an action; none if the action removed it.
     fn target(&self, plan: &DeploymentPlan, action: &PlanAction) -> Option<Value> {
         if action.verb == marathon::ActionKind::Stop {
@@ -198,7 +207,7 @@ impl MarathonEventReader {
                     .declaration
             }
         };
-        Some(definition(&action.id, &FormerVersion { spec: known.spec.clone(), declaration }))
+        Some(self.definition(&action.id, &FormerVersion { spec: known.spec.clone(), declaration }))
     }
 
     /// A plan as JSON. Unless it is light, it includes the root group before and after, reduced to
@@ -215,8 +224,10 @@ impl MarathonEventReader {
                 all.into_iter().partition(|one| one.get("containers").is_some());
             json!({ "id": id::ROOT, "apps": apps, "pods": pods, "groups": [], "dependencies": [], "version": Time(plan.version) })
         };
-        let before =
-            record.before.iter().filter_map(|(id, former)| Some(definition(id, former.as_ref()?)));
+        let before = record
+            .before
+            .iter()
+            .filter_map(|(id, former)| Some(self.definition(id, former.as_ref()?)));
         shown["original"] = root(before.collect());
         shown["target"] =
             root(changes(plan).filter_map(|action| self.target(plan, action)).collect());
@@ -272,7 +283,7 @@ impl MarathonEventReader {
                 .iter()
                 .find(|(id, _)| *id == action.id)
                 .and_then(|(_, former)| former.as_ref());
-            let before = before.map(|former| definition(&action.id, former));
+            let before = before.map(|former| self.definition(&action.id, former));
             let after = self.target(plan, action);
             if action.kind == DefinitionKind::Pod {
                 let kind = match (&before, action.verb) {
@@ -431,8 +442,10 @@ impl MarathonEventReader {
         let is_app = kind_of(job, task.app) == DefinitionKind::App && check_count(task.spec) > 0;
         let failures = if alive { 0 } else { task.failures().unwrap_or(1).max(sent.failures) };
         if is_app && failures > sent.failures {
-            let declared =
-                job.version(task.alloc.version).and_then(|known| known.marathon.as_ref());
+            let declared = job.version(task.alloc.version).and_then(|known| {
+                let declared = known.marathon.as_ref()?;
+                Some(passwords::shown(&self.state, &self.call.caller, &known.spec, declared))
+            });
             let declared =
                 declared.and_then(|known| serde_json::from_str::<Value>(&known.json).ok());
             let check = declared.map_or(json!({}), |app| app["healthChecks"][0].clone());
@@ -467,10 +480,4 @@ fn with_task_fields(task: &MarathonTaskView<'_>, mut fields: Value) -> Value {
 /// One action for each app or pod of a plan.
 fn changes(plan: &DeploymentPlan) -> impl Iterator<Item = &PlanAction> {
     plan.actions().filter(|action| action.verb != marathon::ActionKind::Start)
-}
-
-fn definition(id: &str, former: &FormerVersion) -> Value {
-    let mut out = JsonWriter::default();
-    out.definition(id, &former.declaration, instances_of(former.spec.kind));
-    serde_json::from_slice(&out.0).unwrap_or_default()
 }

@@ -24,6 +24,7 @@ mod draft;
 mod events;
 mod groups;
 mod info;
+mod passwords;
 mod plans;
 mod pods;
 mod queue;

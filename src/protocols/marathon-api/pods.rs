@@ -12,6 +12,7 @@ use super::apps::own_id;
 use super::call::MarathonCall;
 use super::catalog::{AppCatalog, AppEntry, instances_of};
 use super::draft::{AppEdit, DeploymentDraft};
+use super::passwords::{restore_hidden, shown};
 use super::render::{Embed, JsonWriter};
 use super::reply::{MarathonError, MarathonResult, created, json, raw_json};
 use super::tasks;
@@ -83,15 +84,18 @@ pub(super) async fn put(call: MarathonCall, named: Option<String>) -> MarathonRe
             }
             _ => {}
         }
+        let sent = restore_hidden(draft.catalog, &id, sent)?;
         let form = AppDocument::from_request(&id, Pod, sent, None, false);
-        let stays = known.map(|known| (known.current().declaration, known.instances()));
+        let stays = known.map(|known| (draft.catalog.shown(&known.current()), known.instances()));
         draft
             .edit(&id, if known.is_some() { AppEdit::Put(form) } else { AppEdit::Create(form) })?;
         Ok((id, stays))
     };
     let ((id, stays), deployed) = call.write(put).await?;
-    let changed =
-        deployed.targets.first().map(|to| (to.declaration.clone(), instances_of(to.spec.kind)));
+    let state = call.context().consensus.views().borrow().state.clone();
+    let changed = deployed.targets.first().map(|to| {
+        (shown(&state, &call.caller, &to.spec, &to.declaration), instances_of(to.spec.kind))
+    });
     let mut out = JsonWriter::default();
     if let Some((declaration, instances)) = changed.or(stays) {
         out.definition(&id, &declaration, instances);
@@ -119,7 +123,7 @@ pub(super) async fn versions(
         let Some(version) = version else { return Ok(json(&pod.versions())) };
         let former = pod.at(&version)?;
         let mut out = JsonWriter::default();
-        out.definition(&id, &former.declaration, instances_of(former.spec.kind));
+        out.definition(&id, &catalog.shown(&former), instances_of(former.spec.kind));
         Ok(raw_json(out.0))
     })
     .await

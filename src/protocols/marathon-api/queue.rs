@@ -49,7 +49,7 @@ pub(super) async fn list(call: MarathonCall) -> MarathonResult {
 /// An entry without its closing brace.
 fn entry(out: &mut JsonWriter, catalog: &AppCatalog<'_>, app: &AppEntry<'_>, explain: bool) {
     out.raw(&format!("{{\"{}\":", app.kind().as_str()));
-    out.definition(app.id, &app.current().declaration, app.instances());
+    out.definition(app.id, &catalog.shown(&app.current()), app.instances());
     out.field("count", &waiting(catalog, app));
     let newest: BTreeMap<_, _> =
         catalog.state.allocs_of(app.job_id).map(|alloc| (alloc.index, alloc)).collect();

@@ -85,7 +85,7 @@ impl JsonWriter {
 
     /// The current version of an app or pod; an app with what is embedded.
     pub(super) fn entry(&mut self, catalog: &AppCatalog<'_>, entry: &AppEntry<'_>, embed: Embed) {
-        let declared = entry.current().declaration;
+        let declared = catalog.shown(&entry.current());
         self.open(entry.id, &declared, entry.instances());
         if declared.kind == DefinitionKind::App {
             self.status(catalog, entry, embed);

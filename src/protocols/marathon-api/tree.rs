@@ -171,7 +171,7 @@ impl<'c> GroupTree<'c> {
             out.raw(&format!(",\"{}s\":", kind.as_str()));
             out.list(of(kind), |out, (id, one)| match self.catalog.any(id) {
                 Some(entry) if self.is_current => out.entry(self.catalog, &entry, embed),
-                _ => out.definition(id, &one.declaration, instances_of(one.spec.kind)),
+                _ => out.definition(id, &self.catalog.shown(one), instances_of(one.spec.kind)),
             });
         }
         let versions = members.iter().map(|(_, one)| one.declaration.version);

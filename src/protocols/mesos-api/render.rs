@@ -87,7 +87,10 @@ fn task(framework: &str, state: &str, view: &MarathonTaskView<'_>) -> Value {
         Some(id) => spec.labels.get(LABEL_TASK_NAME).map_or(id, String::as_str).to_owned(),
         None => view.app.trim_start_matches('/').rsplit('/').collect::<Vec<_>>().join("."),
     };
-    let labels = spec.labels.iter().chain(spec.tasks.iter().flat_map(|task| &task.labels));
+    let all = std::iter::once(&spec.labels).chain(spec.tasks.iter().map(|task| &task.labels));
+    let shown: Vec<_> =
+        all.map(|labels| crate::query::passwords::hidden_labels(spec, labels)).collect();
+    let labels = shown.iter().flat_map(|labels| labels.iter());
     let labels: BTreeMap<_, _> = labels.filter(|(key, _)| *key != LABEL_TASK_NAME).collect();
     let labels = labels.iter().map(|(key, value)| json!({ "key": key, "value": value }));
     let ports = spec.ports().filter_map(|port| {

@@ -14,6 +14,7 @@ use crate::control::admission::{
 };
 use crate::control::{Caller, Context, Problem, UNCHECKED, work_queues};
 use crate::env::work::Cancellation;
+use crate::jobfile::passwords::Passwords;
 use crate::jobfile::source::UNKNOWN_DOCUMENT;
 use crate::jobfile::writer;
 use crate::limits::{SOURCE_OWNED_MAX, SYNC_DETAILS_KEPT};
@@ -25,7 +26,7 @@ use crate::model::time::Timestamp;
 use crate::model::variable::Layer;
 use crate::planner::sources::{SyncChanges, changes};
 use crate::query::volumes::unused_data;
-use crate::query::{diff, expose, job, workflow_warnings};
+use crate::query::{diff, expose, job, passwords, workflow_warnings};
 use crate::state::policies::PolicyChange;
 use crate::state::sources::{ItemContent, ItemWrite, Source, WriteAction};
 use crate::state::{Command, Stamp, State};
@@ -511,7 +512,19 @@ impl CommitTrial {
             reader.may_on(Permission::new(Verb::Read, kind), Some(&id.project), name)
         };
         let new = if self.reader.as_ref().is_some_and(may_read) { new } else { None };
-        let compare = |new| diff::changes(&old.map_or(json!({}), fields), &fields(new));
+        let compare = |new: ItemContent| {
+            let ItemContent::Job(spec) = &new else {
+                return diff::changes(&old.map_or(json!({}), fields), &fields(new));
+            };
+            let stored = old.as_ref().and_then(job_of);
+            let of_commit = contents.wanted.iter().filter_map(|write| match &write.action {
+                WriteAction::Put(content) => job_of(content),
+                _ => None,
+            });
+            let mut hidden = Passwords::of(of_commit);
+            hidden.include(&passwords::of_job(before, stored.unwrap_or(&**spec)));
+            diff::of_jobs(stored, spec, Some(&hidden))
+        };
         Some(SourceDiffRow {
             kind: key.into(),
             name: key.name(),
@@ -542,6 +555,10 @@ fn subject(key: &ItemKey) -> (Kind, Option<&str>) {
         ItemKey::Rules(_) => (Kind::Alert, None),
         ItemKey::Job(name) => (Kind::Job, Some(name.as_str())),
     }
+}
+
+fn job_of(content: &ItemContent) -> Option<&JobSpec> {
+    if let ItemContent::Job(spec) = content { Some(&**spec) } else { None }
 }
 
 fn fields(content: ItemContent) -> Value {

@@ -19,8 +19,9 @@ use crate::view::audit::AuditRow;
 
 /// Query parameters that are never secret. Only the program of a command is recorded: arguments
 /// often contain passwords.
-const RECORDED_PARAMETERS: [&str; 24] = [
+const RECORDED_PARAMETERS: [&str; 25] = [
     "project",
+    "show_passwords",
     "job",
     "allocation",
     "path",

@@ -2,25 +2,77 @@
 
 use serde_json::{Map, Value};
 
-use crate::jobfile::writer::{HIDDEN_FIELDS, hide_check_headers};
+use crate::jobfile::passwords::{HIDDEN, Passwords};
+use crate::jobfile::writer::{HIDDEN_FIELDS, hide_check_headers, with_secrets};
+use crate::model::job::JobSpec;
 use crate::view::job::FieldChange;
 
-/// Replaces the values of secret fields.
-const HIDDEN: &str = "(hidden)";
+/// A value, and how it is shown.
+type Side<'v> = [&'v Value; 2];
 
 /// The changed fields, sorted by name.
 pub fn changes(before: &Value, after: &Value) -> Vec<FieldChange> {
+    shown_changes([before, before], [after, after])
+}
+
+/// The changed fields between two versions of a job; all fields of a new one. With `hidden`, without
+/// these passwords and their own.
+pub fn of_jobs(
+    before: Option<&JobSpec>,
+    after: &JobSpec,
+    hidden: Option<&Passwords>,
+) -> Vec<FieldChange> {
+    let old = before.map_or_else(|| Value::Object(Map::new()), with_secrets);
+    let new = with_secrets(after);
+    let mut changes = match hidden {
+        Some(known) => {
+            shown_changes([&old, &known.hide(old.clone())], [&new, &known.hide(new.clone())])
+        }
+        None => changes(&old, &new),
+    };
+    let Some(before) = before else { return changes };
+    // Release 0.1.0 kept the labels of a job from its only container. The job file is the same.
+    let labelled = |spec: &JobSpec| spec.tasks.iter().any(|task| !task.labels.is_empty());
+    if changes.iter().all(|change| !change.field.starts_with("labels"))
+        && before.tasks.len() == 1
+        && !before.labels.is_empty()
+        && labelled(after) != labelled(before)
+    {
+        let on = |spec: &JobSpec| {
+            if labelled(spec) {
+                Some("on the job and its container".into())
+            } else {
+                Some("on the job".into())
+            }
+        };
+        changes.push(FieldChange {
+            field: "labels".to_owned(),
+            before: on(before),
+            after: on(after),
+        });
+    }
+    changes
+}
+
+pub(crate) fn shown_changes(before: Side<'_>, after: Side<'_>) -> Vec<FieldChange> {
     let mut changes = Vec::new();
     compare("", Some(before), Some(after), &mut changes);
     changes
 }
 
+fn part<'v>(side: Option<Side<'v>>, key: &str) -> Option<Side<'v>> {
+    let [value, shown] = side?;
+    Some([value.get(key)?, &shown[key]])
+}
+
 fn compare(
     field: &str,
-    before: Option<&Value>,
-    after: Option<&Value>,
+    old: Option<Side<'_>>,
+    new: Option<Side<'_>>,
     changes: &mut Vec<FieldChange>,
 ) {
+    let before = old.map(|[value, _]| value);
+    let after = new.map(|[value, _]| value);
     if before == after {
         return;
     }
@@ -33,7 +85,7 @@ fn compare(
         _ => None,
     };
     let Some((before_parts, after_parts)) = objects else {
-        let shown = |value: &Value| {
+        let shown = |[_, value]: Side<'_>| {
             let name = field.rsplit('.').next().unwrap_or_default();
             // The name of a variable or a secret says nothing about its value.
             let is_name = field.contains("environment.")
@@ -52,8 +104,8 @@ fn compare(
         };
         changes.push(FieldChange {
             field: field.to_owned(),
-            before: before.map(shown),
-            after: after.map(shown),
+            before: old.map(shown),
+            after: new.map(shown),
         });
         return;
     };
@@ -62,6 +114,6 @@ fn compare(
     keys.dedup();
     for key in keys {
         let path = if field.is_empty() { key.clone() } else { format!("{field}.{key}") };
-        compare(&path, before_parts.get(key), after_parts.get(key), changes);
+        compare(&path, part(old, key), part(new, key), changes);
     }
 }

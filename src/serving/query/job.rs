@@ -5,7 +5,7 @@ mod summary_state;
 use std::collections::{BTreeMap, BTreeSet};
 
 use self::summary_state::state_of;
-use crate::jobfile::{warnings as variables_in, writer};
+use crate::jobfile::warnings as variables_in;
 use crate::limits::{API_FAILURES_SHOWN_MAX, API_PAGE_ROWS_MAX};
 use crate::model::allocation::{AllocStatus, Allocation, Health, TaskState};
 use crate::model::container::COMPOSE_SERVICE_LABEL;
@@ -21,12 +21,12 @@ use crate::planner::scheduler::{
 use crate::query::allocation::{AllocationEntry, RowBuilder};
 use crate::query::sentence::SummaryInput;
 use crate::query::unplaced::{placement_warnings, port_owner};
-use crate::query::{allocation, deployment, framework, image, incident, run};
+use crate::query::{allocation, deployment, diff, framework, image, incident, passwords, run};
 use crate::state::format::Rule;
 use crate::state::{Job, JobChange, JobOutcome, State};
 use crate::view::job::{
-    BlockingJob, ExposedPort, Failure, FieldChange, JobRow, JobStatus, JobVersionRow, Refusal,
-    Unplaced, VersionDeployment,
+    BlockingJob, ExposedPort, Failure, JobRow, JobStatus, JobVersionRow, Refusal, Unplaced,
+    VersionDeployment,
 };
 use crate::view::reason::Render;
 
@@ -265,7 +265,7 @@ pub fn sentence(state: &State, now: Timestamp, id: &JobId, job: &Job) -> String 
     SummaryInput { state, now, id, job, counts, missing }.sentence()
 }
 
-/// The status of a job.
+/// The status of a job, without passwords.
 pub fn status(state: &State, now: Timestamp, id: &JobId, job: &Job) -> JobStatus {
     let entries = allocation::entries(state, id, job, false);
     let missing = missing_of(state, id, job, &entries);
@@ -310,7 +310,7 @@ pub fn status(state: &State, now: Timestamp, id: &JobId, job: &Job) -> JobStatus
         },
         source: super::source::of_job(state, now, id),
         deployments: deployment::latest(state, now, job),
-        spec: writer::redacted(job.spec()),
+        spec: passwords::hidden_file(state, job.spec()),
         purged: job.purged,
         allocations: entries
             .iter()
@@ -672,7 +672,12 @@ fn never_fits(state: &State, spec: &JobSpec) -> Option<String> {
 }
 
 /// A job's versions, newest first.
-pub fn versions(state: &State, job: &Job) -> Vec<JobVersionRow> {
+pub fn versions(state: &State, job: &Job, show_passwords: bool) -> Vec<JobVersionRow> {
+    let changes = |before: &JobSpec, after: &JobSpec| {
+        let mut hidden = passwords::of_job(state, before);
+        hidden.include(&passwords::of_job(state, after));
+        diff::of_jobs(Some(before), after, (!show_passwords).then_some(&hidden))
+    };
     let deployment = |version: u64| {
         let mut known = state.deployments_of(job).rev();
         known.find(|known| known.version == version)
@@ -705,33 +710,6 @@ pub fn versions(state: &State, job: &Job) -> Vec<JobVersionRow> {
         .collect();
     rows.reverse();
     rows
-}
-
-/// The changed fields between two job files.
-pub fn changes(before: &JobSpec, after: &JobSpec) -> Vec<FieldChange> {
-    let mut changes =
-        super::diff::changes(&writer::with_secrets(before), &writer::with_secrets(after));
-    // Release 0.1.0 kept the labels of a job from its only container. The job file is the same.
-    let labelled = |spec: &JobSpec| spec.tasks.iter().any(|task| !task.labels.is_empty());
-    if changes.iter().all(|change| !change.field.starts_with("labels"))
-        && before.tasks.len() == 1
-        && !before.labels.is_empty()
-        && labelled(after) != labelled(before)
-    {
-        let on = |spec: &JobSpec| {
-            if labelled(spec) {
-                Some("on the job and its container".into())
-            } else {
-                Some("on the job".into())
-            }
-        };
-        changes.push(FieldChange {
-            field: "labels".to_owned(),
-            before: on(before),
-            after: on(after),
-        });
-    }
-    changes
 }
 
 /// The name of a change, for JSON.

@@ -41,6 +41,7 @@ pub mod backup;
 pub mod volumes;
 pub mod node;
 pub mod ownership;
+pub mod passwords;
 pub mod preview;
 pub mod project;
 pub mod pushed_image;

@@ -23,6 +23,7 @@ mod anonymous_volumes;
 mod exited;
 mod incidents;
 mod migrations;
+mod passwords;
 mod unused_data;
 mod writers;
 
@@ -161,7 +162,7 @@ fn an_update_shows_until_every_replica_is_new() {
     cluster.submit(&WEB.replace("nginx:1", "nginx:2"));
     assert_eq!(cluster.word(&web), "updating");
     let known = cluster.state.job(&web).unwrap();
-    let versions = job::versions(&cluster.state, known);
+    let versions = job::versions(&cluster.state, known, false);
     assert_eq!(versions[0].version, 2);
     assert!(versions[0].current && !versions[1].current);
     assert_eq!(versions[0].changes.len(), 1);
@@ -490,7 +491,7 @@ fn passwords_are_never_shown() {
     let spec = one(&file, Format::Yaml);
     assert!(!writer::redacted(&spec).to_string().contains("hush"));
     let other = one(&file.replace("hush", "quiet"), Format::Yaml);
-    let changes = job::changes(&spec, &other);
+    let changes = crate::diff::of_jobs(Some(&spec), &other, None);
     let fields: Vec<&str> = changes.iter().map(|change| change.field.as_str()).collect();
     assert_eq!(fields, ["tasks.web.config./key.secret", "tasks.web.registry.password"]);
     let shown = serde_json::to_string(&changes).unwrap();

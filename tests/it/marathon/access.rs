@@ -74,6 +74,29 @@ fn a_token_comes_as_bearer_or_basic_and_has_its_role_and_project() {
     developer.deploy("/v2/groups", &json!({ "apps": [] }));
     assert_eq!(each(&viewer.get("/v2/apps")["apps"], "id"), ["/later", "/shop/own", "/theirs"]);
 
+    // Passwords need write:job.
+    let definition = |password: &str| {
+        let mut definition = app("/login");
+        definition["env"] = json!({ "DB_PASSWORD": password });
+        definition["cmd"] = json!(format!("login {password}"));
+        definition
+    };
+    developer.ended(developer.post("/v2/apps", &definition("hush-1")));
+    developer.ended(developer.put("/v2/apps/login", &definition("hush-2")));
+    for path in ["/v2/apps", "/v2/apps/login", "/v2/groups"] {
+        assert!(developer.http.get(path).text().contains("hush-2"), "{path}");
+        let shown = viewer.http.get(path).text();
+        assert!(shown.contains("login (hidden)") && !shown.contains("hush"), "{shown}");
+    }
+    assert_eq!(viewer.get("/v2/apps?cmd=hush")["apps"], json!([]));
+    let hidden = viewer.get("/v2/apps/login")["app"].clone();
+    let sent_back = developer.put("/v2/apps/login", &hidden);
+    assert!(sent_back.status >= 400 && sent_back.text().contains("(hidden)"));
+    let history = |flags: &[&str]| cluster.orch(&[&["history", "shop/login"], flags].concat()).ok();
+    let shown = history(&[]).says(&["DB_PASSWORD: changed (hidden)"]).to_string();
+    assert!(!shown.contains("hush"), "{shown}");
+    history(&["--show-passwords"]).says(&["hush-1 -> hush-2"]);
+
     // The end of a deployment that waits for a node does not bring back a path of the host.
     let mount = json!([{ "hostPath": "/srv", "containerPath": "/srv", "mode": "RO" }]);
     let container =

@@ -305,4 +305,26 @@ fn the_address_of_a_webhook_is_a_secret_and_not_on_a_server() {
         })
         .concat();
     assert!(!(said + &shown + &cluster.log("s1")).contains("T0KEN"));
+
+    // Passwords in variables need write:job, and a flag in plans.
+    let login = |password: &str| {
+        format!(
+            "job: login\nproject: shop\nimage: a\nreplicas: 0\nenvironment: {{ PW: {password} }}\n"
+        )
+    };
+    cluster.submit(&login("hush-1"));
+    let right = cluster.job_file(&login("hush-1"));
+    let viewer = User::new(&cluster, "reads", "--role viewer");
+    let hidden = viewer.orch("inspect shop/login").ok().says(&["(hidden)"]).stdout;
+    let status = viewer.orch("status shop/login -o json").to_string();
+    let same = viewer.orch(&format!("plan {right}")).ok().says(&["not compared"]).stdout;
+    let wrong = cluster.job_file(&login("hush-2"));
+    assert_eq!(viewer.orch(&format!("plan {wrong}")).ok().stdout, same);
+    let plan = admin(&cluster, &format!("plan {wrong}")).ok().says(&["PW: changed"]).stdout;
+    assert!(!(status + &hidden + &plan).contains("hush"));
+    admin(&cluster, &format!("plan {wrong} --show-passwords")).says(&["hush-1 -> hush-2"]);
+    refused(viewer.orch(&format!("plan {wrong} --show-passwords")), &["write:job"]);
+    refused(viewer.orch("history shop/login --show-passwords"), &["write:job"]);
+    refused(submit(&hidden), &["environment.PW has (hidden)"]);
+    submit(&admin(&cluster, "inspect shop/login").ok().stdout).ok().says(&["is unchanged"]);
 }

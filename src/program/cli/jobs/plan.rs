@@ -47,6 +47,9 @@ pub(crate) struct PlanArgs {
     /// Show what orch run --remove-orphans would change
     #[arg(long)]
     remove_orphans: bool,
+    /// Show passwords and the contents of files; needs write:job
+    #[arg(long)]
+    show_passwords: bool,
 }
 
 /// An item of a plan, for programs.
@@ -83,14 +86,15 @@ pub(crate) async fn run(args: PlanArgs, context: &Context) -> Outcome {
         pushed: &PushedDigests::new(),
     };
     let guarded = guard_files(submission, application.as_ref(), context).await?;
-    let mut plan = Submission { files: &guarded, ..submission }.plan(context).await?;
+    let submission = Submission { files: &guarded, ..submission };
+    let mut plan = submission.plan_showing(args.show_passwords, context).await?;
     if let Some(application) = &application {
         secrets::add_changes(&mut plan.jobs, application, context).await;
     }
     let removals =
         plan.removals.iter().map(|removal| PlanItem::Removal { action: "stop", removal });
     let items: Vec<_> = plan.jobs.iter().map(PlanItem::Job).chain(removals).collect();
-    let is_full = context.output.is_wide();
+    let is_full = context.output.is_wide() || args.show_passwords;
     let text = |item: &PlanItem<'_>| match item {
         PlanItem::Job(plan) => describe(plan, is_full, &context.output),
         PlanItem::Removal { removal, .. } => {
@@ -200,6 +204,9 @@ pub(crate) fn change_line(change: &FieldChange) -> String {
     let text = match (&change.before, &change.after) {
         (None, Some(after)) => format!("+ {}: {}", change.field, excerpt(&show(after), 0)),
         (Some(before), None) => format!("- {}: {}", change.field, excerpt(&show(before), 0)),
+        (Some(before), Some(after)) if before == after => {
+            format!("~ {}: changed (hidden)", change.field)
+        }
         (Some(before), Some(after)) => {
             let before = show(before);
             let after = show(after);
@@ -229,6 +236,7 @@ mod tests {
             })
         };
         assert_eq!(line("a", "b"), "~ command: a -> b");
+        assert_eq!(line("a (hidden)", "a (hidden)"), "~ command: changed (hidden)");
         let long = "é".repeat(500);
         let shown = line(&format!("{long}one{long}"), &format!("{long}two"));
         assert!(shown.contains("éone") && shown.ends_with("étwo"), "{shown}");

@@ -24,6 +24,9 @@ pub(crate) struct HistoryArgs {
     job: JobRef,
     #[command(flatten)]
     project: ProjectFlag,
+    /// Show passwords and the contents of files; needs write:job
+    #[arg(long)]
+    show_passwords: bool,
 }
 
 pub(crate) async fn run(args: HistoryArgs, context: &Context) -> Outcome {
@@ -31,6 +34,7 @@ pub(crate) async fn run(args: HistoryArgs, context: &Context) -> Outcome {
     let query = ListVersions {
         project: Some(id.project.to_string()),
         consistency: context.consistency,
+        show_passwords: args.show_passwords,
         ..ListVersions::default()
     };
     let call =

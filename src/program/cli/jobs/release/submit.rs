@@ -21,7 +21,7 @@ use crate::output::warn;
 use crate::target::ProjectFlag;
 use crate::view::job::{SubmitReply, SubmittedJob};
 use crate::view::plan::PlanReply;
-use crate::view::query::{PlanQuery, ProjectRead, ProjectWrite, Submit};
+use crate::view::query::{PlanQuery, PlanReleaseQuery, ProjectWrite, Submit};
 use crate::view::release::{PlannedRemoval, ReleaseFile, ReleasePlan, ReleaseRequest};
 
 /// For names of pushed images, the config digest of each platform.
@@ -84,13 +84,30 @@ impl Submission<'_> {
 
     /// What [`Self::send`] would change. It is refused where that would be.
     pub(crate) async fn plan(self, context: &Context) -> Result<ReleasePlan, Failure> {
+        self.plan_showing(false, context).await
+    }
+
+    /// Like [`Self::plan`], with or without passwords.
+    pub(crate) async fn plan_showing(
+        self,
+        show_passwords: bool,
+        context: &Context,
+    ) -> Result<ReleasePlan, Failure> {
         let consistency = context.consistency;
-        let call = ApiCall::new(Method::POST, ["plan", "release"])
-            .query(&ProjectRead { project: self.project.name(), consistency });
+        let call = ApiCall::new(Method::POST, ["plan", "release"]).query(&PlanReleaseQuery {
+            project: self.project.name(),
+            consistency,
+            show_passwords,
+        });
         if let Some(plan) = self.as_release(call.clone(), context).await? {
             return Ok(plan);
         }
-        let query = PlanQuery { pull: self.pull, project: self.project.name(), consistency };
+        let query = PlanQuery {
+            pull: self.pull,
+            project: self.project.name(),
+            consistency,
+            show_passwords,
+        };
         let mut jobs = Vec::new();
         for file in self.files {
             let call = if self.pushed.is_empty() {

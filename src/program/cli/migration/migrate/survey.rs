@@ -16,6 +16,7 @@ use self::report::{MoveState, SiteSurvey, SurveyItem};
 use crate::client::ApiCall;
 use crate::context::Context;
 use crate::failure::{Exit, Failure, Outcome};
+use crate::jobfile::passwords::HIDDEN;
 use crate::jobfile::writer::redacted;
 use crate::marathon::{Finding, Weight};
 use crate::model::job::JobSpec;
@@ -251,12 +252,20 @@ impl Cluster<'_> {
     fn compare(&self, row: &JobRow, file: &Value, source: &JobSpec) -> (MoveState, Vec<String>) {
         let source = redacted(source);
         let mut keys = vec!["replicas", "image", "entrypoint", "command", "trigger"];
+        let is_hidden = |key: &&str| file[*key].to_string().contains(HIDDEN);
+        let hidden: Vec<_> = keys.iter().copied().filter(is_hidden).collect();
+        keys.retain(|key| !hidden.contains(key));
         keys.retain(|&key| {
             let [here, there] = [file, &source].map(|one| json!({ key: one[key] }));
             // A schedule in a saved file may have run out since.
             source[key] != json!([]) && !cron::is_same_job(&here, &there, self.now())
         });
         let mut notes = vec![format!("job {}/{} is {}", row.project, row.job, row.state)];
+        notes.extend(
+            hidden
+                .iter()
+                .map(|key| format!("{key} has a password, and is only compared with write:job")),
+        );
         let is_outdated = !keys.is_empty() && row.version == 1;
         if !keys.is_empty() {
             let why = if is_outdated { "update the job" } else { "it was changed in orch" };

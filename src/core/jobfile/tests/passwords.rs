@@ -1,0 +1,110 @@
+//! Passwords are hidden in job files, and a file with a hidden one is refused.
+
+use serde_json::{Value, json};
+
+use crate::model::job::JobSpec;
+use crate::passwords::Passwords;
+use crate::{Format, read, writer};
+
+fn hidden(document: Value) -> Value {
+    Passwords::default().hide(document)
+}
+
+fn job(keys: &Value) -> JobSpec {
+    let mut file = keys.clone();
+    file["job"] = json!("web");
+    file["image"] = json!("web:1");
+    read(&file.to_string(), Format::Json).unwrap().remove(0)
+}
+
+#[test]
+fn variables_are_hidden_by_their_names() {
+    let shown = |name: &str, value: &str| {
+        hidden(json!({ "environment": { name: value } }))["environment"][name] == value
+    };
+    for name in ["DB_PASS", "pw", "MYSQL_PWD", "SECRET_KEY_BASE", "apiKey", "TOKEN", "CREDENTIALS"]
+    {
+        assert!(!shown(name, "x"), "{name}");
+    }
+    for name in ["PWD", "UPWARD", "KEYCLOAK_URL", "VALKEY_HOST"] {
+        assert!(shown(name, "x"), "{name}");
+    }
+    assert!(shown("DB_PASSWORD_FILE", "/run/secrets/db") && shown("DB_PASSWORD", ""));
+    assert!(shown("TOKEN", "${{ inputs.token }}"));
+}
+
+#[test]
+fn passwords_are_hidden_inside_texts() {
+    for (text, shown) in [
+        ("postgres://app:hush@db/shop", "postgres://app:(hidden)@db/shop"),
+        ("redis://:h/u@sé@db:1 amqp://a:hush@mq", "redis://:(hidden)@db:1 amqp://a:(hidden)@mq"),
+        ("https://0123456789abcdefghij@git/x", "https://(hidden)@git/x"),
+        ("jdbc:mysql://db/shop?password=hush", "jdbc:mysql://db/shop?password=(hidden)"),
+        ("PGPASSWORD='hu sh' psql", "PGPASSWORD='(hidden)' psql"),
+        (
+            "redis-server --requirepass hush --dir /d",
+            "redis-server --requirepass (hidden) --dir /d",
+        ),
+        ("mysql -pXk3 aXk3", "mysql -p(hidden) aXk3"),
+        ("login longer-one", "login (hidden)"),
+    ] {
+        let environment = json!({ "PW": "Xk3", "KEY": "longer", "TOKEN": "longer-one" });
+        let file = hidden(json!({ "command": [text], "environment": environment }));
+        assert_eq!(file["command"][0], shown);
+    }
+    for text in [
+        "http://host:8080/a@b ssh://git@host/a",
+        "postgres://app:${{ secret.pw }}@db postgres://app:$PW@db",
+        "TOKEN=$(cat f) yes --password --host db",
+    ] {
+        let file = json!({ "command": [text], "environment": { "EMPTY_PASSWORD": "yes" } });
+        assert_eq!(hidden(file)["command"][0], text);
+    }
+}
+
+#[test]
+fn every_part_of_a_document_is_covered() {
+    let task = json!({
+        "environment": { "PW": "hush", "DSN": "a hush", "KEY": { "secret": "name" } },
+        "entrypoint": ["run", "--token", "quiet"],
+        "healthcheck": [{ "command": ["ping", "-a", "quiet", "-phush"] }],
+        "config": { "/a": { "content": "silent" } },
+    });
+    for document in [
+        json!({ "tasks": { "labels": task } }),
+        json!({ "steps": { "a": { "run": "echo hush", "services": { "db": task } } } }),
+        json!({ "steps": { "a": { "set": { "environment.PW": "hush" } } } }),
+        json!({ "env": { "PW": "hush" }, "healthChecks": [{ "command": { "value": "a hush" } }] }),
+        json!({ "containers": [{ "environment": { "PW": "hush" }, "exec": { "argv": ["hush"] } }] }),
+        json!({ "environmentVariables": [{ "name": "PW", "value": "hush" }], "command": "hush" }),
+        json!({ "labels": { "chronos.job": r#"{"arguments":["--password","hush"]}"# } }),
+        json!({ "fetch": [{ "url": "https://a:hush@b/c" }], "labels": { "a": "x://a:hush@b" } }),
+    ] {
+        let shown = hidden(document).to_string();
+        assert!(!["hush", "quiet", "silent"].iter().any(|one| shown.contains(*one)), "{shown}");
+    }
+    assert_eq!(hidden(task)["environment"]["KEY"]["secret"], "name");
+    // A load balancer routes by these.
+    let app = json!({ "env": { "PW": "shop" }, "labels": { "VHOST": "shop.example.org" },
+        "healthChecks": [{ "path": "/shop/up" }], "id": "/shop" });
+    assert_eq!(hidden(app).to_string().matches("shop").count(), 3);
+}
+
+#[test]
+fn a_file_with_a_hidden_value_is_refused() {
+    for (keys, field) in [
+        (json!({ "environment": { "PW": "hush" } }), "environment.PW"),
+        (json!({ "environment": { "URL": "x://a:hush@b" } }), "environment.URL"),
+        (json!({ "command": ["a", "--password=hush"] }), "command"),
+        (json!({ "config": { "/a": { "content": "AA==", "encoding": "base64" } } }), "config./a"),
+    ] {
+        let stored = job(&keys);
+        let mut again = job(&hidden(keys));
+        let error = writer::fill_hidden(&mut again, Some(&stored)).unwrap_err();
+        assert!(error.contains(&format!("{field} has (hidden)")), "{error}");
+    }
+    let mut script = job(&json!({ "config": { "/a.js": { "content": "if (hidden) {}" } } }));
+    writer::fill_hidden(&mut script, None).unwrap();
+    let stored = job(&json!({ "command": ["node", "-e", "if (hidden) {}"] }));
+    writer::fill_hidden(&mut stored.clone(), Some(&stored)).unwrap();
+}

@@ -1,0 +1,82 @@
+//! Status, history and plans hide passwords.
+
+use serde_json::json;
+
+use super::{Cluster, one};
+use crate::control::{Caller, Problem};
+use crate::jobfile::Format;
+use crate::model::job::JobSpec;
+use crate::query::job;
+use crate::query::passwords::{PlanPasswords, file_for, keep_stored};
+
+fn file(password: &str, argument: &str) -> String {
+    let file = json!({
+        "job": "db", "image": "db:1", "replicas": 1, "environment": { "PW": password },
+        "command": ["db", password], "entrypoint": [argument],
+    });
+    file.to_string()
+}
+
+fn spec(password: &str, argument: &str) -> JobSpec {
+    one(&file(password, argument), Format::Json)
+}
+
+/// A caller without `write:job`.
+fn reader() -> Caller {
+    Caller::refused(([127, 0, 0, 1], 1).into(), Problem::invalid("no token"))
+}
+
+#[test]
+fn history_names_a_changed_password_and_shows_it_on_request() {
+    let mut cluster = Cluster::new(1);
+    cluster.submit(&file("hush-1", "run"));
+    let id = cluster.submit(&file("hush-2", "run"));
+    let client = cluster.submit("job: client\nimage: db:1\ncommand: [hush-1]\ndepends_on: [db]\n");
+    let state = &cluster.state;
+    let known = state.job(&id).unwrap();
+    let history = |show| json!(job::versions(state, known, show)[0].changes).to_string();
+    assert!(history(false).contains("environment.PW") && !history(false).contains("hush"));
+    assert!(history(true).contains("hush-1") && history(true).contains("hush-2"));
+    for id in [&id, &client] {
+        let known = state.job(id).unwrap();
+        let status = json!(job::status(state, cluster.now, id, known)).to_string();
+        assert!(!status.contains("hush"), "{status}");
+        let shown = |caller: &Caller| file_for(caller, state, known.spec()).to_string();
+        assert!(!shown(&reader()).contains("hush"));
+        assert!(shown(&Caller::internal(None, Vec::new())).contains("hush"));
+    }
+}
+
+#[test]
+fn the_plan_of_a_reader_is_the_same_whether_its_guess_is_right_or_not() {
+    let plan = |stored: &str| {
+        let mut cluster = Cluster::new(1);
+        let id = cluster.submit(&file(stored, "run"));
+        let state = &cluster.state;
+        let before: &JobSpec = state.job(&id).unwrap().spec();
+        let mut guess = spec("guess-1", "guess-2");
+        let shown = PlanPasswords::hidden(state, std::slice::from_ref(&guess));
+        let warning = keep_stored(&reader(), state, &mut guess).unwrap().unwrap();
+        assert!(warning.contains("environment.PW"), "{warning}");
+        assert_eq!(guess.tasks[0].environment["PW"], stored);
+        shown.changes(&reader(), Some(before), &guess)
+    };
+    let changes = plan("hush");
+    assert_eq!(
+        json!(changes),
+        json!([{ "field": "entrypoint", "before": ["run"], "after": ["guess-2"] }])
+    );
+    assert_eq!(plan("guess-1"), changes);
+    assert_eq!(plan("guess-2"), changes);
+}
+
+#[test]
+fn a_reader_can_not_guess_the_password_of_an_older_version() {
+    let mut cluster = Cluster::new(1);
+    cluster.submit(&file("hush", "run"));
+    let current = "job: db\nimage: db:1\nreplicas: 1\ncommand: [db]\n";
+    cluster.submit(current);
+    let plan = |mut spec: JobSpec| keep_stored(&reader(), &cluster.state, &mut spec);
+    assert!(plan(spec("hush", "run")).is_err() && plan(spec("wrong", "run")).is_err());
+    assert_eq!(plan(one(current, Format::Yaml)).unwrap(), None);
+}
