@@ -71,7 +71,7 @@ pub use classes::{CLASSES, KeyClass};
 pub use format::Format;
 pub use json::read_value;
 pub use keys::{KNOWN as KNOWN_KEYS, Key};
-pub use loader::FileLoader;
+pub use loader::{FileListing, FileLoader};
 pub use policy::read_policies;
 pub use text::decode;
 pub use variables::warnings;

@@ -43,14 +43,22 @@ pub trait FileLoader {
     fn is_repository(&self) -> bool {
         false
     }
-    /// The files of a commit at or below a path, by the rest of their paths, and whether each is
-    /// executable.
-    ///
-    /// # Errors
-    /// Why they can't be listed.
-    fn committed_files(&self, _path: &str) -> Result<Vec<(String, bool)>, String> {
-        Err("it is not in a commit".to_owned())
+    /// The files at or below an absolute path.
+    fn list_files(&self, _path: &str) -> FileListing {
+        FileListing::Unreadable("only orch run and sources can read files".to_owned())
     }
+}
+
+/// The files at or below a path.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum FileListing {
+    /// The path does not exist.
+    Missing,
+    /// The rest of each file's path, which is empty if the path is a file, and whether the file is
+    /// executable.
+    Files(Vec<(String, bool)>),
+    /// Why they can't be listed.
+    Unreadable(String),
 }
 
 /// A loader that adds the variables of a `.env` file; those of the environment take precedence.
@@ -135,8 +143,8 @@ impl FileLoader for DotEnvLoader {
         self.loader.is_repository()
     }
 
-    fn committed_files(&self, path: &str) -> Result<Vec<(String, bool)>, String> {
-        self.loader.committed_files(path)
+    fn list_files(&self, path: &str) -> FileListing {
+        self.loader.list_files(path)
     }
 }
 

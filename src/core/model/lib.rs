@@ -27,6 +27,7 @@ pub mod constraint;
 pub mod container;
 pub mod dependency;
 pub mod deployment;
+pub mod directory_volume;
 pub mod expose;
 pub mod expression;
 pub mod fetch;

@@ -17,7 +17,9 @@ use super::submit::{JobFileBody, JobSubmission};
 use super::view::plan::{JobPlan, PlanReply, PlannedPlacement, PlannedStop, VolumePlanReply};
 use super::view::query::{ConsistencyChoice, PlanQuery, ProjectRead};
 use super::view::release::ReleasePlan;
-use crate::control::admission::{check_exists, check_jobs, check_pushed_images};
+use crate::control::admission::{
+    check_directories, check_exists, check_jobs, check_pushed_images, keep_directory_volumes,
+};
 use crate::control::{Caller, Context, Problem, blocking, project, work_queues};
 use crate::env::work::Cancellation;
 use crate::http::extract::Params;
@@ -98,6 +100,8 @@ pub(super) async fn plan_submission(
         ignored.extend(passwords::keep_stored(caller, &view.state, spec)?);
     }
     crate::control::admission::fill_hidden(caller, &view.state, &mut submission.jobs)?;
+    keep_directory_volumes(&view.state, &mut submission.jobs);
+    check_directories(&view.state, &submission.jobs)?;
     let submission = Arc::new(submission);
     let specs = &submission.jobs;
     let now = context.clock.now();
@@ -158,10 +162,12 @@ pub(super) async fn plan_volumes(
     Params(query): Params<ProjectRead>,
     file: JobFileBody,
 ) -> Result<Indexed<VolumePlanReply>, ProblemResponse> {
-    let (specs, _) = file.jobs(&context, project(query.project.as_deref())?).await?;
+    let (mut specs, _) = file.jobs(&context, project(query.project.as_deref())?).await?;
     let view = context.view(query.consistency).await?;
     let state = view.state;
     check_jobs(&caller, &state, Verb::Read, &specs)?;
+    keep_directory_volumes(&state, &mut specs);
+    check_directories(&state, &specs)?;
     let warnings = blocking(&context, move || {
         let mut all = Vec::new();
         for spec in &specs {

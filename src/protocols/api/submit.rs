@@ -19,7 +19,7 @@ use super::plan::rename_warnings;
 use super::value_changes::may_read;
 use super::view::job::{SubmitReply, SubmittedJob};
 use super::view::query::{ConsistencyChoice, Submit, WriteHeaders};
-use crate::control::admission::{MissingSecret, admit};
+use crate::control::admission::{MissingSecret, admit, keep_directory_volumes};
 use crate::control::{Caller, Context, Problem, project};
 use crate::http::extract::{IdempotencyKey, Params, WholeBody, media_type, unsupported_media_type};
 use crate::http::older_program::OlderProgram;
@@ -285,8 +285,9 @@ pub(super) async fn submit(
     let previews = {
         let caller = caller.clone();
         let state = state.clone();
-        let submission = submission.clone();
-        context.work.parse(bytes, move || preview(&caller, &state, &submission.jobs)).await??
+        let mut jobs = jobs.clone();
+        keep_directory_volumes(&state, &mut jobs);
+        context.work.parse(bytes, move || preview(&caller, &state, &jobs)).await??
     };
     let of_removals = submission.removal_warnings(&state, context.consensus.state_time());
     let images =

@@ -10,7 +10,8 @@ use super::repository::CommitContents;
 use super::{collisions, networks};
 use crate::control::admission::schema::check_change;
 use crate::control::admission::{
-    AdmittedJob, MissingSecret, admit_one, allow_existing, check_jobs, check_readers_in,
+    AdmittedJob, MissingSecret, admit_one, allow_existing, check_directories, check_jobs,
+    check_readers_in, keep_directory_volumes,
 };
 use crate::control::{Caller, Context, Problem, UNCHECKED, work_queues};
 use crate::env::work::Cancellation;
@@ -287,13 +288,14 @@ impl CommitTrial {
 
     /// Puts the warnings about data first, since only some warnings are kept.
     fn warn_of_unused_data(&mut self, before: &State, contents: &CommitContents) {
-        let mut jobs: Vec<&JobSpec> = Vec::new();
+        let mut jobs = Vec::new();
         for write in &contents.wanted {
             if let WriteAction::Put(ItemContent::Job(spec)) = &write.action {
-                jobs.push(spec);
+                jobs.push(JobSpec::clone(spec));
             }
         }
-        let mut warnings = unused_data::of_commit(before, &jobs, &|job| {
+        keep_directory_volumes(before, &mut jobs);
+        let mut warnings = unused_data::of_commit(before, &Vec::from_iter(&jobs), &|job| {
             self.source.items.contains_key(&ItemKey::Job(job.name.clone()))
         });
         warnings.truncate(SYNC_DETAILS_KEPT);
@@ -406,7 +408,9 @@ impl CommitTrial {
             &self.state,
             std::slice::from_mut(&mut spec),
         )?;
+        keep_directory_volumes(&self.state, std::slice::from_mut(&mut spec));
         check_jobs(&self.caller, &self.state, Verb::Write, std::slice::from_ref(&spec))?;
+        check_directories(&self.state, std::slice::from_ref(&spec))?;
         allow_existing(&self.caller, &self.state, &mut spec);
         self.state.secrets().check(&spec)?;
         let id = spec.id();

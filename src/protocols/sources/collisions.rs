@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::repository::CommitContents;
+use crate::model::directory_volume::Directory;
 use crate::model::job::JobSpec;
 use crate::model::source::ItemKey;
 use crate::state::State;
@@ -28,6 +29,11 @@ fn default_names(spec: &JobSpec) -> Vec<String> {
                 continue;
             }
             let volume = task.volume_of(mount, None);
+            if let Some(found) = volume.as_ref().and_then(|id| Directory::of_volume(&id.name)) {
+                // A directory shares its volume with those below it.
+                let top = found.path.split('/').find(|part| *part != "..").unwrap_or_default();
+                names.push(format!("volume of the directory {top} of {}", found.application));
+            }
             names.extend(
                 volume.and_then(|id| Some(format!("volume {}", id.name.strip_prefix(&prefix)?))),
             );

@@ -7,6 +7,7 @@ use super::keys::{self, ServiceNotes, check};
 use super::links::{self, Links};
 use super::load::{normalize_path, texts};
 use super::merge::as_map;
+use super::send::DirectoryVolumes;
 use super::{
     Application, Build, ComposeOptions, SecretValue, command, defaults, differences, extension,
     network, normalize_name, pasted, selection, service,
@@ -31,6 +32,8 @@ pub(super) struct ComposeModel<'w> {
     pub(super) completed: BTreeSet<String>,
     /// Whether its networks are cluster networks.
     pub(super) spread: bool,
+    /// None unless relative paths become files and volumes.
+    pub(super) directory_volumes: Option<DirectoryVolumes>,
     pub(super) groups: BTreeMap<String, String>,
     pub(super) links: Links,
     /// Those that are not the normalized key, by key.
@@ -87,6 +90,15 @@ impl<'w> ComposeModel<'w> {
         let has_prefix =
             name.strip_prefix(&own).is_some_and(|rest| rest.is_empty() || rest.starts_with('-'));
         if self.shared_project.is_none() || has_prefix { name } else { format!("{own}-{name}") }
+    }
+
+    /// What the names of its volumes begin with. Other projects may have an application of the same
+    /// name.
+    pub(super) fn volume_prefix(&self) -> String {
+        match &self.shared_project {
+            Some(project) => format!("{project}.{}", self.compose_project),
+            None => self.compose_project.clone(),
+        }
     }
 
     /// A path on the host, without `.` and `..`.
@@ -153,6 +165,7 @@ pub(super) fn application(
         active: active.iter().map(|entry| entry.key.as_str()).collect(),
         completed: active.iter().flat_map(|entry| awaited_completions(entry)).collect(),
         spread: flags.spread || choice.spread,
+        directory_volumes: None,
         groups: BTreeMap::new(),
         links: links::read(&active, &mut notes),
         network_names: network::distinct_names(networks, all, &mut notes),
@@ -162,6 +175,9 @@ pub(super) fn application(
         builds: choice.build.then(RefCell::default),
         unbuilt: RefCell::default(),
     };
+    if choice.send_files.unwrap_or(flags.send_files) {
+        model.directory_volumes = Some(DirectoryVolumes::find(&model, all, report));
+    }
     model.groups = network::groups(&model, &active, &mut notes);
     let mut names: BTreeMap<JobName, &str> = BTreeMap::new();
     for entry in all {

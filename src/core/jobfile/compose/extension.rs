@@ -42,6 +42,7 @@ const KEYS: [&str; 23] = [
 pub(super) struct TopFlags {
     pub(super) spread: bool,
     pub(super) atomic: bool,
+    pub(super) send_files: bool,
 }
 
 /// Other keys are no error: an extension may hold YAML anchors.
@@ -52,14 +53,20 @@ pub(super) fn top_flags(
 ) -> TopFlags {
     let Some(extension) = top.get("x-orch") else { return TopFlags::default() };
     let entries = extension.node.entries();
-    if entries.is_empty() || entries.iter().any(|one| one.key != "spread" && one.key != "atomic") {
-        notes.add("", "of x-orch, only the keys spread and atomic have an effect");
+    let is_known = |one: &Entry| ["spread", "atomic", "files"].contains(&one.key.as_str());
+    if entries.is_empty() || !entries.iter().all(is_known) {
+        notes.add("", "of x-orch, only the keys spread, atomic and files have an effect");
+    }
+    let files = extension.node.get("files");
+    let send_files = files.and_then(Node::as_str) == Some("send");
+    if let Some(node) = files.filter(|node| node.as_str().is_some_and(|text| text != "send")) {
+        report.add(node.at, "x-orch.files", "is not a valid value; use send, or remove it");
     }
     let mut is_set = |key: &str| {
         let item = extension.node.get(key).map(|node| Item { node, path: format!("x-orch.{key}") });
         item.and_then(|item| item.boolean(report)).unwrap_or(false)
     };
-    TopFlags { spread: is_set("spread"), atomic: is_set("atomic") }
+    TopFlags { spread: is_set("spread"), atomic: is_set("atomic"), send_files }
 }
 
 pub(super) fn get<'s>(service: &ComposeService<'s>, key: &str) -> Option<&'s Node> {

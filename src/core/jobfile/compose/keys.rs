@@ -160,7 +160,7 @@ pub const TOP: &[ComposeKey] = &[
     same("secrets", "file, environment: orch run stores them; external: orch secret put does"),
     same("configs", "file, environment, content"),
     same("include", ""),
-    same("x-orch", "spread: true and atomic: true, as the flags of orch run"),
+    same("x-orch", "spread: true, atomic: true and files: send, as the flags of orch run"),
     none("version", "Compose ignores it too"),
     refused("models", "run the model as a service, and set its address under environment"),
 ];

@@ -25,6 +25,7 @@ mod project;
 mod restart;
 mod secret_value;
 mod selection;
+mod send;
 mod service;
 mod spread;
 mod storage;
@@ -68,6 +69,8 @@ pub struct ComposeOptions {
     pub build: bool,
     /// Whether networks span hosts, also without `x-orch: { spread: true }`.
     pub spread: bool,
+    /// Whether relative paths become files and volumes [default: as `x-orch.files` says].
+    pub send_files: Option<bool>,
     /// With `project`: the application keeps its own name, and begins those of its jobs, volumes and
     /// networks with it.
     pub separate: bool,

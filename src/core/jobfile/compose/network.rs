@@ -64,10 +64,14 @@ pub(super) fn groups(
         }
         let networks = networks_of(&service.value).into_iter().map(|network| network.key);
         let networks = networks.filter(|key| !model.spread || external.contains(key.as_str()));
-        let volumes = match &mut data {
+        let mut volumes = match &mut data {
             Some(data) => data.remove(&service.key).unwrap_or_default(),
             None => volumes_of(&service.value),
         };
+        if let Some(directories) = &model.directory_volumes {
+            volumes.retain(|source| !source.starts_with('.'));
+            volumes.extend(directories.of_service(model, &service.value));
+        }
         let volumes = volumes.into_iter().map(|volume| format!("volume {volume}"));
         let mut shared: BTreeSet<String> = networks.chain(volumes).collect();
         let mut members = BTreeSet::from([service.key.clone()]);

@@ -4,8 +4,9 @@
 use super::application::ComposeModel;
 use super::keys::{self, ServiceNotes, check};
 use super::merge::as_map;
-use super::{build, command, deploy, environment, extension, network, storage};
+use super::{build, command, deploy, environment, extension, network, send, storage};
 use crate::model::container::COMPOSE_SERVICE_LABEL;
+use crate::model::directory_volume::SEND_FILES_LABEL;
 use crate::options;
 use crate::reader::{Diagnostics, Fields, Item};
 use crate::tree::{Entry, Node, Position, Value};
@@ -170,6 +171,10 @@ fn labels(service: &ComposeService<'_>, job: &mut MapBuilder) {
         labels.entries.push(entry.clone());
     }
     labels.text(COMPOSE_SERVICE_LABEL, at, *name);
+    let volumes = fields.get("volumes").map(|item| item.node);
+    if service.model.directory_volumes.is_some() && send::has_paths(volumes) {
+        labels.text(SEND_FILES_LABEL, at, "send");
+    }
     job.put("labels", labels.node());
 }
 

@@ -85,13 +85,16 @@ fn data_mount(model: &ComposeModel<'_>, item: &Node) -> Option<DataMount> {
     if !is_bind && !source.starts_with(['/', '.', '~']) {
         return Some(DataMount { source: source.to_owned(), has_state: true });
     }
+    if model.directory_volumes.is_some() && !source.starts_with('/') {
+        return None;
+    }
     let source = model.absolute(source);
     let is_system = source == "/" || prefixes(&source).any(|path| SYSTEM_PATHS.contains(&path));
     (!is_system).then_some(DataMount { source, has_state: !read_only })
 }
 
 /// The parents of a path, outermost first, and then the path.
-fn prefixes(path: &str) -> impl Iterator<Item = &str> {
+pub(super) fn prefixes(path: &str) -> impl Iterator<Item = &str> {
     let ends = path.match_indices('/').skip(1).take(PARENT_LEVELS);
     ends.map(move |(end, _)| &path[..end]).chain([path])
 }

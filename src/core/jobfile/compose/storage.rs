@@ -8,9 +8,11 @@ use super::application::ComposeModel;
 use super::keys::{self, ServiceNotes, check};
 use super::load::{normalize_path, texts};
 use super::network::{external, given_name, is_external};
+use super::send::{self, LocalMount};
 use super::service::{ComposeService, MapBuilder};
 use crate::keys as job_keys;
 use crate::limits::SECRET_BYTES_MAX;
+use crate::loader::FileListing;
 use crate::model::secret::SecretName;
 use crate::reader::{Diagnostics, Fields, Item};
 use crate::tree::{Node, Position, Value};
@@ -18,7 +20,7 @@ use crate::tree::{Node, Position, Value};
 /// The mount propagation modes.
 const PROPAGATION: [&str; 6] = ["private", "rprivate", "shared", "rshared", "slave", "rslave"];
 
-/// Read-only mounts from a commit go into `config`.
+/// The files of mounts that come with the job go into `config`.
 pub(super) fn volumes(
     service: &ComposeService<'_>,
     job: &mut MapBuilder,
@@ -26,6 +28,7 @@ pub(super) fn volumes(
     notes: &mut ServiceNotes,
     report: &mut Diagnostics,
 ) {
+    let whole = service;
     let ComposeService { model, name: service, fields } = service;
     let Some(item) = fields.get("volumes") else { return };
     let max = crate::limits::VOLUMES_MAX;
@@ -111,6 +114,26 @@ pub(super) fn volumes(
             }
             source
         };
+        if let (Some(directories), Some(path)) = (&model.directory_volumes, &source) {
+            if send::is_local(path, report) {
+                if bind.has("propagation") {
+                    notes.add(service, format!("the propagation of {path} has no effect"));
+                }
+                let mount = LocalMount { service: whole, directories, path, item: &item };
+                written.extend(mount.convert(volume, config, notes, report));
+                continue;
+            }
+            if path.starts_with('/') {
+                notes.add(service, format!("{path} stays a path of the node"));
+                if directories.containing(&normalize_path(path)).is_some() {
+                    let message = format!(
+                        "{path} is in a directory that becomes a volume; write it as a relative \
+                         path too"
+                    );
+                    item.invalid(report, message);
+                }
+            }
+        }
         match source {
             None => {}
             Some(path)
@@ -118,7 +141,17 @@ pub(super) fn volumes(
             {
                 let target =
                     volume.get("target").and_then(Node::as_str).unwrap_or_default().to_owned();
-                match committed(&model.absolute(&path), &target, &item, config, report) {
+                let absolute = model.absolute(&path);
+                let files = match list_files(&absolute, report) {
+                    FileListing::Files(files) => Ok(files),
+                    FileListing::Missing => Err("it is not in the commit".to_owned()),
+                    FileListing::Unreadable(why) => Err(why),
+                };
+                let added = files.and_then(|files| {
+                    add_files(&files, &absolute, &target, false, &item, config, report)?;
+                    Ok(files.iter().all(|(name, _)| !name.is_empty()))
+                });
+                match added {
                     Ok(is_directory) if is_directory => {
                         // Hides what the image has there.
                         volume.remove("type");
@@ -155,31 +188,34 @@ pub(super) fn volumes(
     job.put("volumes", Node::new(item.at(), Value::List(written)));
 }
 
-fn is_repository(report: &Diagnostics) -> bool {
+pub(super) fn is_repository(report: &Diagnostics) -> bool {
     report.loader.as_ref().is_some_and(|loader| loader.is_repository())
 }
 
-fn is_read_only(volume: &MapBuilder) -> bool {
+pub(super) fn is_read_only(volume: &MapBuilder) -> bool {
     volume.get("read_only").and_then(Node::compose_boolean) == Some(true)
 }
 
-/// Adds the files of a commit at or below `path` to `config`. Returns whether it is a directory.
-fn committed(
+pub(super) fn list_files(path: &str, report: &Diagnostics) -> FileListing {
+    report.loader.as_ref().map_or(FileListing::Missing, |loader| loader.list_files(path))
+}
+
+/// Adds listed files at or below `path` to `config`. The mode shows servers whether the mount
+/// `is_writable`; the container can't write to any.
+pub(super) fn add_files(
+    files: &[(String, bool)],
     path: &str,
     target: &str,
+    is_writable: bool,
     item: &Item<'_>,
     config: &mut MapBuilder,
     report: &mut Diagnostics,
-) -> Result<bool, String> {
-    let files =
-        report.loader.as_ref().map_or(Ok(Vec::new()), |loader| loader.committed_files(path))?;
+) -> Result<(), String> {
     let max = crate::limits::TASK_OPTION_ITEMS_MAX;
     if config.len() + files.len() > max {
-        return Err(format!(
-            "a service gets at most {max} files from its commit; put them into the image"
-        ));
+        return Err(format!("a service gets at most {max} files; put them into the image"));
     }
-    for (name, is_executable) in &files {
+    for (name, is_executable) in files {
         let below = |top: &str| normalize_path(&format!("{top}/{name}"));
         let bytes = report.loader.as_ref().map_or(Ok(None), |loader| loader.bytes(&below(path)))?;
         let bytes = bytes.ok_or_else(|| format!("{name} is a link to nothing"))?;
@@ -188,12 +224,15 @@ fn committed(
         }
         let mut file = MapBuilder::at(item.at());
         write(&mut file, "content", item.at(), bytes);
-        if *is_executable {
-            file.text("mode", item.at(), "0555");
+        match (is_writable, *is_executable) {
+            (false, false) => {}
+            (false, true) => file.text("mode", item.at(), "0555"),
+            (true, false) => file.text("mode", item.at(), "0644"),
+            (true, true) => file.text("mode", item.at(), "0755"),
         }
         config.put(&below(target), file.node());
     }
-    Ok(files.iter().all(|(name, _)| !name.is_empty()))
+    Ok(())
 }
 
 /// The absolute path of a mount.
@@ -203,11 +242,18 @@ fn host_path(
     item: &Item<'_>,
     report: &mut Diagnostics,
 ) -> String {
-    if !path.starts_with('/') && is_repository(report) {
+    if model.directory_volumes.is_some() && send::is_local(path, report) {
+        let message = format!(
+            "{path} is relative, but a volume's device can't be sent; mount it in the service, or \
+             use an absolute path"
+        );
+        item.invalid(report, message);
+    } else if !path.starts_with('/') && is_repository(report) {
         let why = if path.starts_with('~') {
             "a source has no home directory;"
         } else {
-            "nodes have no checkout to write to; add :ro to get it from the commit, or"
+            "nodes have no checkout to write to; add :ro to get it from the commit, set x-orch: \
+             { files: send }, or"
         };
         let message =
             format!("{path} is relative, but {why} use a named volume or an absolute path");
@@ -231,9 +277,7 @@ fn named(
             format!("volume {name} is not defined; add it under volumes, next to services");
         return item.invalid(report, message);
     };
-    // Other projects may have an application of the same name.
-    let project = model.shared_project.as_ref().map(|name| format!("{name}.")).unwrap_or_default();
-    let own = || format!("{project}{}_{name}", model.compose_project);
+    let own = || format!("{}_{name}", model.volume_prefix());
     let declares = Item { node: declared, path: format!("volumes.{name}") };
     if matches!(declared.value, Value::Null) {
         return volume.text("source", item.at(), own());

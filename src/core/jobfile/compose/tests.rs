@@ -7,6 +7,7 @@ mod extension;
 mod names;
 mod pasted;
 mod selection;
+mod send;
 mod spellings;
 mod spread;
 mod warnings;

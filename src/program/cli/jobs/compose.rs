@@ -6,6 +6,7 @@ mod discovery;
 mod host_paths;
 mod networks;
 mod prepare;
+mod send;
 
 use std::path::{Path, PathBuf};
 
@@ -18,6 +19,7 @@ pub(crate) use self::discovery::discover;
 use self::discovery::{DiscoveredFiles, override_of};
 pub(crate) use self::host_paths::{guard_files, guard_new_files, suggest_send_files};
 pub(crate) use self::prepare::{Prepared, prepare, preview};
+pub(crate) use self::send::list_files;
 use super::job_file::{JobFile, LocalFiles, problem_lines, text_of};
 use super::stop::{JobActivity, has_job_file, jobs_in};
 use super::value_changes::ValueWaitFlags;
@@ -57,15 +59,21 @@ pub(crate) struct ComposeFlags {
     /// Compose files: let networks span hosts, so that services can run on different nodes
     #[arg(long)]
     pub(crate) spread: bool,
+    /// Compose files: send relative paths along, or make them named volumes if they are written to
+    #[arg(long)]
+    pub(crate) send_files: bool,
+    /// Whether only the names of the jobs are needed, so that no mounted file is read.
+    #[arg(skip)]
+    pub(crate) names_only: bool,
     /// Set by `orch run --build`.
     #[arg(skip)]
     pub(crate) build: bool,
 }
 
 impl ComposeFlags {
-    /// All profiles.
+    /// For the names of the services of all profiles.
     pub(crate) fn all() -> Self {
-        Self { profiles: vec!["*".to_owned()], ..Self::default() }
+        Self { profiles: vec!["*".to_owned()], names_only: true, ..Self::default() }
     }
 }
 
@@ -94,6 +102,7 @@ pub(crate) fn application(
         only: flags.only.clone(),
         build: flags.build,
         spread: flags.spread,
+        send_files: if flags.names_only { Some(false) } else { flags.send_files.then_some(true) },
         variables: discovered.map(|found| found.variables.clone()).unwrap_or_default(),
     };
     let found =
@@ -103,10 +112,11 @@ pub(crate) fn application(
     if text.len() > JOB_FILE_BYTES_MAX {
         let size = text.len();
         let what = format!(
-            "{name} has {size} bytes with its configs and variables; the maximum is \
+            "{name} has {size} bytes with its files and variables; the maximum is \
              {JOB_FILE_BYTES_MAX}"
         );
-        return Err(Failure::failed(what).hint("mount large files under volumes"));
+        return Err(Failure::failed(what)
+            .hint("put large files into the image or a named volume, or mount an absolute path"));
     }
     Ok((JobFile { name, text, format: Format::Json, jobs: found.jobs.clone() }, found))
 }

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use super::compose::{self, ComposeFlags};
 use crate::failure::{Exit, Failure};
 use crate::jobfile::compose::{Application, ComposeFile, is_compose};
-use crate::jobfile::{self, FileLoader, Format};
+use crate::jobfile::{self, FileListing, FileLoader, Format};
 use crate::limits::JOB_FILE_BYTES_MAX;
 use crate::model::expose::ExposeSpec;
 use crate::model::job::JobSpec;
@@ -60,12 +60,13 @@ pub(crate) fn read_all(
     }
     if let Some(JobFile { name, .. }) = files.first()
         && (!compose.only.is_empty()
-            || ((compose.build || compose.spread) && of_compose.is_empty()))
+            || ((compose.build || compose.spread || compose.send_files) && of_compose.is_empty()))
     {
         let flag = match (compose.only.is_empty(), compose.build) {
             (false, _) => "--only",
             (true, true) => "--build",
-            (true, false) => "--spread",
+            (true, false) if compose.spread => "--spread",
+            (true, false) => "--send-files",
         };
         let what = format!("{flag} applies to Compose files, and {name} is a job file; remove one");
         return Err(Failure::usage(what));
@@ -176,6 +177,10 @@ impl FileLoader for LocalFiles {
             if self.directory.as_os_str().is_empty() { Path::new(".") } else { &self.directory };
         let found = std::fs::canonicalize(here).or_else(|_| std::path::absolute(here));
         found.unwrap_or_else(|_| here.to_owned()).display().to_string()
+    }
+
+    fn list_files(&self, path: &str) -> FileListing {
+        compose::list_files(&self.directory.join(path))
     }
 
     fn variable(&self, name: &str) -> Option<String> {

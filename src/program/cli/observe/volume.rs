@@ -97,7 +97,7 @@ enum VolumeVerb {
         /// The volume
         #[arg(value_name = "NAME", value_parser = volume_name)]
         name: String,
-        /// A file of orch volume save
+        /// A file of orch volume save, or a directory with the files of a new volume
         #[arg(value_name = "FILE")]
         file: PathBuf,
         #[command(flatten)]

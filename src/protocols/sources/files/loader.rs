@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use orch_git::Checkout;
 
-use crate::jobfile::FileLoader;
+use crate::jobfile::{FileListing, FileLoader};
 use crate::limits::{GIT_DEFINITION_BYTES_MAX, JOB_FILE_BYTES_MAX};
 
 /// Where the repository appears to be: Compose makes paths absolute.
@@ -116,16 +116,20 @@ impl FileLoader for CheckoutLoader {
         true
     }
 
-    fn committed_files(&self, path: &str) -> Result<Vec<(String, bool)>, String> {
+    fn list_files(&self, path: &str) -> FileListing {
         let path = self.path_of(&format!("{path}/"));
         let real = if path.starts_with('/') { None } else { self.checkout.real_path(&path) };
-        let real = real.ok_or("it is not in the commit")?;
+        let Some(real) = real else { return FileListing::Missing };
         let path = path.trim_end_matches('/');
         let listed = match self.checkout.read(path) {
-            Ok(None) => self.checkout.files_below(path).map_err(|error| error.to_string())?,
+            Ok(None) => match self.checkout.files_below(path) {
+                Ok(files) => files,
+                Err(error) => return FileListing::Unreadable(error.to_string()),
+            },
             _ => vec![real.clone()],
         };
         let relative = |file: &String| file[real.len()..].trim_start_matches('/').to_owned();
-        Ok(listed.iter().map(|file| (relative(file), self.checkout.is_executable(file))).collect())
+        let files = listed.iter().map(|file| (relative(file), self.checkout.is_executable(file)));
+        FileListing::Files(files.collect())
     }
 }

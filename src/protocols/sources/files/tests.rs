@@ -210,3 +210,22 @@ fn separate_applications_share_no_name() {
     let (network, settings) = db.tasks[0].options.networks.first_key_value().unwrap();
     assert_eq!((network.as_str(), &settings.aliases[..]), ("wiki-default", &["db".to_owned()][..]));
 }
+
+#[test]
+fn writable_directories_become_volumes_if_files_are_sent() {
+    let text = format!(
+        "{SERVICE}    volumes: ['./data:/d', './logs:/l', './a.conf:/a']\nx-orch: {{ files: send }}\n"
+    );
+    let files =
+        [("prod/compose.yaml", text.as_str()), ("prod/logs/.gitkeep", ""), ("prod/a.conf", "a")];
+    let found = read_prod(&files).unwrap();
+    let task = &found.jobs[0].value.tasks[0];
+    let sources = Vec::from_iter(task.volumes.iter().map(|mount| mount.source.clone()));
+    assert_eq!(
+        sources,
+        ["shop.dir.data", "shop.dir.logs"].map(|it| VolumeSource::Named(it.into()))
+    );
+    assert_eq!(task.options.config["/a"].content, "a");
+    let with_rows = [&files[..], &[("prod/data/rows", "1")]].concat();
+    refused(&with_rows, "prod/compose.yaml:4", "is writable and has files");
+}

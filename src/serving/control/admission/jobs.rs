@@ -5,6 +5,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::control::admission::directories::{check_directories, keep_directory_volumes};
 use crate::control::admission::images::check_pushed_images;
 use crate::control::admission::permissions::{allow_existing, check_jobs};
 use crate::control::{Caller, Context, Problem};
@@ -69,7 +70,9 @@ pub async fn admit(
     missing: MissingSecret,
 ) -> Result<Vec<AdmittedJob>, Problem> {
     fill_hidden(caller, state, &mut jobs)?;
+    keep_directory_volumes(state, &mut jobs);
     check_jobs(caller, state, Verb::Write, &jobs)?;
+    check_directories(state, &jobs)?;
     if missing == MissingSecret::Refuse {
         jobs.iter().try_for_each(|job| state.secrets().check(job))?;
     }

@@ -1,12 +1,14 @@
 //! Admission: what a change of a job is checked for before it is proposed, whichever protocol it
 //! comes by. Start at `jobs`.
 
+mod directories;
 mod images;
 mod jobs;
 mod partial;
 mod permissions;
 pub mod schema;
 
+pub use self::directories::{check_directories, keep_directory_volumes};
 pub use self::images::{
     check_image_users, check_pinned_images, check_pushed_images, pushed_images_refusal,
     workflow_image_warnings,

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{Cluster, one};
+use crate::control::admission::{check_directories, keep_directory_volumes};
 use crate::jobfile::Format;
 use crate::model::allocation::{AllocReport, AllocStatus, Allocation, Health, TaskState};
 use crate::model::backup::{BackupId, BackupItem, BackupItemKind};
@@ -565,4 +566,68 @@ fn a_recovery_is_not_advised_while_it_runs() {
     cluster.apply(OperationChange::Start(vec![order]).into());
     let text = advice(&cluster);
     assert!(text.contains("volume operations 1") && !text.contains("volume recover"), "{text}");
+}
+
+const SENDS: &str = "labels: { compose.files: send },";
+const DATA: &str = "'shop.dir.data:/d'";
+const HOST_DATA: &str = "{ source: /srv/data, target: /d, bind: { create_host_path: /srv } }";
+
+fn compose_service(name: &str, keys: &str, mounts: &str) -> String {
+    service(name, &format!("{keys} image: 'a:1', legacy_environment: compose, volumes: [{mounts}]"))
+}
+
+#[test]
+fn a_directory_keeps_its_volume_when_its_parent_is_added_or_removed() {
+    let sent = |mounts: &str| compose_service("db", SENDS, mounts);
+    let child = "'shop.dir.data.db:/db'";
+    let in_parent = "{ source: shop.dir.data, target: /db, volume: { subpath: db } }";
+    let both = format!("{DATA}, {in_parent}");
+    let nested = format!("{DATA}, {child}, 'shop.dir.data.db:/d/db'");
+    for (before, given, stored) in [
+        (child, both.as_str(), nested.as_str()),
+        (DATA, child, in_parent),
+        (DATA, "'shop.dir.database:/d'", "'shop.dir.database:/d'"),
+        (DATA, "'desk.dir.data.db:/d'", "'desk.dir.data.db:/d'"),
+    ] {
+        let mut cluster = Cluster::running(4, &sent(before));
+        cluster.purge_db();
+        let mut jobs = [one(&sent(given), Format::Yaml)];
+        for _ in 0..2 {
+            keep_directory_volumes(&cluster.state, &mut jobs);
+            assert_eq!(jobs[0], one(&sent(stored), Format::Yaml), "{given}");
+            cluster.deploy(&sent(stored));
+        }
+    }
+}
+
+#[test]
+fn sending_files_begins_and_ends_only_where_no_data_stays_behind() {
+    let refusal = |cluster: &Cluster, name: &str, keys: &str, mounts: &str| {
+        let spec = one(&compose_service(name, keys, mounts), Format::Yaml);
+        check_directories(&cluster.state, &[spec]).err().map(|why| why.detail).unwrap_or_default()
+    };
+    let keys = format!("{SENDS} config: {{ /app.conf: debug }},");
+    let mut cluster = Cluster::running(4, &compose_service("db", &keys, DATA));
+    for name in ["db", "other"] {
+        assert!(refusal(&cluster, name, "", HOST_DATA).contains("runs with --send-files"));
+    }
+    assert_eq!(refusal(&cluster, "db", SENDS, HOST_DATA), "");
+    assert!(refusal(&cluster, "db", SENDS, "'shop.dir.a:/app.conf'").contains("checkout lacks"));
+    cluster.apply(Command::StopJob { job: db(), purge: false });
+    assert_eq!(refusal(&cluster, "db", "", HOST_DATA), "");
+
+    // Without a node, nothing was written.
+    let mut cluster = Cluster::new(0);
+    cluster.apply(Command::RaiseFormat { format: 4 });
+    cluster.deploy(&compose_service("db", "", HOST_DATA));
+    assert_eq!(refusal(&cluster, "db", SENDS, DATA), "");
+    cluster.add_node("n0");
+    cluster.converge();
+    let file = format!("{SENDS} config: {{ /d: {{ content: x, mode: '0644' }} }},");
+    for (name, keys, mounts) in
+        [("db", SENDS, DATA), ("db", file.as_str(), ""), ("other", SENDS, "'shop.dir.data.a:/a'")]
+    {
+        assert!(refusal(&cluster, name, keys, mounts).contains("is not converted"), "{mounts}");
+    }
+    assert_eq!(refusal(&cluster, "db", SENDS, "'shop_data:/d'"), "");
 }

@@ -1,0 +1,285 @@
+//! `--send-files`: relative paths become files that come with the job, or named volumes, so that an
+//! application needs no directory on a node.
+//!
+//! Each outermost directory that a service writes to gets a volume. That depends only on the files;
+//! where the project has the data in another such volume, `control/admission/directories` keeps that.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::application::ComposeModel;
+use super::keys::ServiceNotes;
+use super::load::normalize_path;
+use super::normalize_name;
+use super::service::{ComposeService, MapBuilder};
+use super::spread::prefixes;
+use super::storage::{add_files, is_read_only, is_repository, list_files};
+use crate::limits::VOLUMES_MAX;
+use crate::loader::FileListing;
+use crate::model::directory_volume::{Directory, below};
+use crate::reader::{Diagnostics, Item};
+use crate::tree::{Entry, Node, Value};
+
+/// Files that only keep an empty directory in Git.
+const PLACEHOLDERS: [&str; 3] = [".gitkeep", ".keep", ".gitignore"];
+
+/// An entry of a service's `volumes`.
+struct Mount {
+    /// A volume's name, a path that begins with `/`, `.` or `~`, or empty.
+    source: String,
+    target: String,
+    read_only: bool,
+}
+
+fn mounts(volumes: Option<&Node>) -> Vec<Mount> {
+    let Some(Value::List(items)) = volumes.map(|node| &node.value) else { return Vec::new() };
+    let mount = |item: &Node| {
+        if let Some(text) = item.as_str() {
+            let (source, rest) = text.split_once(':').unwrap_or(("", text));
+            let (target, options) = rest.split_once(':').unwrap_or((rest, ""));
+            let access = options.rsplit([':', ',']).find(|option| matches!(*option, "ro" | "rw"));
+            let read_only = access == Some("ro");
+            return Mount { source: source.to_owned(), target: normalize_path(target), read_only };
+        }
+        let text = |key: &str| item.get(key).and_then(Node::as_str).unwrap_or_default();
+        let source = text("source");
+        let needs_dot =
+            text("type") == "bind" && !source.is_empty() && !source.starts_with(['/', '.', '~']);
+        Mount {
+            source: if needs_dot { format!("./{source}") } else { source.to_owned() },
+            target: normalize_path(text("target")),
+            read_only: item.get("read_only").and_then(Node::compose_boolean) == Some(true),
+        }
+    };
+    items.iter().take(VOLUMES_MAX).map(mount).collect()
+}
+
+/// Whether a service's `volumes` have a path.
+pub(super) fn has_paths(volumes: Option<&Node>) -> bool {
+    mounts(volumes).iter().any(|mount| mount.source.starts_with(['/', '.', '~']))
+}
+
+/// Whether a path is one of the machine that reads the file. A source has no home directory.
+pub(super) fn is_local(path: &str, report: &Diagnostics) -> bool {
+    path.starts_with('.') || (path.starts_with('~') && !is_repository(report))
+}
+
+/// The names of the volumes that directories become, by their absolute paths. None is below another.
+pub(super) struct DirectoryVolumes(BTreeMap<String, String>);
+
+impl DirectoryVolumes {
+    /// `services` include those of other profiles, so that a profile changes no volume.
+    pub(super) fn find(model: &ComposeModel<'_>, services: &[Entry], report: &Diagnostics) -> Self {
+        let all = services.iter().flat_map(|service| mounts(service.value.get("volumes")));
+        let written = all.filter(|mount| !mount.read_only && is_local(&mount.source, report));
+        let sources: BTreeSet<String> = written.map(|mount| mount.source).collect();
+        let paths: BTreeMap<String, &String> =
+            sources.iter().map(|source| (model.absolute(source), source)).collect();
+        let mut found = Self(BTreeMap::new());
+        for (absolute, source) in paths {
+            // The paths below such a directory would contain the checkout's name.
+            let has_checkout = below(&model.directory, &absolute).is_some();
+            if has_checkout || found.containing(&absolute).is_some() {
+                continue;
+            }
+            if is_empty(&list_files(&absolute, report)) {
+                let mut path = normalize_path(source);
+                if path.starts_with('~') && !source.starts_with('~') {
+                    path.insert_str(0, "./");
+                }
+                let directory = Directory { application: model.volume_prefix(), path };
+                found.0.insert(absolute, directory.volume_name());
+            }
+        }
+        found
+    }
+
+    /// The volume that has a path, and the path in it.
+    pub(super) fn containing<'p>(&self, path: &'p str) -> Option<(&str, &'p str)> {
+        prefixes(path).find_map(|outer| Some((self.0.get(outer)?.as_str(), below(path, outer)?)))
+    }
+
+    /// The volumes below a path, and their paths in it.
+    fn inside(&self, path: &str) -> Vec<(&str, &str)> {
+        let prefix = format!("{path}/");
+        let later = self.0.range(prefix.clone()..);
+        let inside =
+            later.map_while(|(inner, name)| Some((name.as_str(), inner.strip_prefix(&prefix)?)));
+        // The reader refuses a task with more.
+        inside.take(VOLUMES_MAX + 1).collect()
+    }
+
+    /// The volumes that a service gets for its paths.
+    pub(super) fn of_service(&self, model: &ComposeModel<'_>, service: &Node) -> Vec<String> {
+        let mut names = Vec::new();
+        for mount in mounts(service.get("volumes")) {
+            if mount.source.starts_with(['.', '~']) {
+                let path = model.absolute(&mount.source);
+                let all = self.containing(&path).into_iter().chain(self.inside(&path));
+                names.extend(all.map(|(name, _)| name.to_owned()));
+            }
+        }
+        names
+    }
+}
+
+fn is_empty(listing: &FileListing) -> bool {
+    let is_placeholder =
+        |path: &str| PLACEHOLDERS.contains(&path.rsplit('/').next().unwrap_or_default());
+    match listing {
+        FileListing::Missing => true,
+        FileListing::Files(files) => files.iter().all(|(path, _)| is_placeholder(path)),
+        FileListing::Unreadable(_) => false,
+    }
+}
+
+/// A mount of a relative path.
+pub(super) struct LocalMount<'m> {
+    pub(super) service: &'m ComposeService<'m>,
+    pub(super) directories: &'m DirectoryVolumes,
+    /// As the file has it.
+    pub(super) path: &'m str,
+    pub(super) item: &'m Item<'m>,
+}
+
+impl LocalMount<'_> {
+    /// Returns the mounts that take its place, and adds its files to `config`. `volume` has its keys
+    /// other than the source.
+    pub(super) fn convert(
+        &self,
+        mut volume: MapBuilder,
+        config: &mut MapBuilder,
+        notes: &mut ServiceNotes,
+        report: &mut Diagnostics,
+    ) -> Vec<Node> {
+        let Self { service, directories, path, item } = self;
+        let absolute = service.model.absolute(path);
+        volume.remove("type");
+        if let Some((name, subpath)) = directories.containing(&absolute) {
+            let what = if subpath.is_empty() {
+                "a named volume of the project"
+            } else {
+                "a part of its parent's named volume"
+            };
+            notes.add(service.name, format!("{path} becomes {what}"));
+            return vec![self.named(volume, name, subpath)];
+        }
+        let target = volume.get("target").and_then(Node::as_str).unwrap_or_default().to_owned();
+        let listing = list_files(&absolute, report);
+        if !is_read_only(&volume) {
+            self.send_writable(&listing, &target, config, notes, report);
+            return Vec::new();
+        }
+        let mut inner = directories.inside(&absolute);
+        let mut files = match listing {
+            FileListing::Files(files) => files,
+            FileListing::Missing if !inner.is_empty() => Vec::new(),
+            FileListing::Missing => {
+                let remedy = "create it, or use an absolute path for one of the node";
+                item.invalid(report, format!("{path} not found, so it can't be sent; {remedy}"));
+                return Vec::new();
+            }
+            FileListing::Unreadable(why) => {
+                item.invalid(report, format!("{path} can't be sent: {why}"));
+                return Vec::new();
+            }
+        };
+        let is_directory = files.iter().all(|(name, _)| !name.is_empty());
+        // The service's other mounts hide what this one has at their targets.
+        let others = mounts(service.fields.get("volumes").map(|item| item.node));
+        let hidden = others.iter().filter_map(|other| below(&other.target, &target));
+        let hidden: Vec<&str> = hidden.filter(|rest| !rest.is_empty()).collect();
+        let is_visible = |rest: &str| hidden.iter().all(|outer| below(rest, outer).is_none());
+        files.retain(|(name, _)| {
+            is_visible(name) && inner.iter().all(|(_, rest)| below(name, rest).is_none())
+        });
+        inner.retain(|(_, rest)| is_visible(rest));
+        if let Err(why) = add_files(&files, &absolute, &target, false, item, config, report) {
+            item.invalid(report, format!("{path} can't be sent: {why}"));
+        }
+        notes.add(service.name, format!("{path} is sent with the job"));
+        if !is_directory {
+            return Vec::new();
+        }
+        // Hides what the image has there.
+        volume.text("type", item.at(), "tmpfs");
+        let mut written = vec![volume.node()];
+        for (name, rest) in inner {
+            let mut nested = MapBuilder::at(item.at());
+            nested.text("target", item.at(), format!("{target}/{rest}"));
+            nested.put("read_only", Node::new(item.at(), Value::Bool(true)));
+            written.push(self.named(nested, name, ""));
+        }
+        written
+    }
+
+    fn named(&self, mut volume: MapBuilder, name: &str, subpath: &str) -> Node {
+        let at = self.item.at();
+        let mut engine = MapBuilder::at(at);
+        if !subpath.is_empty() {
+            engine.text("subpath", at, subpath);
+        }
+        // Only a writer's image decides the owner and the first files.
+        if is_read_only(&volume) {
+            engine.put("nocopy", Node::new(at, Value::Bool(true)));
+        }
+        volume.text("source", at, name);
+        if !engine.is_empty() {
+            volume.put("volume", engine.node());
+        }
+        volume.node()
+    }
+
+    /// Sends a text file, and refuses anything else: a service's writes to it would be lost.
+    fn send_writable(
+        &self,
+        listing: &FileListing,
+        target: &str,
+        config: &mut MapBuilder,
+        notes: &mut ServiceNotes,
+        report: &mut Diagnostics,
+    ) {
+        let Self { service, path, item, .. } = self;
+        let absolute = service.model.absolute(path);
+        let files = match listing {
+            FileListing::Files(files) if files.iter().any(|(name, _)| name.is_empty()) => files,
+            FileListing::Unreadable(why) => {
+                let message = format!("{path} is writable and not empty ({why}); ");
+                return item.invalid(report, message + &self.remedies(report));
+            }
+            _ => {
+                let message = format!("{path} is writable and has files; ");
+                return item.invalid(report, message + &self.remedies(report));
+            }
+        };
+        let bytes = report.loader.as_ref().and_then(|loader| loader.bytes(&absolute).ok()?);
+        if bytes.is_some_and(|bytes| bytes.contains(&0) || str::from_utf8(&bytes).is_err()) {
+            let message = format!(
+                "{path} is writable and not a text file; add :ro to send it, or keep it in a named \
+                 volume that is mounted at its directory"
+            );
+            return item.invalid(report, message);
+        }
+        if let Err(why) = add_files(files, &absolute, target, true, item, config, report) {
+            item.invalid(report, format!("{path} can't be sent: {why}"));
+        }
+        let note = format!("{path} is sent with the job, and is read-only although it has no :ro");
+        notes.add(service.name, note);
+    }
+
+    /// For a writable directory with files.
+    fn remedies(&self, report: &Diagnostics) -> String {
+        let model = self.service.model;
+        let absolute = model.absolute(self.path);
+        let key = normalize_name(absolute.rsplit('/').next().unwrap_or_default());
+        let key = if key.is_empty() { "data" } else { key.as_str() };
+        let directory = if is_repository(report) { self.path } else { absolute.as_str() };
+        let project = model.shared_project.as_ref().map(ToString::to_string);
+        format!(
+            "add :ro to send them, or mount a named volume {key}, and fill that first: orch volume \
+             restore {}_{key} {} -p {}",
+            model.volume_prefix(),
+            shlex::try_quote(directory).unwrap_or_default(),
+            project.unwrap_or_else(|| normalize_name(&model.compose_project))
+        )
+    }
+}

@@ -1,0 +1,117 @@
+//! The command line's part of `--send-files`: lists mounted directories, and checks the server.
+
+use std::io;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+
+use serde_json::Value;
+
+use crate::client::ApiCall;
+use crate::context::Context;
+use crate::failure::{Exit, Failure};
+use crate::jobfile::FileListing;
+use crate::jobfile::compose::Application;
+use crate::model::directory_volume::SEND_FILES_LABEL;
+use crate::view::query::ProjectRead;
+
+/// Files and directories that are listed below one path. Internal.
+const ENTRIES_MAX: usize = 4096;
+
+/// The files at or below a path.
+pub(crate) fn list_files(path: &Path) -> FileListing {
+    if path.symlink_metadata().is_err_and(|error| error.kind() == io::ErrorKind::NotFound) {
+        return FileListing::Missing;
+    }
+    match walk(path) {
+        Ok(files) => FileListing::Files(files),
+        Err(error) => FileListing::Unreadable(error.to_string()),
+    }
+}
+
+/// Follows only links that stay in the directory: a container would not see the targets of others.
+fn walk(path: &Path) -> io::Result<Vec<(String, bool)>> {
+    let root = path.canonicalize()?;
+    let mut files = Vec::new();
+    let mut pending = vec![(root.clone(), String::new())];
+    let mut entries = 0;
+    while let Some((path, name)) = pending.pop() {
+        let refuse = |why: &str| {
+            io::Error::other(format!("{} {why}", if name.is_empty() { "it" } else { &name }))
+        };
+        let Some(real) = path.canonicalize().ok().filter(|real| real.starts_with(&root)) else {
+            return Err(refuse("does not lead to a file in the directory; replace it by a copy"));
+        };
+        let found = real.metadata()?;
+        if found.is_file() {
+            files.push((name, found.permissions().mode() & 0o111 != 0));
+            continue;
+        }
+        if !found.is_dir() {
+            return Err(refuse("is not a file or directory; use an absolute path on the node"));
+        }
+        for entry in real.read_dir()? {
+            let entry = entry?;
+            entries += 1;
+            if entries > ENTRIES_MAX {
+                return Err(io::Error::other(format!("it has more than {ENTRIES_MAX} files")));
+            }
+            let Ok(own) = entry.file_name().into_string() else {
+                return Err(refuse("has a file whose name is not UTF-8; rename that"));
+            };
+            let inner = if name.is_empty() { own } else { format!("{name}/{own}") };
+            pending.push((entry.path(), inner));
+        }
+    }
+    files.sort();
+    Ok(files)
+}
+
+/// Refuses a server of 0.4.0 or earlier, which would show the files to viewers, and would not keep
+/// directories with their data. Such a server has no releases.
+pub(super) async fn check_server(
+    application: &Application,
+    context: &Context,
+) -> Result<(), Failure> {
+    if application.jobs.iter().all(|job| !job.labels.contains_key(SEND_FILES_LABEL)) {
+        return Ok(());
+    }
+    let project = Some(application.project.to_string());
+    let call = ApiCall::get(["releases"])
+        .query(&ProjectRead { project, consistency: context.consistency });
+    match context.client.json::<Value>(call).await {
+        Err(failure) if failure.is_unknown_route => Err(Failure::new(
+            Exit::REFUSED,
+            "--send-files needs a server later than 0.4.0; upgrade the servers; nothing was changed",
+        )),
+        Err(failure) if failure.retryable => Err(failure),
+        // A server that refuses the route has it.
+        _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn files_are_listed_without_leaving_their_directory() {
+        let top = tempfile::tempdir().unwrap();
+        let conf = top.path().join("conf");
+        assert_eq!(list_files(&conf), FileListing::Missing);
+        std::fs::create_dir_all(conf.join("a")).unwrap();
+        assert_eq!(list_files(&conf), FileListing::Files(Vec::new()));
+        std::fs::write(conf.join("a/run"), "x").unwrap();
+        std::fs::set_permissions(conf.join("a/run"), std::fs::Permissions::from_mode(0o700))
+            .unwrap();
+        std::os::unix::fs::symlink("a/run", conf.join("b")).unwrap();
+        let both = vec![("a/run".to_owned(), true), ("b".to_owned(), true)];
+        assert_eq!(list_files(&conf), FileListing::Files(both));
+        assert_eq!(list_files(&conf.join("b")), FileListing::Files(vec![(String::new(), true)]));
+        std::fs::write(top.path().join("key"), "x").unwrap();
+        for target in ["../key", "nothing", "."] {
+            std::os::unix::fs::symlink(target, conf.join("c")).unwrap();
+            assert!(matches!(list_files(&conf), FileListing::Unreadable(_)), "{target}");
+            std::fs::remove_file(conf.join("c")).unwrap();
+        }
+    }
+}
