@@ -150,7 +150,7 @@ volumes:
   # - /srv/web/html:/usr/share/nginx/html:ro   # host path, read-only; must be below a --volume-root
   # Long form: { type: volume, source: data, target: /data, read_only: false, volume: { nocopy, subpath,
   # external, driver, driver_opts } }; without source, a new volume that is removed with the task; or { type:
-  # bind, source: /srv/a, target: /a, bind: { create_host_path: true, propagation: rslave } }
+  # bind, source: /srv/a, target: /a, bind: { create_host_path: true, file: false, propagation: rslave } }
   # Beside source: disposable: true for a cache, per_replica: true for a copy for each replica,
   # writers: many if services can share one, or exclusive if only one may write to it, and
   # move: auto to follow a drain

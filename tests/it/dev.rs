@@ -160,22 +160,23 @@ fn host_paths_are_those_below_the_directory_it_is_started_in() {
     let file = elsewhere.path().join("compose.yaml").display().to_string();
     dev.orch(&["plan", &file, "-p", "develsewhere"]).ok().says(&["add --send-files"]);
 
-    // A file that appears where a stored version would create a directory restarts nothing.
+    // A stored version would create a directory where a file appears.
     let file = dev.directory.path().join("compose.yaml");
-    let text = std::fs::read_to_string(&file).unwrap();
     let new = dev.directory.path().join("new");
     std::fs::remove_dir_all(&new).unwrap();
     std::fs::write(&new, "a file\n").unwrap();
     let run = ["run", file.to_str().unwrap()];
-    dev.orch(&run).ok().says(&["version 1 is up"]);
-    // The next update guards it, and the guard stays without the file.
-    std::fs::write(&file, text.replace("sleep 1000", "sleep 1001")).unwrap();
+    dev.orch(&["restart", "-p", "devpaths", "web"]).ok();
+    // The guard restarts nothing, and stays without the file.
+    let plan = dev.orch(&["plan", run[1], "-o", "json"]).ok().json();
+    assert_eq!(plan[0]["in_place"], true, "{plan}");
     dev.orch(&run).ok();
     std::fs::remove_file(&new).unwrap();
-    dev.orch(&run).ok().says(&["version 2 is up"]);
-    let command = dev.orch(&["exec", "--new", "-p", "devpaths", "web", "--", "true"]);
-    command.says(&["new does not exist on this node"]);
-    assert!(!new.exists());
+    dev.orch(&run).ok();
+    let command = ["exec", "--new", "-p", "devpaths", "web", "--", "true"];
+    dev.orch(&command).says(&["new does not exist on this node"]);
+    std::fs::create_dir(&new).unwrap();
+    dev.orch(&command).says(&["must be a file, but is a directory on this node"]);
     // Only then does it remove its containers.
     dev.process.signal(Signal::TERM);
     dev.process.wait(LONG);

@@ -89,7 +89,7 @@ const CLASSES_WITHOUT_OPTIONS: &[(&str, &str, KeyClass)] = &[
     ("volumes", "source", OWNER),
     ("volumes", "source", Needs(HostPath, "if it is a host path, except a read-only time zone")),
     ("volumes.tmpfs", "size mode options", Harmless),
-    ("volumes.bind", "create_host_path propagation", Harmless),
+    ("volumes.bind", "create_host_path file propagation", Harmless),
     ("volumes.volume", "nocopy subpath", Harmless),
     ("volumes.volume", "external", Needs(Engine, "if no project owns that network or volume")),
     ("volumes.volume", "driver", Needs(Engine, "other than `local`")),

@@ -450,6 +450,7 @@ pub(super) const BIND: &[Key] = &[
         "create_host_path",
         "true creates a missing directory on the host; a path does so only if that exists [default: false]",
     ),
+    key("file", "true: the path has to exist, and must not be a directory [default: false]"),
     key(
         "propagation",
         "how mounts below it spread: rprivate, rslave, rshared, private, slave, shared",
@@ -459,10 +460,7 @@ pub(super) const BIND: &[Key] = &[
 /// Keys of `volume` in a volume.
 pub(super) const ENGINE_VOLUME: &[Key] = &[
     key("nocopy", "true: a new volume stays empty [default: it gets what the image has there]"),
-    key(
-        "subpath",
-        "mounts only this path of a named volume; a missing one is created, unless external",
-    ),
+    key("subpath", "mounts only this path of a named volume, which has to exist"),
     key("external", "true: it has to exist on the node [default: it is made]"),
     key("driver", "the engine's volume driver [default: local]"),
     key("driver_opts", "options of the driver; the agent needs --allow-privileged"),

@@ -194,6 +194,7 @@ fn mount_options(
             },
             _ => item.boolean(report).filter(|create| *create).map(|_| "/".to_owned()),
         });
+        options.is_file = bind.get("file").and_then(|item| item.boolean(report)).unwrap_or(false);
         options.propagation = bind.get("propagation").and_then(|item| {
             let text = item.text(report, "a mode, for example rslave")?;
             if !PROPAGATION.contains(&text.as_str()) {

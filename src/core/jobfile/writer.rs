@@ -408,6 +408,7 @@ fn volume(mount: &VolumeMount, options: &TaskOptions) -> Value {
         let create = how.create.as_ref();
         let create = create.map(|below| if below == "/" { json!(true) } else { json!(below) });
         put_unless_empty(&mut bind, "create_host_path", create.unwrap_or_default());
+        put_unless_empty(&mut bind, "file", json!(how.is_file));
         put_unless_empty(&mut bind, "propagation", json!(how.propagation));
         put_unless_empty(&mut map, "bind", Value::Object(bind));
         let mut volume = Map::new();

@@ -77,6 +77,8 @@ pub enum Capability {
     LoadsImages,
     /// The agent mounts the time zone database read-only without a `--volume-root`.
     MountsTimeZones,
+    /// The agent creates the subpaths of the volumes that `--send-files` makes of directories.
+    PreparesDirectories,
 }
 
 impl Capability {
@@ -115,6 +117,7 @@ impl Capability {
             | Self::InsertsSecrets
             | Self::RestoresDamaged
             | Self::MountsTimeZones
+            | Self::PreparesDirectories
             | Self::LoadsImages => false,
         }
     }

@@ -421,7 +421,7 @@ pub fn runs_the_same(one: &TaskSpec, other: &TaskSpec) -> bool {
             let may_share = !task.is_from_marathon();
             task.edit_mounts(|how| {
                 let per_replica = how.per_replica && may_share;
-                *how = MountOptions { per_replica, ..how.without_cluster_keys() };
+                *how = MountOptions { per_replica, is_file: false, ..how.without_cluster_keys() };
             });
             task
         };

@@ -91,6 +91,9 @@ pub struct MountOptions {
     /// The existing directory below which a missing host path is created as a directory.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub create: Option<String>,
+    /// Whether a host path has to exist, and must not be a directory.
+    #[serde(skip_serializing_if = "is_false")]
+    pub is_file: bool,
     /// The mount propagation of a host path, for example `rslave`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub propagation: Option<String>,

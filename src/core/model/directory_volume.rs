@@ -4,6 +4,8 @@
 //! is the same from any checkout, two directories never get one name, and servers can tell which
 //! volume has the data of a directory without a record of their own.
 
+use super::job::{TaskSpec, VolumeMount, VolumeSource};
+
 /// The label of a service that mounts paths, and was read with `--send-files`.
 pub const SEND_FILES_LABEL: &str = "compose.files";
 
@@ -63,6 +65,21 @@ impl Directory {
         let is_inside =
             rest.is_empty() || rest.split('/').all(|part| !matches!(part, "" | "." | ".."));
         (self.application == outer.application && is_inside).then_some(rest)
+    }
+}
+
+impl TaskSpec {
+    /// The volume and the subpath of a mount, if `--send-files` has made it of a directory.
+    pub fn directory_volume<'t>(
+        &'t self,
+        mount: &'t VolumeMount,
+    ) -> Option<(&'t str, Option<&'t str>)> {
+        let VolumeSource::Named(name) = &mount.source else { return None };
+        if !self.labels.contains_key(SEND_FILES_LABEL) || Directory::of_volume(name).is_none() {
+            return None;
+        }
+        let how = self.options.mounts.get(&mount.target);
+        Some((name.as_str(), how.and_then(|how| how.subpath.as_deref())))
     }
 }
 

@@ -81,6 +81,7 @@ impl JobSpec {
     /// Whether a server of release 0.4.0 would drop a part of it.
     pub fn needs_format_5(&self) -> bool {
         self.all_tasks().any(TaskSpec::has_exclusive_mount)
+            || self.all_tasks().any(|task| task.options.mounts.values().any(|how| how.is_file))
             || self.image_update.as_ref().is_some_and(|update| !update.pushed.is_empty())
             || self.expose.values().any(|exposed| exposed.rules.needs_format_5())
             || self.all_tasks().any(|task| !task.options.secrets.inserts.is_empty())

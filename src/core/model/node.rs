@@ -129,6 +129,8 @@ impl NodeSpec {
         // Mesos' tasks start there as they did before.
         let default_dir = task.options.default_working_dir.as_ref();
         let has_default_dir = default_dir.is_some_and(|dir| dir != MESOS_SANDBOX);
+        let mut directories = task.volumes.iter().filter_map(|mount| task.directory_volume(mount));
+        let has_subdirectory = directories.any(|(_, subpath)| subpath.is_some());
         let lacks = |capability| !self.can(capability);
         let newer = [
             (lacks(Capability::RunsFrameworkTasks) && task.is_from_framework(), "Mesos sandbox"),
@@ -139,6 +141,7 @@ impl NodeSpec {
                 lacks(Capability::InsertsSecrets) && !task.options.secrets.inserts.is_empty(),
                 "secret in a template",
             ),
+            (lacks(Capability::PreparesDirectories) && has_subdirectory, "subpath of a volume"),
             (lacks(Capability::SharesGpus) && task.resources.gpu_milli > 0, "share of a GPU"),
             (lacks(Capability::DefaultWorkingDir) && has_default_dir, "default_working_dir"),
             (

@@ -40,6 +40,9 @@ pub fn release(version: String, format: u32) -> String {
 /// The job as a cluster of `format` stores it: as an older release does, as long as one of its
 /// servers may have to read it.
 pub fn to_stored(mut job: JobSpec, format: u32) -> JobSpec {
+    if !Rule::ConnectionKeys.applies_at(format) && job.is_compose() && job.needs_format_5() {
+        job.tasks.iter_mut().for_each(|task| task.edit_mounts(|how| how.is_file = false));
+    }
     if !Rule::JobKeysOfFormat4.applies_at(format) && job.needs_format_4() {
         job.each_part(|part| part.tasks.iter_mut().for_each(TaskSpec::translate_for_format_3));
         job.translate_volumes_for_format_3();

@@ -21,6 +21,11 @@ pub(super) enum HostPathError {
         parent.display()
     )]
     ParentMissing { path: String, parent: PathBuf },
+    #[error(
+        "volume path {path} must be a file, but is a directory on this node; replace it by the \
+         file, or run a Compose file that has relative paths with --send-files"
+    )]
+    NotFile { path: String },
     #[error("volume path {path} is outside the allowed roots: {roots}")]
     Outside { path: String, roots: String },
     #[error(
@@ -89,9 +94,32 @@ pub(super) fn checked_path(
     }
 }
 
+/// Like [`checked_path`], for a path that is never created, and must not be a directory.
+///
+/// # Errors
+/// As for [`checked_path`], or it is a directory.
+#[expect(clippy::disallowed_methods, reason = "the simulation mounts no host path")]
+pub(super) fn checked_file(path: &str, roots: &[PathBuf]) -> Result<PathBuf, HostPathError> {
+    let real = checked_path(path, roots, Some(path))?;
+    if real.is_dir() { Err(HostPathError::NotFile { path: path.to_owned() }) } else { Ok(real) }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_file_is_neither_created_nor_a_directory() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("app.conf");
+        let check = || checked_file(path.to_str().unwrap(), &[dir.path().to_owned()]);
+        assert!(matches!(check(), Err(HostPathError::ParentMissing { .. })));
+        std::fs::create_dir(&path).unwrap();
+        assert!(matches!(check(), Err(HostPathError::NotFile { .. })));
+        std::fs::remove_dir(&path).unwrap();
+        std::fs::write(&path, "").unwrap();
+        assert!(check().is_ok());
+    }
 
     #[test]
     fn a_link_does_not_lead_out_of_the_roots() {

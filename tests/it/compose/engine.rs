@@ -149,6 +149,27 @@ volumes: { data: }
 }
 
 #[test]
+fn sent_directories_belong_to_their_writers_and_are_created_only_once() {
+    let project = Project::new("sent");
+    project.write(
+        "compose.yaml",
+        "x-orch: { files: send }
+services:
+  db: { image: IMAGE, command: sleep 1000, user: '999:9', volumes: ['./data/pg/db:/db'], QUICK }
+  app:
+    <<: { image: IMAGE, command: sleep 1000, user: '1000:0', volumes: ['./data:/data'], QUICK }
+    depends_on: [db]
+",
+    );
+    project.orch(&["run"]).ok();
+    let script = "touch /db/rows; stat -c '%u:%g %a' /db";
+    assert_eq!(project.orch(&["exec", "db", "--", "sh", "-ec", script]).ok().stdout, "999:9 755\n");
+    let script = "touch /data/own; ls /data/pg/db; mv /data/pg /data/old";
+    assert_eq!(project.orch(&["exec", "app", "--", "sh", "-ec", script]).ok().stdout, "rows\n");
+    project.orch(&["exec", "--new", "db", "--", "true"]).says(&["was in use, and is gone"]);
+}
+
+#[test]
 fn ports_and_subpaths_reach_the_containers() {
     let mut project = Project::new("ports");
     let own = [project.address.port(8081), LoopbackAddress::next().port(8081)];
@@ -159,7 +180,6 @@ fn ports_and_subpaths_reach_the_containers() {
     <<: { image: IMAGE, command: nc -ll -p 80 -e cat /d/file, ports: ['$FIRST:80', '$SECOND:80'], QUICK }
     volumes:
       - { type: volume, source: data, target: /d, volume: { subpath: part } }
-      - { type: volume, source: data, target: /new, volume: { subpath: part/new/er, nocopy: true } }
       - /etc/timezone:/etc/timezone:ro
     depends_on: { setup: { condition: service_completed_successfully } }
   two:
@@ -168,9 +188,6 @@ fn ports_and_subpaths_reach_the_containers() {
 volumes: { data: }
 ");
     project.orch(&["run"]).ok().says(&["published by proxies, and none runs"]);
-    let created = "touch /new/x; ls /d/new/er; stat -c '%u %a' /new";
-    let created = project.orch(&["exec", "one", "--", "sh", "-c", created]);
-    assert_eq!(created.ok().stdout, "x\n0 755\n");
     let proxy = project.cluster.proxy("p1", &[]).port(8082);
     for (address, expected) in [(own[0], "part\n"), (own[1], "part\n"), (proxy, "two\n")] {
         wait_until("the port to answer", LONG, || {

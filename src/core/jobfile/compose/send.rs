@@ -218,14 +218,10 @@ impl LocalMount<'_> {
         if !subpath.is_empty() {
             engine.text("subpath", at, subpath);
         }
-        // Only a writer's image decides the owner and the first files.
-        if is_read_only(&volume) {
-            engine.put("nocopy", Node::new(at, Value::Bool(true)));
-        }
+        // Like a host path, it starts empty, whichever service is first.
+        engine.put("nocopy", Node::new(at, Value::Bool(true)));
         volume.text("source", at, name);
-        if !engine.is_empty() {
-            volume.put("volume", engine.node());
-        }
+        volume.put("volume", engine.node());
         volume.node()
     }
 

@@ -504,6 +504,7 @@ mod tests {
     use super::*;
     use crate::model::capability::Capabilities;
     use crate::model::cluster_network::SUPPORT_ATTRIBUTE;
+    use crate::model::directory_volume::SEND_FILES_LABEL;
     use crate::model::job::{JobKind, SharedNetwork, TaskRuntime, TaskSpec, VolumeMount};
     use crate::model::node::NodeSpec;
 
@@ -554,6 +555,21 @@ mod tests {
             assert_eq!(why.as_deref(), expected, "{attributes:?}");
             assert_eq!(refusal_of_job(&whole, &node), None);
         }
+    }
+
+    #[test]
+    fn a_part_of_a_sent_directory_needs_an_agent_that_creates_it() {
+        let mut spec = mounting(VolumeSource::Named("shop.dir.data".into()), false);
+        spec.tasks[0].options.mounts.entry("d".into()).or_default().subpath = Some("db".into());
+        let mut node = Node::example("n1");
+        node.version = "0.4.0".into();
+        node.attributes.insert(NodeSpec::OPTIONS.into(), "yes".into());
+        assert_eq!(refusal_of_job(&spec, &node), None);
+        spec.tasks[0].labels.insert(SEND_FILES_LABEL.into(), "send".into());
+        let why = refusal_of_job(&spec, &node).unwrap();
+        assert_eq!(why.to_string(), "no subpath of a volume without a newer agent");
+        node.capabilities = Some(Capabilities::of_agent());
+        assert_eq!(refusal_of_job(&spec, &node), None);
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! Creates, starts and removes containers.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::time::Duration;
 
 use bollard::models::{
@@ -16,6 +17,7 @@ use super::cgroups;
 use super::client::Client as Engine;
 use super::cluster_network::ClusterMember;
 use super::config_files::{self, ConfigFiles};
+use super::directories;
 use super::engine::{
     LABEL_ALLOC, LABEL_CLUSTER, LABEL_GENERATION, LABEL_JOB, LABEL_NODE, LABEL_TASK, error,
 };
@@ -30,7 +32,7 @@ use super::volumes::{ExpectedVolumes, check_own_unmounted, wait_for_exchanges};
 use crate::agent::host_ports;
 use crate::agent::launch_spec::{LaunchSpec, StepInputs, VolumeScope, check_addresses};
 use crate::agent::runtime::RuntimeError;
-use crate::agent::volumes::checked_path;
+use crate::agent::volumes::{checked_file, checked_path};
 use crate::model::job::{
     MountOptions, NetworkMode, PUBLIC_FILES, TaskRuntime, VolumeMount, VolumeSource,
 };
@@ -52,6 +54,7 @@ pub(super) async fn start(
     (networks, member): (&SharedNetworks, Option<&ClusterMember>),
     config: &ConfigFiles,
     anonymous: &AnonymousVolumes,
+    data_dir: &Path,
 ) -> Result<String, RuntimeError> {
     let name = order.container_name();
     if order.spec.is_on_host_network()
@@ -68,7 +71,7 @@ pub(super) async fn start(
     body.image = Some(reference);
     anonymous.attach(engine, order, &image.config.volumes, &mut body).await?;
     wait_for_exchanges(engine, &body).await?;
-    subpaths::create_missing(engine, order, body.image.as_deref()).await?;
+    directories::prepare(engine, order, &image.reference.id, data_dir).await?;
     subpaths::apply(engine, order, allowed, &mut body.host_config).await?;
     let with_volumes = order.volumes_of == VolumeScope::Container;
     let kept = config.write(order).await?;
@@ -387,8 +390,12 @@ fn mounts(order: &LaunchSpec, allowed: &HostAccess) -> Result<Vec<Mount>, Runtim
                 (MountType::BIND, Some(path.clone()))
             }
             VolumeSource::Path(path) => {
-                let real = checked_path(path, &allowed.volume_roots, how.create.as_deref())
-                    .map_err(|error| RuntimeError::Failed(error.to_string()))?;
+                let real = if how.is_file {
+                    checked_file(path, &allowed.volume_roots)
+                } else {
+                    checked_path(path, &allowed.volume_roots, how.create.as_deref())
+                };
+                let real = real.map_err(|error| RuntimeError::Failed(error.to_string()))?;
                 (MountType::BIND, Some(real.display().to_string()))
             }
             VolumeSource::Named(name) => (MountType::VOLUME, Some(name.clone())),

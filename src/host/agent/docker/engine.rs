@@ -449,8 +449,17 @@ impl Runtime for Docker {
             let engine = &self.engine;
             let allowed = &self.settings.allowed;
             let networks = (&*self.networks, member.as_ref());
-            let started =
-                create::start(engine, order, allowed, networks, &self.files, &self.anonymous).await;
+            let data_dir = &self.settings.data_dir;
+            let started = create::start(
+                engine,
+                order,
+                allowed,
+                networks,
+                &self.files,
+                &self.anonymous,
+                data_dir,
+            )
+            .await;
             if !order.spec.options.networks.is_empty() {
                 self.publish_networks().await;
             }

@@ -92,10 +92,8 @@ async fn give_to_user(
     let found = engine.inspect(handle).await?;
     let user = found.config.and_then(|config| config.user).filter(|user| !user.is_empty());
     let Some(user) = user else { return Ok(()) };
-    let passwd = read_text(engine, handle, "/etc/passwd").await.unwrap_or_default();
-    let group = read_text(engine, handle, "/etc/group").await.unwrap_or_default();
     // The engine reports an unknown user when the container starts.
-    let Some(ids) = (ContainerUsers { passwd, group }).ids(&user) else { return Ok(()) };
+    let Some(ids) = user_ids(engine, handle, &user).await else { return Ok(()) };
     let unwritable = |error: std::io::Error| {
         RuntimeError::Failed(format!("the checkout can't be given to user {user}: {error}"))
     };
@@ -122,16 +120,33 @@ async fn give_to_user(
     Ok(())
 }
 
+/// The UID and GID of a user of a container.
+pub(super) async fn user_ids(engine: &Engine, handle: &str, user: &str) -> Option<(u32, u32)> {
+    let passwd = read_text(engine, handle, "/etc/passwd").await.unwrap_or_default();
+    let group = read_text(engine, handle, "/etc/group").await.unwrap_or_default();
+    ContainerUsers { passwd, group }.ids(user)
+}
+
 async fn read_text(engine: &Engine, handle: &str, path: &str) -> Option<String> {
+    owner::first_text(&read_beginning(engine, handle, path, USER_FILE_BYTES).await.ok()?)
+}
+
+/// At least the first `length` bytes of the archive of a path, or all of it.
+pub(super) async fn read_beginning(
+    engine: &Engine,
+    handle: &str,
+    path: &str,
+    length: usize,
+) -> Result<Vec<u8>, RuntimeError> {
     let options = DownloadFromContainerOptionsBuilder::new().path(path).build();
     let mut stream = std::pin::pin!(engine.download_from_container(handle, Some(options)));
-    let mut bytes = Vec::new();
-    while bytes.len() < USER_FILE_BYTES
+    let mut archive = Vec::new();
+    while archive.len() < length
         && let Some(chunk) = stream.next().await
     {
-        bytes.extend_from_slice(&chunk.ok()?);
+        archive.extend_from_slice(&chunk.map_err(super::engine::error)?);
     }
-    owner::first_text(&bytes)
+    Ok(archive)
 }
 
 /// Unpacks a tar file, which may be compressed, into a directory of a container.

@@ -21,6 +21,7 @@ mod cluster_network;
 mod config_files;
 mod create;
 mod credentials;
+mod directories;
 mod engine;
 mod exec;
 mod files;

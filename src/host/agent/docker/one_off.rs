@@ -96,9 +96,9 @@ impl Docker {
         wait_for_exchanges(engine, &body).await?;
         let expected = ExpectedVolumes::mark(engine, order, &mut body).await?;
         body.image = image.or(body.image);
-        subpaths::create_missing(engine, order, body.image.as_deref()).await?;
-        subpaths::apply(engine, order, &self.settings.allowed, &mut body.host_config).await?;
         let image = body.image.as_deref().unwrap_or_default();
+        super::directories::prepare(engine, order, image, &self.settings.data_dir).await?;
+        subpaths::apply(engine, order, &self.settings.allowed, &mut body.host_config).await?;
         body.working_dir = super::images::working_dir(engine, order, image).await?;
         body.tty = Some(command.tty);
         body.open_stdin = Some(command.stdin);

@@ -1,112 +1,24 @@
-//! Mounts a part of a named volume, and creates it if it is missing.
+//! Mounts a part of a named volume.
 //!
 //! Engines before Docker 26 ignore the option and would mount the whole volume. There, the part is
 //! mounted as a host path. A container can replace that with a link at any time, so this is done only
 //! where every user may have the whole host anyway.
 
-use std::path::Path;
-
-use bollard::models::{ContainerCreateBody, HostConfig, Mount, MountType, MountVolumeOptions};
-use bollard::query_parameters::UploadToContainerOptionsBuilder;
+use bollard::models::{HostConfig, MountType};
 use serde_json::Value;
 
 use super::client::Client as Engine;
-use super::engine::error;
-use super::files;
 use super::options::HostAccess;
-use super::temporary::{CleanupActions, TemporaryContainer};
 use crate::agent::launch_spec::LaunchSpec;
-use crate::agent::locks::{self, LockKey};
 use crate::agent::runtime::RuntimeError;
-use crate::archive::owner;
-use crate::model::job::VolumeSource;
 
 /// The first version of the engine's API with subpaths.
 const FIRST_API: (usize, usize) = (1, 45);
-
-/// Where the container through which a subpath is created has the whole volume.
-const WHOLE_VOLUME: &str = "/orch-volume";
 
 /// Whether the engine knows subpaths.
 pub(super) fn is_native(engine: &Engine) -> bool {
     let api = engine.client_version();
     (api.major_version, api.minor_version) >= FIRST_API
-}
-
-/// Creates the missing subpaths of a task, as the engine does for a host path: directories of root
-/// with the mode 0755. That goes through a container of `image` that is never started, since the
-/// agent may not reach the volume's directory.
-pub(super) async fn create_missing(
-    engine: &Engine,
-    order: &LaunchSpec,
-    image: Option<&str>,
-) -> Result<(), RuntimeError> {
-    for mount in &order.spec.volumes {
-        let VolumeSource::Named(volume) = &mount.source else { continue };
-        let Some(how) = order.spec.options.mounts.get(&mount.target) else { continue };
-        let Some(subpath) = &how.subpath else { continue };
-        if how.external {
-            continue;
-        }
-        // Another task may create it, and change its owner, between the check and the upload.
-        let _lock = locks::exclusive(LockKey::Probe(volume.clone())).await;
-        let name = format!("orch-subpath-{:016x}", crate::clock::random());
-        let container = TemporaryContainer::new(name, CleanupActions::default());
-        container.create(engine, &order.owner, whole_volume(volume, image)).await?;
-        let created = create_directory(engine, &container.name, subpath).await;
-        // Otherwise the next listing removes it.
-        let _ = container.remove(engine).await;
-        created.map_err(|why| match why {
-            RuntimeError::Unavailable(_) => why,
-            _ => RuntimeError::Failed(format!(
-                "subpath {subpath} of volume {volume} can't be created: {why}"
-            )),
-        })?;
-    }
-    Ok(())
-}
-
-fn whole_volume(volume: &str, image: Option<&str>) -> ContainerCreateBody {
-    let options = MountVolumeOptions { no_copy: Some(true), ..MountVolumeOptions::default() };
-    let mount = Mount {
-        target: Some(WHOLE_VOLUME.to_owned()),
-        source: Some(volume.to_owned()),
-        typ: Some(MountType::VOLUME),
-        volume_options: Some(options),
-        ..Mount::default()
-    };
-    ContainerCreateBody {
-        image: image.map(str::to_owned),
-        cmd: Some(vec!["none".to_owned()]),
-        host_config: Some(HostConfig {
-            mounts: Some(vec![mount]),
-            network_mode: Some("none".to_owned()),
-            ..HostConfig::default()
-        }),
-        ..ContainerCreateBody::default()
-    }
-}
-
-async fn create_directory(
-    engine: &Engine,
-    container: &str,
-    subpath: &str,
-) -> Result<(), RuntimeError> {
-    match files::stat(engine, container, &format!("{WHOLE_VOLUME}/{subpath}")).await {
-        Err(RuntimeError::NotFound(_)) => {}
-        Err(why @ RuntimeError::Unavailable(_)) => return Err(why),
-        // If it could not be read, the start of the task shows whether it exists.
-        _ => return Ok(()),
-    }
-    // The engine adds the missing parents, and leaves the others as they are.
-    let entry = owner::directory(Path::new(subpath), (0, 0))
-        .map_err(|why| RuntimeError::Failed(why.to_string()))?;
-    let options = UploadToContainerOptionsBuilder::new()
-        .path(WHOLE_VOLUME)
-        .no_overwrite_dir_non_dir("true")
-        .build();
-    let body = bollard::body_full(entry.into());
-    engine.upload_to_container(container, Some(options), body).await.map_err(error)
 }
 
 /// Narrows the mounts that have a subpath.

@@ -190,11 +190,17 @@ pub(crate) struct DirectoryHistory {
     /// Neither a scan nor a probe can read its mounts, so only their times can show old files.
     #[serde(default)]
     pub(super) has_unread_mounts: bool,
+    /// The subpaths that tasks have had, each with the label of the volume then.
+    #[serde(default)]
+    pub(super) subpaths: BTreeMap<String, String>,
 }
 
 impl DirectoryHistory {
     pub(super) fn is_empty(&self) -> bool {
-        self.versions.is_empty() && self.marks == MarkRecord::default() && !self.has_unread_mounts
+        self.versions.is_empty()
+            && self.marks == MarkRecord::default()
+            && !self.has_unread_mounts
+            && self.subpaths.is_empty()
     }
 
     /// The paths that have another directory than in the version whose files the current one lacks.
@@ -364,6 +370,7 @@ impl DirectoryHistory {
 
     /// Lets the next directory continue the current identity, even if it is empty.
     pub(super) fn accept_next(&mut self) {
+        self.subpaths.clear();
         if let Some(current) = self.versions.last_mut() {
             current.emptied_from = None;
             current.directories.clear();
@@ -379,6 +386,7 @@ impl DirectoryHistory {
     pub(super) fn give_up_missing(&mut self) {
         let Some((current, earlier)) = self.versions.split_last_mut() else { return };
         let Some(missing) = current.emptied_from.take() else { return };
+        self.subpaths.clear();
         let former = earlier
             .iter_mut()
             .rfind(|one| !one.identity.as_ref().unwrap_or(&one.label).differs_from(&missing));

@@ -182,6 +182,29 @@ impl DirectoryRecords {
         self.update(volume, move |history| history.has_unread_mounts = are_unread).await;
     }
 
+    /// Whether a task has had a subpath of the volume with this label.
+    ///
+    /// # Errors
+    /// Its record can't be read.
+    pub(crate) async fn had_subpath(
+        &self,
+        volume: &VolumeId,
+        label: &str,
+        subpath: &str,
+    ) -> io::Result<bool> {
+        Ok(self.history(volume).await?.subpaths.get(subpath).is_some_and(|known| known == label))
+    }
+
+    /// Records that a task gets a subpath of the volume with this label.
+    pub(crate) async fn record_subpath(&self, volume: &VolumeId, label: &str, subpath: &str) {
+        let label = label.to_owned();
+        let subpath = subpath.to_owned();
+        let record = move |history: &mut DirectoryHistory| {
+            history.subpaths.insert(subpath, label);
+        };
+        self.update(volume, record).await;
+    }
+
     /// Records that a task has started on a volume that was just listed.
     pub(super) async fn record_start(&self, volume: &VolumeId, writes: bool) {
         let record = move |history: &mut DirectoryHistory| {
@@ -246,6 +269,18 @@ mod tests {
             .identify(&mut volume, dir.join("db/_data"), may_record, |_| false)
             .await
             .map(|()| volume)
+    }
+
+    #[tokio::test]
+    async fn a_subpath_is_expected_until_its_volume_is_replaced() {
+        let dir = tempfile::tempdir().unwrap();
+        let records = DirectoryRecords::new(dir.path(), Offload::Inline);
+        let volume = VolumeId { name: "db".into(), is_process: false };
+        records.record_subpath(&volume, LABEL, "pg").await;
+        assert!(records.had_subpath(&volume, LABEL, "pg").await.unwrap());
+        assert!(!records.had_subpath(&volume, "id:b", "pg").await.unwrap());
+        records.accept_replacement(&volume).await;
+        assert!(!records.had_subpath(&volume, LABEL, "pg").await.unwrap());
     }
 
     #[tokio::test]

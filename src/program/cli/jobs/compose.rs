@@ -17,7 +17,7 @@ use serde_json::Value;
 pub(crate) use self::build_check::BuiltImages;
 pub(crate) use self::discovery::discover;
 use self::discovery::{DiscoveredFiles, override_of};
-pub(crate) use self::host_paths::{guard_files, guard_new_files, suggest_send_files};
+pub(crate) use self::host_paths::{guard_files, guard_new_files};
 pub(crate) use self::prepare::{Prepared, prepare, preview};
 pub(crate) use self::send::list_files;
 use super::job_file::{JobFile, LocalFiles, problem_lines, text_of};

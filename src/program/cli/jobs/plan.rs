@@ -5,8 +5,9 @@ use std::path::PathBuf;
 use clap::Args;
 use serde::Serialize;
 
-use super::compose::{ComposeFlags, orphans, preview, print_differences, print_project};
-use super::compose::{guard_files, suggest_send_files};
+use super::compose::{
+    ComposeFlags, guard_files, orphans, preview, print_differences, print_project,
+};
 use super::job_file::{JobFiles, read_all};
 use super::release::submit::{PushedDigests, Submission};
 use super::unused_data::new_volume_line;
@@ -67,7 +68,7 @@ enum PlanItem<'p> {
 
 pub(crate) async fn run(args: PlanArgs, context: &Context) -> Outcome {
     let paths = if args.file.is_empty() { &args.files } else { &args.file };
-    let JobFiles { files, application } = read_all(paths, &args.project, &args.compose)?;
+    let JobFiles { mut files, application } = read_all(paths, &args.project, &args.compose)?;
     let mut removes = Vec::new();
     if let Some(application) = &application {
         print_project(application);
@@ -76,6 +77,7 @@ pub(crate) async fn run(args: PlanArgs, context: &Context) -> Outcome {
             removes = orphans(application, &files, true, context).await?;
         }
     }
+    guard_files(&mut files, application.as_ref(), context).await?;
     let submission = Submission {
         files: &files,
         project: &args.project,
@@ -85,8 +87,6 @@ pub(crate) async fn run(args: PlanArgs, context: &Context) -> Outcome {
         if_version: None,
         pushed: &PushedDigests::new(),
     };
-    let guarded = guard_files(submission, application.as_ref(), context).await?;
-    let submission = Submission { files: &guarded, ..submission };
     let mut plan = submission.plan_showing(args.show_passwords, context).await?;
     if let Some(application) = &application {
         secrets::add_changes(&mut plan.jobs, application, context).await;
@@ -103,7 +103,6 @@ pub(crate) async fn run(args: PlanArgs, context: &Context) -> Outcome {
     };
     context.output.value(&items, || Vec::from_iter(items.iter().map(text)).join("\n"))?;
     application.iter().for_each(print_differences);
-    suggest_send_files(application.as_ref(), plan.jobs.iter().flat_map(|job| &job.warnings));
     Ok(Exit::DONE)
 }
 

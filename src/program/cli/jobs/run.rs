@@ -6,7 +6,7 @@ use clap::Args;
 use serde::Serialize;
 
 use super::compose::{ComposeFlags, Prepared, orphans, prepare, print_differences, print_project};
-use super::compose::{guard_files, guard_new_files, suggest_send_files};
+use super::compose::{guard_files, guard_new_files};
 use super::job_file::{JobFile, JobFiles, read_all};
 use super::progress::{self, WaitTarget};
 use super::release::follow::{WaitDeadline, conclude, note_unfinished};
@@ -140,7 +140,8 @@ async fn submit(args: RunArgs, changed_images: &mut Vec<String>, context: &Conte
     let JobFiles { mut files, application } = read_all(paths, &args.project, &compose)?;
     if args.dry_run {
         application.iter().for_each(print_differences);
-        return print_files(&guard_new_files(&files, application.as_ref()), context);
+        guard_new_files(&mut files, application.as_ref());
+        return print_files(&files, context);
     }
     if let Some(application) = &application {
         print_project(application);
@@ -148,6 +149,7 @@ async fn submit(args: RunArgs, changed_images: &mut Vec<String>, context: &Conte
     for id in files.iter().flat_map(|file| &file.jobs).map(JobSpec::id) {
         check_new(format!("job {id}"), exists(&id, context), context).await?;
     }
+    guard_files(&mut files, application.as_ref(), context).await?;
     let order = topological_ranks(files.iter().flat_map(|file| &file.jobs));
     files
         .sort_by_key(|file| file.jobs.iter().filter_map(|job| order.get(&job.id())).max().copied());
@@ -178,10 +180,7 @@ async fn submit(args: RunArgs, changed_images: &mut Vec<String>, context: &Conte
         }
         None => Prepared::default(),
     };
-    let submission = Submission { pushed: &prepared.pushed, ..submission };
-    let guarded = guard_files(submission, application.as_ref(), context).await?;
-    let reply = Submission { files: &guarded, ..submission }.send(context).await?;
-    suggest_send_files(application.as_ref(), reply.jobs.iter().flat_map(|job| &job.warnings));
+    let reply = Submission { pushed: &prepared.pushed, ..submission }.send(context).await?;
     let releases = reply.releases.iter().map(release_id).collect::<Result<Vec<_>, _>>()?;
     let mut submitted = Vec::new();
     // Workflows are never up: they have runs.

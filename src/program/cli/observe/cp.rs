@@ -100,6 +100,12 @@ pub(crate) async fn run(args: CpArgs, context: &Context) -> Outcome {
     }
 }
 
+/// Whether a path in the only task of an allocation is known to be a directory.
+pub(crate) async fn is_directory(id: String, path: &str, context: &Context) -> bool {
+    let files = RemoteFiles { name: id.clone(), id, task: None };
+    matches!(files.stat(path, context).await, Ok(Some(found)) if found.directory)
+}
+
 /// Writes the tar stream of a copy.
 type TarProducer = Box<dyn FnOnce(BodyWriter) -> Result<(), Failure> + Send>;
 

@@ -35,15 +35,34 @@ pub fn set_owner(path: &Path, ids: (u32, u32)) -> io::Result<()> {
 /// # Errors
 /// The name is not a relative path.
 pub fn directory(name: &Path, ids: (u32, u32)) -> io::Result<Vec<u8>> {
+    directory_with(name, ids, 0o755, 0)
+}
+
+fn directory_with(name: &Path, ids: (u32, u32), mode: u32, mtime: u64) -> io::Result<Vec<u8>> {
     let mut header = Header::new_gnu();
     header.set_entry_type(EntryType::Directory);
     header.set_size(0);
-    header.set_mode(0o755);
-    header.set_mtime(0);
+    header.set_mode(mode);
+    header.set_mtime(mtime);
     set_ids(&mut header, ids);
     let mut builder = Builder::new(Vec::new());
     builder.append_data(&mut header, name, io::empty())?;
     builder.into_inner()
+}
+
+/// If the first entry of a tar stream is a directory of root: a stream that gives it to a user under
+/// `name`, with the same mode and time.
+///
+/// # Errors
+/// The stream is malformed, or the name is not a relative path.
+pub fn give_directory(stream: &[u8], name: &Path, ids: (u32, u32)) -> io::Result<Option<Vec<u8>>> {
+    let mut archive = Archive::new(stream);
+    let entry = archive.entries()?.next().ok_or(io::ErrorKind::UnexpectedEof)??;
+    let found = entry.header();
+    if !found.entry_type().is_dir() || found.uid()? != 0 {
+        return Ok(None);
+    }
+    directory_with(name, ids, found.mode()?, found.mtime()?).map(Some)
 }
 
 /// The text of the first file in a tar stream, such as `/etc/passwd`.
@@ -58,6 +77,15 @@ pub fn first_text(stream: &[u8]) -> Option<String> {
 mod tests {
     use super::*;
     use crate::archive::pack;
+
+    #[test]
+    fn only_a_directory_of_root_is_given_away() {
+        let name = Path::new("a/b");
+        let of_root = directory_with(Path::new("b"), (0, 0), 0o750, 7).unwrap();
+        let given = give_directory(&of_root, name, (999, 5)).unwrap().unwrap();
+        assert_eq!(given, directory_with(name, (999, 5), 0o750, 7).unwrap());
+        assert_eq!(give_directory(&given, name, (1000, 0)).unwrap(), None);
+    }
 
     #[test]
     fn entries_get_another_owner_and_keep_their_names_and_bytes() {

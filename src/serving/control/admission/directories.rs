@@ -69,6 +69,7 @@ fn keep_volume(task: &mut TaskSpec, index: usize, known: &BTreeSet<Directory>) {
         task.volumes[index].source = VolumeSource::Named(outer.volume_name());
         how.subpath = (!subpath.is_empty()).then(|| subpath.to_owned());
     }
+    let of_nested = MountOptions { no_copy: how.no_copy, ..MountOptions::default() };
     if how != MountOptions::default() {
         task.options.mounts.insert(target.clone(), how);
     }
@@ -78,6 +79,9 @@ fn keep_volume(task: &mut TaskSpec, index: usize, known: &BTreeSet<Directory>) {
         let nested = format!("{target}/{rest}");
         if mount_at(task, &nested).is_some_and(|mount| mount.target == target) {
             let source = VolumeSource::Named(inner.volume_name());
+            if of_nested.no_copy {
+                task.options.mounts.insert(nested.clone(), of_nested.clone());
+            }
             task.volumes.push(VolumeMount { source, target: nested, read_only });
         }
     }

@@ -631,3 +631,16 @@ fn sending_files_begins_and_ends_only_where_no_data_stays_behind() {
     }
     assert_eq!(refusal(&cluster, "db", SENDS, "'shop_data:/d'"), "");
 }
+
+#[test]
+fn sending_files_is_suggested_for_a_relative_path_that_no_node_allows() {
+    let cluster = Cluster::running(4, &with(""));
+    for (path, below, expected) in [("/srv/a", "/srv", 0), ("/b/a", "/b", 1), ("/b/a", "true", 0)] {
+        let mounts =
+            format!("{{ source: {path}, target: /d, bind: {{ create_host_path: {below} }} }}");
+        let spec = one(&compose_service("web", "", &mounts), Format::Yaml);
+        let warnings = submission::warnings(&cluster.state, &spec, &[]);
+        let found = warnings.iter().filter(|text| text.contains("add --send-files"));
+        assert_eq!(found.count(), expected, "{warnings:?}");
+    }
+}

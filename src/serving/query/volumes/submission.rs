@@ -5,6 +5,7 @@ use std::path::Path;
 use super::unused_data::{self, TWO_APPLICATIONS, is_respelled};
 use super::writers::overlapping_update;
 use super::{constraints, records};
+use crate::model::directory_volume::SEND_FILES_LABEL;
 use crate::model::job::{JobSpec, VolumeSource};
 use crate::model::workflow::StepAction;
 use crate::state::State;
@@ -22,6 +23,7 @@ pub fn warnings(state: &State, spec: &JobSpec, file: &[JobSpec]) -> Vec<String> 
     let others = others.chain(unused_data::unlisted_nodes(state, spec));
     let others = others.chain(constraints::warnings(state, spec, file));
     let others = others.chain(records::warnings(state, spec));
+    let others = others.chain(refused_relative_path(state, spec));
     all.extend(others.take(WARNINGS_SHOWN).map(|text| format!("job {}: {text}", spec.id())));
     all
 }
@@ -45,6 +47,26 @@ fn respelled_volume(state: &State, spec: &JobSpec) -> Option<String> {
         let is_new = |new: &&str| stored.named_volumes().all(|known| known != *new);
         let new = spec.named_volumes().filter(is_new).find(|new| is_respelled(old, new))?;
         Some(format!("volume {new} replaces {old}, which keeps the data; {TWO_APPLICATIONS}"))
+    })
+}
+
+/// Names `--send-files` if no node allows a path that a Compose file may have as a relative one.
+fn refused_relative_path(state: &State, spec: &JobSpec) -> Option<String> {
+    if !spec.is_compose() || spec.labels.contains_key(SEND_FILES_LABEL) || state.node_count() == 0 {
+        return None;
+    }
+    let task = spec.tasks.first()?;
+    task.volumes.iter().find_map(|mount| {
+        let VolumeSource::Path(path) = &mount.source else { return None };
+        // Absolute paths are created below the root, unless they are files.
+        let below = task.options.mounts.get(&mount.target)?.create.as_deref()?;
+        let mut roots = state.nodes().flat_map(|node| &node.volume_roots);
+        if below == "/" || roots.any(|root| Path::new(path).starts_with(root)) {
+            return None;
+        }
+        Some(format!(
+            "no node allows {path}; if the Compose file has it as a relative path, add --send-files"
+        ))
     })
 }
 

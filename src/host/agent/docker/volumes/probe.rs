@@ -3,14 +3,12 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use bollard::query_parameters::DownloadFromContainerOptionsBuilder;
-use futures::StreamExt as _;
 use serde_json::Value;
 
 use super::VolumeOperation;
 use super::list::{has_driver, items};
 use super::mount_table::read_layout;
-use crate::agent::docker::engine::{Docker, error};
+use crate::agent::docker::engine::Docker;
 use crate::agent::docker::files;
 use crate::agent::docker::temporary::{CleanupActions, TemporaryContainer};
 use crate::agent::launch_spec::TaskOwner;
@@ -238,7 +236,8 @@ impl VolumeOperation {
         let at = created.map_or(0, |at| at.as_millisecond().unsigned_abs());
         let top = Path::new("/").join(DIRECTORY);
         let length = if needs_times { TIMES_ARCHIVE_BYTES } else { ARCHIVE_BYTES_MAX };
-        let archive = self.read_beginning(container, &top.to_string_lossy(), length).await?;
+        let archive =
+            files::read_beginning(self.engine(), container, &top.to_string_lossy(), length).await?;
         let failed = |why: io::Error| RuntimeError::Failed(why.to_string());
         let directories = directories_if_empty(&archive).map_err(failed)?;
         let times =
@@ -256,24 +255,6 @@ impl VolumeOperation {
             empty_since = empty_since.max(Some(changed));
         }
         Ok((VolumeProbe { at, empty_since }, times))
-    }
-
-    async fn read_beginning(
-        &self,
-        container: &str,
-        path: &str,
-        length: usize,
-    ) -> Result<Vec<u8>, RuntimeError> {
-        let options = DownloadFromContainerOptionsBuilder::new().path(path).build();
-        let mut stream =
-            std::pin::pin!(self.engine().download_from_container(container, Some(options)));
-        let mut archive = Vec::new();
-        while archive.len() < length
-            && let Some(chunk) = stream.next().await
-        {
-            archive.extend_from_slice(&chunk.map_err(error)?);
-        }
-        Ok(archive)
     }
 }
 

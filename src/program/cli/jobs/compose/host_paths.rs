@@ -1,170 +1,173 @@
 //! The host paths of a Compose application, which are those of the node.
 //!
-//! A file of this machine must not become a directory there. Its mount is therefore guarded:
-//! its `create_host_path` is the path itself, so that agents of all releases create nothing and
-//! report it as missing. Unlike a mount without that key, a writable one still keeps its replica on
-//! its node.
+//! A file of this machine must not be a directory there, so its mount is guarded. `bind.file` does
+//! that for agents later than 0.4.0, and restarts nothing. For older ones, the `create_host_path` of
+//! a new mount is the path itself, so that they create nothing. Unlike a mount without that key, a
+//! writable one still keeps its replica on its node.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use serde_json::Value;
 
+use super::send::is_later_server;
 use super::spec_of;
+use crate::client::ApiCall;
 use crate::context::Context;
 use crate::failure::Failure;
 use crate::jobfile::compose::Application;
 use crate::jobfile::writer::with_secrets;
 use crate::jobs::job_file::JobFile;
-use crate::jobs::release::submit::Submission;
 use crate::model::job::{JobSpec, VolumeSource};
 use crate::model::name::JobId;
+use crate::observe::cp::is_directory;
 use crate::observe::status::exists;
-use crate::output::format::printable;
-use crate::output::warn;
-use crate::view::plan::JobPlan;
+use crate::view::allocation::{AllocationRow, AllocationState};
+use crate::view::query::ListAllocations;
 
-/// Host paths, each with the job that mounts it.
-type JobPaths = BTreeSet<(JobId, String)>;
+/// How the mount of a file is guarded.
+struct FileGuard {
+    /// With `bind.file`.
+    is_file: bool,
+    /// With the path as `create_host_path`.
+    creates_nothing: bool,
+}
 
-/// The host paths of a job, each with the directory below which it is created.
-fn created_paths(job: &JobSpec) -> Vec<(&str, &str)> {
+/// By job and host path.
+type FileGuards = BTreeMap<(JobId, String), FileGuard>;
+
+/// The host paths that a node would create, and that are no directory on this machine.
+fn candidates(job: &JobSpec) -> Vec<&str> {
     let mut paths = Vec::new();
     for task in &job.tasks {
         for mount in task.volumes.iter().filter(|mount| !mount.is_time_zone()) {
             let how = task.options.mounts.get(&mount.target);
             if let VolumeSource::Path(path) = &mount.source
                 && let Some(below) = how.and_then(|how| how.create.as_deref())
+                && Path::new(path).starts_with(below)
+                && !Path::new(path).is_dir()
             {
-                paths.push((path.as_str(), below));
+                paths.push(path.as_str());
             }
         }
     }
     paths
 }
 
-/// The paths that a node would create, and that are no directory on this machine.
-fn candidates(application: Option<&Application>) -> JobPaths {
-    let mut paths = JobPaths::new();
-    for job in application.iter().flat_map(|application| &application.jobs) {
-        for (path, below) in created_paths(job) {
-            if Path::new(path).starts_with(below) && !Path::new(path).is_dir() {
-                paths.insert((job.id(), path.to_owned()));
-            }
-        }
-    }
-    paths
-}
-
-fn with_guards(files: &[JobFile], paths: &JobPaths) -> Vec<JobFile> {
-    let mut guarded = files.to_vec();
-    for (file, before) in guarded.iter_mut().zip(files) {
+fn add_guards(files: &mut [JobFile], guards: &FileGuards) {
+    for file in files {
+        let mut is_changed = false;
         for job in &mut file.jobs {
             let id = job.id();
             for task in &mut job.tasks {
                 for mount in &task.volumes {
                     if let VolumeSource::Path(path) = &mount.source
-                        && paths.contains(&(id.clone(), path.clone()))
+                        && let Some(guard) = guards.get(&(id.clone(), path.clone()))
                         && let Some(how) = task.options.mounts.get_mut(&mount.target)
-                        && how.create.is_some()
                     {
-                        how.create = Some(path.clone());
+                        how.is_file |= guard.is_file;
+                        if guard.creates_nothing && how.create.is_some() {
+                            how.create = Some(path.clone());
+                        }
+                        is_changed = true;
                     }
                 }
             }
         }
-        if file.jobs != before.jobs {
+        if is_changed {
             file.text = Value::from_iter(file.jobs.iter().map(with_secrets)).to_string();
         }
     }
-    guarded
 }
 
-/// Whether the job file of a stored version guards a path.
-fn is_guarded(spec: &Value, path: &str) -> bool {
+/// The mount of a path in the job file of a stored version.
+fn stored_mount<'s>(spec: &'s Value, path: &str) -> Option<&'s Value> {
     let tasks = spec["tasks"].as_object().into_iter().flat_map(|tasks| tasks.values());
     let mut mounts = tasks.chain([spec]).filter_map(|task| task["volumes"].as_array()).flatten();
-    mounts.any(|mount| mount["source"] == path && mount["bind"]["create_host_path"] == path)
+    mounts.find(|mount| mount["source"] == path)
 }
 
-/// Whether a guard would be the only cause of a restart.
-fn keeps_replicas(plan: &JobPlan) -> bool {
-    plan.action == "none" || plan.in_place || (plan.r#type == "batch" && plan.changes.is_empty())
+/// Guards the files for an empty cluster of any release.
+pub(crate) fn guard_new_files(files: &mut [JobFile], application: Option<&Application>) {
+    let mut guards = FileGuards::new();
+    for job in application.iter().flat_map(|application| &application.jobs) {
+        for path in candidates(job).into_iter().filter(|path| Path::new(path).exists()) {
+            let guard = FileGuard { is_file: false, creates_nothing: true };
+            guards.insert((job.id(), path.to_owned()), guard);
+        }
+    }
+    add_guards(files, &guards);
 }
 
-/// The files as they would be submitted to an empty cluster.
-pub(crate) fn guard_new_files(
-    files: &[JobFile],
-    application: Option<&Application>,
-) -> Vec<JobFile> {
-    let mut paths = candidates(application);
-    paths.retain(|(_, path)| Path::new(path).exists());
-    with_guards(files, &paths)
-}
-
-/// The files to submit. A guard restarts nothing: a stored job gets one with its next update that
-/// replaces the replicas, and keeps it on a machine that lacks the file.
+/// Guards the files without a restart. A stored job keeps its guards on a machine that lacks a file.
 pub(crate) async fn guard_files(
-    submission: Submission<'_>,
+    files: &mut [JobFile],
     application: Option<&Application>,
     context: &Context,
-) -> Result<Vec<JobFile>, Failure> {
-    let mut guarded = JobPaths::new();
-    let mut pending = JobPaths::new();
-    for (id, path) in candidates(application) {
-        let is_file = Path::new(&path).exists();
-        if !exists(&id, context).await? {
-            guarded.extend(is_file.then_some((id, path)));
-        } else if is_guarded(&spec_of(&id, context).await?, &path) {
-            guarded.insert((id, path));
-        } else if is_file {
-            pending.insert((id, path));
+) -> Result<(), Failure> {
+    let Some(application) = application else { return Ok(()) };
+    let mut guards = FileGuards::new();
+    for job in &application.jobs {
+        let paths = candidates(job);
+        if paths.is_empty() {
+            continue;
+        }
+        let id = job.id();
+        let stored =
+            if exists(&id, context).await? { spec_of(&id, context).await? } else { Value::Null };
+        for path in paths {
+            let mount = stored_mount(&stored, path);
+            let was_file = mount.is_some_and(|mount| mount["bind"]["file"] == true);
+            let created_nothing =
+                mount.is_some_and(|mount| mount["bind"]["create_host_path"] == path);
+            if !was_file && !created_nothing && !Path::new(path).exists() {
+                continue;
+            }
+            if !was_file && let Some(target) = mount.and_then(|mount| mount["target"].as_str()) {
+                check_replicas(&id, path, target, context).await?;
+            }
+            let creates_nothing = created_nothing || mount.is_none();
+            let guard = FileGuard { is_file: true, creates_nothing };
+            guards.insert((id.clone(), path.to_owned()), guard);
         }
     }
-    let files = with_guards(submission.files, &guarded);
-    if pending.is_empty() {
-        return Ok(files);
+    if !guards.is_empty() && !is_later_server(application, context).await? {
+        guards.values_mut().for_each(|guard| guard.is_file = false);
     }
-    let plans = Submission { files: &files, ..submission }.plan(context).await?.jobs;
-    for (id, path) in pending {
-        let is_own =
-            |plan: &&JobPlan| plan.project == id.project.as_str() && plan.job == id.name.as_str();
-        match plans.iter().find(is_own) {
-            Some(plan) if keeps_replicas(plan) => {
-                if !plan.placements.is_empty() || plan.unplaced.is_some() {
-                    warn(&printable(&format!(
-                        "{id}: until its next update, a node that lacks the file {path} creates a \
-                         directory there; copy the file to the nodes, or use --send-files"
-                    )));
-                }
-            }
-            _ => {
-                guarded.insert((id, path));
-            }
-        }
-    }
-    Ok(with_guards(submission.files, &guarded))
+    add_guards(files, &guards);
+    Ok(())
 }
 
-/// Names `--send-files` if the server's warnings say that no node allows a relative path.
-pub(crate) fn suggest_send_files<'w>(
-    application: Option<&Application>,
-    warnings: impl Iterator<Item = &'w String>,
-) {
-    let jobs = application.iter().flat_map(|application| &application.jobs);
-    // Absolute paths are created below the root.
-    let relative = jobs.flat_map(created_paths).filter(|(_, below)| *below != "/");
-    let warnings: Vec<&String> = warnings.collect();
-    for (path, _) in relative {
-        let refusal = format!("volume {path} outside --volume-root");
-        if warnings.iter().any(|text| text.contains(&refusal)) {
-            warn(&printable(&format!(
-                "{path} is relative in the Compose file, and no node allows it; to send files \
-                 along and keep data in volumes, add --send-files"
+/// Refuses a job whose running replicas have a directory in place of a file. Where that can't be
+/// seen, the agent refuses their next start.
+async fn check_replicas(
+    id: &JobId,
+    path: &str,
+    target: &str,
+    context: &Context,
+) -> Result<(), Failure> {
+    let query = ListAllocations {
+        project: Some(id.project.to_string()),
+        job: Some(id.name.to_string()),
+        consistency: context.consistency,
+        ..ListAllocations::default()
+    };
+    let mut rows: Vec<AllocationRow> =
+        context.client.list(ApiCall::get(["allocations"]).query(&query)).await?;
+    rows.retain(|row| row.state == AllocationState::Running);
+    rows.sort_by(|one, other| one.node.cmp(&other.node));
+    rows.dedup_by(|one, other| one.node == other.node);
+    for row in rows {
+        let Some((alloc, node)) = row.id.zip(row.node) else { continue };
+        if is_directory(alloc, target, context).await {
+            return Err(Failure::failed(format!(
+                "{path} is a file here, but job {id} has a directory for it on {node}; replace that \
+                 by the file and run: orch restart {id}, or for a relative path, add --send-files; \
+                 nothing was changed"
             )));
-            return;
         }
     }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -191,13 +194,23 @@ mod tests {
         let found =
             read(given, Box::new(LocalFiles { directory }), &ComposeOptions::default()).unwrap();
         let jobs = found.jobs.clone();
-        let file = JobFile { name, text: String::new(), format: Format::Json, jobs };
+        let mut files = [JobFile { name, text: String::new(), format: Format::Json, jobs }];
+        let sent =
+            |files: &[JobFile]| jobfile::read(&files[0].text, Format::Json).unwrap().remove(0);
 
-        let text = guard_new_files(&[file], Some(&found)).remove(0).text;
-        let job = jobfile::read(&text, Format::Json).unwrap().remove(0);
+        let unguarded = &found.jobs[0];
+        let guard = FileGuard { is_file: true, creates_nothing: false };
+        add_guards(&mut files, &[((unguarded.id(), format!("{root}/file")), guard)].into());
+        let job = sent(&files);
+        assert!(job.needs_format_5() && job.runs_the_same_as(unguarded));
+
+        guard_new_files(&mut files, Some(&found));
+        let job = sent(&files);
         let spec = with_secrets(&job);
-        let guarded = ["file", "absolute", "data", "new"]
-            .map(|name| is_guarded(&spec, &format!("{root}/{name}")));
+        let guarded = ["file", "absolute", "data", "new"].map(|name| {
+            let path = format!("{root}/{name}");
+            stored_mount(&spec, &path).unwrap()["bind"]["create_host_path"] == path
+        });
         assert_eq!(guarded, [true, true, false, false]);
         let task = &job.tasks[0];
         assert!(task.has_local_data_at(&task.volumes[0]));

@@ -67,25 +67,34 @@ fn walk(path: &Path) -> io::Result<Vec<(String, bool)>> {
 }
 
 /// Refuses a server of 0.4.0 or earlier, which would show the files to viewers, and would not keep
-/// directories with their data. Such a server has no releases.
+/// directories with their data.
 pub(super) async fn check_server(
     application: &Application,
     context: &Context,
 ) -> Result<(), Failure> {
-    if application.jobs.iter().all(|job| !job.labels.contains_key(SEND_FILES_LABEL)) {
-        return Ok(());
+    let sends = application.jobs.iter().any(|job| job.labels.contains_key(SEND_FILES_LABEL));
+    if sends && !is_later_server(application, context).await? {
+        return Err(Failure::new(
+            Exit::REFUSED,
+            "--send-files needs a server later than 0.4.0; upgrade the servers; nothing was changed",
+        ));
     }
+    Ok(())
+}
+
+/// Whether the server is later than 0.4.0, which has no releases.
+pub(super) async fn is_later_server(
+    application: &Application,
+    context: &Context,
+) -> Result<bool, Failure> {
     let project = Some(application.project.to_string());
     let call = ApiCall::get(["releases"])
         .query(&ProjectRead { project, consistency: context.consistency });
     match context.client.json::<Value>(call).await {
-        Err(failure) if failure.is_unknown_route => Err(Failure::new(
-            Exit::REFUSED,
-            "--send-files needs a server later than 0.4.0; upgrade the servers; nothing was changed",
-        )),
+        Err(failure) if failure.is_unknown_route => Ok(false),
         Err(failure) if failure.retryable => Err(failure),
         // A server that refuses the route has it.
-        _ => Ok(()),
+        _ => Ok(true),
     }
 }
 
