@@ -150,7 +150,8 @@ fn key(text: &str) -> Result<&str, String> {
     let exported = text.strip_prefix("export").filter(|rest| rest.starts_with([' ', '\t']));
     let key = exported.unwrap_or(text).trim();
     if key.is_empty() || key.contains(|c: char| !c.is_ascii_graphic()) {
-        Err(format!("{text:?} is not a valid variable name; use KEY=VALUE"))
+        let name = crate::passwords::without_value(key);
+        Err(format!("{name:?} is not a valid variable name; use KEY=VALUE"))
     } else {
         Ok(key)
     }
@@ -260,7 +261,7 @@ mod tests {
         for (text, line, message) in [
             ("A=1\nB=\"open\nC=2", 2, "B has an unclosed quote"),
             ("\nA='x' y", 2, "A has text after its closing quote"),
-            ("A B=1", 1, "\"A B\" is not a valid variable name; use KEY=VALUE"),
+            ("PW hush", 1, "\"PW…\" is not a valid variable name; use KEY=VALUE"),
             ("=1", 1, "\"\" is not a valid variable name; use KEY=VALUE"),
             ("A=\"1\n2\"\nB=${X:?set it}", 3, "variable X is not set: set it"),
         ] {

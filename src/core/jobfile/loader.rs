@@ -6,6 +6,7 @@ use crate::budget::ExpansionBudget;
 use crate::env_file::{Dialect, parse, parse_after, parse_raw};
 use crate::keys;
 use crate::limits::{ENV_FILES_MAX, MAP_ENTRIES_MAX};
+use crate::passwords::HIDDEN;
 use crate::reader::{DiagnosticKind, Diagnostics, Item};
 use crate::task::{MapKind, entry};
 use crate::tree::Value;
@@ -151,6 +152,9 @@ impl FileLoader for DotEnvLoader {
 /// Warns of each variable without a value that the file of variables at `path` refers to.
 pub(super) fn warn_of_unset_in(loader: &dyn FileLoader, path: &str, unset: &[String]) {
     for name in BTreeSet::from_iter(unset) {
+        // It may be the rest of a password, and every viewer reads the warnings of a source.
+        let is_usual = name.chars().all(|letter| letter.is_ascii_uppercase() || letter == '_');
+        let name = if loader.is_repository() && !is_usual { HIDDEN } else { name.as_str() };
         loader.warn(format!("{path}: variable {name} is not set; an empty text is used"));
     }
 }

@@ -4,12 +4,15 @@
 //!
 //! Only texts are replaced, so a document keeps its shape. Never changes a stored job.
 
-use std::collections::BTreeSet;
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+use std::iter::{once, repeat_n};
 use std::ops::Range;
 
 use serde_json::Value;
 
-use crate::model::job::JobSpec;
+use crate::model::job::{JobSpec, TaskSpec};
+use crate::model::secret_template::PLACEHOLDER;
 use crate::model::workflow::WebhookTarget;
 
 /// Stands for a password.
@@ -18,12 +21,27 @@ pub const HIDDEN: &str = WebhookTarget::HIDDEN;
 /// The label whose value is the JSON of a job of Chronos.
 pub const CHRONOS_LABEL: &str = "chronos.job";
 
-/// A shorter password is only recognized as a whole word.
+/// A shorter password occurs in other texts by chance.
 const SHORT_BYTES: usize = 4;
-/// From this length, a password is not part of a path by chance.
+/// So does a number with fewer digits.
+const SHORT_DIGITS: usize = 8;
+/// From this length, a password is not part of a path or a word by chance.
 const LONG_BYTES: usize = 12;
 /// From this length, the user of a URL without a password is taken for a token.
 const TOKEN_BYTES: usize = 20;
+/// Passwords that are searched for in a command; with more, all of it is hidden. Internal.
+const SEARCHED_MAX: usize = 4096;
+
+/// Passwords that are also usual names of users, programs and directories.
+const COMMON_WORDS: &str = "admin data default demo example guest local mariadb mongo mysql none \
+                            password postgres redis root secret test user";
+/// Options that often take a password, but also other values.
+const SHORT_OPTIONS: [&str; 4] = ["-p", "-P", "-a", "-w"];
+/// Words in names that say nothing about a password.
+const OTHER_WORDS: [&str; 5] = ["KEYBOARD", "KEYCLOAK", "KEYSPACE", "PASSENGER", "VALKEY"];
+/// Last words in the names of settings, as in `TOKEN_TTL`.
+const SETTINGS: [&str; 9] =
+    ["DIR", "ENABLED", "EXPIRY", "LENGTH", "LIFETIME", "SIZE", "TIMEOUT", "TTL", "TYPE"];
 
 /// What a text of a document is.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -32,6 +50,8 @@ enum TextKind {
     FileContents,
     /// A command, a template, or the value of another variable.
     Command,
+    /// The word of a command after one of [`SHORT_OPTIONS`].
+    OptionValue,
     /// The path of a check. Load balancers read it, like labels, so it is changed reluctantly.
     Path,
     Label,
@@ -40,27 +60,48 @@ enum TextKind {
 
 /// The known passwords, which are hidden in commands, checks and other variables too.
 #[derive(Clone, Default)]
-pub struct Passwords(BTreeSet<String>);
+pub struct Passwords {
+    values: BTreeSet<String>,
+    /// The values that are also in the name of their job, its image or its variables.
+    names: BTreeSet<String>,
+}
 
 impl Passwords {
-    /// Those in the variables of these jobs.
+    /// Those in the variables and commands of these jobs.
     pub fn of<'s>(jobs: impl IntoIterator<Item = &'s JobSpec>) -> Self {
         let mut all = Self::default();
-        let tasks = jobs.into_iter().flat_map(|job| job.all_tasks());
-        for (name, value) in tasks.flat_map(|task| &task.environment) {
-            all.add(variable_kind(name, value), value);
+        // The versions of a job have most values in common.
+        let mut previous: Option<&TaskSpec> = None;
+        for job in jobs {
+            for task in job.all_tasks() {
+                let mut own = Self::default();
+                for (name, value) in &task.environment {
+                    if previous.is_none_or(|other| other.environment.get(name) != Some(value)) {
+                        own.add(variable_kind(name, value), value);
+                    }
+                }
+                let mut before = "";
+                for word in task.entrypoint.iter().flatten().chain(&task.command) {
+                    own.add(word_kind(before, word), word);
+                    before = word;
+                }
+                own.names.extend(own.values.iter().filter(|one| is_name(job, task, one)).cloned());
+                all.include(&own);
+                previous = Some(task);
+            }
         }
         all
     }
 
     /// Whether none is known.
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.values.is_empty()
     }
 
     /// Adds those of `other`.
     pub fn include(&mut self, other: &Self) {
-        self.0.extend(other.0.iter().cloned());
+        self.values.extend(other.values.iter().cloned());
+        self.names.extend(other.names.iter().cloned());
     }
 
     /// The document without these passwords and without its own.
@@ -71,53 +112,162 @@ impl Passwords {
         document
     }
 
+    /// Hides the passwords in the inputs of a run, and returns them.
+    pub fn hide_inputs(inputs: &mut BTreeMap<String, Value>) -> Self {
+        let mut all = Self::default();
+        for (name, value) in inputs.iter_mut() {
+            visit_input("", name, value, &mut |_, kind, text| all.add(kind, text));
+        }
+        for (name, value) in inputs {
+            visit_input("", name, value, &mut |_, kind, text| all.replace(kind, text));
+        }
+        all
+    }
+
+    /// Hides these passwords in the texts of a value.
+    pub fn hide_in(&self, value: &mut Value) {
+        visit_texts("", TextKind::Command, value, &mut |_, kind, text| self.replace(kind, text));
+    }
+
+    /// Whether what follows a dollar sign in a text can be part of a password. The text is not compared
+    /// with them, which would confirm a guess.
+    pub(crate) fn may_follow_dollar(&self, text: &str) -> bool {
+        !in_text(text).is_empty()
+            || self.values.iter().any(|one| one.contains('$') && !is_reference(one))
+    }
+
     fn add(&mut self, kind: TextKind, text: &str) {
+        let text = masked(text);
         let found = match kind {
-            TextKind::Password => vec![text],
-            TextKind::Command => in_text(text).into_iter().map(|range| &text[range]).collect(),
+            TextKind::Password => vec![&*text],
+            TextKind::Command | TextKind::OptionValue => {
+                in_text(&text).into_iter().map(|range| &text[range]).collect()
+            }
             TextKind::FileContents | TextKind::Path | TextKind::Label | TextKind::Other => return,
         };
-        self.0.extend(found.into_iter().filter(|one| !is_switch(one)).map(str::to_owned));
+        let whole = found.into_iter().filter(|one| !is_switch(one) && !one.contains(PLACEHOLDER));
+        self.values.extend(whole.map(str::to_owned));
     }
 
     fn replace(&self, kind: TextKind, text: &mut String) {
-        let mut ranges = match kind {
-            TextKind::Password | TextKind::FileContents => return HIDDEN.clone_into(text),
-            TextKind::Command => [in_text(text), self.occurrences(text, 1)].concat(),
-            TextKind::Path => [in_text(text), self.occurrences(text, LONG_BYTES)].concat(),
-            TextKind::Label => in_urls(text),
-            TextKind::Other => in_text(text),
+        let masked = masked(text);
+        let whole = || Vec::from_iter(once(0..masked.len()));
+        let ranges = match kind {
+            TextKind::FileContents => return HIDDEN.clone_into(text),
+            TextKind::Password => whole(),
+            TextKind::Label => in_urls(&masked),
+            TextKind::Other => in_text(&masked),
+            _ if self.values.len() > SEARCHED_MAX => whole(),
+            TextKind::OptionValue if self.values.contains(text.as_str()) => whole(),
+            TextKind::Command | TextKind::OptionValue => {
+                [in_text(&masked), self.occurrences(&masked, 1)].concat()
+            }
+            TextKind::Path => [in_text(&masked), self.occurrences(&masked, LONG_BYTES)].concat(),
         };
         if ranges.is_empty() {
             return;
         }
-        ranges.sort_by_key(|range| range.start);
-        let mut shown = String::new();
-        let mut end = 0;
+        let mut is_password = vec![false; text.len()];
         for range in ranges {
-            if range.start >= end {
-                shown.push_str(&text[end..range.start]);
+            is_password[range].fill(true);
+        }
+        let mut shown = String::new();
+        let mut was_hidden = false;
+        for (at, letter) in text.char_indices() {
+            let is_hidden = is_password[at] && !masked[at..].starts_with(PLACEHOLDER);
+            if !is_hidden {
+                shown.push(letter);
+            } else if !was_hidden {
                 shown.push_str(HIDDEN);
             }
-            end = end.max(range.end);
+            was_hidden = is_hidden;
         }
-        shown.push_str(&text[end..]);
         *text = shown;
     }
 
-    /// Where the known passwords of at least `min_bytes` are in a text.
+    /// Where the known passwords of at least `min_bytes` are in a text. Hiding `postgres` in
+    /// `postgres://` would reveal it, so a common value only counts where a password is expected, and
+    /// another word only as a whole argument.
     fn occurrences(&self, text: &str, min_bytes: usize) -> Vec<Range<usize>> {
-        let is_word = |range: &Range<usize>| {
-            let before = &text[..range.start];
-            (before.ends_with("-p") || !before.ends_with(char::is_alphanumeric))
-                && !text[range.end..].starts_with(char::is_alphanumeric)
-        };
-        let known = self.0.iter().filter(|one| one.len() >= min_bytes);
-        known
-            .flat_map(|one| text.match_indices(one.as_str()))
-            .map(|(start, found)| start..start + found.len())
-            .filter(|range| range.len() >= SHORT_BYTES || is_word(range))
-            .collect()
+        let mut found = Vec::new();
+        let known = self.values.iter().filter(|one| one.len() >= min_bytes);
+        for one in known.filter(|one| text.contains(one.as_str())) {
+            let is_common = self.is_common(one);
+            let is_word = one.len() < LONG_BYTES && one.chars().all(char::is_alphabetic);
+            for (start, _) in text.match_indices(one.as_str()) {
+                let end = start + one.len();
+                let before = &text[..start];
+                let has_start = expects_password(before)
+                    || (!is_common && before.chars().next_back().is_none_or(is_separator));
+                let has_end = text[end..].chars().next().is_none_or(is_separator);
+                if !(is_common || is_word) || (has_start && has_end) {
+                    found.push(start..end);
+                }
+            }
+        }
+        found
+    }
+
+    fn is_common(&self, value: &str) -> bool {
+        value.len() < SHORT_BYTES
+            || (value.len() < SHORT_DIGITS && value.bytes().all(|byte| byte.is_ascii_digit()))
+            || COMMON_WORDS.split(' ').any(|word| word == value)
+            || self.names.contains(value)
+    }
+}
+
+/// Whether a value is also in the name of a job, its project, its image or one of its variables.
+fn is_name(job: &JobSpec, task: &TaskSpec, value: &str) -> bool {
+    let image = task.image().map_or("", |(image, _)| image);
+    let mut words = task.environment.keys().flat_map(|name| name.split('_'));
+    [job.name.as_str(), job.project.as_str(), image].iter().any(|name| name.contains(value))
+        || words.any(|word| word.eq_ignore_ascii_case(value))
+}
+
+/// Whether a text ends with a short option, or with the user of `USER:PASSWORD`.
+fn expects_password(before: &str) -> bool {
+    let rest = before.trim_end_matches([' ', '"', '\'']);
+    let mut starts = SHORT_OPTIONS.iter().filter_map(|option| rest.strip_suffix(*option));
+    before.ends_with(':') || starts.any(|start| !start.ends_with(is_name_character))
+}
+
+fn is_separator(letter: char) -> bool {
+    letter.is_whitespace() || "\"'=;,&@()".contains(letter)
+}
+
+/// A text of the same length with [`PLACEHOLDER`] for its expressions, which are never hidden. Only
+/// their string literals remain.
+fn masked(text: &str) -> Cow<'_, str> {
+    if !text.contains("${{") {
+        return Cow::Borrowed(text);
+    }
+    let mut masked = String::with_capacity(text.len());
+    let mut rest = text;
+    while let Some(start) = rest.find("${{")
+        && let Some(length) = rest[start..].find("}}")
+    {
+        let end = start + length + 2;
+        masked.push_str(&rest[..start]);
+        let mut is_literal = false;
+        for letter in rest[start..end].chars() {
+            let is_quote = matches!(letter, '"' | '\'');
+            is_literal ^= is_quote;
+            if is_literal && !is_quote {
+                masked.push(letter);
+            } else {
+                masked.extend(repeat_n(PLACEHOLDER, letter.len_utf8()));
+            }
+        }
+        rest = &rest[end..];
+    }
+    Cow::Owned(masked + rest)
+}
+
+/// The name in a mistyped `KEY=VALUE`, for error messages.
+pub(crate) fn without_value(text: &str) -> String {
+    match text.split_once([' ', '\t', ':']) {
+        Some((name, _)) => format!("{name}…"),
+        None => text.to_owned(),
     }
 }
 
@@ -164,8 +314,10 @@ fn visit_task(path: &str, task: &mut Value, visit: &mut Visitor<'_>) {
         let field = format!("{path}.{key}");
         match key.as_str() {
             "tasks" | "steps" | "services" | "environment" | "env" | "set" | "config"
-            | "labels" => {
+            | "labels" | "inputs" => {
                 for (name, entry) in value.as_object_mut().into_iter().flatten() {
+                    // A trigger gives values to the inputs, as a step does.
+                    let key = if path == ".trigger" { "set" } else { key.as_str() };
                     visit_entry(&format!("{field}.{name}"), key, name, entry, visit);
                 }
             }
@@ -178,13 +330,11 @@ fn visit_task(path: &str, task: &mut Value, visit: &mut Visitor<'_>) {
                 }
             }
             "containers" | "healthcheck" | "readiness" | "healthChecks" | "healthCheck"
-            | "readinessChecks" | "check" => visit_task(&field, value, visit),
+            | "readinessChecks" | "check" | "trigger" => visit_task(&field, value, visit),
             "command" | "entrypoint" | "run" | "cmd" | "args" | "arguments" | "exec" => {
                 visit_texts(&field, TextKind::Command, value, visit);
             }
             "http" | "path" => visit_texts(&field, TextKind::Path, value, visit),
-            // The console starts runs with their defaults.
-            "inputs" => {}
             _ => visit_texts(&field, TextKind::Other, value, visit),
         }
     }
@@ -193,7 +343,20 @@ fn visit_task(path: &str, task: &mut Value, visit: &mut Visitor<'_>) {
 /// Visits the entry `name` of the map under `key`.
 fn visit_entry(field: &str, key: &str, name: &str, entry: &mut Value, visit: &mut Visitor<'_>) {
     match (key, entry) {
-        ("environment" | "env" | "set", value) => visit_variable(field, name, value, visit),
+        ("environment" | "env", value) => visit_variable(field, name, value, visit),
+        ("set", Value::Object(variables)) if name == "environment" => {
+            for (name, value) in variables {
+                visit_variable(&format!("{field}.{name}"), name, value, visit);
+            }
+        }
+        ("set", value) => visit_input(field, name, value, visit),
+        ("inputs", input) => {
+            if input.get("choices").is_none()
+                && let Some(default) = input.get_mut("default")
+            {
+                visit_input(field, name, default, visit);
+            }
+        }
         ("config", file) => {
             for (key, kind) in
                 [("content", TextKind::FileContents), ("template", TextKind::Command)]
@@ -233,6 +396,23 @@ fn visit_variable(field: &str, name: &str, value: &mut Value, visit: &mut Visito
     }
 }
 
+/// Visits the value of a workflow's input. Numbers, such as `max_tokens`, are no passwords.
+fn visit_input(field: &str, name: &str, value: &mut Value, visit: &mut Visitor<'_>) {
+    match value {
+        Value::String(text) => visit(field, variable_kind(name, text), text),
+        Value::Object(map) => {
+            for (key, inner) in map {
+                let name = if is_password_name(name) { name } else { key.as_str() };
+                visit_input(field, name, inner, visit);
+            }
+        }
+        Value::Array(items) if is_password_name(name) => {
+            items.iter_mut().for_each(|item| visit_input(field, name, item, visit));
+        }
+        _ => visit_texts(field, TextKind::Command, value, visit),
+    }
+}
+
 fn visit_texts(field: &str, kind: TextKind, value: &mut Value, visit: &mut Visitor<'_>) {
     match value {
         Value::String(text) => visit(field, kind, text),
@@ -240,12 +420,11 @@ fn visit_texts(field: &str, kind: TextKind, value: &mut Value, visit: &mut Visit
             map.values_mut().for_each(|inner| visit_texts(field, kind, inner, visit));
         }
         Value::Array(items) => {
-            let mut follows_flag = false;
+            let mut before = String::new();
             for item in items {
                 let word = item.as_str().unwrap_or_default();
-                let own =
-                    if follows_flag && is_flag_value(word) { TextKind::Password } else { kind };
-                follows_flag = kind == TextKind::Command && is_password_flag(word);
+                let own = if kind == TextKind::Command { word_kind(&before, word) } else { kind };
+                word.clone_into(&mut before);
                 visit_texts(field, own, item, visit);
             }
         }
@@ -253,21 +432,39 @@ fn visit_texts(field: &str, kind: TextKind, value: &mut Value, visit: &mut Visit
     }
 }
 
+/// The kind of a word of a command, given the word before it.
+fn word_kind(before: &str, word: &str) -> TextKind {
+    if is_password_flag(before) && is_flag_value(word) {
+        TextKind::Password
+    } else if SHORT_OPTIONS.contains(&before) {
+        TextKind::OptionValue
+    } else {
+        TextKind::Command
+    }
+}
+
 fn variable_kind(name: &str, value: &str) -> TextKind {
-    let is_expression = value.starts_with("${{") && value.ends_with("}}");
-    if is_password(name, value) && !is_expression { TextKind::Password } else { TextKind::Command }
+    if is_password(name, value) { TextKind::Password } else { TextKind::Command }
 }
 
 fn is_password(name: &str, value: &str) -> bool {
-    let names_file = value.starts_with('/') && name.to_ascii_uppercase().ends_with("FILE");
-    !value.is_empty() && !names_file && is_password_name(name)
+    let is_path = value.starts_with('/')
+        && (matches!(name, "PWD" | "OLDPWD") || name.to_ascii_uppercase().ends_with("FILE"));
+    !value.is_empty() && !is_path && is_password_name(name)
 }
 
 fn is_password_name(name: &str) -> bool {
-    let name = name.to_ascii_uppercase().replace("KEYCLOAK", "").replace("VALKEY", "");
-    let mut words = name.split(|letter: char| !letter.is_ascii_alphabetic());
-    ["PASS", "SECRET", "TOKEN", "KEY", "CREDENTIAL"].iter().any(|part| name.contains(*part))
-        || (name != "PWD" && words.any(|word| word.ends_with("PW") || word.ends_with("PWD")))
+    let name = name.to_ascii_uppercase();
+    let mut words = name.rsplit(|letter: char| !letter.is_ascii_alphabetic()).peekable();
+    if words.peek().is_some_and(|last| SETTINGS.contains(last)) {
+        return false;
+    }
+    words.any(|word| {
+        let word = OTHER_WORDS.iter().find_map(|other| word.strip_prefix(*other)).unwrap_or(word);
+        ["PASS", "SECRET", "TOKEN", "KEY", "CREDENTIAL"].iter().any(|part| word.contains(*part))
+            || word.ends_with("PW")
+            || word.ends_with("PWD")
+    })
 }
 
 /// Whether a word is an option like `--requirepass`, whose value is the next word.
@@ -292,10 +489,11 @@ fn is_switch(value: &str) -> bool {
         || (value.len() < SHORT_BYTES && value.bytes().all(|byte| byte.is_ascii_digit()))
 }
 
-/// Whether a shell or an expression fills a value in, as in `$PW`, `${PW}` or `$(cat file)`.
+/// Whether a shell fills a value in, as in `$PW`, `$$PW`, `${PW}` or `$(cat file)`.
 fn is_reference(value: &str) -> bool {
     value.strip_prefix('$').is_some_and(|name| {
-        name.starts_with(['{', '('])
+        let name = name.trim_start_matches('$');
+        (name.starts_with(['{', '(']) && !name.starts_with("{{"))
             || name.chars().all(|letter| letter.is_ascii_uppercase() || letter == '_')
     })
 }

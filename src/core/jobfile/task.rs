@@ -13,6 +13,7 @@ use crate::model::job::{
 };
 use crate::model::name::TaskName;
 use crate::model::time::Millis;
+use crate::passwords::without_value;
 use crate::reader::{Diagnostics, Fields, Item, MisplacedKeys, report_unknown_value};
 use crate::tree::Value;
 use crate::validate::{self, CAPABILITIES, image_problem, is_user, is_variable_name, path_problem};
@@ -398,8 +399,12 @@ pub(super) fn text_map(
                     (Some((key, value)), _) => (key, value),
                     (None, MapKind::Labels) => (text.as_str(), ""),
                     (None, MapKind::Environment | MapKind::Sysctls) => {
-                        let message =
-                            format!("{text:?} has no value; use {text}= for an empty one");
+                        let name = without_value(&text);
+                        let message = if name == text {
+                            format!("{name:?} has no value; use {name}= for an empty one")
+                        } else {
+                            format!("{name:?} has no =; use KEY=VALUE")
+                        };
                         item.invalid(report, message);
                         continue;
                     }
@@ -453,6 +458,7 @@ pub(super) fn entry(
     report: &mut Diagnostics,
 ) -> bool {
     let problem = if what == MapKind::Environment && !is_variable_name(key) {
+        let key = without_value(key);
         Some(format!("{key:?} is not a valid variable name; use letters, digits and _"))
     } else if key.is_empty() || key.chars().any(char::is_control) {
         Some(format!("{key:?} is not a valid key; use letters, digits, _, . and -"))

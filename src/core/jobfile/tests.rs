@@ -151,6 +151,7 @@ fn each_mistake_is_reported_at_its_place() {
         ("memory: 5Mi", "3:1: memory: unknown key \"memory\"; use resources.memory"),
         ("count: 5", "3:1: count: unknown key \"count\"; use replicas"),
         ("image: c", "3:1: image: is given twice; remove one"),
+        ("environment: [A hush]", "3:15: environment[0]: \"A…\" has no =; use KEY=VALUE"),
         ("environment: [A]", "3:15: environment[0]: \"A\" has no value; use A= for an empty one"),
         ("environment: { A: }", "3:16: environment.A: has no value"),
         ("environment: { 'A B': c }", "3:23: environment.A B: \"A B\" is not a valid variable"),

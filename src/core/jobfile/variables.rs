@@ -2,6 +2,7 @@
 //! since a file has to mean the same wherever it is read.
 
 use crate::model::job::{JobSpec, Probe, TaskSpec};
+use crate::passwords::Passwords;
 use crate::template::{TemplatePart, pieces};
 
 /// Programs that replace variables in their arguments.
@@ -97,8 +98,9 @@ fn word_consumers(words: &[&String]) -> Vec<TextConsumer> {
 }
 
 /// Warnings about references that a job passes on as they are: the values of its tasks, except for
-/// what a shell in the task replaces.
-pub fn warnings(job: &JobSpec) -> Vec<String> {
+/// what a shell in the task replaces. `passwords`: those of other jobs and versions that it may have.
+pub fn warnings(job: &JobSpec, mut passwords: Passwords) -> Vec<String> {
+    passwords.include(&Passwords::of([job]));
     let mut found = Vec::new();
     for task in &job.tasks {
         let path = match job.tasks.len() {
@@ -106,7 +108,11 @@ pub fn warnings(job: &JobSpec) -> Vec<String> {
             _ => format!("tasks.{}.", task.name),
         };
         let mut add = |field: &str, text: &str, reader: TextConsumer| {
-            if let Some(what) = find_unexpanded(text, reader) {
+            let Some(what) = find_unexpanded(text, reader) else { return };
+            let is_header = field.starts_with("healthcheck.headers.") && !text.contains("${");
+            if is_header || passwords.may_follow_dollar(text) {
+                found.push(format!("{path}{field} has $$ or a variable; write the value"));
+            } else {
                 found.push(format!("{path}{field} has {what}"));
             }
         };
@@ -161,7 +167,7 @@ mod tests {
     fn warned(text: &str) -> Vec<String> {
         let file = format!("job: a\nimage: b:1\n{text}\n");
         let jobs = read(&file, Format::Yaml).unwrap_or_else(|wrong| panic!("{text}: {wrong:?}"));
-        warnings(&jobs[0])
+        warnings(&jobs[0], Passwords::default())
     }
 
     #[test]
@@ -185,6 +191,9 @@ mod tests {
             ),
             ("labels: { r: 'https://$${1}' }", "labels.r has $${1}; write a single $"),
             ("labels: { r: 'me:$$apr1$$x' }", "labels.r has $$apr1; write a single $"),
+            ("environment: { PW: 'pa$$w0rd' }", "environment.PW has $$ or a variable;"),
+            ("command: [db, --password, 'a$HUSH']", "command has $$ or a variable;"),
+            ("labels: { db: 'x://a:b$$c@d' }", "labels.db has $$ or a variable;"),
             ("healthcheck: { command: [check, '${PORT}'] }", "healthcheck has ${PORT}"),
         ] {
             let found = warned(text);

@@ -82,7 +82,12 @@ impl TaskStart {
         };
         // A pull, and the waits above, can take minutes since the first check.
         volume_check::check(&*self.runtime, &self.order).await?;
-        let started = self.runtime.start(&self.order, reuse).await;
+        let mut started = self.runtime.start(&self.order, reuse).await;
+        let task = &self.order.spec;
+        let program = task.entrypoint.iter().flatten().chain(&task.command).next();
+        if let (Err(RuntimeError::Failed(why)), Some(program)) = (&mut started, program) {
+            *why = without_arguments(why, program);
+        }
         drop(permit);
         if started.is_ok() {
             let unchecked =
@@ -123,5 +128,27 @@ impl TaskStart {
         resolver.on_progress = Some(&on_progress);
         let choice = self.order.image_choice.as_ref();
         resolver.resolve(choice, &self.order.job.project, &self.blobs).await.map(Some)
+    }
+}
+
+/// An error without the arguments of a whole command line that was given as the program. They often
+/// contain passwords, and every viewer reads the error.
+fn without_arguments(error: &str, program: &str) -> String {
+    let Some((first, _)) = program.split_once(char::is_whitespace) else { return error.to_owned() };
+    let short = format!("{} …", first.split('=').next().unwrap_or_default());
+    // The engine quotes it.
+    error.replace(&format!("{program:?}"), &format!("{short:?}")).replace(program, &short)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::without_arguments;
+
+    #[test]
+    fn a_failed_start_shows_no_arguments() {
+        let error = r#"exec: "db -p \"hush\"": stat db -p "hush": not found"#;
+        let shown = r#"exec: "db …": stat db …: not found"#;
+        assert_eq!(without_arguments(error, r#"db -p "hush""#), shown);
+        assert_eq!(without_arguments("db: not found", "db"), "db: not found");
     }
 }

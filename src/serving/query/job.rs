@@ -596,7 +596,8 @@ fn outdated_nodes(state: &State, job: &Job) -> Option<String> {
 pub fn warnings(state: &State, spec: &JobSpec) -> Vec<String> {
     // In a Compose file, they were filled in.
     let is_filled = spec.labels.contains_key(COMPOSE_SERVICE_LABEL);
-    let mut warnings = if is_filled { Vec::new() } else { variables_in(spec) };
+    let mut warnings =
+        if is_filled { Vec::new() } else { variables_in(spec, passwords::of_job(state, spec)) };
     warnings.extend(super::deployment::step_warnings(state, spec));
     warnings.extend(never_fits(state, spec));
     warnings.extend(placement_warnings(state, spec));
@@ -673,11 +674,9 @@ fn never_fits(state: &State, spec: &JobSpec) -> Option<String> {
 
 /// A job's versions, newest first.
 pub fn versions(state: &State, job: &Job, show_passwords: bool) -> Vec<JobVersionRow> {
-    let changes = |before: &JobSpec, after: &JobSpec| {
-        let mut hidden = passwords::of_job(state, before);
-        hidden.include(&passwords::of_job(state, after));
-        diff::of_jobs(Some(before), after, (!show_passwords).then_some(&hidden))
-    };
+    let hidden = (!show_passwords).then(|| passwords::of_job(state, job.spec()));
+    let changes =
+        |before: &JobSpec, after: &JobSpec| diff::of_jobs(Some(before), after, hidden.as_ref());
     let deployment = |version: u64| {
         let mut known = state.deployments_of(job).rev();
         known.find(|known| known.version == version)

@@ -3,7 +3,7 @@
 //! They stay in the state, so that a rollback brings them back. `jobfile/passwords` finds them.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::mem::discriminant;
 
 use serde_json::{Value, json};
@@ -41,7 +41,8 @@ fn versions<'s>(state: &'s State, id: &JobId) -> Vec<&'s JobSpec> {
 /// often has the password of its database only in its command.
 pub fn of_job(state: &State, spec: &JobSpec) -> Passwords {
     let mut all = versions(state, &spec.id());
-    for needed in spec.needs().filter(|needed| needed.project == spec.project) {
+    let needs: BTreeSet<_> = all.iter().copied().chain([spec]).flat_map(JobSpec::needs).collect();
+    for needed in needs.into_iter().filter(|needed| needed.project == spec.project) {
         all.extend(versions(state, needed));
     }
     Passwords::of(all)

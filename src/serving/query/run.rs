@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 
 use serde_json::Value as Json;
 
+use crate::jobfile::passwords::Passwords;
 use crate::model::access::Digest;
 use crate::model::expression::Value;
 use crate::model::name::JobId;
 use crate::model::reason::Reason;
-use crate::model::run::{RunStatus as Status, StepStatus};
+use crate::model::run::{LedgerEntry, RunStatus as Status, StepStatus};
 use crate::model::time::{Millis, Timestamp};
 use crate::model::workflow::{Gate, GateCondition, Step, StepAction, TimeoutAction};
 use crate::query::unplaced::no_node_reason;
@@ -268,18 +269,46 @@ fn of_question(now: Timestamp, run: &Run, question: QuestionRow) -> Message {
     Message::with_command(summary, "", command)
 }
 
-/// The tree of a run.
-pub fn status(state: &State, now: Timestamp, run: &Run) -> RunStatus {
+/// The tree of a run, with or without the passwords in its inputs.
+pub fn status(state: &State, now: Timestamp, run: &Run, sees_passwords: bool) -> RunStatus {
     let steps = run.workflow.steps.iter().zip(&run.steps).zip(0..);
     let tree = steps.map(|((step, known), index)| step_row(state, now, run, (index, step, known)));
-    RunStatus {
+    let mut status = RunStatus {
         row: row(state, now, run),
         inputs: json(&run.inputs),
         outputs: json(&run.outputs),
         tree: tree.collect(),
         spending: super::budget::of_run(state, now, run),
         ledger: run.head.to_string(),
+    };
+    if !sees_passwords && let Some(entries) = hidden_entries(run) {
+        let known = Passwords::hide_inputs(&mut status.inputs);
+        let cells = status.tree.iter_mut().flat_map(|step| &mut step.shown);
+        let of_cells =
+            cells.flat_map(|cell| cell.matrix.values_mut().chain(cell.outputs.values_mut()));
+        of_cells.chain(status.outputs.values_mut()).for_each(|value| known.hide_in(value));
+        let head = entries.iter().fold(Digest::default(), |head, one| chain_hash(&head, one));
+        status.ledger = head.to_string();
     }
+    status
+}
+
+/// The entries of a run's ledger without the passwords in its inputs; none if these have none.
+fn hidden_entries(run: &Run) -> Option<Vec<LedgerEntry>> {
+    let mut inputs = json(&run.inputs);
+    Passwords::hide_inputs(&mut inputs);
+    if inputs == json(&run.inputs) {
+        return None;
+    }
+    let pair = |(name, value): (&String, &Json)| match value {
+        Json::String(text) => format!("{name}={text}"),
+        other => format!("{name}={other}"),
+    };
+    let mut entries: Vec<_> = run.ledger.iter().map(|entry| (**entry).clone()).collect();
+    if let Some(created) = entries.iter_mut().find(|entry| entry.what == "created") {
+        created.text = Vec::from_iter(inputs.iter().map(pair)).join(" ").into();
+    }
+    Some(entries)
 }
 
 fn step_row(
@@ -367,8 +396,10 @@ fn step_row(
     }
 }
 
-/// The ledger of a run, with the hash after each entry.
-pub fn ledger(run: &Run, server: String) -> Ledger {
+/// The ledger of a run without passwords, with the hash after each entry. The stored hashes would
+/// confirm a guess, so a caller that does not see passwords gets those of the entries as shown.
+pub fn ledger(run: &Run, server: String, sees_passwords: bool) -> Ledger {
+    let hidden = hidden_entries(run);
     let mut hash = Digest::default();
     // Release 0.2.0 wrote the address of the webhook.
     let address = run.workflow.on_failure.as_ref().map(|notice| notice.webhook.as_str());
@@ -376,8 +407,10 @@ pub fn ledger(run: &Run, server: String) -> Ledger {
         Some(address) => text.replace(address, "the webhook"),
         None => text.to_owned(),
     };
-    let entries = run.ledger.iter().map(|entry| {
-        hash = chain_hash(&hash, entry);
+    let entries = run.ledger.iter().enumerate().map(|(index, stored)| {
+        let stored: &LedgerEntry = stored;
+        let entry = hidden.as_ref().map_or(stored, |all| &all[index]);
+        hash = chain_hash(&hash, if sees_passwords { stored } else { entry });
         LedgerRow {
             at: entry.at.into(),
             step: entry.step.clone(),
@@ -388,7 +421,13 @@ pub fn ledger(run: &Run, server: String) -> Ledger {
             hash: hash.to_string(),
         }
     });
-    Ledger { entries: entries.collect(), hash: run.head.to_string(), server }
+    let entries = entries.collect();
+    let is_stored = sees_passwords || hidden.is_none();
+    Ledger {
+        entries,
+        hash: if is_stored { run.head.to_string() } else { hash.to_string() },
+        server,
+    }
 }
 
 /// The current or last backfill of a job.

@@ -532,6 +532,6 @@ fn a_ledger_of_release_0_2_0_does_not_show_the_webhook() {
     let run = cluster.state.runs().unnotified().next().expect("a failed run").id.clone();
     let change = RunChange::Told { run: run.clone(), text: format!("{url} answered 200") };
     cluster.apply(Command::ChangeRuns(Box::new(change)));
-    let ledger = super::run::ledger(cluster.state.runs().get(&run).unwrap(), String::new());
+    let ledger = super::run::ledger(cluster.state.runs().get(&run).unwrap(), String::new(), true);
     assert_eq!(ledger.entries.last().unwrap().text, "the webhook answered 200");
 }

@@ -213,8 +213,7 @@ async fn a_command_that_fails_shows_the_end_of_what_it_printed() {
     let fails = |report: &AllocReport| readiness(report).is_some_and(|result| !result.passing);
     let report = leader.report_that(1, "not ready", fails).await;
     let message = &readiness(&report).unwrap().message;
-    assert!(message.starts_with("sh -c i=0; while"), "{message}");
-    assert!(message.contains(" exited with code 3: noise "), "{message}");
+    assert!(message.starts_with("i … exited with code 3: noise "), "{message}");
     assert!(message.ends_with("no database / so no answers"), "{message}");
     assert!(message.len() <= 512 && !message.contains('\n'), "{message}");
 }
@@ -232,8 +231,8 @@ async fn a_command_runs_in_the_container_and_nothing_of_it_is_left() {
         ..quick(Probe::Command { command: shell(script) })
     });
     leader.order(&[service(1, vec![web])], &[], &[]).await;
-    let reason = format!("sh -c {script} exited with code 1: not yet");
-    let report = leader.report_that(1, "the reason", |r| not_ready(r, &reason)).await;
+    let reason = "test … exited with code 1: not yet";
+    let report = leader.report_that(1, "the reason", |r| not_ready(r, reason)).await;
     let id = pid(&report).unwrap();
     crate::support::wait_until("the end of what hung", crate::support::SHORT, || {
         let processes = docker(&["top", &id, "-o", "pid,args"])?;

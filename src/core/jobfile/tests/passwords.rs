@@ -26,10 +26,11 @@ fn variables_are_hidden_by_their_names() {
     {
         assert!(!shown(name, "x"), "{name}");
     }
-    for name in ["PWD", "UPWARD", "KEYCLOAK_URL", "VALKEY_HOST"] {
+    for name in ["KEYBOARD", "TOKEN_TTL", "UPWARD", "KEYCLOAK_URL", "VALKEY_HOST"] {
         assert!(shown(name, "x"), "{name}");
     }
     assert!(shown("DB_PASSWORD_FILE", "/run/secrets/db") && shown("DB_PASSWORD", ""));
+    assert!(shown("PWD", "/app"));
     assert!(shown("TOKEN", "${{ inputs.token }}"));
 }
 
@@ -40,6 +41,7 @@ fn passwords_are_hidden_inside_texts() {
         ("redis://:h/u@sé@db:1 amqp://a:hush@mq", "redis://:(hidden)@db:1 amqp://a:(hidden)@mq"),
         ("https://0123456789abcdefghij@git/x", "https://(hidden)@git/x"),
         ("jdbc:mysql://db/shop?password=hush", "jdbc:mysql://db/shop?password=(hidden)"),
+        ("Uid=app;Pwd=hush;", "Uid=app;Pwd=(hidden);"),
         ("PGPASSWORD='hu sh' psql", "PGPASSWORD='(hidden)' psql"),
         (
             "redis-server --requirepass hush --dir /d",
@@ -63,6 +65,51 @@ fn passwords_are_hidden_inside_texts() {
 }
 
 #[test]
+fn a_template_keeps_its_expressions_and_loses_its_passwords() {
+    for (name, template) in [
+        ("URL", "db://a:${{ urlencode(secret.db-pw) }}@db?password=${{ secret.db-pw }}"),
+        ("URL", "db://${{ var.user }}:hush@${{ var.host }}"),
+        ("URL", "db://a:${{secret.a}}hush@db"),
+        ("DSN", "password=hush${{ secret.a }} host=db"),
+        ("PW", "${{ var.a }}hush${{ secret.b }}"),
+        ("PW", "${{ var.a ? 'hush' : var.b }}"),
+    ] {
+        let file =
+            hidden(json!({ "environment": { name: { "template": template }, "KEY": "db-pw" } }));
+        assert_eq!(file["environment"][name]["template"], template.replace("hush", "(hidden)"));
+    }
+}
+
+#[test]
+fn a_common_value_is_only_hidden_where_a_password_is_expected() {
+    for (password, text, shown) in [
+        ("postgres", "psql -U postgres postgres://db", "psql -U postgres postgres://db"),
+        ("root", "mysql -u root -proot", "mysql -u root -p(hidden)"),
+        ("admin", "curl -u admin:admin db/admin", "curl -u admin:(hidden) db/admin"),
+        ("airflow", "airflow webserver", "airflow webserver"),
+        ("us", "deploy us us-east-1", "deploy us us-east-1"),
+        ("3600", "sleep 3600", "sleep 3600"),
+        ("1", "wait -w 1", "wait -w 1"),
+        ("fish", "login fish /fish/a selfish", "login (hidden) /fish/a selfish"),
+        ("fish-1", "login /fish-1/a", "login /(hidden)/a"),
+    ] {
+        let environment = json!({ "PASS": password, "AIRFLOW_HOME": "/a" });
+        let spec = job(&json!({ "environment": environment, "command": [text, "-a", password] }));
+        let file = Passwords::of([&spec]).hide(writer::redacted(&spec));
+        let argument = if password == "1" { "1" } else { "(hidden)" };
+        assert_eq!(file["command"], json!([shown, "-a", argument]));
+        assert_eq!(file["environment"]["PASS"], "(hidden)");
+    }
+}
+
+#[test]
+fn the_password_in_the_command_of_another_job_is_known() {
+    let server = job(&json!({ "command": ["redis-server", "--requirepass", "hush-1"] }));
+    let client = Passwords::of([&server]).hide(json!({ "command": ["login", "hush-1"] }));
+    assert_eq!(client["command"][1], "(hidden)");
+}
+
+#[test]
 fn every_part_of_a_document_is_covered() {
     let task = json!({
         "environment": { "PW": "hush", "DSN": "a hush", "KEY": { "secret": "name" } },
@@ -73,7 +120,10 @@ fn every_part_of_a_document_is_covered() {
     for document in [
         json!({ "tasks": { "labels": task } }),
         json!({ "steps": { "a": { "run": "echo hush", "services": { "db": task } } } }),
-        json!({ "steps": { "a": { "set": { "environment.PW": "hush" } } } }),
+        json!({ "steps": { "a": { "set": { "environment": { "PW": "hush" } } } } }),
+        json!({ "steps": { "a": { "set": { "token": "hush", "db": { "pw": "quiet" } } } } }),
+        json!({ "inputs": { "token": { "type": "string", "default": "hush" } } }),
+        json!({ "trigger": [{ "every": "1h", "inputs": { "token": "hush" } }] }),
         json!({ "env": { "PW": "hush" }, "healthChecks": [{ "command": { "value": "a hush" } }] }),
         json!({ "containers": [{ "environment": { "PW": "hush" }, "exec": { "argv": ["hush"] } }] }),
         json!({ "environmentVariables": [{ "name": "PW", "value": "hush" }], "command": "hush" }),

@@ -45,6 +45,8 @@ pub(super) struct ViewKey {
     pub(super) sees_nodes: bool,
     sees_servers: bool,
     pub(super) sees_znodes: bool,
+    /// Whether the view is of a run, and has the passwords in its inputs.
+    pub(super) sees_passwords: bool,
     /// The projects whose alerts it shows.
     pub(super) alert_scope: ProjectScope,
 }
@@ -115,12 +117,15 @@ impl ViewKey {
             own.retain(|one| projects.includes(one) && caller.may(read(Kind::Alert), Some(one)));
             ProjectScope::Only(own.into_iter().collect())
         };
+        let sees_passwords =
+            matches!(&what, ViewKind::Run(id) if crate::query::passwords::may_see(caller, &id.job));
         Ok(Self {
             kind: what,
             projects,
             sees_nodes: sees(Kind::Node),
             sees_servers: sees(Kind::Server),
             sees_znodes: sees(Kind::Znode),
+            sees_passwords,
             alert_scope,
         })
     }
@@ -237,7 +242,7 @@ pub(super) fn contents(
             None => missing(context, "project", name),
         },
         ViewKind::Runs => json(runs(state, now, key)),
-        ViewKind::Run(id) => match one_run(state, now, id) {
+        ViewKind::Run(id) => match one_run(state, now, key, id) {
             Some(view) => json(view),
             None => missing(context, "run", id),
         },
@@ -462,6 +467,7 @@ mod tests {
             sees_nodes: true,
             sees_servers: false,
             sees_znodes: false,
+            sees_passwords: false,
             alert_scope: ProjectScope::All,
         };
         for (max, dots, truncated) in [(3, [2, 1], true), (4, [3, 1], false)] {

@@ -103,7 +103,7 @@ pub(crate) async fn raise_budget(
     let by = caller.name().to_owned();
     let change = BudgetChange::Raise { run: run.clone(), step: ask.step, limits, by };
     context.propose(&caller, key, change.into()).await?;
-    Ok(read_status(&context, &run).await?)
+    Ok(read_status(&context, &caller, &run).await?)
 }
 
 /// Changes what the runs of a project may spend in a period. `GET /v1/costs` shows the budget.

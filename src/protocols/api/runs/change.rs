@@ -24,6 +24,7 @@ use crate::model::name::{JobId, JobName};
 use crate::model::run::RunId;
 use crate::model::schedule::RunTime;
 use crate::model::workflow::{GateCondition, StepAction, StepCache};
+use crate::query::passwords::may_see;
 use crate::query::run;
 use crate::state::format::Rule;
 use crate::state::runs::{RunChange, RunSelection, RunVerb, add_time};
@@ -148,11 +149,13 @@ pub(crate) async fn control_runs(
 
 pub(super) async fn read_status(
     context: &Context,
+    caller: &Caller,
     id: &RunId,
 ) -> Result<Indexed<RunStatus>, Problem> {
     let view = context.newest().await?;
     let known = view.state.runs().get(id).ok_or_else(|| Problem::not_found("run", id))?;
-    Ok(Indexed(view.applied_index, run::status(&view.state, context.clock.now(), known)))
+    let status = run::status(&view.state, context.clock.now(), known, may_see(caller, &id.job));
+    Ok(Indexed(view.applied_index, status))
 }
 
 /// Answers a step that waits for approval or a signal, or the question of a running step.
@@ -203,7 +206,7 @@ pub(crate) async fn answer_run(
         by: caller.name().to_owned(),
     };
     context.propose(&caller, key, Command::ChangeRuns(Box::new(change))).await?;
-    Ok(read_status(&context, &run).await?)
+    Ok(read_status(&context, &caller, &run).await?)
 }
 
 /// Runs steps again, with all that need them: those that have failed, or from one on. What else has
@@ -226,5 +229,5 @@ pub(crate) async fn retry_run(
     let by = caller.name().to_owned();
     let change = RunChange::Retry { run: run.clone(), from: ask.from, by };
     context.propose(&caller, key, Command::ChangeRuns(Box::new(change))).await?;
-    Ok(read_status(&context, &run).await?)
+    Ok(read_status(&context, &caller, &run).await?)
 }

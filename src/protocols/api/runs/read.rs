@@ -1,17 +1,19 @@
 //! Lists runs and schedules, and shows one run with its steps and its ledger.
 
+use axum::Extension;
 use axum::extract::State;
 
 use crate::api::page;
 use crate::api::view::Page;
 use crate::api::view::query::{ListRuns, ProjectRead};
 use crate::api::view::run::{Ledger, RunRow, RunStatus, ScheduleRow};
-use crate::control::{Context, Problem, ProjectScope, blocking, project};
+use crate::control::{Caller, Context, Problem, ProjectScope, blocking, project};
 use crate::http::extract::{ListScope, Params, PathParam};
 use crate::http::reply::{Indexed, ProblemResponse};
 use crate::http::routes::{Route, route};
 use crate::model::name::{JobId, JobName};
 use crate::model::run::RunId;
+use crate::query::passwords::may_see;
 use crate::query::run;
 use crate::state::runs::Run;
 
@@ -82,6 +84,7 @@ pub(crate) async fn list_runs(
 )]
 pub(crate) async fn read_run(
     State(context): State<Context>,
+    Extension(caller): Extension<Caller>,
     PathParam(id): PathParam<RunId>,
     Params(query): Params<ProjectRead>,
 ) -> Result<Indexed<RunStatus>, ProblemResponse> {
@@ -90,7 +93,10 @@ pub(crate) async fn read_run(
     let now = context.clock.now();
     blocking(&context, move || {
         let known = view.state.runs().get(&id).ok_or_else(|| Problem::not_found("run", &id))?;
-        Ok(Indexed(view.applied_index, run::status(&view.state, now, known)))
+        Ok(Indexed(
+            view.applied_index,
+            run::status(&view.state, now, known, may_see(&caller, &id.job)),
+        ))
     })
     .await?
 }
@@ -104,6 +110,7 @@ pub(crate) async fn read_run(
 )]
 pub(crate) async fn read_ledger(
     State(context): State<Context>,
+    Extension(caller): Extension<Caller>,
     PathParam(id): PathParam<RunId>,
     Params(query): Params<ProjectRead>,
 ) -> Result<Indexed<Ledger>, ProblemResponse> {
@@ -112,7 +119,7 @@ pub(crate) async fn read_ledger(
     let server = context.consensus.me().name.to_string();
     blocking(&context, move || {
         let known = view.state.runs().get(&id).ok_or_else(|| Problem::not_found("run", &id))?;
-        Ok(Indexed(view.applied_index, run::ledger(known, server)))
+        Ok(Indexed(view.applied_index, run::ledger(known, server, may_see(&caller, &id.job))))
     })
     .await?
 }

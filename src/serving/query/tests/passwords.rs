@@ -6,8 +6,10 @@ use super::{Cluster, one};
 use crate::control::{Caller, Problem};
 use crate::jobfile::Format;
 use crate::model::job::JobSpec;
-use crate::query::job;
 use crate::query::passwords::{PlanPasswords, file_for, keep_stored};
+use crate::query::{job, run};
+use crate::state::Command;
+use crate::state::runs::RunChange;
 
 fn file(password: &str, argument: &str) -> String {
     let file = json!({
@@ -79,4 +81,24 @@ fn a_reader_can_not_guess_the_password_of_an_older_version() {
     let plan = |mut spec: JobSpec| keep_stored(&reader(), &cluster.state, &mut spec);
     assert!(plan(spec("hush", "run")).is_err() && plan(spec("wrong", "run")).is_err());
     assert_eq!(plan(one(current, Format::Yaml)).unwrap(), None);
+}
+
+#[test]
+fn the_inputs_of_a_run_are_hidden_from_readers_and_in_its_ledger() {
+    let shown = |token: &str, sees_passwords| {
+        let mut cluster = Cluster::new(0);
+        let job = cluster.submit(&format!(
+            "job: a\ninputs: {{ token: {{ default: {token} }}, tag: {{ default: v1 }} }}\n\
+             steps: {{ a: {{ command: ls }} }}"
+        ));
+        let (inputs, trigger, by) = Default::default();
+        cluster.apply(Command::ChangeRuns(Box::new(RunChange::Start { job, inputs, trigger, by })));
+        let known = cluster.state.runs().all().next().unwrap();
+        let ledger = run::ledger(known, String::new(), sees_passwords);
+        assert_eq!(ledger.entries[0].text, "tag=v1 token=(hidden)");
+        json!([run::status(&cluster.state, cluster.now, known, sees_passwords), ledger]).to_string()
+    };
+    assert!(shown("hush-1", true).contains("hush-1"));
+    // Not even a hash differs.
+    assert_eq!(shown("hush-1", false), shown("hush-2", false));
 }
