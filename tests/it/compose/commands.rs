@@ -45,6 +45,13 @@ fn an_application_is_planned_run_changed_and_stopped() {
     of(&["logs", "once"]).says(&["done"]);
     of(&["ps", "once"]).says(&["complete: exited with code 0"]);
     of(&["status", "once"]).says(&["once has exited with code 0"]);
+    of(&["start", "once"]).says(&["complete: exited with code 0"]);
+    for (program, healthy) in [("orch/0.4.0", 1), ("curl/8.14.1", 0)] {
+        let headers = [("user-agent", program)];
+        let http = cluster.http("s1");
+        let reply = http.send("GET", "/v1/jobs/once?project=myshop", &headers, Vec::new());
+        assert_eq!(reply.unwrap().ok().value()["healthy"], healthy, "{program}");
+    }
     plans_are_short(&cluster);
     a_server_reads_a_pasted_file(&cluster);
     cluster.orch(&["exec", "-p", "myshop", "web", "--", "nslookup", "my_db"]).ok();
@@ -84,43 +91,48 @@ fn an_application_is_planned_run_changed_and_stopped() {
 const FOUR_SERVICES: &str = "name: four
 services:
   web:
-    image: shop:1
+    image: IMAGE
     command: gunicorn shop.wsgi
     restart: unless-stopped
     container_name: web
     environment: { DATABASE: db, CACHE: redis, DEBUG: '0', ALLOWED_HOSTS: shop.example.org }
     depends_on: { db: { condition: service_healthy }, redis: { condition: service_started } }
     healthcheck: { test: [CMD, curl, -f, 'localhost:8000/up'], interval: 10s }
+    volumes: ['./media:/media', './static:/static', './app.conf:/app.conf']
     x-orch: { expose: { 8000: { host: shop.example.org } } }
   worker:
-    image: shop:1
+    image: IMAGE
     command: celery worker
     environment: { DATABASE: db, CACHE: redis }
     depends_on: [db, redis]
+    volumes: ['./media:/media', './app.conf:/app.conf:ro']
   db:
-    image: postgres:17
+    image: IMAGE
     restart: always
     environment: { POSTGRES_DB: shop, POSTGRES_USER: shop }
     volumes: ['data:/var/lib/postgresql/data']
     healthcheck: { test: pg_isready }
-  redis: { image: 'redis:7', ports: ['6379:6379'] }
+  redis: { image: IMAGE, ports: ['6379:6379'] }
 volumes: { data: }
 ";
 
 fn plans_are_short(cluster: &Cluster) {
-    let file = cluster.job_file(FOUR_SERVICES);
-    let plan = cluster.orch(&["plan", &file]).ok().says(&[
+    let file = cluster.job_file(&FOUR_SERVICES.replace("IMAGE", require_image()));
+    std::fs::write(std::path::Path::new(&file).with_file_name("app.conf"), "debug\n").unwrap();
+    let plan = cluster.orch(&["plan", &file, "--send-files"]).ok().says(&[
         "four/web: new service job; would place 1 replica on ",
         "+ environment: ALLOWED_HOSTS, CACHE, DATABASE, DEBUG\n",
-        "+ also depends_on, healthcheck\n",
-        "+ also depends_on\n",
+        "+ also command, config, depends_on, healthcheck\n",
+        "+ also command, config, depends_on\n",
+        "kept in a named volume of the project: ./media, ./static\n",
         "+ volumes: four_data:/var/lib/postgresql/data\n",
         "avoid with restart: \"no\" (redis, worker)",
         "unhealthy_after: 3 } } (db, web)",
-        "order: start-first } } (web)",
+        "order: start-first } }, if two containers may write to its volumes at once (web)",
     ]);
     assert!(plan.stdout.lines().chain(plan.stderr.lines()).count() < 40, "{plan}");
-    cluster.orch(&["plan", &file, "-o", "wide"]).ok().says(&["+ update.order: stop-first"]);
+    let wide = cluster.orch(&["plan", &file, "--send-files", "-o", "wide"]).ok();
+    wide.says(&["+ update.order: stop-first"]);
 }
 
 /// The services of `FILE` are running.

@@ -8,6 +8,7 @@ use super::links::{self, Links};
 use super::load::{normalize_path, texts};
 use super::merge::as_map;
 use super::send::DirectoryVolumes;
+use super::storage::is_repository;
 use super::{
     Application, Build, ComposeOptions, SecretValue, command, defaults, differences, extension,
     network, normalize_name, pasted, selection, service,
@@ -198,7 +199,10 @@ pub(super) fn application(
         let Some(written) = service::job(&model, entry, &mut notes, report) else { continue };
         let item = Item { node: &written, path: format!("services.{}", entry.key) };
         let Some(job) = job::read_item(&item, &project, report) else { continue };
-        differences::note(entry, &job, &mut notes);
+        // A source keeps few warnings, and nearly every file has these.
+        if !is_repository(report) {
+            differences::note(entry, &job, &mut notes);
+        }
         jobs.push(job);
     }
     report_port_conflicts(&model, &active, &jobs, report);

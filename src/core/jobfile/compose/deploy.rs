@@ -106,7 +106,7 @@ pub(super) fn write(
     let policy = restart::read(service, part("restart_policy"), report);
     match kind {
         DeployMode::Batch => restart::write_for_batch(name, policy, job, notes),
-        _ => restart::write(name, policy, mode_word == "global-job", job, notes),
+        _ => restart::write(policy, mode_word == "global-job", job),
     }
     let mut how = MapBuilder::at(job.position());
     if let Some(item) = part("update_config")

@@ -1,14 +1,27 @@
-//! Notes on a service that is killed or unreachable where its file does not say so, each with the
-//! key that avoids it. They are taken from the finished job, which includes `x-orch`.
+//! Notes on a service that is restarted, killed or unreachable where its file does not say so, each
+//! with the key that avoids it. They are taken from the finished job, which includes `x-orch`.
 
 use super::keys::ServiceNotes;
 use crate::model::job::{HealthCheck, JobKind, JobSpec, UpdateStrategy};
-use crate::tree::Entry;
+use crate::tree::{Entry, Node, Value};
 
 pub(super) fn note(service: &Entry, job: &JobSpec, notes: &mut ServiceNotes) {
-    for text in [killing_check(job), update_outage(service, job)].into_iter().flatten() {
+    let all = [restart(service, job), killing_check(job), update_outage(service, job)];
+    for text in all.into_iter().flatten() {
         notes.add(&service.key, text);
     }
+}
+
+fn restart(service: &Entry, job: &JobSpec) -> Option<String> {
+    let policy = service.value.get("deploy").and_then(|deploy| deploy.get("restart_policy"));
+    let is_set = |node: &Node| !matches!(node.value, Value::Null) && node.as_str() != Some("");
+    let is_stated = policy.is_some_and(is_set) || service.value.get("restart").is_some_and(is_set);
+    if is_stated || matches!(job.kind, JobKind::Batch { .. }) {
+        return None;
+    }
+    let text = "a service without restart is started again if it fails, unlike in Compose; avoid \
+                with restart: \"no\"";
+    Some(text.to_owned())
 }
 
 fn killing_check(job: &JobSpec) -> Option<String> {

@@ -235,11 +235,19 @@ pub(super) const VOLUME: &[ComposeKey] = &[
 
 /// Notes on settings without effect, each once, with the services that have them.
 #[derive(Debug, Default)]
-pub(super) struct ServiceNotes(BTreeMap<String, BTreeSet<String>>);
+pub(super) struct ServiceNotes {
+    texts: BTreeMap<String, BTreeSet<String>>,
+    /// The mounted paths, by what they become.
+    mounts: BTreeMap<&'static str, BTreeSet<String>>,
+}
 
 impl ServiceNotes {
+    pub(super) fn add_mount(&mut self, path: &str, what: &'static str) {
+        self.mounts.entry(what).or_default().insert(path.to_owned());
+    }
+
     pub(super) fn add(&mut self, service: &str, text: impl Into<String>) {
-        let services = self.0.entry(text.into()).or_default();
+        let services = self.texts.entry(text.into()).or_default();
         if !service.is_empty() {
             services.insert(service.to_owned());
         }
@@ -259,7 +267,10 @@ impl ServiceNotes {
                 _ => format!("{text} ({})", named.join(", ")),
             }
         };
-        self.0.into_iter().map(line).collect()
+        let mounts = self.mounts.into_iter();
+        let mounts =
+            mounts.map(|(what, paths)| format!("{what}: {}", Vec::from_iter(paths).join(", ")));
+        mounts.chain(self.texts.into_iter().map(line)).collect()
     }
 }
 

@@ -7,6 +7,7 @@ use std::rc::Rc;
 use super::load::normalize_path;
 use super::network::is_external;
 use super::{Application, ComposeFile, ComposeOptions, selection};
+use crate::limits::JOB_FILE_PROBLEMS_MAX;
 use crate::loader::FileLoader;
 use crate::model::problem::Problem;
 use crate::reader::Diagnostics;
@@ -16,14 +17,14 @@ const RELATIVE: &str = "is a relative path, but a server does not have your dire
                         volume, configs with content, or orch run";
 
 struct PastedLoader {
-    dot_env: String,
+    dot_env: Option<String>,
     warnings: Rc<RefCell<Vec<String>>>,
 }
 
 impl FileLoader for PastedLoader {
     fn bytes(&self, path: &str) -> Result<Option<Vec<u8>>, String> {
         if normalize_path(path) == ".env" {
-            return Ok(Some(self.dot_env.clone().into_bytes()));
+            return Ok(self.dot_env.clone().map(String::into_bytes));
         }
         // Not `None`: an optional file may exist where the user is.
         Err("a server reads no files; put its contents into this file, or use orch run".to_owned())
@@ -38,7 +39,10 @@ impl FileLoader for PastedLoader {
     }
 
     fn warn(&self, text: String) {
-        self.warnings.borrow_mut().push(text);
+        let mut warnings = self.warnings.borrow_mut();
+        if warnings.len() < JOB_FILE_PROBLEMS_MAX && !warnings.contains(&text) {
+            warnings.push(text);
+        }
     }
 
     fn is_pasted(&self) -> bool {
@@ -46,15 +50,16 @@ impl FileLoader for PastedLoader {
     }
 }
 
-/// Reads a file with the variables in `dot_env`. Warnings are the first of its notes.
+/// Reads a file with the text of its `.env`, if it has one. Warnings are the first of its notes.
 ///
 /// # Errors
 /// All problems.
-pub fn read(file: ComposeFile, dot_env: String) -> Result<Application, Vec<Problem>> {
+pub fn read(file: ComposeFile, dot_env: Option<String>) -> Result<Application, Vec<Problem>> {
     let warnings = Rc::new(RefCell::new(Vec::new()));
     let loader = PastedLoader { dot_env, warnings: Rc::clone(&warnings) };
     let found = super::read(vec![file], Box::new(loader), &ComposeOptions::default());
     let mut application = found.map_err(|error| error.problems)?;
+    application.notes.truncate(JOB_FILE_PROBLEMS_MAX);
     application.notes = [warnings.take(), application.notes].concat();
     Ok(application)
 }

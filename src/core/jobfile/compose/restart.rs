@@ -118,20 +118,9 @@ fn on_node(policy: ComposeRestartPolicy<'_>, job: &MapBuilder) -> MapBuilder {
 
 /// Writes the policies of a service. By default it is restarted if it fails. `once`: it is complete
 /// when it has succeeded, regardless of the file.
-pub(super) fn write(
-    service: &str,
-    policy: ComposeRestartPolicy<'_>,
-    once: bool,
-    job: &mut MapBuilder,
-    notes: &mut ServiceNotes,
-) {
+pub(super) fn write(policy: ComposeRestartPolicy<'_>, once: bool, job: &mut MapBuilder) {
     let at = job.position();
     let condition = policy.condition;
-    if condition == RestartCondition::Unstated {
-        let note = "a service without restart is started again if it fails, unlike in Compose; \
-                    avoid with restart: \"no\"";
-        notes.add(service, note);
-    }
     let mut reschedule = MapBuilder::at(at);
     if condition == RestartCondition::Never || policy.attempts.is_some() {
         reschedule.text("attempts", at, "0");

@@ -156,11 +156,11 @@ impl LocalMount<'_> {
         volume.remove("type");
         if let Some((name, subpath)) = directories.containing(&absolute) {
             let what = if subpath.is_empty() {
-                "a named volume of the project"
+                "kept in a named volume of the project"
             } else {
-                "a part of its parent's named volume"
+                "kept in the named volume of a parent"
             };
-            notes.add(service.name, format!("{path} becomes {what}"));
+            notes.add_mount(path, what);
             return vec![self.named(volume, name, subpath)];
         }
         let target = volume.get("target").and_then(Node::as_str).unwrap_or_default().to_owned();
@@ -196,7 +196,7 @@ impl LocalMount<'_> {
         if let Err(why) = add_files(&files, &absolute, &target, false, item, config, report) {
             item.invalid(report, format!("{path} can't be sent: {why}"));
         }
-        notes.add(service.name, format!("{path} is sent with the job"));
+        notes.add_mount(path, "sent with the job");
         if !is_directory {
             return Vec::new();
         }
@@ -258,8 +258,7 @@ impl LocalMount<'_> {
         if let Err(why) = add_files(files, &absolute, target, true, item, config, report) {
             item.invalid(report, format!("{path} can't be sent: {why}"));
         }
-        let note = format!("{path} is sent with the job, and is read-only although it has no :ro");
-        notes.add(service.name, note);
+        notes.add_mount(path, "sent with the job, and read-only even without :ro");
     }
 
     /// For a writable directory with files.

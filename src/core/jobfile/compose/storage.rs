@@ -124,7 +124,7 @@ pub(super) fn volumes(
                 continue;
             }
             if path.starts_with('/') {
-                notes.add(service, format!("{path} stays a path of the node"));
+                notes.add_mount(path, "mounted from the node");
                 if directories.containing(&normalize_path(path)).is_some() {
                     let message = format!(
                         "{path} is in a directory that becomes a volume; write it as a relative \

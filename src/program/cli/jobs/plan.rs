@@ -21,15 +21,15 @@ use crate::view::job::FieldChange;
 use crate::view::plan::JobPlan;
 use crate::view::release::PlannedRemoval;
 
-mod new_job;
+mod new_service;
 mod secrets;
 
 /// Flags of `orch plan`.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   orch plan web.yaml            changed fields, and replicas that would be stopped and placed
-  orch plan web.yaml -o wide    all fields of a new job, also defaults
   orch plan web.yaml -o json    the same as JSON
+  orch plan -o wide             all fields of new Compose services, also defaults
 Nothing is changed. The exit code is 0 whether or not there are changes.")]
 pub(crate) struct PlanArgs {
     /// Job files or Compose files; - is standard input [default: the Compose file of this directory]
@@ -106,12 +106,12 @@ pub(crate) async fn run(args: PlanArgs, context: &Context) -> Outcome {
     Ok(Exit::DONE)
 }
 
-/// Without `is_full`, the plan of a new job is short.
+/// Without `is_full`, the plan of a new Compose service is short.
 pub(super) fn describe(plan: &JobPlan, is_full: bool, output: &Output) -> String {
     let name = job_name(&plan.project, &plan.job);
-    let is_short = plan.action == "create" && !is_full;
+    let is_short = !is_full && new_service::is_new_service(plan);
     let mut text = match plan.action.as_str() {
-        "create" if is_short => format!("{name}: {}", new_job::summary(plan)),
+        "create" if is_short => format!("{name}: {}", new_service::summary(plan)),
         "create" => format!("{name}: new {} job\n", plan.r#type),
         "none" => format!("{name}: no changes (version {})\n", plan.version_now),
         "start" => format!("{name}: would start again as version {}\n", plan.version_then),
@@ -162,11 +162,22 @@ pub(super) fn describe(plan: &JobPlan, is_full: bool, output: &Output) -> String
             text.push_str(&format!("  {line}\n"));
         }
     }
-    for name in &plan.new_volumes {
-        text.push_str(&format!("  {}\n", printable(&new_volume_line(name))));
+    if is_short && plan.new_volumes.len() > 1 {
+        let names = printable(&plan.new_volumes.join(", "));
+        text.push_str(&format!(
+            "  volumes {names} are new, and start empty unless their node has them already\n"
+        ));
+    } else {
+        for name in &plan.new_volumes {
+            text.push_str(&format!("  {}\n", printable(&new_volume_line(name))));
+        }
     }
     for warning in &plan.warnings {
         text.push_str(&format!("  warning: {}\n", printable(warning)));
+    }
+    if is_short {
+        // No empty line follows.
+        text.pop();
     }
     text
 }
@@ -241,6 +252,38 @@ mod tests {
         assert!(shown.contains("éone") && shown.ends_with("étwo"), "{shown}");
         assert!(shown.len() < 3 * VALUE_WIDTH, "{shown}");
         assert!(line("short", &long).starts_with("~ command: short -> éé"));
+    }
+
+    #[test]
+    fn only_the_plan_of_a_new_compose_service_is_short() {
+        let shown = |legacy: &str| {
+            let plan: JobPlan = serde_json::from_value(json!({
+                "project": "default", "job": "web", "type": "service", "action": "create",
+                "version_now": 0, "version_then": 1, "in_place": false,
+                "changes": [
+                    {"field": "image", "after": "a:1"},
+                    {"field": "job", "after": "web"},
+                    {"field": "legacy_environment", "after": legacy},
+                    {"field": "user", "after": "me"},
+                    {"field": "image a:1", "after": "sha256:12"}
+                ],
+                "placements": [{"job": "web", "index": 0, "node": "n2", "ports": {}}],
+                "stops": [], "warnings": [], "new_volumes": ["a", "b"]
+            }))
+            .unwrap();
+            describe(&plan, false, &Output::new(Format::Table, Timestamp(0)))
+        };
+        assert_eq!(
+            shown("compose"),
+            "web: new service job; would place 1 replica on n2\n\
+             \x20 + image: a:1\n\
+             \x20 + image a:1: sha256:12\n\
+             \x20 + also user\n\
+             \x20 volumes a, b are new, and start empty unless their node has them already"
+        );
+        let long = shown("marathon");
+        assert!(long.contains("job\n  + image: a:1\n  + job: web\n"), "{long}");
+        assert!(long.contains("would place 1 replica:\n"), "{long}");
     }
 
     #[test]

@@ -115,7 +115,7 @@ pub(crate) async fn start(args: RestartArgs, context: &Context) -> Outcome {
             return replace(args, "is starting", context).await;
         }
         (_, "workflow") => "runs start",
-        (JobState::Complete | JobState::Exited | JobState::Failed, _) => "restart",
+        (JobState::Complete | JobState::Failed, _) => "restart",
         _ => {
             let same = JobChanged { project, job, version, changed: false, warnings: Vec::new() };
             if args.wait.detach {

@@ -6,7 +6,7 @@ use crate::jobfile::compose::{Application, ComposeFile, is_compose, pasted};
 use crate::limits::JOB_FILE_BYTES_MAX;
 use crate::model::access::Verb;
 use crate::model::container::COMPOSE_SERVICE_LABEL;
-use crate::model::job::{JobSpec, SharedNetwork};
+use crate::model::job::{JobSpec, SharedNetwork, VolumeSource};
 use crate::model::name::NetworkName;
 use crate::model::ownership::ClusterName;
 use crate::state::State;
@@ -30,20 +30,29 @@ pub(super) async fn read(
     }
     let file = file.clone();
     let translated = context.work.parse(bytes, move || translate(file)).await??;
-    let Some(application) = translated else { return Ok(None) };
+    let Some(mut application) = translated else { return Ok(None) };
     let state = context.newest().await?.state;
-    if let Some(message) = network_conflict(&state, &application) {
-        // The message describes stored jobs.
-        check_jobs(caller, &state, Verb::Read, &application.jobs)?;
-        return Err(Problem::conflict(message));
-    }
-    Ok(Some(application))
+    let caller = caller.clone();
+    let checked = context.work.parse(bytes, move || {
+        if let Some(message) = network_conflict(&state, &application) {
+            // The message describes stored jobs.
+            check_jobs(&caller, &state, Verb::Read, &application.jobs)?;
+            return Err(Problem::conflict(message));
+        }
+        for job in &mut application.jobs {
+            if let Some(stored) = state.job(&job.id()) {
+                keep_guards(job, stored.spec());
+            }
+        }
+        Ok(Some(application))
+    });
+    checked.await?
 }
 
 fn translate(file: ReleaseFile) -> Result<Option<Application>, Problem> {
     let ReleaseFile { name, text, variables, .. } = file;
     if is_compose(&text) {
-        let found = pasted::read(ComposeFile { name, text }, variables.unwrap_or_default());
+        let found = pasted::read(ComposeFile { name, text }, variables);
         return found.map(Some).map_err(|problems| invalid("Compose", problems));
     }
     if variables.is_some() {
@@ -52,6 +61,26 @@ fn translate(file: ReleaseFile) -> Result<Option<Application>, Problem> {
         ));
     }
     Ok(None)
+}
+
+/// Keeps the host paths that `orch run` has found to be files from becoming directories. Their
+/// `create_host_path` is the path itself.
+fn keep_guards(job: &mut JobSpec, stored: &JobSpec) {
+    let is_guarded = |path: &String| {
+        let mut all = stored.tasks.iter().flat_map(|task| task.options.mounts.values());
+        all.any(|how| how.create.as_ref() == Some(path))
+    };
+    for task in &mut job.tasks {
+        for mount in &task.volumes {
+            if let VolumeSource::Path(path) = &mount.source
+                && is_guarded(path)
+                && let Some(how) = task.options.mounts.get_mut(&mount.target)
+                && how.create.is_some()
+            {
+                how.create = Some(path.clone());
+            }
+        }
+    }
 }
 
 /// The networks that a Compose service declares itself.
@@ -93,4 +122,21 @@ fn network_conflict(state: &State, application: &Application) -> Option<String> 
         }
     }
     None
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_guarded_file_stays_so() {
+        let text = "name: shop\nservices: { a: { image: x, volumes: ['/a.conf:/1', '/data:/2'] } }";
+        let file = ComposeFile { name: "pasted".to_owned(), text: text.to_owned() };
+        let mut job = pasted::read(file, None).unwrap().jobs.remove(0);
+        let mut stored = job.clone();
+        stored.tasks[0].options.mounts.get_mut("/1").unwrap().create = Some("/a.conf".to_owned());
+        assert_ne!(job, stored);
+        keep_guards(&mut job, &stored);
+        assert_eq!(job, stored);
+    }
 }

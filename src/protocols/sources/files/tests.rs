@@ -85,6 +85,7 @@ fn files_that_compose_loads_do_not_count_alone() {
     let written = with_secrets(&web.value).to_string();
     assert!(written.contains("\"web:7\"") && written.contains("alert: Down"), "{written}");
     assert!(found.warnings.iter().any(|text| text.contains("PATH is not set")));
+    assert!(found.warnings.iter().all(|text| !text.contains("unlike in Compose")));
 }
 
 #[test]

@@ -1,10 +1,11 @@
 //! Files that are sent to a server as text.
 
 use super::*;
+use crate::limits::JOB_FILE_PROBLEMS_MAX;
 
 fn paste(text: &str, dot_env: &str) -> Result<Application, Vec<Problem>> {
     let file = ComposeFile { name: "pasted".to_owned(), text: text.to_owned() };
-    crate::compose::pasted::read(file, dot_env.to_owned())
+    crate::compose::pasted::read(file, (!dot_env.is_empty()).then(|| dot_env.to_owned()))
 }
 
 #[test]
@@ -17,6 +18,21 @@ fn only_the_given_variables_are_filled_in() {
     let variables = task.environment.iter().map(|(name, value)| format!("{name}={value}"));
     assert_eq!(Vec::from_iter(variables), ["OF_SERVER=", "TAG=7"]);
     assert!(found.notes[0].contains("variable PATH is not set"), "{:?}", found.notes);
+}
+
+#[test]
+fn a_service_does_not_start_without_the_variables_of_its_env_file() {
+    let found = paste("name: shop\nservices: { a: { image: x, env_file: .env } }", "").unwrap_err();
+    assert!(found[0].message.contains("\".env\" not found"), "{found:?}");
+}
+
+#[test]
+fn warnings_are_bounded() {
+    let unset = Vec::from_iter((0..2 * JOB_FILE_PROBLEMS_MAX).map(|i| format!("$V{i}"))).join(" ");
+    let text = format!("name: shop\nx-text: {unset}\nservices: {{ a: {{ image: x }} }}");
+    let notes = paste(&text, "").unwrap().notes;
+    let warnings = notes.iter().filter(|note| note.contains("is not set"));
+    assert_eq!(warnings.count(), JOB_FILE_PROBLEMS_MAX);
 }
 
 #[test]
@@ -33,6 +49,8 @@ fn what_needs_a_directory_is_refused_at_its_line() {
         ("secrets: [s]", "secrets: { s: { environment: A } }", "set external: true"),
         ("build: .", "", "a server builds no images"),
         ("volumes: ['./data:/data']", "", relative),
+        ("volumes: ['./data:/data']", "x-orch: { files: send }", relative),
+        ("volumes: ['./conf:/conf:ro']", "x-orch: { files: send }", relative),
         ("volumes: ['~/data:/data:ro']", "", relative),
         ("volumes: [{ type: bind, source: data, target: /data }]", "", relative),
         ("volumes: ['v:/v']", "volumes: { v: { driver_opts: { device: ./v } } }", relative),

@@ -88,9 +88,13 @@ fn paths_become_files_and_volumes_that_are_the_same_from_any_checkout() {
     assert_eq!(contents(job(&found, "b")), ["/db shop.dir.data/db ro", "/m shop.dir.conf.made"]);
     assert!(found.jobs.iter().all(|job| job.labels.contains_key(SEND_FILES_LABEL)));
     assert_eq!(found.jobs, read_in("/other/place", a, b).unwrap().jobs);
-    for start in
-        ["./app.conf is sent with the job, and is read-only", "./data becomes", "/mnt stays"]
-    {
+    for start in [
+        "kept in a named volume of the project: ./conf/made, ./data, ./kept",
+        "kept in the named volume of a parent: ./data/db",
+        "mounted from the node: /mnt",
+        "sent with the job: ./conf",
+        "sent with the job, and read-only even without :ro: ./app.conf",
+    ] {
         assert!(found.notes.iter().any(|note| note.starts_with(start)), "{:?}", found.notes);
     }
 }

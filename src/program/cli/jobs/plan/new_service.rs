@@ -1,5 +1,5 @@
-//! The short plan of a new job: one line for its placements, and no defaults. A Compose service has
-//! a line for each of its main keys, and one for the names of the others.
+//! The short plan of a new Compose service, without defaults: a line for its placements, one for
+//! each of its main keys, and one for the names of the others.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,13 +10,15 @@ use crate::output::format::{count, ports, printable};
 use crate::view::job::FieldChange;
 use crate::view::plan::JobPlan;
 
-/// The keys of a Compose service that have a line of their own.
-const MAIN_KEYS: [&str; 7] =
-    ["image", "command", "replicas", "environment", "ports", "expose", "volumes"];
+/// The keys that have a line of their own, after the image.
+const MAIN_KEYS: [&str; 4] = ["environment", "ports", "expose", "volumes"];
 
 /// Fields that every Compose service gets, with its own values.
-const COMPOSE_FIELDS: [&str; 4] = [
+const COMPOSE_FIELDS: [&str; 7] = [
+    "job",
+    "project",
     "legacy_environment",
+    "labels.compose.files",
     "labels.compose.service",
     "placement.together",
     "networks.default.aliases",
@@ -44,19 +46,16 @@ const COMPOSE_DEFAULTS: [(&str, &str); 15] = [
 /// Bytes after which a list ends with the number of its other items.
 const LIST_WIDTH: usize = 70;
 
-/// The rest of the first line, and the lines of the fields.
-pub(super) fn summary(plan: &JobPlan) -> String {
-    let is_named = |change: &&FieldChange| !["job", "project"].contains(&change.field.as_str());
-    let changes = plan.changes.iter().filter(is_named);
+pub(super) fn is_new_service(plan: &JobPlan) -> bool {
     let is_compose =
         |change: &FieldChange| change.field == "legacy_environment" && value(change) == "compose";
-    let lines = if plan.changes.iter().any(is_compose) {
-        compose_lines(changes)
-    } else {
-        changes.map(change_line).collect()
-    };
+    plan.action == "create" && plan.changes.iter().any(is_compose)
+}
+
+/// The rest of the first line, and the lines of the fields.
+pub(super) fn summary(plan: &JobPlan) -> String {
     let mut text = format!("new {} job{}\n", plan.r#type, placements(plan));
-    for line in lines {
+    for line in field_lines(&plan.changes) {
         text.push_str(&format!("  {}\n", printable(&line)));
     }
     text
@@ -73,7 +72,7 @@ fn placements(plan: &JobPlan) -> String {
     format!("; would place {replicas} on {}{host_ports}", list(Vec::from_iter(nodes)))
 }
 
-fn compose_lines<'p>(changes: impl Iterator<Item = &'p FieldChange>) -> Vec<String> {
+fn field_lines(changes: &[FieldChange]) -> Vec<String> {
     let mut by_key: BTreeMap<&str, Vec<&FieldChange>> = BTreeMap::new();
     for change in changes {
         let field = change.field.as_str();
@@ -84,7 +83,8 @@ fn compose_lines<'p>(changes: impl Iterator<Item = &'p FieldChange>) -> Vec<Stri
             by_key.entry(key).or_default().push(change);
         }
     }
-    let mut lines = Vec::new();
+    // The name, and what it resolves to.
+    let mut lines = Vec::from_iter(by_key.remove("image").into_iter().flatten().map(change_line));
     for key in MAIN_KEYS {
         lines.extend(by_key.remove(key).map(|fields| key_line(key, &fields)));
     }
