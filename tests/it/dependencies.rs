@@ -82,6 +82,21 @@ fn jobs_start_after_those_they_depend_on_and_stop_before_them() {
 }
 
 #[test]
+fn a_plan_places_the_jobs_that_wait_for_a_migration() {
+    let cluster = Cluster::single("process");
+    let waits = "replicas: 2\ndepends_on: { migrate: completed }\n";
+    let file = [
+        "job: migrate\ncommand: ['true']\ncompletions: 2\nparallelism: 1\n".to_owned(),
+        sleeper("web", waits),
+        sleeper("large", &format!("{waits}resources: {{ memory: 64Gi }}\n")),
+    ];
+    let file = cluster.job_file(&file.join("---\n"));
+    let plan = cluster.orch(&["plan", &file, "-o", "json"]).ok().json();
+    assert_eq!(plan[1]["placements"].as_array().unwrap().len(), 2, "{plan}");
+    assert_eq!(plan[2]["unplaced"]["replicas"], 2, "{plan}");
+}
+
+#[test]
 fn a_job_runs_on_the_nodes_of_the_one_that_it_is_placed_with() {
     let mut cluster = Cluster::start(1);
     for name in ["n1", "n2", "n3"] {

@@ -1,6 +1,7 @@
 //! `POST /v1/plan`: a dry run. Runs the planner on a copy of the state, with simulated agents that
 //! carry out every order at once. `POST /v1/plan/volumes` only compares the volumes.
 
+mod migrations;
 mod node_images;
 mod release;
 
@@ -352,6 +353,7 @@ impl DryRun {
             let to = new.replicas();
             said.push(format!("the number of replicas changes from {from} to {to} at once"));
         }
+        self.complete_migrations(&spec)?;
         if spec.placement.together.is_some() {
             self.now = self.now + GROUP_PLACEMENT_DELAY;
         }

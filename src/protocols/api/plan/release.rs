@@ -88,7 +88,6 @@ impl DryRun {
         Ok(Ok(plans.into_values().collect()))
     }
 
-    /// The plan completes no batch job, so it does not see what the jobs that wait for one need.
     fn planned_removal(&self, id: &JobId) -> PlannedRemoval {
         let newest = self.state.releases().of_job(id).next();
         match newest.and_then(|release| release.removes.get(&id.name)).map(|one| one.status) {
