@@ -37,7 +37,7 @@ macro_rules! pages {
 /// All pages by part, in reading order, with their aliases.
 pub static PAGES: &[Page] = pages! {
     "Start" {
-        "start" "concepts" "tutorial" "compose" "console"
+        "start" "concepts" "tutorial" "compose" "ship" "console"
     }
     "Install" {
         "download" "one-host" "install" "declared" "kubernetes" "checklist"

@@ -1,5 +1,6 @@
 //! Compose files: run as they stand, beside docker-compose.
 
 mod beside;
+mod checkouts;
 mod commands;
 mod engine;

@@ -72,8 +72,18 @@ def make(name, paths, programs, texts, changes):
     assert engine.returncode == 0, f"can't import {name}"
 
 
+def postgres_home():
+    return max(Path("/usr/lib/postgresql").glob("*/bin/initdb")).parents[1]
+
+
+def psql():
+    """Only the client, for the application of the slow suite `ship`."""
+    home = postgres_home()
+    make("psql:17", [], [home / "bin/psql"], {}, [f"ENV PATH={home}/bin:/bin"])
+
+
 def postgres():
-    home = max(Path("/usr/lib/postgresql").glob("*/bin/initdb")).parents[1]
+    home = postgres_home()
     shared = Path("/usr/share/postgresql", home.name)
     programs = ["bin/postgres", "bin/initdb", "bin/pg_isready", "bin/psql"]
     modules = ["lib/plpgsql.so", "lib/dict_snowball.so"]
