@@ -239,7 +239,7 @@ fn a_job_waits_on_an_older_copy_of_its_agents_data_directory() {
         // A node that returns before it is lost is only listed again at a start, or minutes later.
         if change != moves {
             // A backup must not save the older files meanwhile.
-            shell.wait("orch backup run b > run 2>&1; grep 'data on n1: missing or replaced' run");
+            shell.wait("orch backup run b 2>&1 | grep 'data on n1: missing or replaced'");
             let snapshots = shell.run("orch backup ls b -o json").ok().json();
             assert_eq!(snapshots.as_array().unwrap().len(), 1, "{snapshots}");
         }
