@@ -11,7 +11,8 @@ use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
-use super::image::{Image, ImageConfig};
+use super::image::{Image, ImageConfig, names_registry, repository};
+use super::name::ProjectName;
 use crate::limits::{IMAGE_BYTES_MAX, IMAGE_CONFIG_BYTES_MAX, IMAGE_LAYERS_MAX};
 
 /// Bytes of the name of an operating system or an architecture. Internal.
@@ -31,6 +32,9 @@ pub enum PushedImageError {
         "name: {0:?} is not a valid image name; use one without a digest, for example shop/web:1.2"
     )]
     Name(String),
+    /// The name has an upper-case letter outside of its registry and its tag.
+    #[error("name: {0:?} is not a valid image name; use lower case before the tag")]
+    NameCase(String),
     /// The config has too many bytes.
     #[error("config: has {0} bytes; the limit is {IMAGE_CONFIG_BYTES_MAX}")]
     ConfigSize(usize),
@@ -141,7 +145,19 @@ pub fn check_name(name: &str) -> Result<(), PushedImageError> {
     if !name.bytes().all(is_allowed) || !name.split(['/', ':']).all(is_word) {
         return Err(PushedImageError::Name(name.to_owned()));
     }
+    let mut path = repository(name).split('/').skip(usize::from(names_registry(name)));
+    if path.any(|part| part.bytes().any(|byte| byte.is_ascii_uppercase())) {
+        return Err(PushedImageError::NameCase(name.to_owned()));
+    }
     Ok(())
+}
+
+/// The remedy for an image that is gone, after a text with its digest.
+pub fn repair_advice(project: &ProjectName, name: &str) -> String {
+    format!(
+        "push it again, exactly that build: orch image push {name} --file ARCHIVE --project \
+         {project}; or deploy a new build"
+    )
 }
 
 /// The config digest of an image for each of its platforms, such as `linux/amd64`.
@@ -309,8 +325,10 @@ mod tests {
 
     #[test]
     fn a_pushed_name_has_no_digest() {
-        assert_eq!(check_name("r.example.org:5000/shop/web_1:1.2"), Ok(()));
-        for bad in ["", "web@sha256:0", "web:", "a//b", "../web", "a b"] {
+        assert_eq!(check_name("R.example.org:5000/shop/web_1:1.2-RC"), Ok(()));
+        for bad in
+            ["", "web@sha256:0", "web:", "a//b", "../web", "a b", "Web:1", "r.example.org/Web"]
+        {
             assert!(check_name(bad).is_err(), "{bad}");
         }
     }

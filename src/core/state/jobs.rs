@@ -461,8 +461,8 @@ impl ApplyContext<'_> {
         self.push_declared(id, job, (spec, marathon), change, back, None);
     }
 
-    /// Makes a version the current one and starts its deployment. `pushed` defaults to what its
-    /// image names stand for.
+    /// Makes a version the current one and starts its deployment. `pushed` defaults to
+    /// [`State::pushed_after`].
     pub(super) fn push_declared(
         &mut self,
         id: &JobId,
@@ -473,8 +473,7 @@ impl ApplyContext<'_> {
         pushed: Option<PushedPins>,
     ) {
         let version = job.next_version();
-        let pushed =
-            pushed.unwrap_or_else(|| self.state.pushed_for(&spec, &ImageUpdate::default()));
+        let pushed = pushed.unwrap_or_else(|| self.state.pushed_after(job, &spec, change));
         // These may bring back a version whose names were released.
         let is_earlier = back.is_some() || !job.active();
         let spec = if is_earlier { self.claim_names(spec) } else { spec };

@@ -88,6 +88,8 @@ pub struct ImagePush {
 /// The result of a push.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PushedImageView {
+    /// The owning project.
+    pub project: String,
     /// The name, with its tag.
     pub name: String,
     /// The digest of the config for each platform.

@@ -149,7 +149,8 @@ pub struct RestoreReply {
     /// The secrets that no key of this cluster opens.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lost_secrets: Vec<String>,
-    /// The pushed images that no server is known to have, as `PROJECT/NAME`. Snapshots have none.
+    /// The pushed images that no server is known to have, as `PROJECT/NAME (DIGEST)`. Snapshots
+    /// have none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub images_to_push: Vec<String>,
     /// The number of ZooKeeper sessions that the restore has ended; absent if the znodes are

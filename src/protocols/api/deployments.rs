@@ -12,7 +12,7 @@ use super::view::job::JobChanged;
 use super::view::query::{ConsistencyChoice, ListDeployments, ProjectWrite, Read, WriteHeaders};
 use super::{page, withdrawals};
 use crate::control::admission::{
-    check_identity, check_pinned_images, check_pushed_images, check_rollback,
+    check_identity, check_pinned_images, check_restart_images, check_rollback,
 };
 use crate::control::{Caller, Context, Problem, blocking, project};
 use crate::http::extract::{
@@ -23,6 +23,7 @@ use crate::http::routes::{Route, route};
 use crate::model::deployment::DeploymentId;
 use crate::model::name::{JobId, JobName};
 use crate::model::reason::Reason;
+use crate::query::pushed_image::outdated_warning;
 use crate::query::volumes::submission::of_redeployment;
 use crate::query::{deployment, release};
 use crate::state::Command;
@@ -269,15 +270,22 @@ pub(super) async fn restart_job(
         state = context.newest().await?.state;
     }
     if let Some(known) = state.job(&job) {
-        check_pushed_images(&context, &state, std::slice::from_ref(&**known.spec())).await?;
+        check_restart_images(&context, &state, known).await?;
     }
     let warnings = state.job(&job).map(|known| of_redeployment(&state, known.spec()));
     let command = Command::RestartJob { job: job.clone() };
     let applied = context.propose(&caller, key, command).await?.reply;
     let withdrawn = withdrawals::of_reply(&context, &caller, &job, &applied).await;
     let blocked = blocked_warning(&context, &job).await;
+    let mut outdated = None;
+    if state.pushed_images().project(&job.project).is_some()
+        && let Ok(view) = context.newest().await
+    {
+        outdated = view.state.job(&job).and_then(|known| outdated_warning(&view.state, known));
+    }
     let mut reply = job_changed_reply(job, applied)?;
     reply.warnings = [warnings.unwrap_or_default(), withdrawn].concat();
+    reply.warnings.extend(outdated);
     reply.warnings.extend(blocked);
     Ok(reply)
 }

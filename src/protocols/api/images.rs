@@ -26,7 +26,7 @@ use crate::model::node::{Node, NodeState};
 use crate::model::policy;
 use crate::model::pushed_image::PushedImage;
 use crate::query::image::of_config;
-use crate::query::pushed_image::first_use_warnings;
+use crate::query::pushed_image::{first_use_warnings, reverted_push};
 use crate::server::look_up_image;
 use crate::state::format::Rule;
 use crate::state::images::ImagePin;
@@ -67,6 +67,12 @@ impl ImageChanges {
             let asks_registry = self.update.pull && names_registry(name);
             let named =
                 if asks_registry { None } else { state.pushed_images().named(&spec.project, name) };
+            if let Some((job, named)) = job.zip(named)
+                && !exact.contains_key(name)
+                && let Some(what) = reverted_push(job, name, named)
+            {
+                self.warnings.push(format!("job {}: {what}, and is deployed again", spec.id()));
+            }
             let after = match exact.get(name).copied().or(named) {
                 Some(image) => {
                     self.update.pushed.push((name.to_owned(), image.clone()));

@@ -10,7 +10,7 @@ use crate::model::job::{JobSpec, TaskSpec};
 use crate::model::name::{JobId, ProjectName};
 use crate::model::node::{Node, NodeState};
 use crate::model::policy;
-use crate::model::pushed_image::{BlobDigest, PushedImage};
+use crate::model::pushed_image::{BlobDigest, PushedImage, repair_advice};
 use crate::server::ImageCopies;
 use crate::state::images::ImagePin;
 use crate::state::{Job, ProjectImages, State};
@@ -71,7 +71,6 @@ fn row(
 ) -> Option<ImageView> {
     let ImageKey { project, name, config } = key;
     let named = images.names.get(name);
-    let push = format!("push it again: orch image push {name} --project {project}");
     let Some(config) = config else {
         return Some(ImageView {
             project: project.to_string(),
@@ -84,7 +83,10 @@ fn row(
             jobs,
             copies: 0,
             copies_wanted: 0,
-            problem: Some(format!("has expired; {push}")),
+            problem: Some(format!(
+                "has expired or was removed; push it again: orch image push {name} --project \
+                 {project}"
+            )),
         });
     };
     let image = images.images.get(config)?;
@@ -101,7 +103,7 @@ fn row(
         jobs,
         copies: copies.map_or(0, |copies| copies.found as u64),
         copies_wanted: copies.map_or(0, |copies| copies.wanted as u64),
-        problem: problem(copies, &push),
+        problem: problem(copies, &repair_advice(project, name)),
     })
 }
 
@@ -134,11 +136,42 @@ pub fn outdated_warning(state: &State, job: &Job) -> Option<String> {
         let named = state.pushed_images().named(&spec.project, name);
         named.is_some() && named != job.pin(name).and_then(ImagePin::pushed)
     })?;
-    Some(format!(
-        "image {name}: this version does not have the one that was pushed last; to run that: orch \
-         restart {}",
-        spec.id()
-    ))
+    let named = state.pushed_images().named(&spec.project, name)?;
+    Some(match reverted_push(job, name, named) {
+        Some(what) => format!("{what}; this version does not have it"),
+        None => format!(
+            "image {name}: this version does not have the one that was pushed last; to run that: \
+             orch restart {}",
+            spec.id()
+        ),
+    })
+}
+
+/// Says so if a job has gone back from the image that a name stands for.
+pub fn reverted_push(job: &Job, name: &str, named: &PushedImage) -> Option<String> {
+    let last = job.reverted_from(name, named)?;
+    let has_worked = last.was_healthy || last.had_completed;
+    let what = if has_worked { "was rolled back from" } else { "failed as" };
+    Some(format!("image {name}: the last push ({}) {what} version {}", named.short(), last.version))
+}
+
+/// The warning for a push that returns a normalized name to an earlier image.
+pub fn earlier_image_warning(
+    images: &ProjectImages,
+    name: &str,
+    image: &PushedImage,
+) -> Option<String> {
+    let before = &images.name(name)?.image;
+    let had_name =
+        |config: &BlobDigest| images.images.get(config).is_some_and(|known| known.name == name);
+    (!before.0.is_empty() && before != image && image.0.values().all(had_name)).then(|| {
+        format!(
+            "{name} moves back from {} to {}, which was pushed earlier; the next orch run deploys \
+             that, unless you push the other one again",
+            before.short(),
+            image.short()
+        )
+    })
 }
 
 /// Says which names of a submitted job stand for pushed images, unless the submitter has chosen the

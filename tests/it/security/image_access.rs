@@ -51,6 +51,15 @@ fn a_push_changes_jobs_only_within_permissions_and_policies() {
     assert_eq!(rows.len(), 2, "{listed}");
     assert!(rows.iter().all(|row| row["jobs"] == json!(["web"]) && row["copies"] == 1), "{listed}");
 
+    // A push from which the job has gone back is not recommended, and a restart leaves it out.
+    admin.json("POST", "/v1/jobs/web/rollback", &json!({ "version": 1 })).ok();
+    let earlier = pinned();
+    let failed = "failed as version 2";
+    assert!(admin.get("/v1/jobs/web").ok().text().contains(failed));
+    cluster.orch(&["restart", "web", "--detach"]).ok().says(&[failed]);
+    assert_eq!(pinned(), earlier);
+    assert!(post(&admin, "/v1/releases", &release(web, &none)).1.contains(failed));
+
     // Exact digests are those of one project.
     cluster.orch(&["project", "create", "lab"]).ok();
     let both = format!("{web}---\n{web}project: lab\n");

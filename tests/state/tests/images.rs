@@ -187,6 +187,43 @@ fn a_version_keeps_its_image_and_a_rollback_returns_to_it() {
 }
 
 #[test]
+fn an_image_from_which_a_job_went_back_returns_only_if_it_is_named() {
+    let mut state = cluster();
+    let restart = || Command::RestartJob { job: id("web") };
+    let stop = || Command::StopJob { job: id("web"), purge: false };
+    apply(&mut state, push("app", 1));
+    apply(&mut state, [web("app")]);
+    apply(&mut state, push("app", 2));
+    apply(&mut state, [web_exactly(2), Command::RollbackJob { job: id("web"), to: Some(1) }]);
+    // Sources and steps submit without an update.
+    let changed = || submit_with("job: web\nimage: app\nreplicas: 1\ncommand: other\n", None);
+    for command in [restart(), stop(), restart(), changed(), stop(), changed()] {
+        apply(&mut state, [command]);
+        assert_eq!(pinned(&state, "web").1, Some(1));
+    }
+    apply(&mut state, [web_exactly(2)]);
+    assert_eq!(pinned(&state, "web").1, Some(2));
+}
+
+#[test]
+fn a_stopped_job_starts_with_its_image_and_never_with_that_of_a_registry() {
+    let mut state = cluster();
+    let start = || Command::RestartJob { job: id("web") };
+    let stop = || Command::StopJob { job: id("web"), purge: false };
+    apply(&mut state, push("app", 1));
+    apply(&mut state, [web("app"), stop()]);
+    apply(&mut state, push("app", 2));
+    apply(&mut state, [start()]);
+    assert_eq!(pinned(&state, "web"), (2, Some(1)));
+    apply(&mut state, [stop(), remove("app", true), start()]);
+    assert_eq!(state.job(&id("web")).unwrap().pushed_of(3)["app"], PushedImage::default());
+    apply(&mut state, [stop()]);
+    apply(&mut state, push("app", 3));
+    apply(&mut state, [start()]);
+    assert_eq!(pinned(&state, "web"), (4, Some(3)));
+}
+
+#[test]
 fn exact_digests_win_over_a_later_push_and_a_repeat_makes_no_version() {
     let mut state = cluster();
     apply(&mut state, push("app", 1).into_iter().chain(push("app", 2)));

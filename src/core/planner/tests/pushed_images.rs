@@ -92,6 +92,19 @@ fn a_system_job_keeps_its_replicas_if_the_new_image_fits_no_node() {
 }
 
 #[test]
+fn an_image_stays_until_its_replicas_have_stopped() {
+    let mut cluster = cluster();
+    push(&mut cluster, "app", 1, "amd64");
+    run(&mut cluster, "job: web\nimage: app\nreplicas: 1\n");
+    cluster.apply(Command::StopJob { job: "web".parse().unwrap(), purge: false });
+    let remove =
+        ImageChange::Remove { project: ProjectName::default(), name: "app".into(), force: true };
+    let stamp = Stamp { index: cluster.state.stamp().index + 1, at: cluster.now };
+    let refusal = cluster.state.apply(stamp, &Command::from(remove).into()).reply.unwrap_err();
+    assert!(refusal.message.contains("still stopping"), "{refusal:?}");
+}
+
+#[test]
 fn an_operators_arch_does_not_change_the_platform() {
     let mut cluster = cluster();
     let mut spec = cluster.state.node(&name("n0")).unwrap().spec.clone();

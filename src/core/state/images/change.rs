@@ -118,7 +118,8 @@ impl Change for ImageChange {
             Self::Touch { digests, .. } => digests.iter().for_each(|digest| own.touch(digest, at)),
             Self::Put { name, images, .. } => own.put(name, images, at)?,
             Self::Remove { name, force, .. } => {
-                own.remove(name, *force, &state.image_uses(project, &context.work), &context.work)?;
+                let uses = state.image_uses(project, &context.work);
+                own.remove(project, name, *force, &uses, &context.work)?;
             }
             Self::Expire { .. } => {
                 state.expire_images(project, &mut own, at, &context.work);
@@ -240,6 +241,7 @@ impl ProjectImages {
 
     fn remove(
         &mut self,
+        project: &ProjectName,
         name: &str,
         force: bool,
         uses: &[ImageUse<'_>],
@@ -250,7 +252,8 @@ impl ProjectImages {
         let earlier = self.images.iter().filter(|(_, image)| image.name == name);
         let mut configs: BTreeSet<BlobDigest> = earlier.map(|(config, _)| *config).collect();
         if named.is_none() && configs.is_empty() {
-            return Err(Rejected::not_found("image", name));
+            let message = format!("there is no image {name} in project {project}");
+            return Err(Rejected::new(RejectedCode::NotFound, message));
         }
         configs.extend(named.iter().flat_map(|named| named.image.0.values()));
         for (other, named) in &self.names {
@@ -263,15 +266,22 @@ impl ProjectImages {
             }
         }
         // Without the name, the next version or step would get a registry's image.
-        let is_live = named.is_some_and(|named| !named.image.0.is_empty());
-        let users = uses.iter().filter(|one| {
-            one.configs().any(|config| configs.contains(config))
-                || (is_live && normalized(one.name) == name)
-        });
+        let live = named.filter(|named| !named.image.0.is_empty());
+        let has_name = |one: &ImageUse<'_>| live.is_some() && normalized(one.name) == name;
+        let users = uses
+            .iter()
+            .filter(|one| one.configs().any(|config| configs.contains(config)) || has_name(one));
         match users.max_by_key(|one| one.need) {
             Some(ImageUse { job, need: Need::Current | Need::Running, .. }) => {
                 let message = format!(
                     "image {name} is in use by job {job}; stop that job, or give it another image"
+                );
+                return Err(Rejected::new(RejectedCode::Conflict, message));
+            }
+            Some(ImageUse { job, need: Need::Stopping, .. }) => {
+                let message = format!(
+                    "image {name} is in use by job {job}, which is still stopping; wait for it: \
+                     orch stop {job} --wait"
                 );
                 return Err(Rejected::new(RejectedCode::Conflict, message));
             }
@@ -283,6 +293,12 @@ impl ProjectImages {
                 return Err(Rejected::new(RejectedCode::Conflict, message));
             }
             _ => {}
+        }
+        // The name stays as an expired one, so that a stopped job gets no registry's image.
+        if uses.iter().any(|one| one.need == Need::Stopped && has_name(one))
+            && let Some(named) = live
+        {
+            self.names.insert(name, ImageName { image: PushedImage::default(), ..named });
         }
         let mut blobs = configs.clone();
         for config in &configs {

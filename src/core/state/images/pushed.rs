@@ -12,7 +12,7 @@ use crate::model::job::{JobKind, JobSpec, TaskSpec};
 use crate::model::name::ProjectName;
 use crate::model::node::Node;
 use crate::model::pushed_image::PushedImage;
-use crate::state::{Job, Rejected, RejectedCode, State};
+use crate::state::{Job, JobChange, JobVersion, Rejected, RejectedCode, State};
 
 /// Pushed images by the name that a task has for them.
 pub type PushedPins = BTreeMap<String, PushedImage>;
@@ -61,7 +61,24 @@ impl ImageNeeds {
     }
 }
 
+fn has_name(spec: &JobSpec, name: &str) -> bool {
+    spec.tasks.iter().filter_map(TaskSpec::image).any(|(own, _)| own == name)
+}
+
 impl Job {
+    /// The last version with this image, if the job has gone back from it and still has its name.
+    pub fn reverted_from(&self, name: &str, image: &PushedImage) -> Option<&JobVersion> {
+        let place = self.versions.iter().rposition(|known| {
+            self.pins_of(known.version).and_then(|pins| pins.get(name)?.pushed()) == Some(image)
+        })?;
+        let last = &self.versions[place];
+        let next = self.versions.get(place + 1)?;
+        // The version that went back may have been pruned.
+        let went_back = matches!(next.change, JobChange::Reverted | JobChange::RolledBack)
+            || next.runs_as < last.version;
+        (went_back && !self.purged && has_name(self.spec(), name)).then_some(last)
+    }
+
     /// The pushed images of a version.
     pub fn pushed_of(&self, version: u64) -> PushedPins {
         let pins = self.pins_of(version).into_iter().flat_map(ImagePins::pushed);
@@ -71,11 +88,10 @@ impl Job {
     /// Whether a name that both have stands for another image than in the current version.
     pub(crate) fn has_other_images(&self, spec: &JobSpec, pushed: &PushedPins) -> bool {
         let before = self.pushed_of(self.current().version);
-        let has = |spec: &JobSpec, name: &str| {
-            spec.tasks.iter().filter_map(TaskSpec::image).any(|(own, _)| own == name)
-        };
         before.keys().chain(pushed.keys()).any(|name| {
-            before.get(name) != pushed.get(name) && has(spec, name) && has(self.spec(), name)
+            before.get(name) != pushed.get(name)
+                && has_name(spec, name)
+                && has_name(self.spec(), name)
         })
     }
 
@@ -87,18 +103,38 @@ impl Job {
 }
 
 impl State {
-    /// The pushed images that a new version of these tasks would pin.
+    /// The pushed images that a new version of these tasks would pin. One from which the job has
+    /// gone back returns only if the update names it.
     pub fn pushed_for(&self, spec: &JobSpec, update: &ImageUpdate) -> PushedPins {
         let pin = |(name, _): (&str, _)| {
             let exact = update.pushed.iter().find(|(own, _)| own == name);
             let image = match exact {
                 Some((_, image)) => image,
                 None if update.pull && names_registry(name) => return None,
-                None => self.pushed_images.named(&spec.project, name)?,
+                None => {
+                    let named = self.pushed_images.named(&spec.project, name)?;
+                    match self.job(&spec.id()) {
+                        Some(job) if job.reverted_from(name, named).is_some() => {
+                            job.pin(name)?.pushed()?
+                        }
+                        _ => named,
+                    }
+                }
             };
             Some((name.to_owned(), image.clone()))
         };
         spec.tasks.iter().filter_map(TaskSpec::image).filter_map(pin).collect()
+    }
+
+    /// The same for a version that is not submitted. A stopped job starts with the images that it
+    /// had, unless they were removed.
+    pub fn pushed_after(&self, job: &Job, spec: &JobSpec, change: JobChange) -> PushedPins {
+        let mut pushed = self.pushed_for(spec, &ImageUpdate::default());
+        if job.stopped && change == JobChange::Restarted {
+            let own = job.pushed_of(job.current().version).into_iter();
+            pushed.extend(own.filter(|(_, image)| self.pushed_images.has(&spec.project, image)));
+        }
+        pushed
     }
 
     /// Pins those of the names that have no pin yet.

@@ -14,8 +14,12 @@ use crate::state::{State, cost};
 /// What a job needs an image for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Need {
-    /// An earlier version, or a job that is stopped or has ended.
+    /// An earlier version, or a job that is purged.
     Kept,
+    /// The current version of a job that is stopped or has ended.
+    Stopped,
+    /// Allocations of a stopped job that have yet to end.
+    Stopping,
     /// Allocations, a run, or the version to which a deployment would revert.
     Running,
     /// The current version of an active job.
@@ -73,7 +77,9 @@ impl State {
                 let need = if job.active() && job.runs_current(known.version) {
                     Need::Current
                 } else if running.contains(&known.version) {
-                    Need::Running
+                    if job.stopped { Need::Stopping } else { Need::Running }
+                } else if !job.purged && job.runs_current(known.version) {
+                    Need::Stopped
                 } else {
                     Need::Kept
                 };

@@ -142,13 +142,18 @@ impl ApplyContext<'_> {
             let until = Some(self.stamp.at + PIN_DEFAULT);
             job.scaling = Some(self.record_scaling(&write.job, decision, until));
         }
+        // A rollback returns to the pushed images of its version too.
+        let mut earlier = job.versions.iter().rev().skip(1);
+        let target = earlier
+            .find(|known| *change == JobChange::RolledBack && known.spec.runs_the_same_as(&spec));
+        let pushed = target.map(|known| job.pushed_of(known.version));
         self.push_declared(
             &write.job,
             &mut job,
             (spec, Some(declaration.clone())),
             *change,
             None,
-            None,
+            pushed,
         );
         Ok(())
     }

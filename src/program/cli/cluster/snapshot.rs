@@ -362,7 +362,8 @@ async fn restore(
     if !reply.images_to_push.is_empty() {
         let number = count(reply.images_to_push.len() as u64, "image is", "images are");
         note(&format!(
-            "warning: {number} not in the snapshot and on no server; push each again: orch image push"
+            "warning: {number} not in the snapshot and on no server; push exactly these builds \
+             again (orch image push NAME --file ARCHIVE), or deploy new ones:"
         ));
         reply.images_to_push.iter().for_each(|image| note(&format!("  {image}")));
     }

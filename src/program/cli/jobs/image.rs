@@ -96,6 +96,12 @@ async fn push_image(
     let project = &ProjectWrite { project: flag.name() };
     // A refusal should not wait for the image to be saved.
     push::missing_digests(Vec::new(), project, context).await?;
+    if let Some(project) = &project.project {
+        let found = context.client.send(ApiCall::get(["projects", project.as_str()])).await;
+        if found.is_err_and(|failure| failure.exit == Exit::NOT_FOUND) {
+            warn(&format!("there is no project {project}; this push creates it"));
+        }
+    }
     let image = match file {
         None => push::save(name, name).await?,
         Some(path) => {
@@ -119,13 +125,13 @@ async fn push_image(
     Ok(())
 }
 
-/// `pushed web:1: 0123456789ab (linux/amd64)`
+/// `pushed web:1 to project shop: 0123456789ab (linux/amd64)`
 pub(crate) fn describe(pushed: &PushedImageView) -> String {
     let images =
         pushed.digests.iter().map(|(platform, digest)| format!("{} ({platform})", short(digest)));
     let images = Vec::from_iter(images).join(", ");
     let unchanged = if pushed.is_changed { "" } else { "; unchanged" };
-    printable(&format!("pushed {}: {images}{unchanged}", pushed.name))
+    printable(&format!("pushed {} to project {}: {images}{unchanged}", pushed.name, pushed.project))
 }
 
 async fn list(flag: &ProjectFlag, context: &Context) -> Result<(), Failure> {
@@ -157,7 +163,8 @@ async fn list(flag: &ProjectFlag, context: &Context) -> Result<(), Failure> {
     })?;
     for row in rows.iter().filter(|row| !row.digest.is_empty()) {
         if let Some(problem) = &row.problem {
-            warn(&format!("{} of project {}: {problem}", row.name, row.project));
+            let digest = short(&row.digest);
+            warn(&format!("{} ({digest}) of project {}: {problem}", row.name, row.project));
         }
     }
     Ok(())

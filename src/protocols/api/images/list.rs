@@ -11,6 +11,7 @@ use crate::http::extract::{ListScope, Params};
 use crate::http::reply::{Indexed, ProblemResponse};
 use crate::http::routes::{Route, route};
 use crate::model::access::{Kind, Permission, Verb};
+use crate::model::image::short;
 use crate::model::name::ProjectName;
 use crate::model::pushed_image::BlobDigest;
 use crate::page;
@@ -114,7 +115,8 @@ pub(super) fn check_pushable(state: &ClusterState, project: &ProjectName) -> Res
     pushed_images_refusal(state, project).map_or(Ok(()), |why| Err(Problem::conflict(why)))
 }
 
-/// The images that jobs or names need and that no server is known to have, as `PROJECT/NAME`.
+/// The images that jobs or names need and that no server is known to have, as
+/// `PROJECT/NAME (DIGEST)`.
 pub(crate) async fn lost(context: &Context, state: &ClusterState) -> Vec<String> {
     let mut lost = BTreeSet::new();
     let projects = Vec::from_iter(state.pushed_images().projects());
@@ -123,7 +125,7 @@ pub(crate) async fn lost(context: &Context, state: &ClusterState) -> Vec<String>
         let keys = Vec::from_iter(pushed_image::keys(project, images));
         for row in pushed_image::rows(state, project, &keys, &copies, &|_| true) {
             if row.copies == 0 && row.is_needed() {
-                lost.insert(format!("{project}/{}", row.name));
+                lost.insert(format!("{project}/{} ({})", row.name, short(&row.digest)));
             }
         }
     }

@@ -24,7 +24,9 @@ use crate::http::routes::{Route, route};
 use crate::limits::{IMAGE_LAYERS_MAX, IMAGE_PLATFORMS_MAX};
 use crate::model::image::normalized;
 use crate::model::name::{JobId, ProjectName};
-use crate::model::pushed_image::{BlobDigest, ImageManifest, PushedImage, check_name};
+use crate::model::pushed_image::{
+    BlobDigest, ImageManifest, PushedImage, check_name, repair_advice,
+};
 use crate::query::pushed_image;
 use crate::server::{ArtifactStore, BlobError};
 use crate::state::{Command, ImageChange, State as ClusterState};
@@ -198,17 +200,53 @@ pub(crate) async fn push_image(
     let jobs = users(&context, &caller, state.clone(), &project, &name).await?;
     store_configs(files, &project, &configs).await?;
     let image = PushedImage(configs.iter().map(|(of, one)| (of.clone(), one.digest)).collect());
+    let mut warnings = pushed_image::warnings(&state, &image);
+    if let Some(images) = state.pushed_images().project(&project) {
+        warnings.extend(pushed_image::earlier_image_warning(images, &name, &image));
+    }
+    warnings.extend(still_lost(files, &state, &project, &name, &jobs).await);
     let reply = PushedImageView {
+        project: project.to_string(),
         name: name.clone(),
         digests: pushed_image::digests(&image),
         is_changed: state.pushed_images().named(&project, &name) != Some(&image),
         jobs: jobs.iter().map(|job| job.name.to_string()).collect(),
-        warnings: pushed_image::warnings(&state, &image),
+        warnings,
     };
     let images = configs.into_values().map(|one| (one.digest, one.manifest)).collect();
     let command = Command::from(ImageChange::Put { project, name, images });
     context.propose(&caller, key, command).await?;
     Ok(Json(reply))
+}
+
+/// The warnings for those of the jobs whose current version has a lost image under the name.
+async fn still_lost(
+    files: &ArtifactStore,
+    state: &ClusterState,
+    project: &ProjectName,
+    name: &str,
+    jobs: &[JobId],
+) -> Vec<String> {
+    let mut pinned = Vec::new();
+    for id in jobs {
+        let Some(job) = state.job(id) else { continue };
+        let own = job.pushed_of(job.current().version).into_iter();
+        pinned.extend(own.filter(|(own, _)| normalized(own) == name).map(|(_, image)| (id, image)));
+    }
+    let configs = pinned.iter().flat_map(|(_, image)| image.0.values().copied()).collect();
+    let lost = files.lost_images(project, configs).await;
+    let advice = repair_advice(project, name);
+    let mut warnings = Vec::new();
+    for (id, image) in pinned {
+        if lost.iter().any(|config| image.contains(config)) {
+            let digest = image.short();
+            warnings.push(format!(
+                "job {id} has another build of {name} ({digest}), which is still on no server; \
+                 {advice}"
+            ));
+        }
+    }
+    warnings
 }
 
 /// Stores the configs that the servers lack, unless they lack a layer.

@@ -120,8 +120,8 @@ impl AlertController {
     }
 }
 
-/// The rules whose texts change at most with each run of a backup, so that the log can follow them.
-const RESTATED_RULES: [&str; 2] = ["BackupFailed", "BackupExpiryHeld"];
+/// The rules whose texts change so rarely that the log can follow them.
+const RESTATED_RULES: [&str; 3] = ["BackupFailed", "BackupExpiryHeld", "ImageCopiesMissing"];
 
 /// With an error if alerts were left out.
 fn builtin_changes(
@@ -163,13 +163,41 @@ fn builtin_changes(
             );
         } else if let Some(times) = while_true(known, rule.hold, now) {
             changed.activate(Alert { id, labels, annotations, rule: rule_id, ..times });
-        } else if let Some(known) = known.filter(|known| known.firing_since.is_some()) {
+        } else if let Some(known) = known {
             if RESTATED_RULES.contains(&rule.name) {
                 changed.restate(known, annotations);
-            } else {
+            } else if known.firing_since.is_some() {
                 changed.refresh(known, annotations);
             }
         }
     }
     (changed, error)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::state::Stamp;
+    use crate::state::format::FORMAT;
+
+    #[test]
+    fn a_pending_alert_on_the_copies_of_an_image_follows_its_text() {
+        let rule = RULES.iter().find(|rule| rule.name == "ImageCopiesMissing").unwrap();
+        let mut state = State::default();
+        let apply = |state: &mut State, command: Command| {
+            let stamp = Stamp { index: state.stamp().index + 1, at: Timestamp(0) };
+            state.apply(stamp, &command.into()).reply.unwrap();
+        };
+        apply(&mut state, Command::RaiseFormat { format: FORMAT });
+        for summary in ["on only one server", "on no server"] {
+            let mut condition = Condition::default();
+            condition.annotations.insert("summary".to_owned(), summary.to_owned());
+            let (changed, _) = builtin_changes(rule, vec![condition], &state, Timestamp(0));
+            assert!(changed.refreshed.is_empty());
+            for change in changed.changes() {
+                apply(&mut state, change.into());
+            }
+            assert_eq!(state.alerts().active().next().unwrap().annotations["summary"], summary);
+        }
+    }
 }

@@ -59,13 +59,15 @@ impl Transitions {
         self.refreshed.push(bounded(Alert { annotations, ..known.clone() }));
     }
 
-    /// Like `refresh`, and stores annotations that have changed.
+    /// Like `refresh`, and stores annotations that have changed, also those of a pending alert.
     pub(super) fn restate(&mut self, known: &Alert, annotations: LabelSet) {
         let current = bounded(Alert { annotations, ..known.clone() });
         if current.annotations != known.annotations {
             self.activate(current.clone());
         }
-        self.refreshed.push(current);
+        if current.firing_since.is_some() {
+            self.refreshed.push(current);
+        }
     }
 
     /// Handles an alert whose condition no longer holds.

@@ -12,6 +12,7 @@ use tokio::time::Instant;
 
 use super::store::{BlobId, LocalFileStore};
 use super::transfer::CopySource;
+use crate::consensus::Consensus;
 use crate::state::{Event, ProjectEvent, State};
 
 const HOLD: Duration = Duration::from_secs(12 * 3600);
@@ -70,6 +71,20 @@ impl BlobSweep {
                 source.check().await;
             }
         }
+    }
+}
+
+/// Returns after the next restore since this event. A round then holds the blobs that the restore
+/// has left without a row, before a removal adds others.
+pub(super) async fn wait_for_restore(consensus: &Consensus, mut after: u64) {
+    let mut views = consensus.views();
+    let restored = views.wait_for(|view| {
+        let before = std::mem::replace(&mut after, view.state.last_event());
+        before != after && may_have_been_restored(&view.state, Some(before))
+    });
+    let is_closed = restored.await.is_err();
+    if is_closed {
+        std::future::pending::<()>().await;
     }
 }
 

@@ -65,6 +65,11 @@ impl BlobId {
         state.pushed_images().project(&self.project)?.blobs.get(&self.digest)
     }
 
+    /// Orders the servers, alike for all blobs of a project: the first two have whole images.
+    pub(super) fn rank(&self, server: u64) -> BlobDigest {
+        BlobDigest::of(format!("{} {server}", self.project).as_bytes())
+    }
+
     pub(super) fn is_stored(&self, state: &State) -> bool {
         self.row(state).is_some_and(|row| row.is_stored)
     }

@@ -4,6 +4,7 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::time::Duration;
 
 use futures::future::{BoxFuture, join_all};
@@ -11,7 +12,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tonic::Status;
 
 use super::ArtifactStore;
-use super::blob_sweep::BlobSweep;
+use super::blob_sweep::{BlobSweep, wait_for_restore};
 use super::peers::PeerClient;
 use super::store::{FileId, LocalCopy, StepFile};
 use super::transfer::CopyCheck;
@@ -63,6 +64,8 @@ impl Controller for ArtifactRepair {
                     continue;
                 }
                 let mut rows = blob_rows();
+                let last_event = consensus.views().borrow().state.last_event();
+                let mut restored = pin!(wait_for_restore(consensus, last_event));
                 // First, so that the state has the row of each listed blob that is needed.
                 let sweeping = store.clone();
                 let listed = offload.run(move || sweeping.list_blobs()).await.unwrap_or_default();
@@ -107,6 +110,7 @@ impl Controller for ArtifactRepair {
                     tokio::select! {
                         () = sleep(RETRY_INTERVAL) => {}
                         () = store.damaged.notified() => break,
+                        () = &mut restored => break,
                     }
                     // A removed image frees its disk space without waiting for the next round.
                     let before = std::mem::replace(&mut rows, blob_rows());
@@ -211,12 +215,13 @@ pub(super) async fn replicate(
     mut targets: Vec<(&PeerClient, CopyStatus)>,
 ) -> Result<(), Status> {
     // Spreads the files over the servers, but first replaces a damaged or outdated copy.
-    let number = match id {
-        FileId::Step(file) => file.alloc.0,
-        FileId::Blob(blob) => u64::from(blob.digest.0[0]),
-    };
-    let first = number.checked_rem(targets.len() as u64).unwrap_or_default();
-    targets.rotate_left(first as usize);
+    match id {
+        FileId::Step(file) => {
+            let first = file.alloc.0.checked_rem(targets.len() as u64).unwrap_or_default();
+            targets.rotate_left(first as usize);
+        }
+        FileId::Blob(blob) => targets.sort_by_key(|(peer, _)| blob.rank(peer.server.id)),
+    }
     targets.sort_by_key(|(_, copy)| !copy.damaged && copy.version.is_none());
     let mut failure = Status::unavailable("no other server answers");
     for (peer, _) in targets {

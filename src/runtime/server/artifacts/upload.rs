@@ -11,6 +11,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use flate2::write::MultiGzDecoder;
 use futures::StreamExt as _;
+use futures::future::{OptionFuture, join};
 use futures::stream::BoxStream;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
@@ -122,7 +123,8 @@ impl ArtifactStore {
         let partial = partial.map_err(name_server)?;
         // An earlier attempt that has failed meanwhile has released the row.
         self.reserve(id, bytes).await?;
-        let peers = PeerClient::all(&self.consensus);
+        let mut peers = PeerClient::all(&self.consensus);
+        peers.sort_by_key(|peer| id.rank(peer.server.id));
         let located =
             self.locate_blobs(&id.project, &[id.digest], &peers, CopyCheck::Checksum).await;
         let locations = &located[&id.digest];
@@ -137,8 +139,15 @@ impl ArtifactStore {
             .await
             .map_err(|error| name_server(not_stored(id.digest, &error)))?;
         if !peers.is_empty() {
+            let file = id.file();
             // Also if another server has the file: it may be about to remove one that had no row.
-            replicate(&id.file(), locations.targets(&peers)).await.map_err(|error| {
+            let second = replicate(&file, locations.targets(&peers));
+            // If this server is not one of the project's first two, both get the file.
+            let own_rank = id.rank(self.consensus.me().id);
+            let ahead = peers.get(1).filter(|peer| id.rank(peer.server.id) < own_rank);
+            let third = OptionFuture::from(ahead.map(|peer| peer.replicate(&file)));
+            let (copied, _) = join(second, third).await;
+            copied.map_err(|error| {
                 let why = format!("no second copy: {}", error.message());
                 not_stored(id.digest, &Status::new(error.code(), why))
             })?;

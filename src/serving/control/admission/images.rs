@@ -9,9 +9,9 @@ use crate::model::image::{normalized, repository};
 use crate::model::job::JobSpec;
 use crate::model::name::{JobId, ProjectName};
 use crate::model::policy::images;
-use crate::model::pushed_image::PushedImage;
+use crate::model::pushed_image::{PushedImage, repair_advice};
 use crate::model::run::RunId;
-use crate::state::State;
+use crate::state::{Job, JobChange, State};
 
 /// Whether a job has a normalized name, or an expression that may evaluate to it.
 fn may_name(spec: &JobSpec, name: &str) -> bool {
@@ -71,23 +71,44 @@ pub async fn check_pushed_images(
 ) -> Result<(), Problem> {
     let mut needed: BTreeMap<&ProjectName, Vec<_>> = BTreeMap::new();
     for job in jobs {
-        let Some(pushed) = state.pushed_images().project(&job.project) else { continue };
-        if let Some(why) = pushed_images_refusal(state, &job.project)
-            && let Some(name) = pushed.names.keys().find(|name| may_name(job, name))
-        {
-            return Err(Problem::conflict(format!(
-                "job {} is refused: image {name} was pushed, and {why}; to use another image of \
-                 that name: orch image rm {name} --project {}",
-                job.id(),
-                job.project
-            )));
-        }
-        if job.workflow.is_none() {
+        check_policies(state, job)?;
+        if job.workflow.is_none() && state.pushed_images().project(&job.project).is_some() {
             needed.entry(&job.project).or_default().extend(named_images(state, job));
         }
     }
     for (project, needed) in needed {
         check_stored(context, state, project, needed).await?;
+    }
+    Ok(())
+}
+
+/// The same for a restart, which may keep the images that the job has.
+pub async fn check_restart_images(
+    context: &Context,
+    state: &State,
+    job: &Job,
+) -> Result<(), Problem> {
+    let spec = job.spec();
+    check_policies(state, spec)?;
+    if spec.workflow.is_some() {
+        return Ok(());
+    }
+    let pushed = state.pushed_after(job, spec, JobChange::Restarted);
+    let needed = Vec::from_iter(pushed.iter().map(|(name, image)| (name.as_str(), image)));
+    check_stored(context, state, &spec.project, needed).await
+}
+
+fn check_policies(state: &State, job: &JobSpec) -> Result<(), Problem> {
+    if let Some(pushed) = state.pushed_images().project(&job.project)
+        && let Some(why) = pushed_images_refusal(state, &job.project)
+        && let Some(name) = pushed.names.keys().find(|name| may_name(job, name))
+    {
+        return Err(Problem::conflict(format!(
+            "job {} is refused: image {name} was pushed, and {why}; to use another image of that \
+             name: orch image rm {name} --project {}",
+            job.id(),
+            job.project
+        )));
     }
     Ok(())
 }
@@ -155,26 +176,23 @@ async fn unavailable(
     let lost = files.lost_images(project, configs).await;
     let mut problems = Vec::new();
     for (name, image) in needed {
-        let what = if image.0.is_empty() {
-            "has expired"
-        } else if !state.pushed_images().has(project, image) {
+        if image.0.is_empty() {
+            problems.push(format!(
+                "image {name} has expired or was removed; push it again: orch image push {name} \
+                 --project {project}; to use a registry's image of that name instead: orch image \
+                 rm {name} --project {project}"
+            ));
+            continue;
+        }
+        let what = if !state.pushed_images().has(project, image) {
             "was removed"
         } else if image.0.values().any(|config| lost.contains(config)) {
             "is on no server"
         } else {
             continue;
         };
-        let mut detail = format!(
-            "image {name} {what}; push it again: orch image push {name} --project {project}"
-        );
-        // The name of a lost image can't be removed while a job runs it.
-        if image.0.is_empty() {
-            detail.push_str(&format!(
-                "; to use a registry's image of that name instead: orch image rm {name} --project \
-                 {project}"
-            ));
-        }
-        problems.push(detail);
+        let advice = repair_advice(project, name);
+        problems.push(format!("image {name} ({}) {what}; {advice}", image.short()));
     }
     problems
 }

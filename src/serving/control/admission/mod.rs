@@ -10,8 +10,8 @@ pub mod schema;
 
 pub use self::directories::{check_directories, keep_directory_volumes};
 pub use self::images::{
-    check_image_users, check_pinned_images, check_pushed_images, pushed_images_refusal,
-    workflow_image_warnings,
+    check_image_users, check_pinned_images, check_pushed_images, check_restart_images,
+    pushed_images_refusal, workflow_image_warnings,
 };
 pub(crate) use self::jobs::require_admitted;
 pub use self::jobs::{

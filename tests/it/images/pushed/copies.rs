@@ -4,13 +4,29 @@ use std::fs;
 use std::path::PathBuf;
 
 use super::archive::{Image, Layout, digest};
-use crate::support::Cluster;
+use crate::support::{Cluster, LONG, wait_until};
 
 #[test]
 fn two_servers_have_an_intact_copy() {
     let mut cluster = Cluster::start(3);
-    let image = Image::of(&[("code", b"one".as_slice())]);
     let archive = cluster.path().join("image.tar");
+    // Each server receives one layer of the last image.
+    let mut layers = Vec::new();
+    for server in &cluster.servers() {
+        layers.push(server.clone());
+        let files = Vec::from_iter(layers.iter().map(|name| (name.as_str(), name.as_bytes())));
+        fs::write(&archive, Image::of(&files).archive(Layout::Gzip)).unwrap();
+        cluster.orch_at(server, &["image", "push", "all", "-f", archive.to_str().unwrap()]).ok();
+    }
+    let mut whole = cluster.servers();
+    whole.retain(|server| {
+        let files = fs::read_dir(cluster.member(server).data_dir.join("pushed-images/default"));
+        // Three layers and three configs, each with its checksum.
+        files.is_ok_and(|files| files.count() == 12)
+    });
+    assert_eq!(whole.len(), 2, "{whole:?}");
+
+    let image = Image::of(&[("code", b"one".as_slice())]);
     fs::write(&archive, image.archive(Layout::Gzip)).unwrap();
     let push = ["image", "push", "web:1", "--file", archive.to_str().unwrap()];
     cluster.orch(&push).ok().says(&["sent 1 of 1 layer"]);
@@ -29,7 +45,12 @@ fn two_servers_have_an_intact_copy() {
 
     let mut corrupt = intact.clone();
     corrupt[20] ^= 1;
+    let copies = holders(&cluster).len();
     for count in [1, 3] {
+        wait_until("the repair of a third copy", LONG, || {
+            let found = holders(&cluster);
+            if found.len() >= copies { Ok(()) } else { Err(format!("{found:?}")) }
+        });
         for server in holders(&cluster).iter().take(count) {
             fs::write(path(&cluster, server), &corrupt).unwrap();
         }

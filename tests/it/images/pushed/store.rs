@@ -289,15 +289,20 @@ fn a_push_repairs_a_loss(site: &Site, one: &Image, two: &Image) {
     site.wait_for_alert(true);
     shell.run("orch status web").says(&["web:1", "is on no server"]);
     wait_for_files(shell, "web", "/code", "two");
-    assert_fails(shell.run("orch rollback web --to 1"), "push it again");
+    let [old, new] = [one, two].map(|image| format!("web:1 ({})", &image.digest()[7..19]));
+    let refusal = format!("{old} is on no server; push it again, exactly that build");
+    assert_fails(shell.run("orch rollback web --to 1"), &refusal);
+    shell.run("orch image ls").ok().says(&[old.as_str(), new.as_str(), "--file ARCHIVE"]);
     // One of its steps may push the image.
     shell.write("flow.yaml", "{ job: flow, steps: { one: { image: 'web:1', command: ls } } }");
-    shell.run("orch plan flow.yaml").ok().says(&["flow: image web:1 is on no server"]);
+    shell.run("orch plan flow.yaml").ok().says(&[format!("flow: image {new} is on no").as_str()]);
     let restored = shell.run("orch snapshot restore cluster.snap --yes").ok();
     assert!(!restored.to_string().contains("lab/late"), "{restored}");
-    restored.says(&["default/web:1"]);
+    restored.says(&[format!("default/{old}").as_str()]);
 
-    site.push("web:1", one, Layout::Legacy).ok().says(&["sent 2 of 2 layers"]);
+    let lost = format!("{new}, which is still on no server");
+    let pushed = site.push("web:1", one, Layout::Legacy).ok();
+    pushed.says(&["sent 2 of 2 layers", "web:1 moves back", lost.as_str()]);
     site.push("web:1", two, Layout::Legacy).ok().says(&["sent 1 of 2 layers"]);
     site.wait_for_alert(false);
 }
@@ -323,6 +328,12 @@ fn only_unneeded_images_are_removed(site: &Site, image: &Image) {
     shell.run("orch stop web --wait").ok();
     assert_fails(shell.run("orch image rm web:1"), "--force");
     shell.run("orch image rm web:1 --force").ok();
-    assert_eq!(site.images("default"), Vec::<Value>::new());
+    // The restore before it does not make the server hold these files.
     site.wait_for_removal("default", &image.layers[0]);
+    assert_fails(shell.run("orch start web"), "was removed; push it again");
+    shell.run("orch image rm web:1").ok();
+    assert_eq!(site.images("default"), Vec::<Value>::new());
+    assert_fails(shell.run("orch image rm web:1"), "no image web:1 in project default");
+    let pushed = site.push("typo -p lba", &small_image("typo"), Layout::Gzip).ok();
+    pushed.says(&["there is no project lba", "pushed typo:latest to project lba"]);
 }

@@ -16,7 +16,8 @@ pub(super) fn lost(input: &RuleInput, all: &[LocatedImage]) -> Vec<Condition> {
         if needed.get(&(project.clone(), *config)) != Some(&true) {
             return None;
         }
-        let action = "Push it again; until then its tasks start only on nodes that have it";
+        let action = "Push exactly that build again (--file ARCHIVE), or deploy a new build; until \
+                      then its tasks start only on nodes that have it";
         let condition = describe(input, project, config, "is on no server", action)?;
         // A server that does not answer neither proves a loss, nor ends one.
         (copies.unreachable == 0 || input.is_firing(&condition)).then_some(condition)
@@ -30,11 +31,14 @@ pub(super) fn too_few_copies(input: &RuleInput, all: &[LocatedImage]) -> Vec<Con
         if copies.found >= copies.wanted {
             return None;
         }
-        let repair = "Check the servers and their disks, or push it again";
+        let repair = "Check the servers and their disks, or push exactly that build again";
         let (problem, action) = match (copies.found, copies.unreachable) {
             // It raises `ImageLost`, or expires by itself.
             (0, 0) if needed.get(&(project.clone(), *config)) != Some(&false) => return None,
-            (0, 0) => ("is on no server", "Push it again before a rollback to its versions"),
+            (0, 0) => (
+                "is on no server",
+                "Before a rollback to its versions, push exactly that build again (--file ARCHIVE)",
+            ),
             (0, _) => ("is on no server that answers", repair),
             (_, 0) => ("is on only one server", repair),
             _ => ("is on only one server that answers", repair),
