@@ -1006,6 +1006,11 @@ export interface components {
              */
             subject: string;
         };
+        /** @description Layers of images. */
+        BlobList: {
+            /** @description The digests of their uncompressed contents (diff IDs), each `sha256:` and 64 digits. */
+            digests: string[];
+        };
         /** @description A job that another one depends on, directly or not, and that needs an operator. */
         BlockingJob: {
             /** @description Whether the job exists. */
@@ -1833,9 +1838,9 @@ export interface components {
         /** @description The use of optional features. */
         Features: {
             /**
-             * @description The features that are known to be unused, of `networks`, `policies`, `pools`, `projects`,
-             *     `proxies`, `runs`, `secrets`, `sources`, `topics`, `variables`, `volumes` and `zookeeper`.
-             *     One that the caller may not read is never listed.
+             * @description The features that are known to be unused, of `images`, `networks`, `policies`, `pools`,
+             *     `projects`, `proxies`, `runs`, `secrets`, `sources`, `topics`, `variables`, `volumes` and
+             *     `zookeeper`. One that the caller may not read is never listed.
              */
             unused: string[];
         };
@@ -2009,6 +2014,58 @@ export interface components {
              * @description Used GiB hours of memory.
              */
             memory_gib_hours_used: number;
+        };
+        /** @description A name and the images that it is to stand for. The project must have their layers. */
+        ImagePush: {
+            /** @description The exact JSON text of each image's config; one for each platform. */
+            configs: string[];
+            /** @description The name, with an optional tag. */
+            name: string;
+        };
+        /** @description What a client has to know before it builds an image for a project. */
+        ImageTargets: {
+            /** @description Whether the server is `orch dev`. */
+            is_dev: boolean;
+            /** @description The names that were pushed to the project, with their tags. */
+            names: string[];
+            /** @description The platforms of the nodes that have an engine, for example `linux/amd64`. */
+            platforms: string[];
+            /** @description Why the caller can't push, or the nodes can't load pushed images. */
+            refusal?: string | null;
+        };
+        /** @description A pushed image of one platform, or a name whose image has expired. */
+        ImageView: {
+            /**
+             * Format: int64
+             * @description Its compressed size, with the layers that it shares with other images.
+             */
+            bytes: number;
+            /**
+             * Format: int64
+             * @description The number of servers that are known to have it.
+             */
+            copies: number;
+            /**
+             * Format: int64
+             * @description The number of servers that should have it.
+             */
+            copies_wanted: number;
+            /** @description The digest of its config; empty if it has expired. */
+            digest: string;
+            /** @description Whether the name still stands for it. */
+            is_current: boolean;
+            /** @description The jobs whose kept versions or runs use it, as far as the caller may read them. */
+            jobs: string[];
+            /** @description The name under which it was pushed. */
+            name: string;
+            /** @description Its platform, for example `linux/amd64`; empty if it has expired. */
+            platform: string;
+            /** @description What is wrong with it and the remedy, as the rest of a sentence that begins with its name. */
+            problem?: string | null;
+            /** @description The owning project. */
+            project: string;
+            /** @description The time of the push. */
+            pushed_at: components["schemas"]["Time"];
         };
         /** @description An import from ZooKeeper. */
         ImportLine: components["schemas"]["ZkImportRow"] & {
@@ -2188,8 +2245,8 @@ export interface components {
              */
             version: number;
             /**
-             * @description Warnings about what the change means for the job's volumes, and for the other jobs of its
-             *     release.
+             * @description Warnings about what the change means for the job's volumes, its migrations, and the other
+             *     jobs of its release.
              */
             warnings?: string[];
         };
@@ -2205,6 +2262,11 @@ export interface components {
             action: string;
             /** @description The changed fields. */
             changes: components["schemas"]["FieldChange"][];
+            /**
+             * @description The images that the job's first nodes would run. Names that a registry resolves at each start
+             *     are left out.
+             */
+            images?: components["schemas"]["PlannedImage"][];
             /** @description Whether running replicas are unaffected. */
             in_place: boolean;
             /** @description The job's name in its project. */
@@ -2250,6 +2312,11 @@ export interface components {
             desired: number;
             /**
              * Format: int32
+             * @description Replicas of a service that have exited with code 0, and are not restarted.
+             */
+            exited?: number;
+            /**
+             * Format: int32
              * @description Replicas that failed, or were rescheduled after a failure and are not healthy yet.
              */
             failing: number;
@@ -2292,7 +2359,8 @@ export interface components {
              *     - Services and system jobs: `pending` (no replica is placed), `starting`, `updating` (old
              *       replicas run until they are replaced), `running` (all replicas are ready and up to date),
              *       `degraded` (some replicas are ready), `failed` (no replica is ready, and some have
-             *       failed), `stopping`, `stopped`.
+             *       failed), `exited` (all have exited with code 0, and are not restarted), `stopping`,
+             *       `stopped`.
              *     - Batch jobs: `pending`, `starting`, `running`, `complete`, `failed`, `stopping`, `stopped`.
              *     - Workflows: `running` while a run has not ended, then `failed` or `waiting` by how the last
              *       one has ended; `stopped`.
@@ -2304,7 +2372,7 @@ export interface components {
             type: string;
             /**
              * Format: int32
-             * @description Healthy replicas of the current version.
+             * @description Healthy or exited replicas of the current version.
              */
             up_to_date: number;
             /**
@@ -2327,7 +2395,7 @@ export interface components {
          * @description The state of a job. Which states occur depends on the type of the job.
          * @enum {string}
          */
-        JobState: "pending" | "starting" | "updating" | "running" | "degraded" | "waiting" | "complete" | "failed" | "stopping" | "stopped";
+        JobState: "pending" | "starting" | "updating" | "running" | "degraded" | "waiting" | "complete" | "exited" | "failed" | "stopping" | "stopped";
         /** @description The status of a job. */
         JobStatus: components["schemas"]["JobRow"] & {
             /**
@@ -3648,6 +3716,45 @@ export interface components {
             next_cursor?: string | null;
         };
         /** @description One page of a list. */
+        Page_ImageView: {
+            /** @description The rows, in the list's order. */
+            items: {
+                /**
+                 * Format: int64
+                 * @description Its compressed size, with the layers that it shares with other images.
+                 */
+                bytes: number;
+                /**
+                 * Format: int64
+                 * @description The number of servers that are known to have it.
+                 */
+                copies: number;
+                /**
+                 * Format: int64
+                 * @description The number of servers that should have it.
+                 */
+                copies_wanted: number;
+                /** @description The digest of its config; empty if it has expired. */
+                digest: string;
+                /** @description Whether the name still stands for it. */
+                is_current: boolean;
+                /** @description The jobs whose kept versions or runs use it, as far as the caller may read them. */
+                jobs: string[];
+                /** @description The name under which it was pushed. */
+                name: string;
+                /** @description Its platform, for example `linux/amd64`; empty if it has expired. */
+                platform: string;
+                /** @description What is wrong with it and the remedy, as the rest of a sentence that begins with its name. */
+                problem?: string | null;
+                /** @description The owning project. */
+                project: string;
+                /** @description The time of the push. */
+                pushed_at: components["schemas"]["Time"];
+            }[];
+            /** @description The `?cursor=` of the next page; absent on the last page. */
+            next_cursor?: string | null;
+        };
+        /** @description One page of a list. */
         Page_InProgressRow: {
             /** @description The rows, in the list's order. */
             items: {
@@ -3711,6 +3818,11 @@ export interface components {
                 desired: number;
                 /**
                  * Format: int32
+                 * @description Replicas of a service that have exited with code 0, and are not restarted.
+                 */
+                exited?: number;
+                /**
+                 * Format: int32
                  * @description Replicas that failed, or were rescheduled after a failure and are not healthy yet.
                  */
                 failing: number;
@@ -3753,7 +3865,8 @@ export interface components {
                  *     - Services and system jobs: `pending` (no replica is placed), `starting`, `updating` (old
                  *       replicas run until they are replaced), `running` (all replicas are ready and up to date),
                  *       `degraded` (some replicas are ready), `failed` (no replica is ready, and some have
-                 *       failed), `stopping`, `stopped`.
+                 *       failed), `exited` (all have exited with code 0, and are not restarted), `stopping`,
+                 *       `stopped`.
                  *     - Batch jobs: `pending`, `starting`, `running`, `complete`, `failed`, `stopping`, `stopped`.
                  *     - Workflows: `running` while a run has not ended, then `failed` or `waiting` by how the last
                  *       one has ended; `stopped`.
@@ -3765,7 +3878,7 @@ export interface components {
                 type: string;
                 /**
                  * Format: int32
-                 * @description Healthy replicas of the current version.
+                 * @description Healthy or exited replicas of the current version.
                  */
                 up_to_date: number;
                 /**
@@ -4094,7 +4207,7 @@ export interface components {
                 nodes: string[];
                 /**
                  * @description The amounts that the project reserves and may reserve: `cpu`, `memory`, `disk`, `gpu`,
-                 *     `replicas`, `jobs`, `volumes`, `messages`.
+                 *     `replicas`, `jobs`, `volumes`, `messages`, `images`.
                  */
                 quota: {
                     [key: string]: components["schemas"]["QuotaRow"];
@@ -5021,11 +5134,30 @@ export interface components {
             local_ids?: string[];
             /** @description The name in the job file. */
             name: string;
+            /** @description For an image that was pushed to the project, the digest of its config for each platform. */
+            pushed?: {
+                [key: string]: string;
+            };
         };
         /** @description The plan of a job file. */
         PlanReply: {
             /** @description The plans of the jobs, one per document of the job file, in order. */
             jobs: components["schemas"]["JobPlan"][];
+        };
+        /** @description The image that a node would run under a name. */
+        PlannedImage: {
+            /** @description The image's digest in its registry. */
+            digest?: string | null;
+            /** @description A hash of the image's layers and configuration, which is the same in all image stores. */
+            fingerprint?: string | null;
+            /** @description The image's ID, which differs between image stores; absent if there is a problem. */
+            id?: string | null;
+            /** @description The name in the job file. */
+            name: string;
+            /** @description The node. */
+            node: string;
+            /** @description Why the image is not known, for example that the node lacks it. */
+            problem?: string | null;
         };
         /** @description A replica that would be placed. */
         PlannedPlacement: {
@@ -5353,7 +5485,7 @@ export interface components {
             like: string | null;
             /**
              * @description The project's maximums: `cpu`, `memory`, `disk`, `gpu`, `replicas`, `jobs`, `volumes`,
-             *     `messages`.
+             *     `messages`, `images`.
              * @default {}
              */
             max: {
@@ -5426,7 +5558,7 @@ export interface components {
             nodes: string[];
             /**
              * @description The amounts that the project reserves and may reserve: `cpu`, `memory`, `disk`, `gpu`,
-             *     `replicas`, `jobs`, `volumes`, `messages`.
+             *     `replicas`, `jobs`, `volumes`, `messages`, `images`.
              */
             quota: {
                 [key: string]: components["schemas"]["QuotaRow"];
@@ -5598,6 +5730,21 @@ export interface components {
              * @default null
              */
             wait: string | null;
+        };
+        /** @description The result of a push. */
+        PushedImageView: {
+            /** @description The digest of the config for each platform. */
+            digests: {
+                [key: string]: string;
+            };
+            /** @description Whether the name stood for other images before, or for none. */
+            is_changed: boolean;
+            /** @description The jobs that use the name. */
+            jobs: string[];
+            /** @description The name, with its tag. */
+            name: string;
+            /** @description Warnings, as sentences. */
+            warnings: string[];
         };
         /** @description A request to add or replace a backup. For the same target, secrets that are left out stay. */
         PutBackup: {
@@ -6066,12 +6213,17 @@ export interface components {
         };
         /** @description A job file of a release. */
         ReleaseFile: {
-            /** @description `application/yaml`, `application/json` or `application/toml` [default: detected]. */
+            /**
+             * @description `application/yaml`, `application/json` or `application/toml` [default: detected, also a
+             *     Compose file].
+             */
             content_type?: string | null;
             /** @description The file's name in messages. */
             name: string;
             /** @description The file's contents. */
             text: string;
+            /** @description The variables of a Compose file, as the text of a `.env` file. */
+            variables?: string | null;
         };
         /** @description A job of a release. */
         ReleaseJobRow: {
@@ -6136,10 +6288,25 @@ export interface components {
             /** @description The job files; at least one. */
             files: components["schemas"]["ReleaseFile"][];
             /**
+             * Format: int64
+             * @description The version that the job must currently have; 0: the job must not exist. Requires one job,
+             *     without `removes` and `atomic`.
+             */
+            if_version?: number | null;
+            /**
              * @description Whether to resolve image names again, at their registry, and replace the replicas whose
              *     image has changed.
              */
             pull?: boolean;
+            /**
+             * @description For names of pushed images, the digest for each platform, as a push has returned them. The
+             *     jobs of their project get exactly these, also if the name was pushed again meanwhile.
+             */
+            pushed?: {
+                [key: string]: {
+                    [key: string]: string;
+                };
+            };
             /** @description The jobs to stop once the others are up, as `PROJECT/JOB`, or `JOB` in the project `default`. */
             removes?: string[];
         };
@@ -6298,6 +6465,8 @@ export interface components {
              * @description The size of the snapshot in bytes.
              */
             bytes: number;
+            /** @description The pushed images that no server is known to have, as `PROJECT/NAME`. Snapshots have none. */
+            images_to_push?: string[];
             /**
              * Format: int64
              * @description The index of the log entry that restored the snapshot.
@@ -7768,6 +7937,11 @@ export interface components {
         };
         /** @description The deployment that brings a written value to one job. */
         ValueDeployment: {
+            /**
+             * @description Whether the version can't start until a job that it depends on is fixed. The running replicas
+             *     are not restarted meanwhile.
+             */
+            blocked?: boolean;
             /** @description The job's name. */
             job: string;
             /** @description The job's project. */
