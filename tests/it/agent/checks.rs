@@ -135,15 +135,15 @@ async fn readiness_comes_and_goes_and_nothing_is_restarted() {
     leader.order(&[order], &[], &[]).await;
     // Told although it has never been ready.
     let first =
-        leader.report_that(1, "not ready", |r| not_ready(r, "GET /ready?a=1 answered 503")).await;
+        leader.report_that(1, "not ready", |r| not_ready(r, "GET /ready?… answered 503")).await;
     assert_eq!((first.status, first.health), (AllocStatus::Running, Health::Healthy));
-    assert_eq!(first.message, "not ready: GET /ready?a=1 answered 503");
+    assert_eq!(first.message, "not ready: GET /ready?… answered 503");
     page.set(204);
     let report = leader.report_that(1, "ready", |report| report.ready).await;
     assert!(readiness(&report).unwrap().message.is_empty() && report.message.is_empty());
     page.set(500);
     let report =
-        leader.report_that(1, "unready", |r| not_ready(r, "GET /ready?a=1 answered 500")).await;
+        leader.report_that(1, "unready", |r| not_ready(r, "GET /ready?… answered 500")).await;
     assert_eq!((report.status, pid(&report)), (AllocStatus::Running, pid(&first)));
     assert_eq!(report.tasks.values().map(|task| task.restarts).sum::<u32>(), 0);
     page.set(301);
