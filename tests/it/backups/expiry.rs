@@ -6,8 +6,8 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use orch::model::backup::{
-    BackupItem, BackupRetention, BackupSnapshot, ExpiryGuard, ExpiryQuery, KeptPeriods,
-    SnapshotCensus, SnapshotLineage,
+    BackupItem, BackupRetention, BackupSnapshot, CENSUS_IDS_MAX, ExpiryGuard, ExpiryQuery,
+    KeptPeriods, SnapshotCensus, SnapshotLineage,
 };
 use orch::model::time::{Millis, Timestamp};
 use orch::rpc;
@@ -147,21 +147,48 @@ fn only_own_snapshots_expire_until_the_repository_is_taken_over() {
 fn a_snapshot_is_missing_until_it_is_listed_again_or_that_is_accepted() {
     let all = written_by("11-21");
     let without = |id: &str| Vec::from_iter(all.iter().filter(|one| one.id != id).cloned());
-    let now = Timestamp(100);
     // No listing has shown 0 and 1, only 0 is recorded, and the removal of 4 was interrupted.
-    let mut known = SnapshotCensus::default().next(&all[2..], Timestamp(98));
-    known.add("0", now);
+    let mut known = SnapshotCensus::default().next(&all[2..]);
+    known.add("0", Timestamp(100));
     known.release("4", all[4].at);
     for (id, missing) in [("0", 1), ("2", 1), ("3", 1), ("4", 0)] {
         let mut census = known.clone();
         for _ in 0..3 {
-            census = census.next(&without(id), now);
-            assert_eq!(census.missing, missing, "{id}");
+            census = census.next(&without(id));
+            assert_eq!(census.missing_count(), missing, "{id}");
         }
-        assert_eq!(census.next(&all, now).missing, 0, "{id}");
+        assert_eq!(census.next(&all).missing_count(), 0, "{id}");
         census.accept_missing();
-        assert_eq!(census.next(&without(id), now).missing, 0, "{id}");
-        assert_eq!(census.next(&without(id)[1..], now).missing, 1, "{id}");
+        assert_eq!(census.next(&without(id)).missing_count(), 0, "{id}");
+        assert_eq!(census.next(&without(id)[1..]).missing_count(), 1, "{id}");
+    }
+}
+
+#[test]
+fn no_other_snapshot_takes_the_place_of_a_missing_one() {
+    // In the larger repository, the census has only a sum of the oldest ones.
+    for count in [5, CENSUS_IDS_MAX as u64 + 5] {
+        let without = |numbers: &[u64]| {
+            let listed = (1..=count).rev().filter(|number| !numbers.contains(number));
+            Vec::from_iter(listed.map(|number| BackupSnapshot {
+                id: format!("{number:08x}"),
+                at: Timestamp(number),
+                ..BackupSnapshot::default()
+            }))
+        };
+        let mut known = SnapshotCensus::default().next(&without(&[]));
+        known.release("00000001", Timestamp(1));
+        known = known.next(&without(&[1]));
+        assert_eq!(known.missing_count(), 0, "{count}");
+        // 1 returns after the loss of 2, or at the same time.
+        for mut census in [known.next(&without(&[1, 2])), known] {
+            for _ in 0..2 {
+                census = census.next(&without(&[2]));
+                assert_eq!(census.missing_count(), 1, "{count}");
+            }
+            census.accept_missing();
+            assert_eq!(census.next(&without(&[2])).missing_count(), 0, "{count}");
+        }
     }
 }
 

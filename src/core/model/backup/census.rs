@@ -1,9 +1,10 @@
 //! Notices snapshots that a listing lacks although this cluster has not removed them. They may still
 //! exist, so nothing is pruned until they are listed again or an operator accepts their loss.
 //!
-//! The state has the number of the older ones, and the short IDs of those that come or go, so that
-//! neither takes the place of a missing one. It is recorded before each removal, so that one which
-//! is interrupted raises no warning.
+//! The state has the short IDs of the newest ones, and the count and the sum of the IDs of all others,
+//! so that no snapshot takes the place of a missing one. A sum can't show that an old snapshot was
+//! only added, so that counts as a loss too. The census is recorded before each removal, so that one
+//! which is interrupted raises no warning.
 
 use std::collections::BTreeSet;
 
@@ -13,21 +14,38 @@ use super::expiry::snapshots;
 use super::{BackupId, BackupSnapshot};
 use crate::model::time::Timestamp;
 
-/// The IDs in each set of a census, and so the snapshots that one run removes. Internal.
+/// The IDs that a census keeps of a listing, and the snapshots that one run removes. Internal.
 pub const CENSUS_IDS_MAX: usize = 10_000;
+
+/// A digest of a set of snapshots, or of the difference between two sets.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct SnapshotSum {
+    count: i64,
+    ids: i64,
+}
+
+impl SnapshotSum {
+    /// Adds the snapshot with this short ID, or subtracts it if `sign` is -1.
+    fn add(&mut self, id: &str, sign: i64) {
+        self.count += sign;
+        self.ids += sign * i64::from(u32::from_str_radix(id, 16).unwrap_or_default());
+    }
+}
 
 /// The snapshots that the repository has to have, of any cluster: a prune concerns them all.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SnapshotCensus {
-    pub until: Timestamp,
-    /// The number of those until then that are in neither set, and of the missing ones.
-    pub count: u64,
-    /// The later ones, which no listing may have shown yet.
-    pub later: BTreeSet<String>,
+    /// The newest ones of the last listing, and those that were written since.
+    newest: BTreeSet<String>,
+    /// The earlier `newest` ones that the last listing has lacked.
+    missing: BTreeSet<String>,
     /// Those whose removal may have begun.
     pub released: BTreeSet<String>,
-    /// The number of those that the last listing has lacked.
-    pub missing: u64,
+    /// The time up to which the sums have those that are in no set.
+    until: Option<Timestamp>,
+    older: SnapshotSum,
+    /// The older ones that the last listing has lacked, less those that it had in addition.
+    older_missing: SnapshotSum,
 }
 
 impl SnapshotCensus {
@@ -35,58 +53,79 @@ impl SnapshotCensus {
         *self == Self::default()
     }
 
-    fn is_counted(&self, id: &str, at: Timestamp) -> bool {
-        at <= self.until && !self.later.contains(id) && !self.released.contains(id)
+    fn is_older(&self, id: &str, at: Timestamp) -> bool {
+        Some(at) <= self.until
+            && [&self.newest, &self.missing, &self.released].iter().all(|set| !set.contains(id))
     }
 
     /// Adds a snapshot that a run has written.
     pub fn add(&mut self, id: &str, now: Timestamp) {
-        if self.later.len() < CENSUS_IDS_MAX {
-            self.later.insert(id.to_owned());
+        if self.newest.len() + self.missing.len() < 2 * CENSUS_IDS_MAX {
+            self.newest.insert(id.to_owned());
         } else {
-            self.count += 1;
-            self.until = self.until.max(now);
+            self.older.add(id, 1);
+            self.until = self.until.max(Some(now));
         }
     }
 
     /// Takes out a snapshot of this time that is about to be removed.
     pub fn release(&mut self, id: &str, at: Timestamp) {
-        if self.is_counted(id, at) {
-            self.count = self.count.saturating_sub(1);
+        if self.is_older(id, at) {
+            self.older.add(id, -1);
         }
-        self.later.remove(id);
+        self.newest.remove(id);
+        self.missing.remove(id);
         self.released.insert(id.to_owned());
     }
 
     /// Accepts only what was reported, so that a snapshot which has vanished since is noticed.
     pub fn accept_missing(&mut self) {
-        self.count = self.count.saturating_sub(self.missing);
-        self.missing = 0;
+        self.missing.clear();
+        self.older_missing = SnapshotSum::default();
     }
 
-    /// The census after a listing of `all`.
-    pub fn next(&self, all: &[BackupSnapshot], now: Timestamp) -> Self {
-        let found = all.iter().filter(|one| self.is_counted(one.short_id(), one.at)).count();
+    /// The census after a listing of `all`, which is newest first.
+    pub fn next(&self, all: &[BackupSnapshot]) -> Self {
         let listed = BTreeSet::from_iter(all.iter().map(BackupSnapshot::short_id));
-        let unlisted = self.later.iter().filter(|id| !listed.contains(id.as_str())).count();
-        let missing = self.count.saturating_sub(found as u64) + unlisted as u64;
-        let later = all.iter().filter(|one| one.at > now).take(CENSUS_IDS_MAX);
-        Self {
-            until: now,
-            count: all.iter().filter(|one| one.at <= now).count() as u64 + missing,
-            later: later.map(|one| one.short_id().to_owned()).collect(),
-            released: BTreeSet::new(),
-            missing,
+        let missing = self.newest.union(&self.missing).filter(|id| !listed.contains(id.as_str()));
+        let mut next = Self { missing: missing.cloned().collect(), ..Self::default() };
+        next.older_missing = SnapshotSum {
+            count: self.older.count + self.older_missing.count,
+            ids: self.older.ids + self.older_missing.ids,
+        };
+        for one in all {
+            let id = one.short_id();
+            if self.is_older(id, one.at) {
+                next.older_missing.add(id, -1);
+            }
+            if next.newest.len() + next.missing.len() < CENSUS_IDS_MAX {
+                next.newest.insert(id.to_owned());
+            } else if !next.newest.contains(id) {
+                next.older.add(id, 1);
+                next.until = next.until.max(Some(one.at));
+            }
         }
+        if next.older_missing != SnapshotSum::default() {
+            next.until = next.until.max(self.until);
+        }
+        next
+    }
+
+    /// The number of snapshots that the last listing has lacked, as far as the sums show it.
+    pub fn missing_count(&self) -> u64 {
+        let differs = self.older_missing != SnapshotSum::default();
+        let older = self.older_missing.count.max(i64::from(differs));
+        self.missing.len() as u64 + older.unsigned_abs()
     }
 
     /// The sentence on the missing snapshots, if there are any.
     pub fn describe_missing(&self) -> Option<String> {
-        (self.missing > 0).then(|| {
+        let count = self.missing_count();
+        (count > 0).then(|| {
             format!(
                 "removes nothing, since its repository has lost {} that this cluster has not \
                  removed",
-                snapshots(self.missing)
+                snapshots(count)
             )
         })
     }

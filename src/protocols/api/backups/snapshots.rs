@@ -133,7 +133,7 @@ pub(crate) async fn remove_backup_snapshot(
             .into());
         }
     }
-    let census = plan.losses.census.next(&all, now);
+    let census = plan.losses.census.next(&all);
     // The census of a paused backup is from a snapshot of the state.
     if !plan.is_paused
         && let Some(warning) = census.warning(&plan.id)

@@ -126,8 +126,8 @@ impl<'a> BackupExpiry<'a> {
         let consensus = self.controller.vault.consensus();
         let state = self.controller.state();
         let known = state.backup_plans().get(&self.plan.id).ok_or(BackupExpiryError::Cancelled)?;
-        let mut census = known.losses.census.next(all, consensus.state_time());
-        if census.missing > 0 {
+        let mut census = known.losses.census.next(all);
+        if census.missing_count() > 0 {
             query.only = Some(BTreeSet::new());
         }
         let expired = BTreeSet::from_iter(query.decide(all).ids);
