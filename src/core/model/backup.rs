@@ -186,6 +186,17 @@ pub struct CopyBackup {
 }
 
 impl CopyBackup {
+    /// Whether orch removes its snapshot only once a later one exists.
+    pub fn is_kept(&self, now: Timestamp) -> bool {
+        !self.is_restored && self.at <= now
+    }
+
+    /// The sentence for a restore that takes older data, which follows the volume's name.
+    pub fn describe_unlisted(&self) -> String {
+        let at = self.at.to_rfc3339();
+        format!("its last snapshot, of {at} in backup {}, was not found", self.backup)
+    }
+
     /// Whether a snapshot is from the copy's last run or a later one, or is later than its source.
     pub fn is_followed_by(&self, snapshot: &BackupSnapshot) -> bool {
         self.at < snapshot.at || (self.at == snapshot.at && !self.is_restored)

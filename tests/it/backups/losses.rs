@@ -78,7 +78,12 @@ fn nothing_is_pruned_while_a_snapshot_is_missing() {
         site.run("orch backup run b").ok().says(&["has lost 1 snapshot", "--accept-expiry"]);
     }
     site.wait("orch alert ls | grep BackupExpiryHeld");
-    let [_, _, oldest] = site.snapshots().try_into().unwrap();
+    let [last, earlier, oldest] = site.snapshots().try_into().unwrap();
+    let restore = "orch backup restore b data --as trial";
+    site.run(&format!("mv $R/snapshots/{last}* away; {restore}"))
+        .code(4)
+        .says(&["its last snapshot", &format!("--snapshot {earlier:.8}")]);
+    site.run(&format!("{restore} --snapshot {earlier}; mv away/{last}* $R/snapshots")).ok();
     site.run(&format!("orch backup rm b -y --snapshot {oldest}")).code(4).says(&["has lost 1"]);
     site.run(&format!("cp away/* $R/snapshots; restic dump {hidden} /data/f | grep -x 1")).ok();
     site.run("orch backup run b").ok().says(&["removed 4 snapshots"]);

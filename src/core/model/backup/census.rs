@@ -1,10 +1,10 @@
 //! Notices snapshots that a listing lacks although this cluster has not removed them. They may still
 //! exist, so nothing is pruned until they are listed again or an operator accepts their loss.
 //!
-//! The state has the short IDs of the newest ones, and the count and the sum of the IDs of all others,
-//! so that no snapshot takes the place of a missing one. A sum can't show that an old snapshot was
-//! only added, so that counts as a loss too. The census is recorded before each removal, so that one
-//! which is interrupted raises no warning.
+//! The state has the short IDs of the newest ones, and the count and the sum of the IDs of all
+//! others, so that no snapshot takes the place of a missing one. A sum can't show that an old
+//! snapshot was only added, so that counts as a loss too. The census is recorded before each
+//! removal, so that one which is interrupted raises no warning.
 
 use std::collections::BTreeSet;
 

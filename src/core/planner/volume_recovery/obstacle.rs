@@ -48,6 +48,8 @@ pub enum RecoveryObstacle {
          choose it or an earlier one with: {restore}"
     )]
     UnknownWriter { id: String, restore: String },
+    #[error("{why}; check that the target lists all files, or for older data: {restore}")]
+    UnlistedSnapshot { why: String, restore: String },
     #[error("it has a copy of unknown age on {node}; to continue with that: {command}")]
     SpareCopy { node: NodeName, command: String },
     #[error(

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::missing::{MissingVolume, connected, replicas_of, volume_of};
 use super::{RecoveryObstacle, RepositoryContents, VolumeRecoveryInputs};
-use crate::model::backup::{BackupId, BackupItem, BackupScope, BackupSnapshot};
+use crate::model::backup::{BackupId, BackupItem, BackupScope, BackupSnapshot, CopyBackup};
 use crate::model::name::NodeName;
 use crate::model::time::Timestamp;
 use crate::model::volume::VolumeId;
@@ -244,6 +244,17 @@ impl<'i> SourceSearch<'i> {
         None
     }
 
+    /// The record of the copy's last snapshot, if no source is as new as that.
+    fn unlisted_last(
+        &self,
+        one: &MissingVolume,
+        chosen: &RecoverySource<'_>,
+    ) -> Option<&'i CopyBackup> {
+        let last = self.record(one)?.backup.as_deref().filter(|last| chosen.at() < last.at)?;
+        let all = self.snapshots(one, Some(last.series.as_str()));
+        all.iter().all(|it| it.at() < last.at).then_some(last)
+    }
+
     /// Refuses a choice that something unread or ambiguous puts in doubt.
     fn check(
         &self,
@@ -321,7 +332,17 @@ impl<'i> SourceSearch<'i> {
         if let Some(node) = chosen.node().filter(|node| !self.inputs.nodes.contains_key(*node)) {
             return Err(RecoveryObstacle::SilentNode(node.clone()));
         }
-        if let RecoverySource::Snapshot { backup, snapshot, .. } = &chosen {
+        if let RecoverySource::Snapshot { backup, snapshot, item } = &chosen {
+            if let Some(last) = self.unlisted_last(one, &chosen)
+                && last.is_kept(self.state.stamp().at)
+                && self.inputs.repositories.contains_key(&last.backup)
+            {
+                let command = backup.command("restore");
+                let id = snapshot.short_id();
+                let restore = format!("{command} {} --node NODE --snapshot {id}", item.name);
+                let why = last.describe_unlisted();
+                return Err(RecoveryObstacle::UnlistedSnapshot { why, restore });
+            }
             let is_in_snapshot = |known: &VolumeCopy| {
                 snapshot.items.iter().any(|item| known.series() == Some(item.series.as_str()))
             };
@@ -364,6 +385,7 @@ impl<'i> SourceSearch<'i> {
         all: &[RecoverySource<'_>],
     ) {
         let mut texts = Vec::new();
+        texts.extend(self.unlisted_last(one, chosen).map(CopyBackup::describe_unlisted));
         if let Some(newest) =
             all.iter().map(RecoverySource::at).max().filter(|at| *at > chosen.at())
         {

@@ -232,6 +232,29 @@ fn check_group(
     Ok(())
 }
 
+/// The record of the copy's last snapshot, if that is later than the chosen one and not in `all`.
+fn unlisted_last(
+    state: &ClusterState,
+    plan: &BackupPlan,
+    choice: &RestoreChoice<'_>,
+    all: &[BackupSnapshot],
+) -> Option<CopyBackup> {
+    let mut copies = Vec::from_iter(choice.copy.clone());
+    // The snapshot is of an earlier copy.
+    if copies.is_empty() {
+        copies = state.backup_sources(plan);
+        copies.retain(|copy| copy.name() == choice.item.name);
+    }
+    let mut records = copies.iter().filter_map(|copy| copy.record.backup.as_deref());
+    let unlisted = records.find(|last| {
+        let is_last = |one: &BackupSnapshot| {
+            one.at == last.at && one.items.iter().any(|item| item.series == last.series)
+        };
+        choice.snapshot.at < last.at && !all.iter().any(is_last)
+    });
+    unlisted.cloned()
+}
+
 /// The warning for a restore of the last snapshot, if an earlier one has data that it lacks.
 async fn loss_warning(
     context: &Context,
@@ -315,10 +338,29 @@ pub(crate) async fn restore_backup(
         ))
         .into());
     }
-    let origin = match request.snapshot {
+    let mut origin = match request.snapshot {
         Some(_) => Vec::from_iter(lineage.stranger_warning(choice.snapshot)),
         None => lineage.warnings(all, &|item| item.name == choice.item.name),
     };
+    if request.snapshot.is_none()
+        && let Some(last) = unlisted_last(&state, &plan, &choice, all)
+    {
+        let volume = &request.volume;
+        let id = choice.snapshot.short_id();
+        if last.backup != plan.id {
+            let at = last.at.to_rfc3339();
+            origin.push(format!("backup {} has saved {volume} later, at {at}", last.backup));
+        } else if last.is_kept(context.consensus.state_time()) {
+            return Err(refused(format!(
+                "volume {volume}: {}; check that the target lists all files, or for older data, \
+                 add --snapshot {id}",
+                last.describe_unlisted()
+            ))
+            .into());
+        } else {
+            origin.push(format!("volume {volume}: {}", last.describe_unlisted()));
+        }
+    }
     let (name, node) = destination(&state, &choice, &request)?;
     if request.name.is_none() {
         check_group(&state, &plan, &choice)?;

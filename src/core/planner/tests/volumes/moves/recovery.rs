@@ -263,6 +263,26 @@ fn an_unread_backup_is_skipped_if_another_has_the_last_snapshot() {
 }
 
 #[test]
+fn older_data_does_not_silently_replace_an_unlisted_last_snapshot() {
+    for (is_restored, words) in [(false, "--snapshot old"), (true, "old to n")] {
+        let mut site = Site::with_backup();
+        site.run(db("n0"));
+        let backup =
+            CopyBackup { backup: nightly(), series: "1".into(), at: Timestamp(2), is_restored };
+        let volume = site.found(&on("n0"));
+        let change = VolumeChange::RestoredFrom { node: on("n0").node, volume, backup };
+        site.cluster.apply(change.into());
+        site.discard_host("n0");
+        let inputs = site.recovery_inputs(vec![saved("old", Timestamp(1), &[("data", "1")])]);
+        let lines = site.recovery_lines(&inputs);
+        assert!(lines[0].contains(words), "{lines:?}");
+        let plan =
+            plan_recovery(&site.cluster.state, &VolumeRecoveryScope::default(), &inputs).unwrap();
+        assert_eq!(plan.warnings.iter().any(|text| text.contains("was not found")), is_restored);
+    }
+}
+
+#[test]
 fn only_a_replica_with_a_named_volume_needs_consent_to_lose_anonymous_ones() {
     let group = "placement: { together: shop, prefer: [{ 'node.name == n0': 100 }] }";
     for (more, needs_consent) in [("update: { order: stop-first }", false), (COMPOSE, true)] {
