@@ -319,13 +319,24 @@ impl JobSpec {
 
 /// The commands that let the jobs of a lost copy run again.
 pub fn remedies(name: &str, node: &NodeName, project: &ProjectName, is_on_node: bool) -> String {
-    let project =
-        if *project == ProjectName::default() { String::new() } else { format!(" -p {project}") };
     let to = if is_on_node { node.as_str() } else { "NODE" };
     format!(
+        "{}; or start without its data: orch volume reset {name} --node {node}{}",
+        restore_remedies(name, to, project),
+        project_flag(project)
+    )
+}
+
+fn project_flag(project: &ProjectName) -> String {
+    if *project == ProjectName::default() { String::new() } else { format!(" -p {project}") }
+}
+
+/// The commands that restore a lost copy on the node `to`.
+pub fn restore_remedies(name: &str, to: &str, project: &ProjectName) -> String {
+    let project = project_flag(project);
+    format!(
         "restore it with: orch volume restore {name} FILE --node {to}{project}; or: orch backup \
-         restore BACKUP {name} --node {to}{project}; or start without its data: \
-         orch volume reset {name} --node {node}{project}"
+         restore BACKUP {name} --node {to}{project}"
     )
 }
 

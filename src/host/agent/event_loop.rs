@@ -27,7 +27,7 @@ use super::log_store::TaskLogStore;
 use super::measurements::MeasurementLoop;
 use super::overlay::NetworkFollower;
 use super::runs::StepManager;
-use super::runtime::{ListedTask, Runtime, RuntimeError, TaskCondition};
+use super::runtime::{ListedTask, Runtime, RuntimeError};
 use super::runtime_monitor::RuntimeMonitor;
 use super::runtimes::Runtimes;
 use super::sandbox::Sandboxes;
@@ -35,6 +35,7 @@ use super::secrets::SecretManager;
 use super::service_dns::ServiceDns;
 use super::store::AgentStore;
 use super::usage::UsageMeter;
+use super::volume_check::MountEntry;
 use super::{facts, recovery, service_dns};
 use crate::env::{Env, Offload};
 use crate::limits::{AGENT_QUEUE_MAX, AGENT_STARTS_AT_ONCE};
@@ -47,6 +48,8 @@ use crate::network::dns::Dns;
 
 mod engine_access;
 mod hooks;
+mod inspections;
+mod mount_watch;
 mod poll;
 mod probes;
 mod questions;
@@ -300,6 +303,7 @@ async fn run_agent(
         hooks: hooks::HookTasks::default(),
         start_cancels: BTreeMap::new(),
         volumes_checked: BTreeSet::new(),
+        mount_table: watch::channel(Vec::new()).0,
         probes: BTreeMap::new(),
         host_names: BTreeMap::new(),
         strays: BTreeSet::new(),
@@ -371,6 +375,7 @@ struct EventLoop {
     start_cancels: BTreeMap<TaskKey, CancellationToken>,
     /// The tasks whose volumes this agent has checked, at their start or later.
     volumes_checked: BTreeSet<TaskKey>,
+    mount_table: watch::Sender<Vec<MountEntry>>,
     probes: BTreeMap<(TaskKey, CheckKind), AbortOnDropHandle<()>>,
     host_names: BTreeMap<AllocId, Arc<HostNames>>,
     /// Handles of stray tasks that are being removed.
@@ -452,6 +457,7 @@ impl EventLoop {
                             _ = usage.tick(), if !self.sampling => self.sample(),
                             _ = hooks.tick() => {
             self.reconcile_hooks();
+            self.read_mount_table();
             self.check_running_volumes();
             self.remove_unused_secrets();
                             }
@@ -707,22 +713,7 @@ impl EventLoop {
                     Some(Event::Reconcile(converge::Event::Stopped { key, result }))
                 });
             }
-            Action::Inspect { key, runtime, handle } => {
-                let runtime = self.runtimes.get(runtime).cloned();
-                let step = self.exit_handler(&key);
-                self.spawn(async move {
-                    let result = match &runtime {
-                        Some(runtime) => match (runtime.inspect(&key, &handle).await, step) {
-                            (Ok(TaskCondition::Ended(exit)), Some(step)) => {
-                                Ok(TaskCondition::Ended(step.run(&**runtime, &handle, exit).await))
-                            }
-                            (result, _) => result,
-                        },
-                        None => Err(runtime_unavailable()),
-                    };
-                    Some(Event::Reconcile(converge::Event::Inspected { key, result }))
-                });
-            }
+            Action::Inspect { key, runtime, handle } => self.inspect(key, runtime, handle),
             Action::Remove { key, runtime, handle } => {
                 let runtime = self.runtimes.get(runtime).cloned();
                 let kept = self.output.clone().zip(self.views(key.alloc, Some(&key.task)).pop());

@@ -81,11 +81,11 @@ async fn check_identities(runtime: &dyn Runtime, order: &LaunchSpec) -> Result<(
         };
         // If either identity is unknown, the name is all that can be compared.
         if expected.differs_from(&VolumeIdentity(found.identity)) {
-            return Err(refusal(
-                order,
-                name,
-                &format!("on {} is not the one with its data", order.owner.node),
-            ));
+            let mut why = format!("on {} is not the one with its data", order.owner.node);
+            if !found.replaced_path.is_empty() {
+                why += &format!(" at its subdirectory {}", found.replaced_path);
+            }
+            return Err(refusal(order, name, &why));
         }
         let id = VolumeId { name: found.name, is_process: found.process };
         if let Some(mark) = order.expected_marks.get(&id)

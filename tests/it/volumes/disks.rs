@@ -11,6 +11,12 @@ use crate::support::docker::{Volumes, docker, require_image, wait_for_removal};
 use crate::support::shell::Shell;
 use crate::support::{Cluster, SmallDisk, program};
 
+/// A squashfs with one file, in Base64 and without its padding.
+const SQUASHFS: &str = "\
+    aHNxcwIAAAAAAAAAAAACAAAAAAABABEAUAIBAAQAAAAkAAAAAAAAAKwAAAAAAAAApAAAAAAAAAD/\
+    /////////2IAAAAAAAAAiwAAAAAAAACeAAAAAAAAAP//////////MQonAHjaY2JYwsgABSBGAhD/\
+    BwIQnwmCGRkZ3sLVMCHREkDMDMQAFioGGBEAeNpjYIAARijNBMRpAACSAGoEgAAAAACeAAAAAAAAAA==";
+
 /// A directory that stands for a disk; unmounted when dropped.
 pub(super) struct BindMount(String);
 
@@ -178,6 +184,53 @@ fn a_process_waits_for_the_disk_to_which_its_files_were_moved() {
 }
 
 #[test]
+fn a_disk_that_is_mounted_while_a_process_runs_is_recorded() {
+    let mut cluster = quick_server();
+    cluster.agent("n1", &["--runtime", "process"]);
+    let shell = Shell::admin(&cluster);
+    let directory = cluster.member("n1").data_dir.display().to_string();
+    let volume = format!("{directory}/volumes/data");
+    let has_starts =
+        |count: u32| shell.wait(&format!("[ $(cat {volume}/starts | wc -l) = {count} ]"));
+    let mount = |name: &str| {
+        shell.run(&format!("mkdir -p {name} {volume}/{name}; echo > {name}/rows")).ok();
+        BindMount::new(&shell, name, &format!("{volume}/{name}"))
+    };
+    cluster.submit(
+        "job: db\nreplicas: 1\nshutdown_delay: 0s\nupdate: { min_healthy: 0s }\n\
+         command: [sh, -c, 'echo >> db/starts; exec sleep 999']\nvolumes: ['data:db']\n",
+    );
+    has_starts(1);
+    // The listing that follows a start could find one of them.
+    let _disks = ["index", "wal"].map(|name| {
+        let disk = mount(name);
+        shell.wait(&format!("grep '\"{name}\"' {directory}/volume-directories/process-*"));
+        disk
+    });
+
+    let disk = mount("sub");
+    shell.run("orch stop db --wait").ok();
+    drop(disk);
+    shell.run("orch restart db --detach").ok();
+    shell.wait("orch volume status data 2>&1 | grep 'subdirectory sub is not the one'");
+    shell.wait("[ $(orch volume status data 2>&1 | grep -o 'volume reset' | wc -l) = 1 ]");
+    has_starts(1);
+    let _disk = mount("sub");
+    has_starts(2);
+
+    // A squashfs whose file is in the volume is no disk, also after the task.
+    shell.write("image", SQUASHFS);
+    let unpack = format!("base64 -d image > {volume}/image; cd {volume}; truncate -s 4096 image");
+    shell.run(&format!("{unpack}; mkdir own; mount -t squashfs -o loop,ro image own")).ok();
+    let own = BindMount(format!("{volume}/own"));
+    shell.run("orch stop db --wait; orch volume ls").ok();
+    drop(own);
+    shell.run("orch restart db --detach").ok();
+    has_starts(3);
+    shell.run("orch stop db --purge --wait").ok();
+}
+
+#[test]
 fn a_job_waits_on_an_older_copy_of_its_agents_data_directory() {
     let mut cluster = quick_server();
     cluster.agent("n1", &["--runtime", "process"]);
@@ -279,6 +332,13 @@ fn a_container_waits_for_a_removed_volume_and_for_a_disk_that_its_agent_cannot_r
     let volumes = engine_volumes(&shell);
     let data = format!("{volumes}/{name}/_data");
     shell.wait(&format!("test -s {data}/starts; orch volume status {name} | grep 'n1: present'"));
+    // A disk that is mounted while it runs is recorded.
+    shell.run(&format!("mkdir wal {data}/wal")).ok();
+    let wal = BindMount::new(&shell, "wal", &format!("{data}/wal"));
+    let records = cluster.member("n1").data_dir.join("volume-directories").display().to_string();
+    shell.wait(&format!("grep -r '\"wal\"' {records}"));
+    drop(wal);
+    shell.run(&format!("rmdir {data}/wal")).ok();
     shell.run(&format!("orch stop db --wait; mkdir disk; mv {data}/starts disk")).ok();
     let disk = BindMount::new(&shell, "disk", &data);
     shell.run(&format!("! orch volume rm {name}")).ok().says(&["unmount it first"]);

@@ -10,6 +10,7 @@ use tokio::task::AbortHandle;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::EventLoop;
+use super::mount_watch::MountWatch;
 use super::questions::QuestionRelay;
 use super::refresh::FileRefresh;
 use super::runs::StepWatchdog;
@@ -19,7 +20,8 @@ use crate::agent::launch_spec::TaskKey;
 use crate::agent::runtime::Runtime;
 use crate::model::job::TaskSpec;
 
-const HOOKS: &[&dyn TaskHook] = &[&StepWatchdog, &QuestionRelay, &SecretRenewal, &FileRefresh];
+const HOOKS: &[&dyn TaskHook] =
+    &[&StepWatchdog, &QuestionRelay, &SecretRenewal, &FileRefresh, &MountWatch];
 
 pub(super) trait TaskHook: Sync {
     /// Unique among the hooks.

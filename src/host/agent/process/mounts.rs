@@ -22,9 +22,7 @@ pub(super) fn is_of_task(mount: &MountEntry, tasks: &Path, volume: &Path) -> boo
     // A relative path may have begun in a sandbox.
     let sandboxes = all.map(|entry| TaskDir(entry.path()).sandbox());
     let own = sandboxes.chain([tasks.to_owned(), volume.to_owned()]);
-    // An operator may also keep an image in the volume, and mount it while the job is stopped.
     mount.is_stored_in(&Vec::from_iter(own.filter_map(|path| path.canonicalize().ok())))
-        && (mount.is_overlay() || processes_with(tasks, volume).is_ok_and(|all| !all.is_empty()))
 }
 
 /// The running processes of the tasks that have a volume.

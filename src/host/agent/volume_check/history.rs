@@ -171,8 +171,12 @@ impl DirectoryVersion {
         // No probe follows the disks while scans do.
         self.layouts.clear();
         self.times = FileTimes::default();
-        // Tasks may have used the first directories before they had a record.
-        if self.uses.is_empty() {
+        let has_unused = self.directories.iter().any(|(path, now)| {
+            self.uses.get(path).is_none_or(|last| last.directory.key != now.key)
+        });
+        // Tasks may have used the first directories before they had a record, and a running one
+        // uses a new disk at once.
+        if self.uses.is_empty() || (self.is_in_use && has_unused) {
             self.record_use();
         }
         self
@@ -457,6 +461,8 @@ mod tests {
         // The disk was mounted before the first scan, or at a subdirectory.
         assert_eq!(identities(&["=disk+", below]), "ab");
         assert_eq!(identities(&["=top+", "=top+ pg=disk+ start", "=top+ pg=A+ stale"]), "aab");
+        // It was mounted while the task ran.
+        assert_eq!(identities(&["=top+ start", "=top+ pg=disk+", "=top+ pg=A+ stale"]), "aab");
         // The former disk is mounted in place of the new one.
         assert_eq!(identities(&[used, "=disk2+ start", "=disk+ stale"]), "aab");
         // After a reset they are the data, also on a further disk.

@@ -18,12 +18,15 @@ pub(super) const SQUASHFS_TYPE: &str = "squashfs";
 const LAYER_OPTIONS: [&str; 4] = ["lowerdir", "lowerdir+", "datadir+", "upperdir"];
 
 /// A mounted file system.
+#[derive(Clone, PartialEq, Eq)]
 pub(crate) struct MountEntry {
     pub(crate) point: PathBuf,
     /// Its type, up to a dot.
     pub(super) kind: String,
     /// `MAJOR:MINOR`, which all mounts of a file system share.
     device: String,
+    /// The directory of the file system that it shows.
+    root: String,
     options: String,
 }
 
@@ -37,9 +40,10 @@ impl MountEntry {
         let (mount, system) = line.split_once(" - ")?;
         let mut fields = mount.split(' ');
         let device = fields.nth(2)?.to_owned();
-        let point = unescape(fields.nth(1)?);
+        let root = fields.next()?.to_owned();
+        let point = unescape(fields.next()?);
         let kind = system.split([' ', '.']).next()?.to_owned();
-        Some(Self { point, kind, device, options: system.rsplit(' ').next()?.to_owned() })
+        Some(Self { point, kind, device, root, options: system.rsplit(' ').next()?.to_owned() })
     }
 
     /// Whether it works only while a process serves it.
@@ -47,7 +51,7 @@ impl MountEntry {
         self.kind == FUSE_TYPE
     }
 
-    pub(crate) fn is_overlay(&self) -> bool {
+    pub(super) fn is_overlay(&self) -> bool {
         self.kind == OVERLAY_TYPE
     }
 

@@ -131,6 +131,8 @@ impl DirectoryRecords {
         let history = self.change(&id, observe).await?;
         if let Some(current) = history.current(&label) {
             volume.emptied_from = current.emptied_from.clone().unwrap_or_default().0;
+            let paths = history.replaced_paths(&label);
+            volume.replaced_path = paths.first().map(ToString::to_string).unwrap_or_default();
             volume.identity = current.identity.clone().unwrap_or(label).0;
         }
         volume.marks = Some(VolumeMarks { times: history.marks.times });

@@ -362,13 +362,20 @@ impl VolumeCatalog {
                 && job.spec().kind == JobKind::Workflow
                 && volumes_of(&self.state, job.spec()).any(|(one, _)| one == id)
         });
+        let mut record = query::volumes::records::record(&self.state, &id, &copy, &|job| {
+            caller.may(read, Some(&job.project))
+        });
+        if !volume.replaced_path.is_empty()
+            && let Some(warning) = record.as_mut().and_then(|record| record.warning.as_mut())
+        {
+            let path = &volume.replaced_path;
+            *warning = format!("its subdirectory {path} is not the one with its data; {warning}");
+        }
         Some(VolumeRow {
             used_by_runs,
             removal_warning: self.removal_warning(&volume, node, project),
             process: volume.process,
-            record: query::volumes::records::record(&self.state, &id, &copy, &|job| {
-                caller.may(read, Some(&job.project))
-            }),
+            record,
             name: volume.name,
             project: project.to_string(),
             node: node.to_string(),

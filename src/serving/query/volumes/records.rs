@@ -10,7 +10,7 @@ use crate::model::capability::Capability;
 use crate::model::job::{JobKind, JobSpec};
 use crate::model::name::JobId;
 use crate::model::time::Millis;
-use crate::model::volume::{VolumeId, VolumeUse, remedies, rolled_back_text};
+use crate::model::volume::{VolumeId, VolumeUse, remedies, restore_remedies, rolled_back_text};
 use crate::model::workflow::StepAction;
 use crate::planner::scheduler::refusal_when_empty;
 use crate::state::format::Rule;
@@ -41,12 +41,12 @@ pub fn record(
         own.map(move |(index, _)| format!("{job}.{index}"))
     });
     let remedies = || {
-        remedies(
-            &id.copy_name(copy.number),
-            &copy.node,
-            &volume.project,
-            status != CopyCondition::NodeRemoved,
-        )
+        let name = id.copy_name(copy.number);
+        if status == CopyCondition::Replaced {
+            // The advice for its disk has the reset.
+            return restore_remedies(&name, copy.node.as_str(), &volume.project);
+        }
+        remedies(&name, &copy.node, &volume.project, status != CopyCondition::NodeRemoved)
     };
     Some(CopyRecord {
         status: copy_state(status),

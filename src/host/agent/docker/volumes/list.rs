@@ -228,6 +228,7 @@ fn describe(volume: &Value, owner: &TaskOwner, is_dated: bool) -> Option<EngineV
         handover: None,
         staged: Vec::new(),
         emptied_from: String::new(),
+        replaced_path: String::new(),
         marks: None,
     })
 }
