@@ -122,19 +122,23 @@ fn the_rollback_of_a_failed_migration_names_the_version_that_it_withdraws() {
     let cluster = Cluster::single("process");
     let release = |number: u32, migration: &str| {
         let rest = format!(
-            "replicas: 1\ndepends_on: {{ migrate: completed }}\nupdate: {{ min_healthy: 0s }}\n\
-             environment: {{ RELEASE: r{number} }}\n"
+            "replicas: 1\nupdate: {{ min_healthy: 0s }}\nenvironment: {{ RELEASE: r{number} }}\n\
+             depends_on: {{ migrate: completed, db: {{ condition: healthy, restart: true }} }}\n"
         );
         let text =
             format!("job: migrate\ncommand: ['{migration}']\n---\n{}", sleeper("web", &rest));
         cluster.orch(&["run", &cluster.job_file(&text)])
     };
+    cluster.run(&sleeper("db", "replicas: 1\nupdate: { min_healthy: 0s }\n"));
     release(1, "true").ok();
     assert_ne!(release(2, "false").code, 0);
-    cluster
+    // The failure of the migration is not that of a later command.
+    cluster.orch(&["restart", "db"]).ok().says(&["not waiting for web", "migrate has failed"]);
+    let back = cluster
         .orch(&["rollback", "migrate", "--to", "1"])
         .ok()
         .says(&["version 2 of web has not started and is withdrawn: web reverts to version 1"]);
+    assert!(!back.stderr.contains("still runs release"), "{back}");
     cluster.orch(&["history", "web"]).ok().says(&["reverted"]);
 }
 

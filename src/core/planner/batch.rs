@@ -15,8 +15,11 @@ pub(super) fn plan<'s>(pass: &mut Pass<'s>, id: &'s JobId, job: &'s Job) {
     let JobKind::Batch { timeout, completions, parallelism, .. } = job.spec().kind else { return };
     let mut places = slots(pass.state, id, job);
     let mut live = 0;
+    let waits = waits_for(pass.state, job).is_some();
+    // The replicas of a service that becomes a batch job run until that can start.
+    let stays = |alloc: &Allocation| waits && job.spec_of(alloc.version).is_long_running();
     for (index, place) in &places {
-        for alloc in &place.old {
+        for alloc in place.old.iter().filter(|alloc| !stays(alloc)) {
             pass.stop(alloc.id, StopReason::Updated);
         }
         if *index >= completions {
@@ -29,7 +32,7 @@ pub(super) fn plan<'s>(pass: &mut Pass<'s>, id: &'s JobId, job: &'s Job) {
             stop_overdue(pass, timeout, &place.new);
         }
     }
-    if waits_for(pass.state, job).is_some() {
+    if waits {
         return;
     }
     let is_complete = |alloc: &Allocation| alloc.status == AllocStatus::Complete;

@@ -103,7 +103,10 @@ pub(super) fn update_status(pass: &mut Pass<'_>, id: &JobId, job: &Job) -> bool 
         return false;
     }
     // Without nodes, it would count as healthy, and no longer wait for its migration.
-    if job.spec().kind == JobKind::System && waits_for_dependency(pass.state, job).is_some() {
+    // Nor has a version without replicas succeeded because the old ones were lost.
+    let may_be_empty = job.spec().kind == JobKind::System
+        || (job.replicas() == 0 && pass.state.running_replicas(job) > 0);
+    if may_be_empty && waits_for_dependency(pass.state, job).is_some() {
         return false;
     }
     if let Some(old) = unreplaced_predecessor(pass.state, job) {

@@ -132,7 +132,7 @@ pub(super) fn was_stopped_for_update(last: &Allocation) -> bool {
 pub fn desired_replicas(state: &State, job: &Job) -> u32 {
     match job.spec().kind {
         JobKind::System => system_nodes(state, job).count() as u32,
-        _ => job.replicas(),
+        _ => state.running_replicas(job),
     }
 }
 

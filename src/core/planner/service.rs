@@ -1,6 +1,7 @@
 //! Services: keeps the desired number of replicas on suitable nodes, and updates them. Never stops
 //! so many that fewer stay ready than the job's update policy guarantees.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Pass;
@@ -30,19 +31,18 @@ const RECONNECT_READY_TIMEOUT: Millis = Millis::from_secs(30);
 const MISSING_RUNTIME_TIMEOUT: Millis = Millis::from_secs(300);
 
 pub(super) fn plan<'s>(pass: &mut Pass<'s>, id: &'s JobId, job: &'s Job) {
-    let wanted = job.replicas();
     let deployment = pass.state.latest_deployment(job).map(|latest| &**latest);
-    let mut turn = ServicePass::new(pass, id, job, deployment, wanted);
+    let mut turn = ServicePass::new(pass, id, job, deployment);
     if let Some(vacant) = turn.only_vacant() {
         return turn.fill_vacant(vacant);
     }
     let mut slots = slots(turn.pass.state, id, job);
-    super::scale_down::plan(turn.pass, id, job, &mut slots);
+    super::scale_down::plan(turn.pass, id, &turn.policy, &mut slots);
     for slot in slots.values_mut() {
         turn.resolve_duplicates(slot);
     }
     turn.count(&slots);
-    for index in 0..wanted {
+    for index in 0..turn.desired {
         turn.plan_replica(index, slots.entry(index).or_default());
     }
     turn.advance_deployment(&mut slots);
@@ -53,6 +53,8 @@ struct ServicePass<'p, 's> {
     pass: &'p mut Pass<'s>,
     id: &'s JobId,
     job: &'s Job,
+    /// The job as it runs, while its current version has not started and may not.
+    policy: Cow<'s, Job>,
     deployment: Option<&'s Deployment>,
     mode: DeploymentMode,
     settled: SettledReplicas<'s>,
@@ -77,12 +79,13 @@ impl<'s> ServicePass<'_, 's> {
         id: &'s JobId,
         job: &'s Job,
         deployment: Option<&'s Deployment>,
-        wanted: u32,
     ) -> ServicePass<'p, 's> {
         let mode = mode(pass.state, job, deployment);
         let waits = waits_for(pass.state, job).is_some();
         let fallback = fallback_version(pass.state, job, waits);
         let outdated = outdated_replicas(pass.state, job, waits);
+        let running = if mode == DeploymentMode::Keep { pass.state.as_running(job) } else { None };
+        let policy = running.map_or(Cow::Borrowed(job), Cow::Owned);
         let ready = 0;
         let in_flight = 0;
         let successors = 0;
@@ -97,7 +100,8 @@ impl<'s> ServicePass<'_, 's> {
             blocked: waits,
             fallback,
             outdated,
-            desired: wanted,
+            desired: policy.replicas(),
+            policy,
             ready,
             in_flight,
             replacements: successors,
@@ -110,6 +114,7 @@ impl<'s> ServicePass<'_, 's> {
         let state = self.pass.state;
         if self.pass.covers_all
             || self.keeps_old()
+            || matches!(self.policy, Cow::Owned(_))
             || !self.outdated.is_empty()
             || follows_others(state, self.job.spec())
         {
@@ -162,7 +167,7 @@ impl<'s> ServicePass<'_, 's> {
     }
 
     fn max_parallel(&self) -> u32 {
-        self.job.max_parallel(self.desired)
+        self.policy.max_parallel(self.desired)
     }
 
     fn can_update_more(&self) -> bool {
@@ -177,7 +182,7 @@ impl<'s> ServicePass<'_, 's> {
         if !self.serves(alloc) || another {
             return true;
         }
-        let allowed = self.ready > self.job.min_available();
+        let allowed = self.ready > self.policy.min_available();
         self.ready -= u32::from(allowed);
         allowed
     }
@@ -185,7 +190,7 @@ impl<'s> ServicePass<'_, 's> {
     /// Whether a replacement could be placed: the replica's data may be on a node that is not
     /// eligible for new work.
     fn can_place_replacement(&self, index: u32) -> bool {
-        let spec = self.job.spec();
+        let spec = self.policy.spec();
         let Ok(home) = self.pass.state.data_node(self.id, spec, index) else { return false };
         home.is_none_or(|home| {
             let node = self.pass.state.node(home);
@@ -255,11 +260,11 @@ impl<'s> ServicePass<'_, 's> {
 
     /// Whether a job with which it has to run, or its group, is on other nodes now.
     fn is_separated(&self, alloc: &Allocation) -> bool {
-        let group = self.pass.state.group_node(self.id, self.job.spec());
+        let group = self.pass.state.group_node(self.id, self.policy.spec());
         if group.is_some_and(|node| *node != alloc.node) {
             return true;
         }
-        self.job.spec().placement.with.iter().any(|other| {
+        self.policy.spec().placement.with.iter().any(|other| {
             let nodes = || self.pass.state.live_of(other).filter(|other| other.is_active());
             nodes().next().is_some() && nodes().all(|other| other.node != alloc.node)
         })
@@ -273,7 +278,7 @@ impl<'s> ServicePass<'_, 's> {
         let is_offered = tasks.all(|task| node.runtimes.contains(task.runtime.as_str()));
         let is_connected = node.state == NodeState::Ready;
         let is_well = alloc.health == Health::Healthy;
-        if is_offered || !is_connected || is_well || !self.job.allows_overlap() {
+        if is_offered || !is_connected || is_well || !self.policy.allows_overlap() {
             return None;
         }
         Some(alloc.health_since.max(node.runtimes_since?) + MISSING_RUNTIME_TIMEOUT)
@@ -281,7 +286,7 @@ impl<'s> ServicePass<'_, 's> {
 
     fn count(&mut self, slots: &BTreeMap<u32, ReplicaSlot<'s>>) {
         let rolling = matches!(self.mode, DeploymentMode::Roll);
-        let start_first = self.job.min_available() == self.desired;
+        let start_first = self.policy.min_available() == self.desired;
         for index in 0..self.desired {
             let Some(slot) = slots.get(&index) else {
                 self.in_flight += u32::from(!start_first);
@@ -443,7 +448,7 @@ impl<'s> ServicePass<'_, 's> {
         let state = self.pass.state;
         let is_restart = why == StopReason::Updated;
         let stays_on_node =
-            state.stays_with_data(self.id, self.job.spec()) || state.stays_with_anonymous(alloc);
+            state.stays_with_data(self.id, self.policy.spec()) || state.stays_with_anonymous(alloc);
         if (stays_on_node && !is_restart)
             || state.node(&alloc.node).is_some_and(|node| state.resumes_on(self.id, index, node))
         {
@@ -479,7 +484,7 @@ impl<'s> ServicePass<'_, 's> {
             self.stop(slot, alloc, why);
             return;
         }
-        let order = self.job.order();
+        let order = self.policy.order();
         let can_proceed = match order {
             // An unhealthy replica that is moved loses nothing.
             UpdateOrder::StartFirst => self.replacements < self.max_parallel(),
@@ -515,9 +520,9 @@ impl<'s> ServicePass<'_, 's> {
         !self.blocked || self.fallback.is_some()
     }
 
-    /// The order is that of the current version, which the allocation's own may not allow.
+    /// The order may be that of another version, which the allocation's own may not allow.
     fn can_restart(&self, index: u32, alloc: &Allocation) -> bool {
-        let is_possible = if alloc.available() && self.job.order() == UpdateOrder::StartFirst {
+        let is_possible = if alloc.available() && self.policy.order() == UpdateOrder::StartFirst {
             self.job.policies_of(alloc.version).asks_for_overlap()
         } else {
             self.can_fill()
@@ -538,7 +543,7 @@ impl<'s> ServicePass<'_, 's> {
 
     /// Places a missing replica with the version that it should have now.
     fn fill(&mut self, index: u32, slot: &ReplicaSlot<'s>) {
-        if !slot.stopping.is_empty() && !self.job.allows_overlap() {
+        if !slot.stopping.is_empty() && !self.policy.allows_overlap() {
             return;
         }
         let version = self.version_for(index, slot);

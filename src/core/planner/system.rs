@@ -49,18 +49,20 @@ pub(super) fn plan<'s>(pass: &mut Pass<'s>, id: &'s JobId, job: &'s Job) {
     let waits = waits_for(pass.state, job).is_some();
     roll(pass, id, job, mode, &copies);
     let back = fallback_version(pass.state, job, waits);
+    let running = if waits { pass.state.as_running(job) } else { None };
+    let policy = running.as_ref().unwrap_or(job);
     // Otherwise a replica that stops would not be placed again.
     if !waits || back.is_some() {
-        restart_outdated(pass, id, job, waits, &copies);
+        restart_outdated(pass, id, policy, waits, &copies);
     }
     for node in pass.state.nodes() {
         let fits =
-            node.is_schedulable() && refusal_when_empty(pass.state, job.spec(), node).is_none();
+            node.is_schedulable() && refusal_when_empty(pass.state, policy.spec(), node).is_none();
         let copy = copies.get(&node.name);
         if !fits || copy.is_some_and(|copy| !copy.live.is_empty()) {
             continue;
         }
-        if pass.state.system_volume_wait(id, job.spec(), &node.name).is_some() {
+        if pass.state.system_volume_wait(id, policy.spec(), &node.name).is_some() {
             continue;
         }
         let turned_down = copy.and_then(|copy| copy.refused);

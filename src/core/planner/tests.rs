@@ -396,7 +396,9 @@ impl Cluster {
             let before = self.available(&id, &BTreeSet::new());
             let after = self.available(&id, &stops);
             let (unavailable, _) = job.unavailable_and_surge(job.replicas());
-            let promised = job.replicas().saturating_sub(unavailable);
+            let running = self.state.as_running(job);
+            let running = running.map_or(0, |it| it.replicas() - it.min_available());
+            let promised = job.replicas().saturating_sub(unavailable.max(running));
             assert!(
                 after == before || after >= promised,
                 "{id}: {before} were healthy, {after} are left, {promised} were promised"

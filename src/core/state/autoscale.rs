@@ -1,5 +1,5 @@
-//! The number of replicas of autoscaled services. It is kept beside the job's versions, so that
-//! scaling makes none; the specification only has the number to start with.
+//! The number of replicas of services. With autoscaling it is kept beside the job's versions, so
+//! that scaling makes none; the specification only has the number to start with.
 
 use std::sync::Arc;
 
@@ -7,9 +7,11 @@ use serde::{Deserialize, Serialize};
 
 use super::format::Rule;
 use super::table::Change;
-use super::{ApplyContext, Command, Event, Job, Rejected, RejectedCode, Reply, State, cost};
+use super::{
+    ApplyContext, Command, Event, Job, JobChange, Rejected, RejectedCode, Reply, State, cost,
+};
 use crate::limits::{AUTOSCALE_PIN_MS_MAX, REPLICAS_MAX};
-use crate::model::autoscale::{ScalingCause, ScalingDecision, ScalingState};
+use crate::model::autoscale::{PIN_DEFAULT, ScalingCause, ScalingDecision, ScalingState};
 use crate::model::job::{JobKind, JobSpec};
 use crate::model::name::JobId;
 use crate::model::time::{Millis, Timestamp};
@@ -70,11 +72,6 @@ impl Job {
         }
     }
 
-    /// The type that `next` needs to leave the number of replicas as it is.
-    pub(crate) fn kind_for(&self, next: &JobSpec) -> JobKind {
-        if next.autoscale.is_some() { self.spec().kind } else { self.kind() }
-    }
-
     /// Whether a request starts a replica if it has none.
     pub fn starts_on_demand(&self) -> bool {
         let is_pinned_to_zero =
@@ -93,6 +90,36 @@ impl State {
 }
 
 impl ApplyContext<'_> {
+    pub(super) fn scale_job(&mut self, id: &JobId, replicas: u32) -> Result<Reply, Rejected> {
+        let mut job = self.require_job(id)?;
+        let version = job.current().version;
+        let invalid = |message: String| Err(Rejected::new(RejectedCode::Invalid, message));
+        let JobKind::Service { replicas: now } = job.spec().kind else {
+            let kind = job.spec().kind;
+            return invalid(format!("job {id} is a {kind} job; only services have replicas"));
+        };
+        if replicas > REPLICAS_MAX {
+            return invalid(format!(
+                "{replicas} replicas are too many; the most is {REPLICAS_MAX}"
+            ));
+        }
+        if job.stopped {
+            return invalid(format!("job {id} is stopped; submit it again to start it"));
+        }
+        if job.scaling.is_some() {
+            return self
+                .change_scaling(id, &ScalingAction::Pin { replicas, duration: PIN_DEFAULT });
+        }
+        if now == replicas && self.state.kept_replicas(&job).is_none() {
+            return Ok(Reply::Job { version, changed: false });
+        }
+        let mut spec = (**job.spec()).clone();
+        spec.kind = JobKind::Service { replicas };
+        self.check_scale(&spec, now, replicas)?;
+        self.push_version(id, &mut job, Arc::new(spec), JobChange::Scaled, None);
+        Ok(Reply::Job { version: job.current().version, changed: true })
+    }
+
     pub(crate) fn change_scaling(
         &mut self,
         id: &JobId,
@@ -124,6 +151,7 @@ impl ApplyContext<'_> {
                 }
                 self.work.add(work::of(job.spec()));
                 self.check_scale(job.spec(), from, *replicas)?;
+                job.kept_replicas = None;
                 (ScalingDecision::new(from, *replicas, ScalingCause::Pinned), Some(now + *duration))
             }
             ScalingAction::Unpin if known.pinned_until.is_some() => {
@@ -169,7 +197,8 @@ impl ApplyContext<'_> {
         let before =
             before.filter(|job| job.active() && matches!(job.kind(), JobKind::Service { .. }));
         let from = before.map_or(first, Job::replicas);
-        let to = policy.bound(from.max(u32::from(needs_test)));
+        let running = before.map_or(first, |job| self.state.running_replicas(job));
+        let to = policy.bound(running.max(u32::from(needs_test)));
         let cause = ScalingCause::Submitted;
         Some(match before.map(|job| &job.scaling) {
             Some(Some(known)) if known.pinned_until.is_some() || from == to => known.clone(),

@@ -77,7 +77,10 @@ impl State {
             places.dedup();
             places.len() as u32
         });
-        if *known <= job.min_available() {
+        // Until a version starts, the order of the running one counts too.
+        let is_at_minimum =
+            |running: Job| *known + running.replicas() <= running.min_available() + job.replicas();
+        if *known <= job.min_available() && self.as_running(job).is_none_or(is_at_minimum) {
             return true;
         }
         *known -= 1;

@@ -232,7 +232,8 @@ impl State {
     /// The host names of active jobs that allow ACME.
     pub fn acme_candidates(&self) -> BTreeSet<&HostPattern> {
         let jobs = self.jobs().filter(|(_, job)| job.active());
-        let exposed = jobs.flat_map(|(_, job)| job.spec().expose.values());
+        let specs = jobs.flat_map(|(_, job)| [job.spec(), self.running_spec(job)]);
+        let exposed = specs.flat_map(|spec| spec.expose.values());
         exposed.filter(|one| one.is_routed_by_name()).flat_map(|one| one.acme_hosts()).collect()
     }
 

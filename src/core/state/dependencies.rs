@@ -95,6 +95,11 @@ impl State {
         } else {
             self.autoscaled.remove(&id);
         }
+        if job.has_dropped_restart() {
+            self.with_dropped_restarts.insert(id.clone());
+        } else {
+            self.with_dropped_restarts.remove(&id);
+        }
         let runs_on = !matches!(job.spec().kind, JobKind::Batch { .. });
         if job.active() && runs_on && job.spec().has_templates() {
             self.configured.insert(id.clone(), Arc::new(PathSet::of_tasks(job.spec().all_tasks())))
@@ -125,6 +130,7 @@ impl State {
         self.index_triggers(id, None);
         self.configured.remove(id);
         self.autoscaled.remove(id);
+        self.with_dropped_restarts.remove(id);
         if let Some(job) = self.jobs.remove(id) {
             self.unlink(id, Some(job.spec()));
             self.ownership.index_app(id, Some(job.spec()), None);

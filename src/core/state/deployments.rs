@@ -359,7 +359,9 @@ impl ApplyContext<'_> {
         let back =
             if revert { deployment.from.filter(|from| !job.runs_current(*from)) } else { None };
         let mut why = reason.clone().truncated(MESSAGE_BYTES_MAX);
-        let secret = back.and_then(|from| self.secret_changed_since(&job, from));
+        // A version that has not started has not tried a new value.
+        let started_from = back.filter(|_| !self.state.is_waiting(&job));
+        let secret = started_from.and_then(|from| self.secret_changed_since(&job, from));
         let back = back.filter(|from| secret.is_none() || self.revert_may_help(&job, *from));
         if let Some((secret, version)) = secret {
             let secret = secret.into();
@@ -389,7 +391,7 @@ impl ApplyContext<'_> {
             || job.versions.iter().any(|v| v.version > back.to && v.change == JobChange::Scaled);
         let mut spec = (**job.spec_of(back.to)).clone();
         if let (true, JobKind::Service { replicas: now }, JobKind::Service { replicas }) =
-            (scaled, job.kind_for(&spec), &mut spec.kind)
+            (scaled, self.state.kind_for(job, &spec), &mut spec.kind)
         {
             *replicas = now;
         }

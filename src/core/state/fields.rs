@@ -67,6 +67,7 @@ macro_rules! define_state {
             pub(crate) third_since: Option<crate::model::time::Timestamp>,
             // Indexes, derived from `jobs`, `nodes` and `allocs`, and not part of a snapshot.
             pub(crate) needed_by: NeededBy,
+            pub(crate) with_dropped_restarts: OrdSet<JobId>,
             pub(crate) autoscaled: OrdSet<JobId>,
             pub(crate) groups: JobGroups,
             pub(crate) avoided_by: AvoidedBy,

@@ -11,7 +11,6 @@ use std::sync::Arc;
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 
-use super::autoscale::ScalingAction;
 use super::backlog::FollowUp;
 use super::bulk::{AllocAction, JobAction};
 use super::expose::route_count;
@@ -22,9 +21,9 @@ use super::migrations::Withdrawal;
 use super::ownership::SeparationExceptions;
 use super::projects::SpecOrigin;
 use super::{ApplyContext, Event, JobChange, Rejected, RejectedCode, Reply, State, cost};
-use crate::limits::{CHECK_WORK_MS, JOB_VERSIONS_KEPT, REPLICAS_MAX};
+use crate::limits::{CHECK_WORK_MS, JOB_VERSIONS_KEPT};
 use crate::model::allocation::{AllocStatus, Allocation, StopReason};
-use crate::model::autoscale::{PIN_DEFAULT, ScalingState};
+use crate::model::autoscale::ScalingState;
 use crate::model::configuration::signalled_files;
 use crate::model::deployment::DeploymentId;
 use crate::model::image::ImageUpdate;
@@ -87,6 +86,9 @@ pub struct Job {
     /// Its number of replicas, if the current version has `autoscale`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scaling: Option<Arc<ScalingState>>,
+    /// The least number of replicas until the current version starts, which could lower it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kept_replicas: Option<u32>,
     /// The lowest number of its next version: writes that a recovery has undone may have used others.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version_floor: Option<u64>,
@@ -403,6 +405,7 @@ impl ApplyContext<'_> {
             let mut job = Job {
                 failures: None,
                 scaling: self.next_scaling(None, spec, true),
+                kept_replicas: None,
                 versions: vec![first],
                 stable: None,
                 deployments: Vec::new(),
@@ -555,7 +558,9 @@ impl ApplyContext<'_> {
         if anew && is_batch {
             job.begun = Some(version);
         }
+        let kept_replicas = self.state.next_kept_replicas(job, &spec, change);
         job.scaling = self.next_scaling(Some(&*job), &spec, is_replaced);
+        job.kept_replicas = kept_replicas;
         let has_migrations = self.state.has(Rule::Migrations);
         let submitted_as = has_migrations.then(|| job.next_submitted_as(&spec, change, back));
         let skips_migrations = has_migrations && job.next_skips_migrations(change, back);
@@ -636,7 +641,7 @@ impl ApplyContext<'_> {
         };
         let mut spec = (*target.spec).clone();
         if let (JobKind::Service { replicas: now }, JobKind::Service { replicas }) =
-            (job.kind_for(&spec), &mut spec.kind)
+            (self.state.kind_for(&job, &spec), &mut spec.kind)
         {
             *replicas = now;
         }
@@ -671,36 +676,6 @@ impl ApplyContext<'_> {
             Some(job) => Ok((**job).clone()),
             None => Err(Rejected::not_found("job", id)),
         }
-    }
-
-    pub(super) fn scale_job(&mut self, id: &JobId, replicas: u32) -> Result<Reply, Rejected> {
-        let mut job = self.require_job(id)?;
-        let version = job.current().version;
-        let invalid = |message: String| Err(Rejected::new(RejectedCode::Invalid, message));
-        let JobKind::Service { replicas: now } = job.spec().kind else {
-            let kind = job.spec().kind;
-            return invalid(format!("job {id} is a {kind} job; only services have replicas"));
-        };
-        if replicas > REPLICAS_MAX {
-            return invalid(format!(
-                "{replicas} replicas are too many; the most is {REPLICAS_MAX}"
-            ));
-        }
-        if job.stopped {
-            return invalid(format!("job {id} is stopped; submit it again to start it"));
-        }
-        if job.scaling.is_some() {
-            return self
-                .change_scaling(id, &ScalingAction::Pin { replicas, duration: PIN_DEFAULT });
-        }
-        if now == replicas {
-            return Ok(Reply::Job { version, changed: false });
-        }
-        let mut spec = (**job.spec()).clone();
-        spec.kind = JobKind::Service { replicas };
-        self.check_scale(&spec, now, replicas)?;
-        self.push_version(id, &mut job, Arc::new(spec), JobChange::Scaled, None);
-        Ok(Reply::Job { version: job.current().version, changed: true })
     }
 
     pub(super) fn stop_job(&mut self, id: &JobId, purge: bool) -> Result<Reply, Rejected> {

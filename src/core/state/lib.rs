@@ -81,6 +81,7 @@ pub mod traces;
 pub mod value_changes;
 pub mod variables;
 pub mod volumes;
+mod waiting;
 pub mod znodes;
 
 use self::apply::ApplyContext;

@@ -39,7 +39,9 @@ pub(super) async fn list_routes(
             .state
             .jobs()
             .filter(|(id, job)| listed.includes(&id.project) && job.active())
-            .flat_map(|(id, job)| job.spec().expose.iter().map(move |port| (id, job, port)))
+            .flat_map(|(id, job)| {
+                view.state.running_spec(job).expose.iter().map(move |port| (id, job, port))
+            })
             .filter(|(id, _, (port, _))| Some((*id, *port)) > after)
             .map(|(id, job, port)| ((id, port.0), row(&view.state, id, job, port, &reach)));
         Indexed(view.applied_index, page::page(request.limit, rows))
@@ -57,9 +59,10 @@ fn row(
     let taken = exposed.route_keys().filter(|place| {
         exposed.standby.is_some() && state.jobs_ahead(id, exposed, place).next().is_some()
     });
-    let mut port = crate::query::expose::port(state, job.spec(), name, exposed);
+    let spec = state.running_spec(job);
+    let mut port = crate::query::expose::port(state, spec, name, exposed);
     port.problems.extend(taken.map(|place| format!("waits for {place}, which another job has")));
-    add_port_problems(std::slice::from_mut(&mut port), job.spec(), reach);
+    add_port_problems(std::slice::from_mut(&mut port), spec, reach);
     let ready = state.endpoints(id, job).filter(|alloc| alloc.grant.ports.contains_key(name));
     RouteRow {
         project: id.project.to_string(),

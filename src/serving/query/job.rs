@@ -125,7 +125,7 @@ fn count(state: &State, id: &JobId, job: &Job) -> ReplicaCounts {
     }
     let desired = match job.spec().kind {
         JobKind::System => allocation::target_nodes(state, job).count() as u32,
-        _ => job.replicas(),
+        _ => state.running_replicas(job),
     };
     let mut counts = ReplicaCounts { desired, ..ReplicaCounts::default() };
     let has_error = |alloc: &Allocation| {
@@ -374,8 +374,9 @@ fn exposed(state: &State, job: &Job) -> Vec<ExposedPort> {
     if !job.active() {
         return Vec::new();
     }
-    let ports = job.spec().expose.iter();
-    ports.map(|(name, exposed)| super::expose::port(state, job.spec(), name, exposed)).collect()
+    let spec = state.running_spec(job);
+    let ports = spec.expose.iter();
+    ports.map(|(name, exposed)| super::expose::port(state, spec, name, exposed)).collect()
 }
 
 /// Unplaced replicas that could be placed now, by number.

@@ -371,7 +371,11 @@ pub fn rollback_note(
         let other = release.id.job(name);
         let runs_release = state.job(&other).is_some_and(|job| {
             let earlier = entry.before.and_then(|version| job.version(version));
+            let running = state.version_while_waiting(&other, job);
+            let has_started = waits_for(state, job).is_none()
+                || running.is_some_and(|running| running.submitted_as() == entry.after);
             job.active()
+                && has_started
                 && job.spec().is_long_running()
                 && job.definition() == entry.after
                 && !release.deferred.contains_key(name)

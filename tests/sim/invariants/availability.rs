@@ -21,7 +21,9 @@ pub fn check(index: u64, before: &State, now: &State) {
     for (id, stopped) in stopped {
         let Some(job) = before.job(id).filter(|job| job.active()) else { continue };
         let JobKind::Service { replicas } = job.kind() else { continue };
-        let promised = replicas.saturating_sub(job.unavailable_and_surge(replicas).0);
+        // Until a version starts, the order of the running one counts too.
+        let running = before.as_running(job).map_or(0, |it| it.replicas() - it.min_available());
+        let promised = replicas.saturating_sub(job.unavailable_and_surge(replicas).0.max(running));
         let available = |without: &BTreeSet<AllocId>| {
             // A second set that was given up before its promotion has served nobody.
             let counts = |alloc: &&std::sync::Arc<Allocation>| {

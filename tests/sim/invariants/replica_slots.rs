@@ -51,6 +51,10 @@ pub fn check_new(index: u64, before: &State, now: &State) {
         if job.allows_overlap() || matches!(job.spec().kind, JobKind::System | JobKind::Workflow) {
             continue;
         }
+        let running = before.as_running(job).filter(|_| !job.runs_current(alloc.version));
+        if running.is_some_and(|running| running.allows_overlap()) {
+            continue;
+        }
         let mut there = before.allocs_of(&alloc.job).filter(|other| other.index == alloc.index);
         let beside = there.find(|other| !other.ended());
         assert!(beside.is_none(), "entry {index} places {alloc:#?} beside {beside:#?}");

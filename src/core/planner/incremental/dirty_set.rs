@@ -103,6 +103,7 @@ impl DirtySet {
                 Event::DeploymentChanged { job, .. } => {
                     self.jobs.insert(job.clone());
                     self.jobs.extend(state.restarted_after(job).cloned());
+                    self.jobs.extend(state.restarted_while_waiting(job).cloned());
                 }
                 Event::RunChanged { job, .. } => {
                     self.jobs.insert(job.clone());
@@ -180,6 +181,7 @@ impl DirtySet {
             self.jobs.insert(id.clone());
             // Those that wait for it, or end after it.
             self.jobs.extend(state.needed_by(id).cloned());
+            self.jobs.extend(state.restarted_while_waiting(id).cloned());
             if let Some(job) = state.job(id).filter(|job| job.stopped) {
                 self.jobs.extend(job.spec().needs().cloned());
                 self.jobs.extend(crate::releases::successors(state, id));

@@ -74,7 +74,7 @@ pub(super) fn needs(state: &State, id: &JobId, job: &Job) -> Option<Resources> {
 pub(super) fn demand(state: &State, id: &JobId, job: &Job) -> usize {
     let wanted = match job.spec().kind {
         JobKind::Batch { parallelism, .. } => job.replicas().min(parallelism),
-        _ => job.replicas(),
+        _ => state.running_replicas(job),
     };
     (wanted as usize).saturating_sub(state.live_count(id))
 }

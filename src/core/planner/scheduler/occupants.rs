@@ -44,7 +44,10 @@ impl JobCensus {
         let Some(before) = before else { return false };
         self.counts.entry(before).and_modify(|count| *count -= 1);
         self.counts.retain(|_, count| *count > 0);
-        now != Some(before) && state.live_of(id).next().is_some()
+        // Allocations may have the priority of their own version.
+        let mut versions = state.job(id).into_iter().flat_map(|job| &job.versions);
+        let is_mixed = versions.any(|known| known.spec.priority != before.0);
+        (now != Some(before) || is_mixed) && state.live_of(id).next().is_some()
     }
 
     pub(super) fn has_priority_below(&self, priority: u8) -> bool {

@@ -426,25 +426,163 @@ fn a_system_job_without_nodes_is_not_healthy_before_its_migration() {
     assert_eq!(known(&cluster, "web").stable, None);
 }
 
-#[test]
-fn a_secret_of_the_running_version_is_named_and_kept_while_the_next_one_waits() {
+fn put_secret(cluster: &mut Cluster, secret: &SecretId, version: u64) {
+    let at = cluster.now;
+    let version = SecretVersion { version, at, by: "ann".into(), key: vec![1; 9], data: vec![1] };
+    cluster.apply(SecretChange::Put { id: secret.clone(), version }.into());
+}
+
+/// The running version takes the secret, and the waiting one does not.
+fn waiting_without_secret() -> (Cluster, SecretId) {
     let secret = SecretId { project: ProjectName::default(), name: "key".parse().unwrap() };
     let mut cluster = Cluster::with_images("1", true);
     cluster.apply(Command::RaiseFormat { format: 5 });
     cluster.apply(SecretChange::Keys { ids: vec![[1; 8]], after: Vec::new() }.into());
-    let at = Timestamp(0);
-    let version =
-        SecretVersion { version: 1, at, by: "ann".into(), key: vec![1; 9], data: vec![1] };
-    cluster.apply(SecretChange::Put { id: secret.clone(), version }.into());
+    put_secret(&mut cluster, &secret, 1);
     let file = "job: web\nimage: a\nreplicas: 1\nsecrets: [key]\n";
     let mut first = web("one");
     first.tasks[0].options.secrets =
         read(file, Format::Yaml).unwrap()[0].tasks[0].options.secrets.clone();
     release(&mut cluster, [migrate("one"), first]);
     release(&mut cluster, [migrate("bad"), web("two")]);
+    (cluster, secret)
+}
+
+#[test]
+fn the_abort_of_a_waiting_version_does_not_blame_a_secret() {
+    let (mut cluster, secret) = waiting_without_secret();
+    put_secret(&mut cluster, &secret, 2);
+    let deployment = cluster.deployment("web").id;
+    cluster.apply(Command::FailDeployment { deployment, reason: "aborted".into(), revert: true });
+    let why = cluster.state.deployment(deployment).unwrap().reason.sentence();
+    assert!(why.contains("version 1") && !why.contains("secret"), "{why}");
+}
+
+#[test]
+fn a_secret_of_the_running_version_is_named_and_kept_while_the_next_one_waits() {
+    let (mut cluster, secret) = waiting_without_secret();
     let named = cluster.state.value_versions(&cluster.state, ValueId::Secret(&secret));
     assert_eq!(named.get(&id("web")).map(|own| own.version), Some(2));
     assert!(!cluster.ask(SecretChange::Remove { id: secret.clone() }.into()));
     release(&mut cluster, [migrate("fixed")]);
     assert!(cluster.ask(SecretChange::Remove { id: secret }.into()));
+}
+
+fn web_with(content: &str, replicas: u32) -> JobSpec {
+    JobSpec { kind: JobKind::Service { replicas }, ..web(content) }
+}
+
+/// `running` runs, and `waiting` has come with a migration that has failed.
+fn waiting_behind(running: JobSpec, waiting: JobSpec) -> Cluster {
+    let mut cluster = empty(5);
+    release(&mut cluster, [service("db", 1), migrate("one"), running]);
+    release(&mut cluster, [migrate("bad"), waiting]);
+    cluster
+}
+
+#[test]
+fn a_lower_number_waits_with_its_version_unless_it_is_scaled_to() {
+    let fix = Command::SubmitJob { spec: migrate("fixed").into(), if_version: None };
+    for lower in [0, 1] {
+        let scale = Command::ScaleJob { job: id("web"), replicas: lower };
+        for (command, expected) in [
+            (Command::RestartJob { job: id("web") }, vec!["one"; 4]),
+            (rollback("web"), vec!["one"; 4]),
+            (rollback("migrate"), vec!["one"; 4]),
+            (scale, vec!["one"; lower as usize]),
+            (fix.clone(), vec!["two"; lower as usize]),
+        ] {
+            let mut cluster = waiting_behind(web_with("one", 4), web_with("two", lower));
+            assert_eq!(live(&cluster, "web"), ["one"; 4]);
+            cluster.apply(command.clone());
+            release(&mut cluster, []);
+            assert_eq!(live(&cluster, "web"), expected, "{lower} {command:?}");
+        }
+    }
+}
+
+#[test]
+fn a_lower_maximum_of_autoscaling_waits_with_its_version() {
+    let scaled = |content, bounds: &str| {
+        let keys = "job: web, image: a, resources: { cpu: 0.1 }";
+        let file = format!("{{ {keys}, autoscale: {{ {bounds}, cpu: 70% }} }}");
+        let JobSpec { kind, autoscale, .. } = read(&file, Format::Yaml).unwrap().remove(0);
+        JobSpec { kind, autoscale, ..web(content) }
+    };
+    let mut cluster =
+        waiting_behind(scaled("one", "min: 4, max: 8"), scaled("two", "min: 1, max: 2"));
+    assert_eq!(live(&cluster, "web"), ["one"; 4]);
+    release(&mut cluster, [migrate("fixed")]);
+    assert_eq!(live(&cluster, "web"), ["two"; 2]);
+}
+
+#[test]
+fn a_drain_moves_old_replicas_in_the_order_of_their_own_version() {
+    let ordered = |content, order| {
+        let mut spec = web_with(content, 2);
+        spec.update.order = Some(order);
+        spec
+    };
+    for (own, next, expected) in [
+        (UpdateOrder::StartFirst, UpdateOrder::StopFirst, (2, 3)),
+        (UpdateOrder::StopFirst, UpdateOrder::StartFirst, (1, 2)),
+    ] {
+        let mut cluster = waiting_behind(ordered("one", own), ordered("two", next));
+        cluster.slow = 1;
+        let node = cluster.running("web")[0].node.clone();
+        cluster.apply(Command::DrainNode { node: node.clone(), deadline: None });
+        for _ in 0..40 {
+            cluster.step(|_| AllocStatus::Running);
+            cluster.now = cluster.now + Millis::from_secs(2);
+            let running = cluster.running("web");
+            let ready = running.iter().filter(|alloc| alloc.available()).count();
+            assert!(ready >= expected.0 && running.len() <= expected.1, "{own:?}");
+        }
+        assert!(cluster.running("web").iter().all(|alloc| alloc.node != node), "{own:?}");
+    }
+}
+
+#[test]
+fn the_placement_priority_and_type_of_a_waiting_version_leave_old_replicas_alone() {
+    let mut beside_db = JobSpec { priority: 1, ..web_with("two", 2) };
+    beside_db.placement.with.push(id("db"));
+    for waiting in [beside_db, JobSpec { kind: JobKind::once(None), ..web("two") }] {
+        let cluster = waiting_behind(web_with("one", 2), waiting);
+        assert_eq!(live(&cluster, "web"), ["one"; 2]);
+        assert_eq!(cluster.state.allocs_of(&id("web")).count(), 2);
+        assert_eq!(cluster.state.priority_of(cluster.running("web")[0]), web("one").priority);
+    }
+}
+
+#[test]
+fn old_replicas_restart_after_a_dependency_that_the_waiting_version_has_dropped() {
+    let mut cluster = waiting_behind(restarted_after(web("one"), "db"), web("two"));
+    let db = id("db");
+    // Events of `db` have to make the leader plan `web`.
+    assert!(cluster.state.restarted_while_waiting(&db).eq([&id("web")]));
+    cluster.slow = 1;
+    cluster.apply(Command::RestartJob { job: db.clone() });
+    release(&mut cluster, []);
+    assert!(is_newer(&cluster, "web", "db"));
+    release(&mut cluster, [migrate("fixed")]);
+    assert_eq!(cluster.state.restarted_while_waiting(&db).count(), 0);
+}
+
+#[test]
+fn a_rollback_cancels_a_restart_in_progress_and_goes_past_one_that_has_finished() {
+    for (has_finished, expected) in [(false, "b"), (true, "a")] {
+        let mut cluster = empty(5);
+        for content in ["a", "b"] {
+            // Without an image, nothing but the deployment tells the two cases apart.
+            let tasks = vec![TaskSpec::new("web".parse().unwrap(), TaskRuntime::Process)];
+            release(&mut cluster, [with_content(JobSpec { tasks, ..service("web", 1) }, content)]);
+        }
+        cluster.apply(Command::RestartJob { job: id("web") });
+        if has_finished {
+            release(&mut cluster, []);
+        }
+        cluster.apply(rollback("web"));
+        release(&mut cluster, []);
+        assert_eq!(live(&cluster, "web"), [expected]);
+    }
 }

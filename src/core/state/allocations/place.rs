@@ -49,9 +49,13 @@ impl State {
         version: u64,
         previous: Option<AllocId>,
     ) -> bool {
+        let running_allows_overlap = || {
+            !job.runs_current(version) && self.as_running(job).is_some_and(|it| it.allows_overlap())
+        };
         let may_remain = |alloc: &Arc<Allocation>| {
             let other = !job.runs_alike(alloc.version, version);
-            job.allows_overlap() && (!alloc.is_active() || Some(alloc.id) == previous || other)
+            (job.allows_overlap() || running_allows_overlap())
+                && (!alloc.is_active() || Some(alloc.id) == previous || other)
         };
         let on_node = || self.allocs_on(node).filter(|alloc| alloc.job == *id && !alloc.ended());
         self.live_in(id, index).all(may_remain)
@@ -81,7 +85,7 @@ impl State {
             });
             job.active()
                 && (stays || job.runs_current(alloc.version))
-                && (job.spec().kind == JobKind::System || alloc.index < job.replicas())
+                && (job.spec().kind == JobKind::System || alloc.index < self.running_replicas(job))
         })
     }
 

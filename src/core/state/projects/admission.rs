@@ -150,7 +150,7 @@ impl State {
             job.active() && (spec.replicas_owner.is_some() || spec.autoscale.is_some())
         });
         if let (Some(now @ JobKind::Service { .. }), JobKind::Service { .. }) =
-            (known.map(|job| job.kind_for(&spec)), spec.kind)
+            (known.map(|job| self.kind_for(job, &spec)), spec.kind)
         {
             Arc::make_mut(&mut spec).kind = now;
         }

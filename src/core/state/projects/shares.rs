@@ -22,6 +22,7 @@ use crate::model::quota::{Measure, Quota, QuotaUsage};
 use crate::model::reason::Reason;
 use crate::model::resources::Resources;
 use crate::state::State;
+use crate::state::format::Rule;
 
 /// Why a project can't have another replica, whatever its nodes have free.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -234,8 +235,16 @@ impl State {
 
     /// The priority of an allocation: that of its step, or of its job's current version.
     pub fn priority_of(&self, alloc: &Allocation) -> u8 {
-        let spec = alloc.own_spec.as_ref().or_else(|| Some(self.jobs.get(&alloc.job)?.spec()));
-        spec.map_or(0, |spec| spec.priority)
+        if let Some(own) = &alloc.own_spec {
+            return own.priority;
+        }
+        let Some(job) = self.jobs.get(&alloc.job) else { return 0 };
+        let current = job.spec();
+        if current.depends_on.is_empty() || !self.has(Rule::Migrations) {
+            return current.priority;
+        }
+        // A version that may have to wait does not lower the priority of those that run.
+        current.priority.max(job.policies_of(alloc.version).priority)
     }
 
     /// Which of a project's allocations its guarantee covers.

@@ -25,11 +25,15 @@ impl Job {
             && self.pushed_of(current.version) == self.pushed_of(earlier.version)
     }
 
+    /// Whether replicas like those of the current version were all ready at some time.
+    fn was_up(&self) -> bool {
+        self.versions.iter().any(|known| known.was_healthy && self.runs_current(known.version))
+    }
+
     /// Whether the images of the current version are known. One without a digest is resolved on each
     /// node, so that it is only known once the version was up.
     fn has_resolved_images(&self) -> bool {
-        let mut healthy = self.versions.iter().filter(|known| known.was_healthy);
-        let was_up = healthy.any(|known| self.runs_current(known.version));
+        let was_up = self.was_up();
         let mut images = self.spec().tasks.iter().filter_map(|task| task.image());
         images.all(|(name, _)| {
             name.contains('@') || self.pin(name).is_some_and(|pin| was_up || pin.shared().is_some())
@@ -44,8 +48,12 @@ impl State {
         if let Some(to) = to {
             return job.version(to);
         }
+        // The way back from a restart in progress is the version that it replaces.
+        let is_restarting =
+            !job.was_up() && self.latest_deployment(job).is_some_and(|latest| latest.active());
+        let skips_restarts = self.has(Rule::Migrations) && !is_restarting;
         job.rollback_candidates().find(|known| {
-            if self.has(Rule::Migrations) && job.has_only_restarted_since(known) {
+            if skips_restarts && job.has_only_restarted_since(known) {
                 return false;
             }
             let undone = self.undone_release(job, known);

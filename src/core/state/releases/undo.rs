@@ -304,7 +304,7 @@ impl ApplyContext<'_> {
         earlier: &Arc<JobSpec>,
     ) -> Result<Arc<JobSpec>, Rejected> {
         let job = self.require_job(id)?;
-        let spec = with_scaled_replicas(&job, to, earlier);
+        let spec = with_scaled_replicas(self.state, &job, to, earlier);
         self.state.secrets.check(&spec)?;
         self.state.check_pushed(&id.project, job.pushed_of(to).iter())?;
         self.check_dependencies(&spec)?;
@@ -345,12 +345,12 @@ fn refused(job: &JobId, cause: Rejected) -> UndoRefusal {
 }
 
 /// The earlier specification, with the current number of replicas if the job was scaled since.
-fn with_scaled_replicas(job: &Job, to: u64, earlier: &Arc<JobSpec>) -> Arc<JobSpec> {
+fn with_scaled_replicas(state: &State, job: &Job, to: u64, earlier: &Arc<JobSpec>) -> Arc<JobSpec> {
     let mut later = job.versions.iter().filter(|known| known.version > to);
     let was_scaled = job.replicas_owned() || later.any(|known| known.change == JobChange::Scaled);
     let mut spec = earlier.clone();
     if let (true, now @ JobKind::Service { .. }, JobKind::Service { .. }) =
-        (was_scaled, job.kind_for(&spec), spec.kind)
+        (was_scaled, state.kind_for(job, &spec), spec.kind)
     {
         Arc::make_mut(&mut spec).kind = now;
     }

@@ -19,6 +19,7 @@ use crate::model::time::Millis;
 use crate::observe::logs::last_lines;
 use crate::observe::status::{fetch, output_of};
 use crate::output::escapes::filtered;
+use crate::output::format::printable;
 use crate::output::{note, warn};
 use crate::view::deployment::DeploymentState;
 use crate::view::job::JobStatus;
@@ -106,7 +107,8 @@ impl WaitTarget {
     }
 }
 
-/// Adds the jobs that are restarted after those of the targets.
+/// Adds the jobs that are restarted after those of the targets, except for those whose version is
+/// blocked by another job: that is no result of this command.
 pub(crate) async fn add_dependents(
     goals: &mut Vec<WaitTarget>,
     context: &Context,
@@ -118,6 +120,15 @@ pub(crate) async fn add_dependents(
         let project = goal.id.project.clone();
         if next >= given {
             goal.version = status.row.version;
+            if let Some(other) = &status.blocked_by {
+                let WaitTarget { id, version, .. } = goals.remove(next);
+                note(&format!(
+                    "not waiting for {id}: its running replicas restart in the background after an \
+                     update, and its version {version} can't start: {}",
+                    printable(&other.message)
+                ));
+                continue;
+            }
         }
         for name in status.restarts_jobs.iter().filter_map(|name| name.parse().ok()) {
             let id = JobId { project: project.clone(), name };

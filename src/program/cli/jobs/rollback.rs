@@ -25,6 +25,7 @@ use crate::view::query::{ConsistencyChoice, ProjectRead, ProjectWrite};
   orch rollback web            to the last healthy version that differs from the current one
   orch rollback web --to 3     to version 3; orch history web lists the versions
 Without --to, it skips the versions of a release that failed and was undone.
+During a restart, it returns to the version that the restart replaces.
 A rollback is deployed as a new version. The number of replicas stays the same.
 A batch job runs its earlier version again; versions that still wait for it are withdrawn.
 To take back all jobs of a release, use orch release undo.")]

@@ -121,11 +121,12 @@ pub(crate) fn service(state: &State, id: &JobId) -> v1::Service {
     if !job.active() && replicas.is_empty() {
         return gone;
     }
-    for port in job.spec().ports() {
+    let spec = state.running_spec(job);
+    for port in spec.ports() {
         ports.index(&port.name, port.protocol);
     }
     let mut not_ready = Vec::new();
-    if job.spec().publish_not_ready {
+    if spec.publish_not_ready {
         let others = state.live_of(id).filter(|alloc| {
             alloc.is_active()
                 && !state.serves(job, alloc)
@@ -162,7 +163,7 @@ pub(crate) fn service(state: &State, id: &JobId) -> v1::Service {
 
 /// How proxies reach a job.
 fn expose(state: &State, id: &JobId, job: &Job) -> BTreeMap<PortName, ExposeSpec> {
-    let mut all = job.spec().expose.clone();
+    let mut all = state.running_spec(job).expose.clone();
     for exposed in all.values_mut() {
         (exposed.autoscaled, exposed.on_demand) = (job.scaling.is_some(), job.starts_on_demand());
     }
@@ -288,6 +289,49 @@ mod tests {
             let sent = service(&state, &id);
             assert!(sent.replicas.is_empty());
             assert_eq!(sent.not_ready.len(), usize::from(publish_not_ready));
+        }
+    }
+
+    #[test]
+    fn routes_change_when_their_version_starts() {
+        let id: JobId = "web".parse().unwrap();
+        let submit = |host: &str, more: &str| {
+            let text = format!(
+                "job: web\nimage: {host}\nreplicas: 1\nports: {{ http: 80 }}\n\
+                 expose: {{ http: {{ host: {host}.example }} }}\n{more}"
+            );
+            let spec = orch_jobfile::read(&text, orch_jobfile::Format::Yaml).unwrap().remove(0);
+            Command::SubmitJob { spec: spec.into(), if_version: None }
+        };
+        let place = |version: u16| {
+            let mut rows = Placements::default();
+            rows.push(Placement {
+                job: id.clone(),
+                version: version.into(),
+                index: 0,
+                node: "n1".parse().unwrap(),
+                ports: vec![20_000 + version],
+                gpus: Vec::new(),
+                previous: None,
+                step: None,
+            });
+            Command::Place(Box::new(rows))
+        };
+        let steps = [
+            (Command::RaiseFormat { format: 5 }, None),
+            (Command::RegisterNode { spec: Node::example("n1").spec }, None),
+            (submit("a", ""), None),
+            (place(1), Some("a.example")),
+            (submit("b", "depends_on: { migrate: completed }"), Some("a.example")),
+            (place(2), Some("b.example")),
+        ];
+        let mut state = State::default();
+        for (index, (command, expected)) in (1..).zip(steps) {
+            state.apply(Stamp { index, at: Timestamp(index) }, &command.into()).reply.unwrap();
+            let Some(expected) = expected else { continue };
+            let routes = expose(&state, &id, state.job(&id).unwrap());
+            let hosts = routes.values().flat_map(|route| route.all_hosts());
+            assert_eq!(Vec::from_iter(hosts.map(|host| host.as_str())), [expected], "{index}");
         }
     }
 }

@@ -44,7 +44,7 @@ pub(super) fn changed_projects(state: &State, since: u64) -> BTreeSet<ProjectNam
 
 /// The addresses of a job that other projects must not call.
 pub(super) fn protected_addresses(state: &State, id: &JobId) -> Option<v1::ProtectedAddresses> {
-    let routes = &state.job(id)?.spec().expose;
+    let routes = &state.running_spec(state.job(id)?).expose;
     let has_restrictions = routes.values().any(|route| route.rules.restricts_access());
     if !has_restrictions && state.networks().hosts().is_empty() {
         return None;

@@ -75,6 +75,7 @@ pub(super) fn hosts_proxy(state: &State, node: &NodeName) -> bool {
 fn job_members(state: &State, id: &JobId, is_auth_job: bool) -> BTreeMap<NetworkId, JobMembers> {
     let mut networks = BTreeMap::<NetworkId, JobMembers>::new();
     let Some(job) = state.job(id) else { return networks };
+    let running = state.running_spec(job);
     for alloc in state.live_of(id) {
         let Some(address) = alloc.grant.address else { continue };
         let Some(spec) = state.spec_of(alloc) else { continue };
@@ -87,8 +88,7 @@ fn job_members(state: &State, id: &JobId, is_auth_job: bool) -> BTreeMap<Network
             && alloc.disconnected_at.is_none()
             && !state.was_never_promoted(job, alloc);
         let exposed = spec.ports().any(|port| {
-            (is_auth_job || job.spec().expose.contains_key(&port.name))
-                && spec.is_cluster_port(port)
+            (is_auth_job || running.expose.contains_key(&port.name)) && spec.is_cluster_port(port)
         });
         for (name, network) in task.cluster_networks() {
             let member = NetworkMember {
@@ -107,19 +107,20 @@ fn job_members(state: &State, id: &JobId, is_auth_job: bool) -> BTreeMap<Network
             entry.allow.extend(network.allow.iter().cloned());
         }
     }
-    let spec = job.spec();
+    let spec = running;
     if !job.stopped
         && let Some(task) = spec.cluster_task()
     {
         let is_single = spec.is_single_service();
         let is_shared = is_single || spec.endpoint_mode == Some(EndpointMode::Vip);
         let is_per_replica = spec.has_replica_addresses();
+        let replicas = state.running_replicas(job);
         let active: BTreeSet<u32> =
             state.live_of(id).filter(|alloc| alloc.is_active()).map(|alloc| alloc.index).collect();
         // Programs that have learned an address depend on it, whatever the job is scaled to.
         let addresses = state.networks().services().range((id.clone(), 0)..=(id.clone(), u32::MAX));
         for ((_, number), address) in addresses {
-            let has_replica = *number < job.replicas() || active.contains(number);
+            let has_replica = *number < replicas || active.contains(number);
             for (name, network) in task.cluster_networks() {
                 let aliases = network.aliases.iter().map(|alias| alias.to_ascii_lowercase());
                 let names = aliases.chain([id.name.to_string()]);
@@ -279,7 +280,8 @@ impl NetworkCatalog {
             jobs.extend(self.jobs.keys().chain(self.auth_jobs.keys()).cloned());
             if !hosts.is_empty() {
                 jobs.extend(self.services.keys().map(|(job, _)| job.clone()));
-                let exposing = state.jobs().filter(|(_, job)| !job.spec().expose.is_empty());
+                let exposing =
+                    state.jobs().filter(|(_, job)| !state.running_spec(job).expose.is_empty());
                 jobs.extend(exposing.map(|(id, _)| id.clone()));
             }
         }
@@ -290,7 +292,8 @@ impl NetworkCatalog {
     fn update_auth_jobs(&mut self, state: &State, affected: &mut BTreeSet<JobId>) {
         let mut changed = Vec::new();
         for id in affected.iter() {
-            let routes = state.job(id).into_iter().flat_map(|job| job.spec().expose.values());
+            let spec = state.job(id).map(|job| state.running_spec(job));
+            let routes = spec.into_iter().flat_map(|spec| spec.expose.values());
             let new: BTreeSet<JobId> = routes.filter_map(|route| route.rules.auth_job()).collect();
             let old = self.auth_jobs.remove(id).unwrap_or_default();
             changed.extend(old.symmetric_difference(&new).cloned());

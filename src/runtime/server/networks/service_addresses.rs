@@ -18,7 +18,8 @@ use crate::state::networks::NetworkEdit;
 pub(super) fn missing(state: &State, id: &JobId) -> BTreeSet<u32> {
     let Some(job) = state.job(id) else { return BTreeSet::new() };
     let members = state.live_of(id).filter(|alloc| alloc.grant.address.is_some());
-    let wanted = members.filter_map(|alloc| job.spec().service_address_number(alloc.index));
+    let spec = state.running_spec(job);
+    let wanted = members.filter_map(|alloc| spec.service_address_number(alloc.index));
     wanted.filter(|number| !state.networks().has_service(id, *number)).collect()
 }
 

@@ -25,6 +25,7 @@ pub(super) fn in_use(state: &State) -> BTreeSet<SecretId> {
     let all = state.jobs().flat_map(|(id, job)| {
         job.spec()
             .password_secrets()
+            .chain(state.running_spec(job).password_secrets())
             .map(|name| SecretId { project: id.project.clone(), name: name.clone() })
     });
     all.collect()

@@ -256,8 +256,9 @@ impl<'s> ProxyReach<'s> {
     pub fn by_proxy(&self) -> BTreeMap<String, Vec<String>> {
         let mut affected = BTreeMap::<_, Vec<String>>::new();
         for (id, job) in self.state.jobs().filter(|(_, job)| job.active()) {
-            let ports = job.spec().expose.keys();
-            for key in ports.flat_map(|name| self.problems(job.spec(), name)) {
+            let spec = self.state.running_spec(job);
+            let ports = spec.expose.keys();
+            for key in ports.flat_map(|name| self.problems(spec, name)) {
                 affected.entry(key).or_default().push(id.to_string());
             }
         }
