@@ -56,7 +56,7 @@ pub enum FileListing {
     /// The path does not exist.
     Missing,
     /// The rest of each file's path, which is empty if the path is a file, and whether the file is
-    /// executable.
+    /// executable. An empty subdirectory ends with `/`, and a `.git` is listed like a file.
     Files(Vec<(String, bool)>),
     /// Why they can't be listed.
     Unreadable(String),

@@ -35,6 +35,7 @@ use crate::model::deployment::Deployment;
 use crate::model::job::{JobSpec, Promotion};
 use crate::model::name::JobId;
 use crate::model::policy::ScanVerdict;
+use crate::model::secret::SecretId;
 use crate::model::time::{Millis, Timestamp};
 use crate::planner::{GROUP_PLACEMENT_DELAY, PlanInputs, PlanScope, plan};
 use crate::query::job::{unplaced, warnings};
@@ -135,8 +136,12 @@ pub(super) async fn plan_submission(
     for ((plan, spec), ignored) in jobs.iter_mut().zip(specs).zip(&submission.ignored) {
         plan.warnings.extend_from_slice(ignored);
         if caller.may(Permission::new(Verb::Use, Kind::Secret), Some(&spec.project)) {
-            plan.warnings
-                .extend(view.state.secrets().check(spec).err().map(|missing| missing.message));
+            for name in BTreeSet::from_iter(spec.secrets()) {
+                let id = SecretId { project: spec.project.clone(), name: name.clone() };
+                if let Err(missing) = view.state.secrets().newest(&id) {
+                    plan.warnings.push(format!("job {}: {}", spec.id(), missing.message));
+                }
+            }
         }
     }
     let nodes = jobs.iter().map(|plan| plan.placements.first()?.node.parse().ok());

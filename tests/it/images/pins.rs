@@ -154,10 +154,13 @@ secrets: {{ s: {{ file: {} }} }}
         ),
     );
     std::fs::write(&secret, "good").unwrap();
+    let first = cluster.orch(&["plan", &file]).ok().to_string();
+    assert!(!first.contains("orch secret put"), "{first}");
     run(&cluster, &file).ok();
     cluster.orch(&["plan", &file]).ok().says(&["app: no changes"]);
     std::fs::write(&secret, "bad").unwrap();
-    cluster.orch(&["plan", &file]).ok().says(&["app: version 1 to 2", "~ secret s"]);
+    let changed = ["app: version 1 to 2", "~ secret s", "all replicas restart"];
+    cluster.orch(&["plan", &file]).ok().says(&changed);
     let remedy = "orch secret get s -p default --version 1 | orch secret put s -p default";
     run(&cluster, &file).code(1).says(&["a revert can't help without the earlier value", remedy]);
     let earlier = cluster.orch(&["secret", "get", "s", "-p", "default", "--version", "1"]).ok();

@@ -72,6 +72,13 @@ impl<'w> ComposeModel<'w> {
         external.map(|one| one.key.as_str()).collect()
     }
 
+    /// Whether an absolute path is the `file` of a secret.
+    pub(super) fn is_secret(&self, path: &str) -> bool {
+        let all = self.tree.get("secrets").map(Node::entries).unwrap_or_default();
+        let mut files = all.iter().filter_map(|one| one.value.get("file")).flat_map(texts);
+        files.any(|file| self.absolute(&file) == path)
+    }
+
     pub(super) fn service(&self, name: &str) -> Option<&'w Node> {
         self.tree.get("services")?.get(name)
     }

@@ -122,9 +122,13 @@ impl DirectoryVolumes {
     }
 }
 
+fn base_name(path: &str) -> &str {
+    path.rsplit('/').next().unwrap_or_default()
+}
+
 fn is_empty(listing: &FileListing) -> bool {
     let is_placeholder =
-        |path: &str| PLACEHOLDERS.contains(&path.rsplit('/').next().unwrap_or_default());
+        |path: &str| path.ends_with('/') || PLACEHOLDERS.contains(&base_name(path));
     match listing {
         FileListing::Missing => true,
         FileListing::Files(files) => files.iter().all(|(path, _)| is_placeholder(path)),
@@ -193,6 +197,24 @@ impl LocalMount<'_> {
             is_visible(name) && inner.iter().all(|(_, rest)| below(name, rest).is_none())
         });
         inner.retain(|(_, rest)| is_visible(rest));
+        if files.iter().any(|(name, _)| base_name(name) == ".git") {
+            files.retain(|(name, _)| base_name(name) != ".git");
+            notes.add("", format!("{path} is sent without .git"));
+        }
+        // The files of a source are no secret from the job's readers.
+        if is_directory
+            && !is_repository(report)
+            && let Some((name, _)) = files.iter().find(|(name, _)| {
+                base_name(name) == ".env" || service.model.is_secret(&format!("{absolute}/{name}"))
+            })
+        {
+            let message = format!(
+                "{path} can't be sent, since the job would store the secrets in {name} unencrypted; \
+                 mount only the files and directories that the service needs"
+            );
+            item.invalid(report, message);
+            return Vec::new();
+        }
         if let Err(why) = add_files(&files, &absolute, &target, false, item, config, report) {
             item.invalid(report, format!("{path} can't be sent: {why}"));
         }
@@ -220,6 +242,11 @@ impl LocalMount<'_> {
         }
         // Like a host path, it starts empty, whichever service is first.
         engine.put("nocopy", Node::new(at, Value::Bool(true)));
+        // A directory has no entry under the file's `volumes` that could have this key.
+        if let Some(writers) = volume.get("x-orch").and_then(|keys| keys.get("writers")).cloned() {
+            volume.remove("writers");
+            volume.put("writers", writers);
+        }
         volume.text("source", at, name);
         volume.put("volume", engine.node());
         volume.node()
@@ -265,7 +292,7 @@ impl LocalMount<'_> {
     fn remedies(&self, report: &Diagnostics) -> String {
         let model = self.service.model;
         let absolute = model.absolute(self.path);
-        let key = normalize_name(absolute.rsplit('/').next().unwrap_or_default());
+        let key = normalize_name(base_name(&absolute));
         let key = if key.is_empty() { "data" } else { key.as_str() };
         let directory = if is_repository(report) { self.path } else { absolute.as_str() };
         let project = model.shared_project.as_ref().map(ToString::to_string);

@@ -217,6 +217,13 @@ pub(super) fn add_files(
     }
     for (name, is_executable) in files {
         let below = |top: &str| normalize_path(&format!("{top}/{name}"));
+        if name.ends_with('/') {
+            // A job has only files, so this one creates the empty directory.
+            let mut file = MapBuilder::at(item.at());
+            file.text("content", item.at(), "");
+            config.put(&format!("{}/.keep", below(target)), file.node());
+            continue;
+        }
         let bytes = report.loader.as_ref().map_or(Ok(None), |loader| loader.bytes(&below(path)))?;
         let bytes = bytes.ok_or_else(|| format!("{name} is a link to nothing"))?;
         if report.spend(item.at(), &item.path, bytes.len()).is_none() {

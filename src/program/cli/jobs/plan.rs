@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use serde::Serialize;
+use serde_json::Value;
 
 use super::compose::{
     ComposeFlags, guard_files, orphans, preview, print_differences, print_project,
@@ -122,8 +123,8 @@ pub(super) fn describe(plan: &JobPlan, is_full: bool, output: &Output) -> String
         _ => format!("{name}: version {} to {}\n", plan.version_now, plan.version_then),
     };
     if !is_short {
-        for change in &plan.changes {
-            text.push_str(&format!("  {}\n", change_line(change)));
+        for line in plan.changes.iter().flat_map(change_lines) {
+            text.push_str(&format!("  {line}\n"));
         }
     }
     if !plan.stops.is_empty() {
@@ -205,10 +206,39 @@ fn excerpt(text: &str, from: usize) -> String {
     format!("{before}{}{after}", &text[start..end])
 }
 
+/// Formats a changed field, with a line for each mount that is removed or added.
+pub(crate) fn change_lines(change: &FieldChange) -> Vec<String> {
+    let mut lines = Vec::new();
+    if change.field.rsplit('.').next() == Some("volumes") {
+        let [before, after] = [&change.before, &change.after]
+            .map(|side| side.as_ref().and_then(Value::as_array).cloned().unwrap_or_default());
+        for (sign, own, others) in [('-', &before, &after), ('+', &after, &before)] {
+            for mount in own.iter().filter(|mount| !others.contains(mount)) {
+                let mut text = mount_text(mount);
+                if others.iter().any(|other| mount_text(other) == text) {
+                    // Only its other options differ.
+                    text = mount.to_string();
+                }
+                lines.push(printable(&format!("{sign} {}: {text}", change.field)));
+            }
+        }
+    }
+    if lines.is_empty() { vec![change_line(change)] } else { lines }
+}
+
+fn mount_text(mount: &Value) -> String {
+    let short = new_service::mount(mount);
+    match mount["volume"]["subpath"].as_str() {
+        Some(subpath) => format!("{short} (subpath {subpath})"),
+        None if mount["type"] == "tmpfs" => format!("{short} (tmpfs)"),
+        None => short,
+    }
+}
+
 /// Formats a changed field: `+ field: value`, `- field: value` or `~ field: before -> after`.
-pub(crate) fn change_line(change: &FieldChange) -> String {
-    let show = |value: &serde_json::Value| match value {
-        serde_json::Value::String(text) => text.clone(),
+fn change_line(change: &FieldChange) -> String {
+    let show = |value: &Value| match value {
+        Value::String(text) => text.clone(),
         other => other.to_string(),
     };
     let text = match (&change.before, &change.after) {
@@ -252,6 +282,22 @@ mod tests {
         assert!(shown.contains("éone") && shown.ends_with("étwo"), "{shown}");
         assert!(shown.len() < 3 * VALUE_WIDTH, "{shown}");
         assert!(line("short", &long).starts_with("~ command: short -> éé"));
+    }
+
+    #[test]
+    fn each_removed_or_added_mount_has_a_line() {
+        let lines = |before: Value, after: Value| {
+            let field = "volumes".to_owned();
+            change_lines(&FieldChange { field, before: Some(before), after: Some(after) })
+        };
+        let part = json!({"source": "data", "target": "/up", "volume": {"subpath": "up"}});
+        assert_eq!(
+            lines(json!(["a:/a", part]), json!(["a:/a", "b:/b:ro"])),
+            ["- volumes: data:/up (subpath up)", "+ volumes: b:/b:ro"]
+        );
+        let shared = json!([{"source": "a", "target": "/a", "writers": "many"}]);
+        assert!(lines(json!(["a:/a"]), shared)[1].contains(r#""writers":"many""#));
+        assert!(lines(json!(["a:/a", "b:/b"]), json!(["b:/b", "a:/a"]))[0].starts_with('~'));
     }
 
     #[test]

@@ -6,7 +6,7 @@ use super::status::image_line;
 use crate::client::ApiCall;
 use crate::context::Context;
 use crate::failure::{Exit, Outcome};
-use crate::jobs::plan::change_line;
+use crate::jobs::plan::change_lines;
 use crate::jobs::source::show::commit_line;
 use crate::output::Output;
 use crate::output::format::{age, printable};
@@ -68,8 +68,8 @@ fn describe(version: &JobVersionRow, output: &Output) -> String {
         text.push_str("  was healthy\n");
     }
     text.extend(version.images.iter().map(|image| format!("  {}", image_line(image))));
-    for change in &version.changes {
-        text.push_str(&format!("  {}\n", change_line(change)));
+    for line in version.changes.iter().flat_map(change_lines) {
+        text.push_str(&format!("  {line}\n"));
     }
     text
 }

@@ -475,6 +475,25 @@ fn a_host_path_that_becomes_an_empty_volume_is_named_in_the_plan() {
 }
 
 #[test]
+fn a_host_path_that_is_replaced_by_another_is_named_once_the_job_has_run() {
+    let file = |mount: &str| compose_service("db", "", mount);
+    let first = file("'/srv/one/data:/d/data'");
+    let second = file("'/srv/two/data:/d/data'");
+    let cluster = Cluster::running(5, &first);
+    let planned = cluster.planned(&second);
+    for part in ["/srv/one/data on n0", "by the host path /srv/two/data", "--send-files"] {
+        assert!(planned.contains(part), "{planned}");
+    }
+    for harmless in ["'/srv/one:/d'", "'/srv/two/data:/d/data:ro'", "'/srv/two/data:/e'"] {
+        assert_eq!(cluster.planned(&file(harmless)), "", "{harmless}");
+    }
+    let mut without_nodes = Cluster::new(0);
+    without_nodes.apply(Command::RaiseFormat { format: 5 });
+    without_nodes.deploy(&first);
+    assert_eq!(without_nodes.planned(&second), "");
+}
+
+#[test]
 fn a_commit_that_renames_a_separate_application_names_its_volume() {
     let file = |name: &str| {
         let keys = format!("legacy_environment: compose, volumes: ['default.{name}_data:/pg']");
@@ -642,5 +661,18 @@ fn sending_files_is_suggested_for_a_relative_path_that_no_node_allows() {
         let warnings = submission::warnings(&cluster.state, &spec, &[]);
         let found = warnings.iter().filter(|text| text.contains("add --send-files"));
         assert_eq!(found.count(), expected, "{warnings:?}");
+    }
+}
+
+#[test]
+fn services_share_a_directory_without_a_warning_unless_it_has_a_database() {
+    let database = format!("{SENDS} environment: {{ POSTGRES_DB: a }},");
+    for (keys, mount, expected) in
+        [(SENDS, DATA, false), (SENDS, "'shop_data:/d'", true), (database.as_str(), DATA, true)]
+    {
+        let cluster = Cluster::running(5, &compose_service("db", keys, mount));
+        let spec = one(&compose_service("web", SENDS, mount), Format::Yaml);
+        let warnings = submission::warnings(&cluster.state, &spec, &[]).concat();
+        assert_eq!(warnings.contains("writes to volume"), expected, "{mount}: {warnings}");
     }
 }

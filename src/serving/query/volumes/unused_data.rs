@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use crate::jobfile::compose::normalize_name;
+use crate::model::directory_volume::SEND_FILES_LABEL;
 use crate::model::job::{JobKind, JobSpec, TaskSpec, VolumeSource};
 use crate::model::name::{JobId, NodeName, ProjectName};
 use crate::model::node::NodeState;
@@ -135,8 +136,8 @@ fn nodes_in_words(nodes: BTreeSet<&NodeName>) -> Option<String> {
     }
 }
 
-/// The host paths that a job writes to, and in whose place it gets a volume without data. The cluster
-/// does not see the removal of a host path, so nothing could end a lasting warning.
+/// The host paths that a job writes to, and in whose place it gets another one, or a volume without
+/// data. The cluster does not see the removal of a host path, so nothing could end a lasting warning.
 fn replaced_host_paths(state: &State, spec: &JobSpec) -> BTreeSet<String> {
     let id = spec.id();
     let Some(job) = state.job(&id).filter(|job| !job.purged) else { return BTreeSet::new() };
@@ -152,20 +153,34 @@ fn replaced_host_paths(state: &State, spec: &JobSpec) -> BTreeSet<String> {
         let has_data = |mount: &NamedMount<'_>| {
             Path::new(mount.target) == Path::new(&new.target) && state.has_volume_data(&mount.id)
         };
-        let volume = match &new.source {
+        let started = state.allocs_of(&id).filter(|alloc| alloc.began_at.is_some());
+        let nodes =
+            nodes_in_words(started.map(|one| &one.node).chain(job.homes.values()).collect());
+        let has_run = nodes.is_some() || job.stable.is_some();
+        let mut hint = "";
+        let replacement = match &new.source {
             VolumeSource::Named(_) if named_mounts(state, spec).iter().any(has_data) => {
                 return None;
             }
             VolumeSource::Named(name) => format!("volume {name}"),
             VolumeSource::Own => format!("the anonymous volume at {}", new.target),
+            VolumeSource::Path(other) if has_run && !new.read_only => {
+                let inner = Path::new(&old.target).strip_prefix(&new.target).ok()?;
+                if Path::new(other).join(inner) == Path::new(path) {
+                    return None;
+                }
+                if spec.is_compose() && !spec.labels.contains_key(SEND_FILES_LABEL) {
+                    hint =
+                        "; a relative path differs between checkouts, unless you use --send-files";
+                }
+                format!("the host path {other}")
+            }
             VolumeSource::Path(_) | VolumeSource::Tmpfs => return None,
         };
-        let started = state.allocs_of(&id).filter(|alloc| alloc.began_at.is_some());
-        let nodes = started.map(|alloc| &alloc.node).chain(job.homes.values()).collect();
-        let on = nodes_in_words(nodes).map(|nodes| format!(" on {nodes}")).unwrap_or_default();
+        let on = nodes.map(|nodes| format!(" on {nodes}")).unwrap_or_default();
         Some(format!(
-            "the host path {path}{on} may have data, but is replaced by {volume}, which may start \
-             empty; to keep the data, mount the host path again, or copy its files into the volume"
+            "the host path {path}{on} may have data, but is replaced by {replacement}, which may \
+             start empty; to keep the data, mount {path} again, or copy its files there{hint}"
         ))
     });
     each.collect()

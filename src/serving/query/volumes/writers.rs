@@ -5,6 +5,7 @@ use std::path::Path;
 
 use crate::model::allocation::{AllocStatus, ReportKind};
 use crate::model::capability::Capability;
+use crate::model::directory_volume::Directory;
 use crate::model::job::{JobKind, JobSpec, UpdateStrategy};
 use crate::model::name::{JobId, NodeName};
 use crate::model::volume::{VolumeId, VolumeUse};
@@ -161,6 +162,10 @@ pub(crate) fn shared_copy(state: &State, spec: &JobSpec, mount: &VolumeUse) -> O
             "replicas on one node write to the same copy of volume {name}, {effect}; set \
              per_replica: true for a copy each, or writers: many if that is safe"
         ));
+    }
+    // Services share the directories of a Compose file as they do those of a host.
+    if Directory::of_volume(name).is_some() {
+        return None;
     }
     let others = sharing_services(state, spec, &mount.id);
     let other = job_in_words(others.first()?.id, &spec.project);

@@ -4,13 +4,19 @@ use super::*;
 use crate::FileListing;
 use crate::model::directory_volume::{SEND_FILES_LABEL, below};
 
-const FILES: [(&str, &str); 6] = [
+const FILES: [(&str, &str); 12] = [
     ("app.conf", "debug"),
     ("db.sqlite", "SQLite\0"),
     ("conf/a", "1"),
     ("conf/b", "2"),
     ("conf/made/.gitkeep", ""),
     ("kept/.gitkeep", ""),
+    ("kept/empty/", ""),
+    ("site/.git", "history"),
+    ("site/empty/", ""),
+    ("site/index", "3"),
+    ("env/.env", "A=1"),
+    ("keys/db", "4"),
 ];
 
 /// A directory with [`FILES`].
@@ -45,6 +51,7 @@ impl FileLoader for Checkout {
 fn read_in(directory: &'static str, a: &str, b: &str) -> Result<Application, ComposeError> {
     let text = format!(
         "name: shop\nx-orch: {{ files: send, spread: true }}\n\
+         secrets: {{ db: {{ file: keys/db }} }}\n\
          services: {{ a: {{ image: x, volumes: [{a}] }}, b: {{ image: x, volumes: [{b}] }} }}\n"
     );
     let file = ComposeFile { name: "c.yaml".into(), text };
@@ -136,4 +143,28 @@ fn what_would_lose_files_is_refused() {
     }
     let text = format!("x-orch: {{ files: sent }}\n{}", with_keys("init: true"));
     assert!(problems(&text)[0].contains("x-orch.files"));
+}
+
+#[test]
+fn a_directory_is_sent_with_its_empty_ones_and_without_git_or_secrets() {
+    let found = read_in("/one", "'./site:/s:ro', './env/.env:/e:ro'", "").unwrap();
+    assert_eq!(
+        contents(job(&found, "a")),
+        ["/s tmpfs ro", "/e = A=1", "/s/empty/.keep = ", "/s/index = 3"]
+    );
+    for (mount, message) in [
+        ("'./env:/e:ro'", "the secrets in .env"),
+        ("'./keys:/k:ro'", "the secrets in db"),
+        ("'.:/app:ro'", "the secrets in env/.env"),
+    ] {
+        let problems = read_in("/one", mount, "").unwrap_err().problems;
+        assert!(problems.iter().any(|one| one.to_string().contains(message)), "{problems:?}");
+    }
+}
+
+#[test]
+fn the_mount_of_a_directory_sets_its_writers() {
+    let mount = "{ type: bind, source: ./data, target: /d, x-orch: { writers: many } }";
+    let found = read_in("/one", mount, "").unwrap();
+    assert!(job(&found, "a").tasks[0].options.mounts["/d"].many_writers);
 }

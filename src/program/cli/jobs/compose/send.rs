@@ -49,6 +49,9 @@ fn walk(path: &Path) -> io::Result<Vec<(String, bool)>> {
         if !found.is_dir() {
             return Err(refuse("is not a file or directory; use an absolute path on the node"));
         }
+        if !name.is_empty() && real.read_dir()?.next().is_none() {
+            files.push((format!("{name}/"), false));
+        }
         for entry in real.read_dir()? {
             let entry = entry?;
             entries += 1;
@@ -59,7 +62,11 @@ fn walk(path: &Path) -> io::Result<Vec<(String, bool)>> {
                 return Err(refuse("has a file whose name is not UTF-8; rename that"));
             };
             let inner = if name.is_empty() { own } else { format!("{name}/{own}") };
-            pending.push((entry.path(), inner));
+            if entry.file_name() == ".git" {
+                files.push((inner, false));
+            } else {
+                pending.push((entry.path(), inner));
+            }
         }
     }
     files.sort();
@@ -108,7 +115,11 @@ mod tests {
         let conf = top.path().join("conf");
         assert_eq!(list_files(&conf), FileListing::Missing);
         std::fs::create_dir_all(conf.join("a")).unwrap();
-        assert_eq!(list_files(&conf), FileListing::Files(Vec::new()));
+        assert_eq!(list_files(&conf.join("a")), FileListing::Files(Vec::new()));
+        std::fs::create_dir_all(conf.join(".git/objects")).unwrap();
+        let no_files = vec![(".git".to_owned(), false), ("a/".to_owned(), false)];
+        assert_eq!(list_files(&conf), FileListing::Files(no_files));
+        std::fs::remove_dir_all(conf.join(".git")).unwrap();
         std::fs::write(conf.join("a/run"), "x").unwrap();
         std::fs::set_permissions(conf.join("a/run"), std::fs::Permissions::from_mode(0o700))
             .unwrap();

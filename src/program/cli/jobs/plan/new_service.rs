@@ -109,7 +109,7 @@ fn key_line(key: &str, fields: &[&FieldChange]) -> String {
     format!("+ {key}: {}", list(items))
 }
 
-fn mount(mount: &Value) -> String {
+pub(super) fn mount(mount: &Value) -> String {
     let mode = (mount["read_only"] == true).then_some("ro");
     let parts = [mount.as_str(), mount["source"].as_str(), mount["target"].as_str(), mode];
     Vec::from_iter(parts.into_iter().flatten()).join(":")

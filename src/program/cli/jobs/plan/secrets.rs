@@ -16,6 +16,12 @@ pub(super) async fn add_changes(
     context: &Context,
 ) {
     for (name, value) in &application.secrets {
+        let id = SecretId { project: application.project.clone(), name: name.clone() };
+        // `orch run` writes it.
+        let remedy = id.put_command();
+        for plan in plans.iter_mut() {
+            plan.warnings.retain(|warning| !warning.ends_with(&remedy));
+        }
         let users = application.jobs.iter().filter(|job| job.secrets().any(|used| used == name));
         let is_running_user = |plan: &&mut JobPlan| {
             matches!(plan.action.as_str(), "none" | "update")
@@ -26,7 +32,6 @@ pub(super) async fn add_changes(
         if plans.is_empty() {
             continue;
         }
-        let id = SecretId { project: application.project.clone(), name: name.clone() };
         let stored = secret::read(&id, None, context).await;
         for plan in plans {
             match &stored {
@@ -35,6 +40,7 @@ pub(super) async fn add_changes(
                     (plan.action, plan.in_place) = ("update".to_owned(), false);
                     plan.version_then += 1;
                     plan.changes.push(FieldChange { field: format!("secret {name}"), before: None, after: None });
+                    plan.warnings.push(format!("secret {name} has changed, so all replicas restart"));
                 }
                 Err(failure) if failure.exit == Exit::NOT_FOUND => {}
                 Err(failure) => plan.warnings.push(format!(

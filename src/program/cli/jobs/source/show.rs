@@ -4,7 +4,7 @@ use super::{previews, read};
 use crate::client::ApiCall;
 use crate::context::Context;
 use crate::failure::Failure;
-use crate::jobs::plan::change_line;
+use crate::jobs::plan::change_lines;
 use crate::model::reason::legacy;
 use crate::model::source::{SourceId, short_commit};
 use crate::output::format::{age, age_or_dash, job_name, or_dash, printable};
@@ -230,7 +230,7 @@ fn describe_diff(diff: &SourceDiff) -> String {
         }
         line.extend(item.changed_by.iter().map(|by| format!(", changed by {by}")));
         lines.push(printable(&line));
-        lines.extend(item.changes.iter().map(|change| format!("  {}", change_line(change))));
+        lines.extend(item.changes.iter().flat_map(change_lines).map(|line| format!("  {line}")));
     }
     if diff.items.is_empty() && diff.problems.is_empty() {
         lines.push("no changes".to_owned());
