@@ -17,7 +17,7 @@ use orch::agent::simulated_volumes::SimulatedVolumes;
 use orch::agent::volume_store::{VolumeDirectory, VolumeLock, VolumePass, VolumeStore};
 use orch::agent::{LaunchSpec, TaskKey, TaskOwner, UsageSample};
 use orch::clock::{self, SharedClock};
-use orch::model::image::{Image, ImageRef};
+use orch::model::image::{Image, ImageChoice, ImageRef};
 use orch::model::job::TaskSpec;
 use orch::model::name::JobId;
 use orch::model::time::{Millis, Timestamp};
@@ -525,6 +525,12 @@ impl Runtime for SimEngine {
         _reuse: Option<&'a str>,
     ) -> RuntimeFuture<'a, String> {
         Box::pin(async move {
+            // No container is used again, so that a restart needs the image too.
+            if matches!(order.image_choice, Some(ImageChoice::Pushed(_)))
+                && order.image_id.is_none()
+            {
+                return Err(RuntimeError::ImageMissing("the image is not loaded".to_owned()));
+            }
             sleep(Duration::from_millis(20) + up_to(1500)).await;
             while volume_of(order).is_some() && self.machine.has_paused_tasks() {
                 sleep(POLL_INTERVAL).await;
