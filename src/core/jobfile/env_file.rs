@@ -3,10 +3,19 @@
 use std::collections::BTreeMap;
 
 use crate::budget::ExpansionBudget;
+use crate::passwords::has_dollar_in_password;
 use crate::reader::DiagnosticKind;
 
 /// A variable with its value.
 pub(crate) type Entry = (String, String);
+
+/// A reference to a variable without a value.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum UnsetVariable {
+    Named(String),
+    /// Its name may be the rest of a password, so this is the variable that has the reference.
+    InPassword(String),
+}
 
 /// A syntax error in a line, or the line that exceeds the budget.
 #[derive(Debug, PartialEq, Eq)]
@@ -29,7 +38,7 @@ pub(crate) enum Dialect {
 ///
 /// Values may be in quotes and then go over several lines. Except in single quotes, references to
 /// variables are replaced: by those of `look_up`, and by earlier lines. A line with only a key takes
-/// its value from `look_up`. `unset` gets the names of variables without a value.
+/// its value from `look_up`. `unset` gets the variables without a value.
 ///
 /// # Errors
 /// The first mistake, or the line that exceeds the budget.
@@ -37,7 +46,7 @@ pub(crate) fn parse(
     text: &str,
     dialect: Dialect,
     look_up: &dyn Fn(&str) -> Option<String>,
-    unset: &mut Vec<String>,
+    unset: &mut Vec<UnsetVariable>,
     budget: &ExpansionBudget,
 ) -> Result<Vec<Entry>, EnvFileError> {
     parse_after(&BTreeMap::new(), text, dialect, look_up, unset, budget)
@@ -52,7 +61,7 @@ pub(crate) fn parse_after(
     text: &str,
     dialect: Dialect,
     look_up: &dyn Fn(&str) -> Option<String>,
-    unset: &mut Vec<String>,
+    unset: &mut Vec<UnsetVariable>,
     budget: &ExpansionBudget,
 ) -> Result<Vec<Entry>, EnvFileError> {
     let mut entries: Vec<Entry> = Vec::new();
@@ -97,6 +106,16 @@ pub(crate) fn parse_after(
             let own = places.get(name).map(|place| &entries[*place].1);
             look_up(name).or_else(|| own.or(earlier.get(name)).cloned())
         };
+        let mut fill = |written: &str| {
+            let mut names = Vec::new();
+            let filled = budget.fill(written, &known, &mut names);
+            if !names.is_empty() && has_dollar_in_password(&key, written) {
+                unset.push(UnsetVariable::InPassword(key.clone()));
+            } else {
+                unset.extend(names.into_iter().map(UnsetVariable::Named));
+            }
+            filled
+        };
         let value = match value.chars().next() {
             Some(quote @ ('"' | '\'')) => {
                 let (inside, after) = quoted(&value[1..], quote, dialect)
@@ -107,12 +126,12 @@ pub(crate) fn parse_after(
                     return Err(wrong(format!("{key} has text after its closing quote")));
                 }
                 rest = below;
-                if quote == '\'' { Ok(inside) } else { budget.fill(&inside, &known, unset) }
+                if quote == '\'' { Ok(inside) } else { fill(&inside) }
             }
             _ => {
                 rest = next;
                 let value = rest_of_line.lines().next().unwrap_or_default();
-                budget.fill(without_comment(value, dialect).trim(), &known, unset)
+                fill(without_comment(value, dialect).trim())
             }
         };
         places.insert(key.clone(), entries.len());

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::budget::ExpansionBudget;
-use crate::env_file::{Dialect, parse, parse_after, parse_raw};
+use crate::env_file::{Dialect, UnsetVariable, parse, parse_after, parse_raw};
 use crate::keys;
 use crate::limits::{ENV_FILES_MAX, MAP_ENTRIES_MAX};
 use crate::passwords::HIDDEN;
@@ -82,11 +82,11 @@ impl DotEnvLoader {
     }
 
     /// Loads the `.env` beside the first file, and returns its problem, if any. `given` takes
-    /// precedence over it. `unset` gets the names of variables without a value.
+    /// precedence over it. `unset` gets the variables without a value.
     pub(super) fn read(
         loader: Box<dyn FileLoader>,
         given: &BTreeMap<String, String>,
-        unset: &mut Vec<String>,
+        unset: &mut Vec<UnsetVariable>,
         budget: &ExpansionBudget,
     ) -> (Self, Option<(String, DiagnosticKind)>) {
         let mut variables = BTreeMap::new();
@@ -150,8 +150,18 @@ impl FileLoader for DotEnvLoader {
 }
 
 /// Warns of each variable without a value that the file of variables at `path` refers to.
-pub(super) fn warn_of_unset_in(loader: &dyn FileLoader, path: &str, unset: &[String]) {
-    for name in BTreeSet::from_iter(unset) {
+pub(super) fn warn_of_unset_in(loader: &dyn FileLoader, path: &str, unset: &[UnsetVariable]) {
+    for variable in BTreeSet::from_iter(unset) {
+        let name = match variable {
+            UnsetVariable::Named(name) => name,
+            UnsetVariable::InPassword(name) => {
+                loader.warn(format!(
+                    "{path}: {name} refers to a variable that is not set; an empty text is used; to \
+                     keep a $, put the value in single quotes, or write $$"
+                ));
+                continue;
+            }
+        };
         // It may be the rest of a password, and every viewer reads the warnings of a source.
         let is_usual = name.chars().all(|letter| letter.is_ascii_uppercase() || letter == '_');
         let name = if loader.is_repository() && !is_usual { HIDDEN } else { name.as_str() };

@@ -4,6 +4,8 @@
 //!
 //! Only texts are replaced, so a document keeps its shape. Never changes a stored job.
 
+mod patterns;
+
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter::{once, repeat_n};
@@ -11,6 +13,7 @@ use std::ops::Range;
 
 use serde_json::Value;
 
+use self::patterns::{CommandScanner, login_password_start};
 use crate::model::job::{JobSpec, TaskSpec};
 use crate::model::secret_template::PLACEHOLDER;
 use crate::model::workflow::WebhookTarget;
@@ -42,11 +45,15 @@ const OTHER_WORDS: [&str; 5] = ["KEYBOARD", "KEYCLOAK", "KEYSPACE", "PASSENGER",
 /// Last words in the names of settings, as in `TOKEN_TTL`.
 const SETTINGS: [&str; 9] =
     ["DIR", "ENABLED", "EXPIRY", "LENGTH", "LIFETIME", "SIZE", "TIMEOUT", "TTL", "TYPE"];
+/// Prefixes of the labels that load balancers read from the APIs of Marathon and Mesos.
+const BALANCER_LABELS: [&str; 2] = ["HAPROXY_", "traefik."];
 
 /// What a text of a document is.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum TextKind {
     Password,
+    /// A text that is a password from this byte on.
+    PasswordFrom(usize),
     FileContents,
     /// A command, a template, or the value of another variable.
     Command,
@@ -55,6 +62,10 @@ enum TextKind {
     /// The path of a check. Load balancers read it, like labels, so it is changed reluctantly.
     Path,
     Label,
+    /// One of [`BALANCER_LABELS`] with a password's name. Only job files hide it.
+    BalancerLabel,
+    /// What a task or a check has printed, or an error that quotes it.
+    Output,
     Other,
 }
 
@@ -67,7 +78,7 @@ pub struct Passwords {
 }
 
 impl Passwords {
-    /// Those in the variables and commands of these jobs.
+    /// Those in the variables, commands and labels of these jobs.
     pub fn of<'s>(jobs: impl IntoIterator<Item = &'s JobSpec>) -> Self {
         let mut all = Self::default();
         // The versions of a job have most values in common.
@@ -80,10 +91,12 @@ impl Passwords {
                         own.add(variable_kind(name, value), value);
                     }
                 }
-                let mut before = "";
+                for (name, value) in job.labels.iter().chain(&task.labels) {
+                    own.add(label_kind(name, value), value);
+                }
+                let mut scanner = CommandScanner::default();
                 for word in task.entrypoint.iter().flatten().chain(&task.command) {
-                    own.add(word_kind(before, word), word);
-                    before = word;
+                    own.add(word_kind(&mut scanner, word), word);
                 }
                 own.names.extend(own.values.iter().filter(|one| is_name(job, task, one)).cloned());
                 all.include(&own);
@@ -108,8 +121,42 @@ impl Passwords {
     pub fn hide(&self, mut document: Value) -> Value {
         let mut all = self.clone();
         visit_task("", &mut document, &mut |_, kind, text| all.add(kind, text));
-        visit_task("", &mut document, &mut |_, kind, text| all.replace(kind, text));
+        let is_job_file = document.get("job").is_some();
+        visit_task("", &mut document, &mut |_, kind, text| {
+            let is_password = is_job_file && kind == TextKind::BalancerLabel;
+            all.replace(if is_password { TextKind::Password } else { kind }, text);
+        });
         document
+    }
+
+    /// Hides these passwords, and those in URLs, in what a task or a check has printed. The text
+    /// grows by about half at most, so that a report still fits into a log entry.
+    pub fn hide_in_output(&self, text: &mut String) {
+        let max = text.len() * 3 / 2 + HIDDEN.len();
+        self.replace(TextKind::Output, text);
+        text.truncate(text.floor_char_boundary(max));
+    }
+
+    /// The fields of a job's `file` that have a password, each with whether it would be hidden there
+    /// if it were known. None for a value that is there by chance.
+    pub(crate) fn fields_with(
+        job: &JobSpec,
+        file: &mut Value,
+        password: &str,
+    ) -> BTreeMap<String, bool> {
+        let mut one = Self::default();
+        one.add(TextKind::Password, password);
+        let mut fields = BTreeMap::new();
+        if one.is_common(password) || job.all_tasks().any(|task| is_name(job, task, password)) {
+            return fields;
+        }
+        visit_task("", file, &mut |field, kind, text| {
+            if !one.occurrences(text, 1, is_separator).is_empty() {
+                let can_be_hidden = matches!(kind, TextKind::Command | TextKind::OptionValue);
+                fields.insert(field.trim_start_matches('.').to_owned(), can_be_hidden);
+            }
+        });
+        fields
     }
 
     /// Hides the passwords in the inputs of a run, and returns them.
@@ -140,10 +187,16 @@ impl Passwords {
         let text = masked(text);
         let found = match kind {
             TextKind::Password => vec![&*text],
+            TextKind::PasswordFrom(start) => vec![&text[start..]],
             TextKind::Command | TextKind::OptionValue => {
                 in_text(&text).into_iter().map(|range| &text[range]).collect()
             }
-            TextKind::FileContents | TextKind::Path | TextKind::Label | TextKind::Other => return,
+            TextKind::FileContents
+            | TextKind::Path
+            | TextKind::Label
+            | TextKind::BalancerLabel
+            | TextKind::Output
+            | TextKind::Other => return,
         };
         let whole = found.into_iter().filter(|one| !is_switch(one) && !one.contains(PLACEHOLDER));
         self.values.extend(whole.map(str::to_owned));
@@ -152,17 +205,23 @@ impl Passwords {
     fn replace(&self, kind: TextKind, text: &mut String) {
         let masked = masked(text);
         let whole = || Vec::from_iter(once(0..masked.len()));
+        let known = |min_bytes| self.occurrences(&masked, min_bytes, is_separator);
         let ranges = match kind {
             TextKind::FileContents => return HIDDEN.clone_into(text),
             TextKind::Password => whole(),
-            TextKind::Label => in_urls(&masked),
+            TextKind::Label | TextKind::BalancerLabel => in_urls(&masked),
             TextKind::Other => in_text(&masked),
             _ if self.values.len() > SEARCHED_MAX => whole(),
             TextKind::OptionValue if self.values.contains(text.as_str()) => whole(),
-            TextKind::Command | TextKind::OptionValue => {
-                [in_text(&masked), self.occurrences(&masked, 1)].concat()
+            TextKind::Command | TextKind::OptionValue => [in_text(&masked), known(1)].concat(),
+            TextKind::PasswordFrom(start) => {
+                [in_text(&masked), known(1), Vec::from_iter(once(start..masked.len()))].concat()
             }
-            TextKind::Path => [in_text(&masked), self.occurrences(&masked, LONG_BYTES)].concat(),
+            TextKind::Path => [in_text(&masked), known(LONG_BYTES)].concat(),
+            TextKind::Output => {
+                let is_boundary = |letter: char| !letter.is_alphanumeric();
+                [in_urls(&masked), self.occurrences(&masked, 1, is_boundary)].concat()
+            }
         };
         if ranges.is_empty() {
             return;
@@ -187,8 +246,13 @@ impl Passwords {
 
     /// Where the known passwords of at least `min_bytes` are in a text. Hiding `postgres` in
     /// `postgres://` would reveal it, so a common value only counts where a password is expected, and
-    /// another word only as a whole argument.
-    fn occurrences(&self, text: &str, min_bytes: usize) -> Vec<Range<usize>> {
+    /// another word only between boundaries.
+    fn occurrences(
+        &self,
+        text: &str,
+        min_bytes: usize,
+        is_boundary: fn(char) -> bool,
+    ) -> Vec<Range<usize>> {
         let mut found = Vec::new();
         let known = self.values.iter().filter(|one| one.len() >= min_bytes);
         for one in known.filter(|one| text.contains(one.as_str())) {
@@ -198,8 +262,8 @@ impl Passwords {
                 let end = start + one.len();
                 let before = &text[..start];
                 let has_start = expects_password(before)
-                    || (!is_common && before.chars().next_back().is_none_or(is_separator));
-                let has_end = text[end..].chars().next().is_none_or(is_separator);
+                    || (!is_common && before.chars().next_back().is_none_or(is_boundary));
+                let has_end = text[end..].chars().next().is_none_or(is_boundary);
                 if !(is_common || is_word) || (has_start && has_end) {
                     found.push(start..end);
                 }
@@ -374,6 +438,7 @@ fn visit_entry(field: &str, key: &str, name: &str, entry: &mut Value, visit: &mu
                 *text = after.to_string();
             }
         }
+        ("labels", Value::String(text)) => visit(field, label_kind(name, text), text),
         ("labels", value) => visit_texts(field, TextKind::Label, value, visit),
         (_, task) => visit_task(field, task, visit),
     }
@@ -420,11 +485,11 @@ fn visit_texts(field: &str, kind: TextKind, value: &mut Value, visit: &mut Visit
             map.values_mut().for_each(|inner| visit_texts(field, kind, inner, visit));
         }
         Value::Array(items) => {
-            let mut before = String::new();
+            let mut scanner = CommandScanner::default();
             for item in items {
                 let word = item.as_str().unwrap_or_default();
-                let own = if kind == TextKind::Command { word_kind(&before, word) } else { kind };
-                word.clone_into(&mut before);
+                let own =
+                    if kind == TextKind::Command { word_kind(&mut scanner, word) } else { kind };
                 visit_texts(field, own, item, visit);
             }
         }
@@ -432,11 +497,16 @@ fn visit_texts(field: &str, kind: TextKind, value: &mut Value, visit: &mut Visit
     }
 }
 
-/// The kind of a word of a command, given the word before it.
-fn word_kind(before: &str, word: &str) -> TextKind {
-    if is_password_flag(before) && is_flag_value(word) {
+/// The kind of the next word of a command.
+fn word_kind(scanner: &mut CommandScanner, word: &str) -> TextKind {
+    let follows_flag = is_password_flag(&scanner.before);
+    let follows_option = SHORT_OPTIONS.contains(&scanner.before.as_str());
+    let start = scanner.next_word(word);
+    if follows_flag && is_flag_value(word) {
         TextKind::Password
-    } else if SHORT_OPTIONS.contains(&before) {
+    } else if let Some(start) = start {
+        TextKind::PasswordFrom(start)
+    } else if follows_option {
         TextKind::OptionValue
     } else {
         TextKind::Command
@@ -444,16 +514,38 @@ fn word_kind(before: &str, word: &str) -> TextKind {
 }
 
 fn variable_kind(name: &str, value: &str) -> TextKind {
-    if is_password(name, value) { TextKind::Password } else { TextKind::Command }
+    if is_password(name, value) {
+        return TextKind::Password;
+    }
+    login_password_start(name, &masked(value)).map_or(TextKind::Command, TextKind::PasswordFrom)
 }
 
-fn is_password(name: &str, value: &str) -> bool {
+fn label_kind(name: &str, value: &str) -> TextKind {
+    if !is_password(name, value) || is_switch(value) {
+        TextKind::Label
+    } else if BALANCER_LABELS.iter().any(|prefix| name.starts_with(prefix)) {
+        TextKind::BalancerLabel
+    } else {
+        TextKind::Password
+    }
+}
+
+/// Whether the value of a variable, as it is written, has a dollar sign in a password.
+pub(crate) fn has_dollar_in_password(name: &str, value: &str) -> bool {
+    match variable_kind(name, value) {
+        TextKind::Password | TextKind::PasswordFrom(_) => value.contains('$'),
+        _ => in_text(value).into_iter().any(|range| value[range].contains('$')),
+    }
+}
+
+pub(crate) fn is_password(name: &str, value: &str) -> bool {
     let is_path = value.starts_with('/')
         && (matches!(name, "PWD" | "OLDPWD") || name.to_ascii_uppercase().ends_with("FILE"));
     !value.is_empty() && !is_path && is_password_name(name)
 }
 
-fn is_password_name(name: &str) -> bool {
+/// Whether a variable, an option or a label of this name is taken for a password.
+pub fn is_password_name(name: &str) -> bool {
     let name = name.to_ascii_uppercase();
     let mut words = name.rsplit(|letter: char| !letter.is_ascii_alphabetic()).peekable();
     if words.peek().is_some_and(|last| SETTINGS.contains(last)) {
@@ -498,9 +590,10 @@ fn is_reference(value: &str) -> bool {
     })
 }
 
-/// The passwords that a text reveals by itself: in URLs, as `NAME=VALUE`, and after options.
+/// The passwords that a text reveals by itself: in URLs, as `NAME=VALUE`, after options, and in
+/// [`patterns`].
 fn in_text(text: &str) -> Vec<Range<usize>> {
-    let mut found = in_urls(text);
+    let mut found = [in_urls(text), patterns::find(text)].concat();
     let mut end = 0;
     for (at, separator) in text.match_indices(['=', ' ']) {
         if at < end {

@@ -1,5 +1,7 @@
 //! Compares two job files field by field.
 
+use std::mem::discriminant;
+
 use serde_json::{Map, Value};
 
 use crate::jobfile::passwords::{HIDDEN, Passwords};
@@ -65,6 +67,16 @@ fn part<'v>(side: Option<Side<'v>>, key: &str) -> Option<Side<'v>> {
     Some([value.get(key)?, &shown[key]])
 }
 
+/// The number of passwords that are hidden in a value.
+fn hidden_count([value, shown]: Side<'_>) -> usize {
+    if value == shown { 0 } else { shown.to_string().matches(HIDDEN).count() }
+}
+
+/// Whether a side may show a password in the place where the other side has a hidden one.
+fn may_reveal(side: Side<'_>, other: Side<'_>) -> bool {
+    discriminant(side[0]) == discriminant(other[0]) && hidden_count(side) < hidden_count(other)
+}
+
 fn compare(
     field: &str,
     old: Option<Side<'_>>,
@@ -85,7 +97,11 @@ fn compare(
         _ => None,
     };
     let Some((before_parts, after_parts)) = objects else {
-        let shown = |[_, value]: Side<'_>| {
+        let shown = |side: Side<'_>, other: Option<Side<'_>>| {
+            if other.is_some_and(|other| may_reveal(side, other)) {
+                return Value::from(HIDDEN);
+            }
+            let [_, value] = side;
             let name = field.rsplit('.').next().unwrap_or_default();
             // The name of a variable or a secret says nothing about its value.
             let is_name = field.contains("environment.")
@@ -104,8 +120,8 @@ fn compare(
         };
         changes.push(FieldChange {
             field: field.to_owned(),
-            before: old.map(shown),
-            after: new.map(shown),
+            before: old.map(|side| shown(side, new)),
+            after: new.map(|side| shown(side, old)),
         });
         return;
     };

@@ -3,18 +3,19 @@
 //! They stay in the state, so that a rollback brings them back. `jobfile/passwords` finds them.
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::mem::discriminant;
 
 use serde_json::{Value, json};
 
 use crate::control::{Caller, Problem};
-use crate::jobfile::passwords::{CHRONOS_LABEL, Passwords};
+use crate::jobfile::passwords::{CHRONOS_LABEL, Passwords, is_password_name};
 use crate::jobfile::{Format, read, writer};
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::job::JobSpec;
 use crate::model::name::JobId;
 use crate::query::diff;
+pub use crate::server::job_passwords as of_job;
 use crate::state::State;
 use crate::view::job::FieldChange;
 
@@ -31,21 +32,6 @@ pub fn require_permission(caller: &Caller, id: &JobId) -> Result<(), Problem> {
         detail: format!("the passwords of job {id}: {}", problem.detail),
         ..problem
     })
-}
-
-fn versions<'s>(state: &'s State, id: &JobId) -> Vec<&'s JobSpec> {
-    state.job(id).into_iter().flat_map(|job| &job.versions).map(|known| &*known.spec).collect()
-}
-
-/// The passwords in all versions of a job, and of the jobs of its project that it needs: a client
-/// often has the password of its database only in its command.
-pub fn of_job(state: &State, spec: &JobSpec) -> Passwords {
-    let mut all = versions(state, &spec.id());
-    let needs: BTreeSet<_> = all.iter().copied().chain([spec]).flat_map(JobSpec::needs).collect();
-    for needed in needs.into_iter().filter(|needed| needed.project == spec.project) {
-        all.extend(versions(state, needed));
-    }
-    Passwords::of(all)
 }
 
 /// A job file or another definition of `spec`, without passwords.
@@ -68,7 +54,10 @@ pub fn hidden_labels<'l>(
     spec: &JobSpec,
     labels: &'l BTreeMap<String, String>,
 ) -> Cow<'l, BTreeMap<String, String>> {
-    if !labels.contains_key(CHRONOS_LABEL) && !labels.values().any(|value| value.contains('@')) {
+    let may_have_password = |(name, value): (&String, &String)| {
+        name == CHRONOS_LABEL || is_password_name(name) || value.contains('@')
+    };
+    if !labels.iter().any(may_have_password) {
         return Cow::Borrowed(labels);
     }
     let mut shown = Passwords::of([spec]).hide(json!({ "labels": labels }));

@@ -87,7 +87,9 @@ impl Cluster {
                 kind: None,
             });
         }
-        for (node, reports) in reports {
+        let mut redactor = crate::server::ReportRedactor::default();
+        for (node, mut reports) in reports {
+            reports.iter_mut().for_each(|report| redactor.redact(&self.state, report));
             let agent_id = self.state.node(&node).expect("a node").agent_id;
             self.apply(Command::ReportAllocs { node, agent_id, reports });
         }

@@ -1,6 +1,7 @@
 //! Makes one tree of all files of an application: fills in variables, adds what is included and
 //! extended, and merges. Paths in it begin at the directory of the first file.
 
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
@@ -11,6 +12,7 @@ use crate::limits::{
     COMPOSE_EXTENDS_MAX, COMPOSE_FILES_MAX, JOB_FILE_DOCUMENTS_MAX, JOB_FILE_VALUES_MAX,
 };
 use crate::loader::warn_of_unset_in;
+use crate::passwords::{has_dollar_in_password, is_password};
 use crate::reader::Diagnostics;
 use crate::tree::{Entry, Node, Position, Value};
 use crate::yaml;
@@ -42,12 +44,14 @@ pub(super) struct ComposeLoader<'r> {
     including: Vec<String>,
     /// Those that others extend, by their path.
     extended: BTreeMap<String, Rc<Node>>,
-    /// Variables that were reported as not set.
+    /// The warnings so far about variables that are not set.
     unset: BTreeSet<String>,
+    /// The variables with a password's name that were used, with their values.
+    pub(super) passwords: RefCell<BTreeSet<(String, String)>>,
 }
 
 impl<'r> ComposeLoader<'r> {
-    pub(super) fn new(report: &'r mut Diagnostics) -> Self {
+    pub(super) fn new(report: &'r mut Diagnostics, dot_env: BTreeMap<String, String>) -> Self {
         Self {
             report,
             files: Vec::new(),
@@ -56,6 +60,10 @@ impl<'r> ComposeLoader<'r> {
             including: Vec::new(),
             extended: BTreeMap::new(),
             unset: BTreeSet::new(),
+            // Other lines of `.env` can have used them.
+            passwords: RefCell::new(
+                dot_env.into_iter().filter(|(name, value)| is_password(name, value)).collect(),
+            ),
         }
     }
 
@@ -175,7 +183,11 @@ impl<'r> ComposeLoader<'r> {
     fn variable(&self, name: &str, scope: &FileScope) -> Option<String> {
         let machine = self.report.loader.as_ref();
         let value = machine.and_then(|machine| machine.variable(name));
-        value.or_else(|| scope.variables.get(name).cloned())
+        let value = value.or_else(|| scope.variables.get(name).cloned())?;
+        if is_password(name, &value) {
+            self.passwords.borrow_mut().insert((name.to_owned(), value.clone()));
+        }
+        Some(value)
     }
 
     fn fill(&mut self, node: &mut Node, field: &str, scope: &FileScope) {
@@ -188,25 +200,38 @@ impl<'r> ComposeLoader<'r> {
             }
             Value::Text(text) if text.contains('$') => {
                 let mut unset = Vec::new();
+                // The name after such a dollar sign is probably the rest of the password.
+                let is_literal = !text.starts_with('$')
+                    && !text.contains("${")
+                    && has_dollar_in_password(field, text);
                 let look_up = |name: &str| self.variable(name, scope);
                 match self.report.budget.fill(text, &look_up, &mut unset) {
                     Ok(filled) => *text = filled,
                     Err(why) => self.report.add(node.at, field, why),
                 }
                 for name in unset {
-                    self.warn_of_unset(name);
+                    if is_literal {
+                        self.warn_once(format!(
+                            "a password in {field} refers to a variable that is not set; an empty \
+                             text is used; to keep a $, write $$"
+                        ));
+                    } else {
+                        self.warn_once(format!(
+                            "variable {name} is not set; an empty text is used"
+                        ));
+                    }
                 }
             }
             _ => {}
         }
     }
 
-    fn warn_of_unset(&mut self, name: String) {
+    fn warn_once(&mut self, warning: String) {
         if let Some(machine) = &self.report.loader
-            && !self.unset.contains(&name)
+            && !self.unset.contains(&warning)
         {
-            machine.warn(format!("variable {name} is not set; an empty text is used"));
-            self.unset.insert(name);
+            machine.warn(warning.clone());
+            self.unset.insert(warning);
         }
     }
 

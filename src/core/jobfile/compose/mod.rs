@@ -31,6 +31,7 @@ mod spread;
 mod storage;
 #[cfg(test)]
 mod tests;
+mod visible_passwords;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -122,15 +123,17 @@ pub fn read(
         DotEnvLoader::load(file_loader, &choice.variables, &report.budget);
     let named = project::name(&given, choice, &file_loader, &report.budget);
     file_loader.set("COMPOSE_PROJECT_NAME", &named);
+    let dot_env = file_loader.variables.clone();
     report.loader = Some(Box::new(file_loader));
     report.is_interpolated = true;
     if let Some((message, kind)) = problem {
         report.add_as(kind, Position::default(), ".env", message);
     }
-    let mut loader = load::ComposeLoader::new(&mut report);
+    let mut loader = load::ComposeLoader::new(&mut report, dot_env);
     let tree = loader.load(given);
-    let files = loader.files;
+    let load::ComposeLoader { files, passwords, .. } = loader;
     let found = tree.and_then(|tree| application::application(tree, named, choice, &mut report));
+    found.iter().for_each(|found| visible_passwords::warn(found, &passwords.borrow(), &report));
     for (i, file) in (0..).zip(&files) {
         report.explain_spaces(i, &file.text);
     }

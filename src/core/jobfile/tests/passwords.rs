@@ -158,3 +158,40 @@ fn a_file_with_a_hidden_value_is_refused() {
     let stored = job(&json!({ "command": ["node", "-e", "if (hidden) {}"] }));
     writer::fill_hidden(&mut stored.clone(), Some(&stored)).unwrap();
 }
+
+#[test]
+fn passwords_are_recognized_by_their_context() {
+    for keys in [
+        json!({ "command": ["mysqladmin ping -uroot -phush && mkdir -pv a"] }),
+        json!({ "command": ["sh -c \"/bin/mariadb \\\n -p'hush'\""] }),
+        json!({ "command": ["mysqladmin", "ping", "-phush"] }),
+        json!({ "command": ["redis-cli -h mysql -a hush ping"] }),
+        json!({ "command": ["valkey-cli", "-a", "hush", "ping"] }),
+        json!({ "command": ["curl -fsu 'admin:hush' db"] }),
+        json!({ "command": ["curl", "-u", "admin:hush"] }),
+        json!({ "command": ["curl -H 'Authorization: Bearer hush' db"] }),
+        json!({ "command": ["NEO4J_AUTH=neo4j/hush neo4j start"] }),
+        json!({ "command": [r#"post "{\"token\": \"hush\"}""#] }),
+        json!({ "environment": { "GO_DSN": "u:hush@tcp(db:3306)/x" } }),
+        json!({ "environment": { "NEO4J_AUTH": "neo4j/hush" } }),
+        json!({ "environment": { "ADMIN_LOGIN": "admin:hush" } }),
+        json!({ "environment": { "APP_JSON": r#"{"user":"a","password":"hush"}"# } }),
+    ] {
+        let expected = keys.to_string().replace("hush", "(hidden)");
+        assert_eq!(hidden(keys).to_string(), expected);
+    }
+    let harmless = json!({
+        "command": ["ls -pl -a x", "run -u 1:1", "mysql -p -p$PW -p\"$PW\"", "curl -u a:$PW"],
+        "environment": {
+            "AUTH_HOST": "auth:8080", "AUTH": "https://a/b", "LOGIN_PATH": "a/b", "NEO4J_AUTH": "none",
+        },
+    });
+    assert_eq!(hidden(harmless.clone()), harmless);
+}
+
+#[test]
+fn hiding_makes_output_only_a_little_longer() {
+    let mut output = ":a".repeat(100);
+    Passwords::of([&job(&json!({ "environment": { "PW": "a" } }))]).hide_in_output(&mut output);
+    assert!(output.starts_with(":(hidden):") && output.len() == 308, "{output}");
+}

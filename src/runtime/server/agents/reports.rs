@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use tokio::sync::{mpsc, oneshot};
 
+use super::passwords::ReportRedactor;
 use crate::consensus::{Consensus, ProposeError};
 use crate::limits::REPORTS_PER_PROPOSAL_MAX;
 use crate::model::allocation::AllocReport;
@@ -37,6 +38,7 @@ pub(super) async fn run(consensus: &Consensus, queue: &mut mpsc::Receiver<NodeRe
         let mut replies = Vec::new();
         let mut nodes = BTreeSet::new();
         let mut count = 0;
+        let mut redactor = ReportRedactor::default();
         while let Some(one) = next.take().or_else(|| queue.try_recv().ok()) {
             let is_full = count > 0 && count + one.reports.len() > REPORTS_PER_PROPOSAL_MAX;
             // A node's second stream has to see the effect of its first.
@@ -46,9 +48,10 @@ pub(super) async fn run(consensus: &Consensus, queue: &mut mpsc::Receiver<NodeRe
             }
             let NodeReports { node, agent_id, mut reports, reply, .. } = one;
             count += reports.len();
+            // Read after the reports arrived, so that it has the orders that they follow.
+            let state = consensus.views().borrow().state.clone();
+            reports.iter_mut().for_each(|report| redactor.redact(&state, report));
             if settled == Some(term) {
-                // Read after the reports arrived, so that it has the orders that they follow.
-                let state = consensus.views().borrow().state.clone();
                 reports.retain(|report| !is_recorded(&state, report));
             }
             if reports.is_empty() {

@@ -5,9 +5,13 @@ use serde_json::json;
 use super::{Cluster, one};
 use crate::control::{Caller, Problem};
 use crate::jobfile::Format;
+use crate::jobfile::passwords::Passwords;
+use crate::model::allocation::{AllocReport, AllocStatus, CheckResult, Health, TaskState};
+use crate::model::incident::{ExitLog, ExitRecord};
 use crate::model::job::JobSpec;
-use crate::query::passwords::{PlanPasswords, file_for, keep_stored};
-use crate::query::{job, run};
+use crate::query::passwords::{PlanPasswords, file_for, hidden_labels, keep_stored};
+use crate::query::{diff, event, job, run};
+use crate::server::ReportRedactor;
 use crate::state::Command;
 use crate::state::runs::RunChange;
 
@@ -101,4 +105,67 @@ fn the_inputs_of_a_run_are_hidden_from_readers_and_in_its_ledger() {
     assert!(shown("hush-1", true).contains("hush-1"));
     // Not even a hash differs.
     assert_eq!(shown("hush-1", false), shown("hush-2", false));
+}
+
+#[test]
+fn status_and_events_hide_the_passwords_in_what_a_task_has_printed() {
+    let mut cluster = Cluster::new(1);
+    cluster.submit(&file("hush-1", "run"));
+    let id = cluster.submit(&file("hushed", "run"));
+    cluster.plan();
+    let printed = "tried hush-1, [hushed] and db://u:hush-3@db";
+    cluster.report(AllocStatus::Running, Health::Unhealthy, printed);
+    let state = &cluster.state;
+    let status = json!(job::status(state, cluster.now, &id, state.job(&id).unwrap()));
+    let events: Vec<_> = state.kept_events_after(0).iter().map(|one| event::row(one)).collect();
+    for shown in [status.to_string(), json!(events).to_string()] {
+        assert!(shown.contains("tried (hidden), [(hidden)] and db://u:(hidden)@db"), "{shown}");
+        assert!(!shown.contains("hush"), "{shown}");
+    }
+
+    let message = printed.to_owned();
+    let check = CheckResult { passing: false, message, since: cluster.now, failures: None };
+    let exit = ExitRecord { at: cluster.now, failed: true, reason: printed.to_owned() };
+    let task = TaskState {
+        liveness: Some(Box::new(check.clone())),
+        readiness: Some(Box::new(check)),
+        exits: Some(Box::new(ExitLog { last: vec![exit], ..ExitLog::default() })),
+        scrape_error: printed.to_owned().into(),
+        ..TaskState::default()
+    };
+    let mut report = AllocReport {
+        id: state.allocs().next().unwrap().id,
+        generation: 1,
+        status: AllocStatus::Running,
+        health: Health::Unhealthy,
+        ready: false,
+        tasks: [("db".parse().unwrap(), task)].into(),
+        message: String::new(),
+        kind: None,
+    };
+    ReportRedactor::default().redact(state, &mut report);
+    assert!(!format!("{report:?}").contains("hush"), "{report:?}");
+}
+
+#[test]
+fn a_change_hides_both_sides_if_one_is_hidden() {
+    let client = |password: &str| {
+        one(&format!("job: web\nimage: web:1\ncommand: [login, {password}]\n"), Format::Yaml)
+    };
+    let known = Passwords::of([&spec("hush-2", "run")]);
+    for (before, after) in [("hush-1", "hush-2"), ("hush-2", "hush-1")] {
+        let changes = diff::of_jobs(Some(&client(before)), &client(after), Some(&known));
+        let shown = json!(changes).to_string();
+        assert!(shown.contains("login") && !shown.contains("hush"), "{shown}");
+    }
+}
+
+#[test]
+fn a_label_with_the_name_of_a_password_is_hidden_unless_a_load_balancer_reads_it() {
+    let text = "job: a\nimage: a:1\nlabels: { app.password: hush, traefik.secret: quiet }\n";
+    let spec = one(text, Format::Yaml);
+    let labels = hidden_labels(&spec, &spec.labels);
+    assert_eq!(json!(labels), json!({ "app.password": "(hidden)", "traefik.secret": "quiet" }));
+    let file = file_for(&reader(), &Cluster::new(0).state, &spec).to_string();
+    assert!(!file.contains("hush") && !file.contains("quiet"), "{file}");
 }
