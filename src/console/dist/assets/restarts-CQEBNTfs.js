@@ -1,1 +1,0 @@
-import{it as e,nt as t}from"./index-CCN897as.js";function n(n){let{jobs:r=[],hidden:i=0}=n??{},a=t=>r.filter(e=>e.restarted===t).map(e).join(`, `);return[a(!0)&&`; restarting ${a(!0)}`,a(!1)&&`; not yet up with an earlier change: ${a(!1)}`,i&&`; affects ${t(i,`job`)} that you may not read`].filter(Boolean).join(``)}export{n as t};
