@@ -23,7 +23,8 @@ pub fn tag(project: &ProjectName, name: &str, config: &BlobDigest) -> String {
 /// The project and the config digest in a tag.
 pub fn parse(tag: &str) -> Option<(ProjectName, BlobDigest)> {
     let (project, rest) = tag.strip_prefix(PREFIX)?.split_once('/')?;
-    let (_, hex) = rest.split_once(':')?;
+    // With `@`, the digest is a manifest's.
+    let (_, hex) = rest.split_once(':').filter(|(name, _)| !name.contains('@'))?;
     Some((project.parse().ok()?, format!("sha256:{hex}").parse().ok()?))
 }
 

@@ -443,7 +443,7 @@ pub enum Command {
     /// Submits, ends or undoes a release.
     ChangeRelease(Box<super::releases::ReleaseChange>),
     /// Changes the pushed images of a project.
-    Images(super::images::ImageChange),
+    ChangeImages(super::images::ImageChange),
 }
 
 /// A `match` on a command, with one expression for all commands whose contents implement `Change`,
@@ -476,7 +476,7 @@ macro_rules! match_command {
             $crate::Command::ChangeProxies($change) => $each,
             $crate::Command::ChangeBackup($change) => $each,
             $crate::Command::ChangeRelease($change) => $each,
-            $crate::Command::Images($change) => $each,
+            $crate::Command::ChangeImages($change) => $each,
             $($others)*
         }
     };

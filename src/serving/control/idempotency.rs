@@ -96,7 +96,7 @@ fn project_of(command: &Command) -> Option<&ProjectName> {
         Command::ChangeSource(change) => Some(&change.id.project),
         Command::ChangeRuns(change) => change.project(),
         Command::ChangeRelease(change) => change.project(),
-        Command::Images(change) => Some(change.project()),
+        Command::ChangeImages(change) => Some(change.project()),
         Command::ChangeAlerts(change) => match &**change {
             AlertChange::Put(file) => file.project.as_ref(),
             AlertChange::Remove((project, _)) | AlertChange::Switch(project, ..) => {

@@ -335,7 +335,7 @@ fn variants_in(command: &Command) -> Vec<String> {
         }
         Command::ChangeBackup(change) => all.push(variant(&change.action)),
         Command::ChangeProxies(change) => all.push(variant(&**change)),
-        Command::Images(change) => all.push(variant(change)),
+        Command::ChangeImages(change) => all.push(variant(change)),
         Command::ChangeRelease(change) => all.push(variant(&**change)),
         Command::ChangeAccess(change) => all.push(variant(&**change)),
         Command::ChangeCertificates(change) => all.push(variant(&**change)),

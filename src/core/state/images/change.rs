@@ -64,7 +64,7 @@ impl ImageChange {
 
 impl From<ImageChange> for Command {
     fn from(change: ImageChange) -> Self {
-        Self::Images(change)
+        Self::ChangeImages(change)
     }
 }
 

@@ -116,7 +116,7 @@ mod tests {
 
     fn reserve(state: &mut State, id: &BlobId) {
         let BlobId { project, digest } = id.clone();
-        apply(state, Command::Images(ImageChange::Reserve { project, digest, bytes: 1 }));
+        apply(state, Command::ChangeImages(ImageChange::Reserve { project, digest, bytes: 1 }));
     }
 
     #[tokio::test]
@@ -129,7 +129,7 @@ mod tests {
         let mut sweep = BlobSweep::default();
         assert!(sweep.unneeded(&listed, &state).is_empty());
         let BlobId { project, digest } = new.clone();
-        apply(&mut state, Command::Images(ImageChange::Release { project, digest }));
+        apply(&mut state, Command::ChangeImages(ImageChange::Release { project, digest }));
         assert_eq!(sweep.unneeded(&listed, &state), [new]);
         sweep.held_until.insert(old.clone(), Instant::now());
         assert!(sweep.unneeded(&listed, &state).contains(&old));

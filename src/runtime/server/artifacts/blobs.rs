@@ -340,7 +340,7 @@ impl ArtifactStore {
     }
 
     pub(super) async fn change_images(&self, change: ImageChange) -> Result<(), BlobError> {
-        match self.consensus.propose(Command::Images(change).into()).await {
+        match self.consensus.propose(Command::ChangeImages(change).into()).await {
             Ok(_) => Ok(()),
             Err(ProposeError::Rejected(rejected)) => Err(BlobError::Rejected(rejected)),
             Err(error) => Err(BlobError::unavailable(error)),

@@ -244,7 +244,7 @@ fn new_jobs(command: &Command) -> Vec<&Arc<JobSpec>> {
         | Command::SetNodeFault { .. }
         | Command::Restore { .. }
         | Command::ChangeBackup(..)
-        | Command::Images(..)
+        | Command::ChangeImages(..)
         | Command::SetNodeCapabilities { .. } => Vec::new(),
     }
 }

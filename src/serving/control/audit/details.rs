@@ -186,7 +186,7 @@ pub(super) fn job_versions(command: &Command, state: &State) -> JobVersions {
         | Command::SetNodeFault { .. }
         | Command::Restore { .. }
         | Command::ChangeBackup(..)
-        | Command::Images(..)
+        | Command::ChangeImages(..)
         | Command::SetNodeCapabilities { .. } => JobVersions::Known(Vec::new()),
     }
 }

@@ -14,13 +14,25 @@ fn push(s: &mut Scenario, content: &str) -> BlobDigest {
     let layer = BlobDigest::of(content.as_bytes());
     let config = BlobDigest::of(&layer.0);
     for digest in [layer, config] {
-        s.apply(Command::Images(ImageChange::Reserve { project: project(), digest, bytes: 1 }));
-        s.apply(Command::Images(ImageChange::Stored { project: project(), digest, bytes: 1 }));
+        s.apply(Command::ChangeImages(ImageChange::Reserve {
+            project: project(),
+            digest,
+            bytes: 1,
+        }));
+        s.apply(Command::ChangeImages(ImageChange::Stored {
+            project: project(),
+            digest,
+            bytes: 1,
+        }));
     }
     let platform = "linux/amd64".to_owned();
     let manifest = ImageManifest { platform, layers: vec![layer], declared: Default::default() };
     let images = vec![(config, manifest)];
-    s.apply(Command::Images(ImageChange::Put { project: project(), name: "app:1".into(), images }));
+    s.apply(Command::ChangeImages(ImageChange::Put {
+        project: project(),
+        name: "app:1".into(),
+        images,
+    }));
     config
 }
 
