@@ -72,29 +72,6 @@ pub(super) fn mode(state: &State, job: &Job, deployment: Option<&Deployment>) ->
     }
 }
 
-/// The version that is placed where the current one is not yet: the last healthy one. `waits`: the
-/// current one can't start, so that one which was only partly up is better than no replica.
-pub(super) fn fallback_version(state: &State, job: &Job, waits: bool) -> Option<u64> {
-    let mut version = state.latest_deployment(job)?.from;
-    if waits && version.is_none() {
-        version = last_ready_version(state, job);
-    }
-    version.filter(|version| !job.runs_current(*version))
-}
-
-/// The version of the newest replica that has been ready, and has outlasted the last submission.
-/// What a user has stopped stays stopped.
-fn last_ready_version(state: &State, job: &Job) -> Option<u64> {
-    let submitted_at = job.version(job.definition()).unwrap_or(job.current()).at;
-    let is_stopped = |alloc: &Allocation| alloc.desired == Desired::Stop(StopReason::JobStopped);
-    let found =
-        state.newest_of(&job.spec().id()).take_while(|alloc| !is_stopped(alloc)).find(|alloc| {
-            (alloc.ready || alloc.ready_since > alloc.created_at)
-                && (!alloc.ended() || alloc.changed_at >= submitted_at)
-        })?;
-    job.version(found.version)?.spec.is_long_running().then_some(found.version)
-}
-
 /// Updates the status of a job's newest deployment; returns whether this changes what is allowed.
 pub(super) fn update_status(pass: &mut Pass<'_>, id: &JobId, job: &Job) -> bool {
     let Some(deployment) = pass.state.latest_deployment(job) else { return false };

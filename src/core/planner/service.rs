@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Pass;
 use super::dependencies::waits_for;
-use super::deployments::{DeploymentMode, fallback_version, mode};
+use super::deployments::{DeploymentMode, mode};
 use super::pass::follows_others;
 use super::progress::{SettledReplicas, expendable_at, is_unpromoted};
 use super::replacements::ReplacementReadiness;
@@ -60,7 +60,7 @@ struct ServicePass<'p, 's> {
     settled: SettledReplicas<'s>,
     /// The current version can't start yet.
     blocked: bool,
-    /// See [`fallback_version`].
+    /// See [`crate::state::State::fallback_version`].
     fallback: Option<u64>,
     /// The allocations to replace on their own version.
     outdated: BTreeSet<AllocId>,
@@ -82,7 +82,7 @@ impl<'s> ServicePass<'_, 's> {
     ) -> ServicePass<'p, 's> {
         let mode = mode(pass.state, job, deployment);
         let waits = waits_for(pass.state, job).is_some();
-        let fallback = fallback_version(pass.state, job, waits);
+        let fallback = pass.state.fallback_version(job, waits);
         let outdated = outdated_replicas(pass.state, job, waits);
         let running = if mode == DeploymentMode::Keep { pass.state.as_running(job) } else { None };
         let policy = running.map_or(Cow::Borrowed(job), Cow::Owned);

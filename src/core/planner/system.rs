@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Pass;
 use super::dependencies::waits_for;
-use super::deployments::{DeploymentMode, fallback_version, mode};
+use super::deployments::{DeploymentMode, mode};
 use super::progress::{SettledReplicas, expendable_at};
 use super::replacements::ReplacementReadiness;
 use super::replicas::{
@@ -48,7 +48,7 @@ pub(super) fn plan<'s>(pass: &mut Pass<'s>, id: &'s JobId, job: &'s Job) {
     let mode = mode(pass.state, job, deployment);
     let waits = waits_for(pass.state, job).is_some();
     roll(pass, id, job, mode, &copies);
-    let back = fallback_version(pass.state, job, waits);
+    let back = pass.state.fallback_version(job, waits);
     let running = if waits { pass.state.as_running(job) } else { None };
     let policy = running.as_ref().unwrap_or(job);
     // Otherwise a replica that stops would not be placed again.

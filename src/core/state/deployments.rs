@@ -360,7 +360,7 @@ impl ApplyContext<'_> {
             if revert { deployment.from.filter(|from| !job.runs_current(*from)) } else { None };
         let mut why = reason.clone().truncated(MESSAGE_BYTES_MAX);
         // A version that has not started has not tried a new value.
-        let started_from = back.filter(|_| !self.state.is_waiting(&job));
+        let started_from = if self.state.is_waiting(&job) { None } else { back };
         let secret = started_from.and_then(|from| self.secret_changed_since(&job, from));
         let back = back.filter(|from| secret.is_none() || self.revert_may_help(&job, *from));
         if let Some((secret, version)) = secret {

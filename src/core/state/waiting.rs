@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use super::format::Rule;
 use super::{Job, JobChange, State};
+use crate::model::allocation::{Allocation, Desired, StopReason};
 use crate::model::deployment::DeploymentStatus;
 use crate::model::job::{JobKind, JobSpec};
 use crate::model::name::JobId;
@@ -38,9 +39,35 @@ impl State {
         self.spec_while_waiting(job).unwrap_or(job.spec())
     }
 
+    /// The version that is placed where the current one is not yet: the last healthy one. `waits`:
+    /// the current one can't start, so that one which was only partly up is better than no replica.
+    pub fn fallback_version(&self, job: &Job, waits: bool) -> Option<u64> {
+        let mut version = self.latest_deployment(job)?.from;
+        if waits && version.is_none() && self.has(Rule::Migrations) {
+            version = self.last_ready_version(job);
+        }
+        version.filter(|version| !job.runs_current(*version))
+    }
+
+    /// The version of the newest replica that has been ready, and has outlasted the last
+    /// submission. What a user has stopped stays stopped.
+    fn last_ready_version(&self, job: &Job) -> Option<u64> {
+        let submitted_at = job.version(job.definition()).unwrap_or(job.current()).at;
+        let is_stopped =
+            |alloc: &Allocation| alloc.desired == Desired::Stop(StopReason::JobStopped);
+        let found = self.newest_of(&job.spec().id()).take_while(|alloc| !is_stopped(alloc)).find(
+            |alloc| {
+                (alloc.ready || alloc.ready_since > alloc.created_at)
+                    && (!alloc.ended() || alloc.changed_at >= submitted_at)
+            },
+        )?;
+        job.version(found.version)?.spec.is_long_running().then_some(found.version)
+    }
+
     /// [`Job::kept_replicas`], as long as it applies.
     pub(super) fn kept_replicas(&self, job: &Job) -> Option<u32> {
-        job.kept_replicas.filter(|_| self.is_waiting(job))
+        let kept = job.kept_replicas?;
+        self.is_waiting(job).then_some(kept)
     }
 
     /// Like [`Job::replicas`], but a lower number waits with its version.

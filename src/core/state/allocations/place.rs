@@ -12,6 +12,7 @@ use crate::model::reason::Reason;
 use crate::model::resources::Resources;
 use crate::model::small_map::SmallMap;
 use crate::state::chunk_set::ChunkSet;
+use crate::state::format::Rule;
 use crate::state::jobs::Job;
 use crate::state::{
     AllocChange, ApplyContext, Placement, Placements, Rejected, Reply, State, cost,
@@ -166,7 +167,8 @@ impl ApplyContext<'_> {
         };
         let planned = row.version == current.version
             || Some(row.version) == back
-            || stands_in() == Some(true);
+            || stands_in() == Some(true)
+            || self.is_fallback(&row, &job);
         let is_open = node.is_schedulable() || self.state.resumes_on(&row.job, row.index, node);
         if !planned || !job.active() || !is_open {
             return None;
@@ -240,6 +242,16 @@ impl ApplyContext<'_> {
             self.record_reschedule(&failed, job.runs_alike(failed.version, version.version));
         }
         Some(id)
+    }
+
+    /// Whether a row has the version that is placed while the current one waits. Only the planner
+    /// knows whether it does.
+    fn is_fallback(&self, row: &Placement, job: &Job) -> bool {
+        if !self.state.has(Rule::Migrations) {
+            return false;
+        }
+        self.count_allocs_of(&row.job);
+        self.state.fallback_version(job, true) == Some(row.version)
     }
 
     /// The allocation of a placement that was checked, with its ID and address.
