@@ -428,7 +428,8 @@ pub(super) fn text_map(
                 );
                 return map;
             }
-            for (key, at, item) in fields.each() {
+            for (key, at, mut item) in fields.each() {
+                item.path = shown_path(&item.path, key, what);
                 let text = match (&item.node.value, what) {
                     (Value::Null, MapKind::Labels) => Some(String::new()),
                     (Value::Null, MapKind::Environment | MapKind::Sysctls) => {
@@ -448,6 +449,16 @@ pub(super) fn text_map(
         }
     }
     map
+}
+
+/// The path of an entry, without the value in a mistyped `KEY VALUE`.
+fn shown_path(path: &str, key: &str, what: MapKind) -> String {
+    match path.strip_suffix(key) {
+        Some(parent) if what == MapKind::Environment && !is_variable_name(key) => {
+            format!("{parent}{}", without_value(key))
+        }
+        _ => path.to_owned(),
+    }
 }
 
 pub(super) fn entry(
@@ -473,7 +484,8 @@ pub(super) fn entry(
     };
     let good = problem.is_none();
     if let Some(problem) = problem {
-        item.invalid_as_written(report, problem);
+        let place = Item { node: item.node, path: shown_path(&item.path, key, what) };
+        place.invalid_as_written(report, problem);
     }
     good
 }
