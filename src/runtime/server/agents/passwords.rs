@@ -40,11 +40,18 @@ impl ReportRedactor {
             return;
         }
         let Some(alloc) = state.alloc(id) else { return };
-        let known = self.0.entry((alloc.job.clone(), alloc.version)).or_insert_with(|| {
-            state.spec_of(alloc).map(|spec| job_passwords(state, spec)).unwrap_or_default()
+        let known: &Passwords =
+            self.0.entry((alloc.job.clone(), alloc.version)).or_insert_with(|| {
+                state.spec_of(alloc).map(|spec| job_passwords(state, spec)).unwrap_or_default()
+            });
+        // The task of a step has the values of its run's inputs.
+        let with_own = alloc.own_spec.as_deref().map(|spec| {
+            let mut all = Passwords::of([spec]);
+            all.include(known);
+            all
         });
         for text in texts {
-            known.hide_in_output(text);
+            with_own.as_ref().unwrap_or(known).hide_in_output(text);
         }
     }
 }
