@@ -5743,6 +5743,8 @@ export interface components {
             jobs: string[];
             /** @description The name, with its tag. */
             name: string;
+            /** @description The owning project. */
+            project: string;
             /** @description Warnings, as sentences. */
             warnings: string[];
         };
@@ -6465,7 +6467,10 @@ export interface components {
              * @description The size of the snapshot in bytes.
              */
             bytes: number;
-            /** @description The pushed images that no server is known to have, as `PROJECT/NAME`. Snapshots have none. */
+            /**
+             * @description The pushed images that no server is known to have, as `PROJECT/NAME (DIGEST)`. Snapshots
+             *     have none.
+             */
             images_to_push?: string[];
             /**
              * Format: int64
