@@ -91,3 +91,16 @@ fn nothing_is_pruned_while_a_snapshot_is_missing() {
     site.run("rm $R/snapshots/*; orch backup run b").ok().says(&["has lost 1 snapshot"]);
     site.run("orch backup run b --accept-expiry").ok().says(&["removed 1 snapshot"]);
 }
+
+#[test]
+fn a_restored_volume_gets_no_older_snapshot_in_place_of_a_missing_one() {
+    let site = BackupSite::start();
+    site.run("seq 9 > $V/data/f; put; orch backup run b; orch stop db --wait").ok();
+    let [last, earlier] = site.snapshots().try_into().unwrap();
+    let restore = "orch backup restore b data --replace";
+    site.run(&format!("{restore} --snapshot {earlier}")).ok();
+    site.run(&format!("mkdir away; mv $R/snapshots/{last}* away; {restore}"))
+        .code(4)
+        .says(&["its last snapshot may be", &format!("--snapshot {earlier:.8}")]);
+    site.run(&format!("mv away/* $R/snapshots; {restore}")).ok().says(&[&last[..8]]);
+}

@@ -255,6 +255,22 @@ fn unlisted_last(
     unlisted.cloned()
 }
 
+/// Whether snapshots are missing while the volume is a restored one, whose record has the time of its
+/// source in place of that of its last snapshot.
+fn may_lack_last(
+    state: &ClusterState,
+    plan: &BackupPlan,
+    choice: &RestoreChoice<'_>,
+    all: &[BackupSnapshot],
+) -> bool {
+    let is_restored = state.backup_sources(plan).iter().any(|copy| {
+        copy.name() == choice.item.name
+            && copy.record.backup.as_deref().is_some_and(|last| last.is_restored)
+    });
+    // The census of a paused backup is from a snapshot of the state.
+    is_restored && !plan.is_paused && plan.losses.census.next(all).missing_count() > 0
+}
+
 /// The warning for a restore of the last snapshot, if an earlier one has data that it lacks.
 async fn loss_warning(
     context: &Context,
@@ -342,6 +358,15 @@ pub(crate) async fn restore_backup(
         Some(_) => Vec::from_iter(lineage.stranger_warning(choice.snapshot)),
         None => lineage.warnings(all, &|item| item.name == choice.item.name),
     };
+    if request.snapshot.is_none() && may_lack_last(&state, &plan, &choice, all) {
+        return Err(refused(format!(
+            "volume {}: its last snapshot may be among those that the repository has lost; check \
+             that the target lists all files, or add --snapshot {}",
+            request.volume,
+            choice.snapshot.short_id()
+        ))
+        .into());
+    }
     if request.snapshot.is_none()
         && let Some(last) = unlisted_last(&state, &plan, &choice, all)
     {
