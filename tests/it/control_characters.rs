@@ -48,7 +48,8 @@ fn text_of_others_is_never_printed_raw() {
             cluster.orch(&line.split(' ').chain(["-o", "json"]).collect::<Vec<_>>()).stdout
         });
         let reported = status.iter().all(|one| one.contains("could not"));
-        if reported && cluster.log("n1").contains("FORGED") { Ok(()) } else { Err(status.concat()) }
+        // A failed start names the program only up to its first white space.
+        if reported && cluster.log("n1").contains("[2J") { Ok(()) } else { Err(status.concat()) }
     });
 
     let mut changed = job.clone();
