@@ -95,7 +95,7 @@ fn every_way_to_change_a_job_needs_the_permissions_of_its_keys() {
 
     // A rollback, to a version that has more than the current one.
     let operator = User::new(&cluster, "op", "--role operator --project shop");
-    cluster.put_secret(&["pw", "-p", "shop"], "hush-1").ok();
+    cluster.put_secret(&["pw", "-p", "shop"], "quiet-1").ok();
     for keys in ["volumes: ['/srv:/srv']", "secrets: [pw]", "volumes: ['/srv:/srv:ro']"] {
         cluster.submit(&job("hp", keys));
     }
@@ -312,17 +312,17 @@ fn the_address_of_a_webhook_is_a_secret_and_not_on_a_server() {
             "job: login\nproject: shop\nimage: a\nreplicas: 0\nenvironment: {{ PW: {password} }}\n"
         )
     };
-    cluster.submit(&login("hush-1"));
-    let right = cluster.job_file(&login("hush-1"));
+    cluster.submit(&login("quiet-1"));
+    let right = cluster.job_file(&login("quiet-1"));
     let viewer = User::new(&cluster, "reads", "--role viewer");
     let hidden = viewer.orch("inspect shop/login").ok().says(&["(hidden)"]).stdout;
     let status = viewer.orch("status shop/login -o json").to_string();
     let same = viewer.orch(&format!("plan {right}")).ok().says(&["not compared"]).stdout;
-    let wrong = cluster.job_file(&login("hush-2"));
+    let wrong = cluster.job_file(&login("quiet-2"));
     assert_eq!(viewer.orch(&format!("plan {wrong}")).ok().stdout, same);
     let plan = admin(&cluster, &format!("plan {wrong}")).ok().says(&["PW: changed"]).stdout;
-    assert!(!(status + &hidden + &plan).contains("hush"));
-    admin(&cluster, &format!("plan {wrong} --show-passwords")).says(&["hush-1 -> hush-2"]);
+    assert!(!(status + &hidden + &plan).contains("quiet"));
+    admin(&cluster, &format!("plan {wrong} --show-passwords")).says(&["quiet-1 -> quiet-2"]);
     refused(viewer.orch(&format!("plan {wrong} --show-passwords")), &["write:job"]);
     refused(viewer.orch("history shop/login --show-passwords"), &["write:job"]);
     refused(submit(&hidden), &["environment.PW has (hidden)"]);
