@@ -428,8 +428,7 @@ pub(super) fn text_map(
                 );
                 return map;
             }
-            for (key, at, mut item) in fields.each() {
-                item.path = shown_path(&item.path, key, what);
+            for (key, at, item) in fields.each() {
                 let text = match (&item.node.value, what) {
                     (Value::Null, MapKind::Labels) => Some(String::new()),
                     (Value::Null, MapKind::Environment | MapKind::Sysctls) => {
@@ -449,16 +448,6 @@ pub(super) fn text_map(
         }
     }
     map
-}
-
-/// The path of an entry, without the value in a mistyped `KEY VALUE`.
-fn shown_path(path: &str, key: &str, what: MapKind) -> String {
-    match path.strip_suffix(key) {
-        Some(parent) if what == MapKind::Environment && !is_variable_name(key) => {
-            format!("{parent}{}", without_value(key))
-        }
-        _ => path.to_owned(),
-    }
 }
 
 pub(super) fn entry(
@@ -484,8 +473,7 @@ pub(super) fn entry(
     };
     let good = problem.is_none();
     if let Some(problem) = problem {
-        let place = Item { node: item.node, path: shown_path(&item.path, key, what) };
-        place.invalid_as_written(report, problem);
+        item.invalid_as_written(report, problem);
     }
     good
 }
