@@ -57,9 +57,16 @@ impl StoreBuilder<TypeConfig, RaftLog, StateMachine, TempDir> for Builder {
 }
 
 /// It waits a second here and there, which is over at once.
-#[tokio::test(start_paused = true)]
-async fn openrafts_own_suite_passes() {
+#[tokio::main(flavor = "current_thread", start_paused = true)]
+async fn run_openrafts_suite() {
     Suite::test_all(Builder).await.unwrap();
+}
+
+/// The suite has all its cases in one function, whose frame holds the stores of each.
+#[test]
+fn openrafts_own_suite_passes() {
+    let thread = std::thread::Builder::new().stack_size(16 << 20);
+    thread.spawn(run_openrafts_suite).unwrap().join().unwrap();
 }
 
 fn meta(index: u64) -> SnapshotMeta {
