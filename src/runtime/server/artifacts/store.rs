@@ -253,8 +253,11 @@ impl LocalFileStore {
     }
 
     pub(super) fn set_verified(&self, id: &FileId, stamp: Option<ChangeStamp>) {
+        let mut verified = self.verified.lock();
         if let (FileId::Blob(_), Some(stamp)) = (id, stamp) {
-            self.verified.lock().insert(id.clone(), (Instant::now(), stamp));
+            verified.insert(id.clone(), (Instant::now(), stamp));
+        } else {
+            verified.remove(id);
         }
     }
 

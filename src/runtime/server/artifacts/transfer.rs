@@ -202,6 +202,8 @@ impl CopySource {
     /// Reads all of it, and returns whether it is intact. If not, it is no longer served.
     pub(super) async fn check(self) -> bool {
         let stamp = ChangeStamp::of(&self.copy.file);
+        // Otherwise the stream would trust the last verification.
+        self.store.set_verified(&self.id, None);
         let pieces = self.clone().stream(ReadSelection::Archive);
         let Err(error) = pieces.try_for_each(|_| async { Ok(()) }).await else {
             self.store.set_verified(&self.id, stamp);
@@ -242,7 +244,7 @@ impl CopySource {
         let mut offset = 0;
         let mut is_archive = true;
         if let ReadSelection::Verified { path } = selection {
-            header.sha256 = self.read(0, header.size, to, |_| Bytes::new()).await?;
+            header.sha256 = self.read(0, header.size, to, |_| Bytes::new(), true).await?;
             self.verify(&header.sha256).await?;
             if let Some(path) = path {
                 let content = self.index(usize::MAX).await?.remove(Path::new(&path));
@@ -255,30 +257,34 @@ impl CopySource {
         }
         let size = header.size;
         push(to, v1::FilePiece { header: Some(header), ..v1::FilePiece::default() }).await?;
-        let checksum = self.read(offset, size, to, Bytes::from).await?;
-        if is_archive {
+        // Many nodes fetch a blob right after its push, and each of them verifies it.
+        let is_hashed = is_archive && !self.store.is_verified(&self.id, &self.copy);
+        let checksum = self.read(offset, size, to, Bytes::from, is_hashed).await?;
+        if is_hashed {
             self.verify(&checksum).await?;
         }
         push(to, v1::FilePiece { length: Some(size), ..v1::FilePiece::default() }).await
     }
 
-    /// Reads a range, and sends `payload` of each chunk. Returns the range's checksum.
+    /// Reads a range, and sends `payload` of each chunk. Returns the checksum of what it hashes.
     async fn read(
         &self,
         offset: u64,
         size: u64,
         to: &Sender,
         payload: fn(Vec<u8>) -> Bytes,
+        is_hashed: bool,
     ) -> Result<Bytes, Status> {
         let mut hasher = ChecksumWriter::new(io::sink());
-        while hasher.size() < size {
+        for start in (0..size).step_by(FILE_CHUNK_BYTES) {
             let copy = self.copy.clone();
             let data;
             (hasher, data) = blocking(self.store.offload, move || {
-                let mut data =
-                    vec![0; (size - hasher.size()).min(FILE_CHUNK_BYTES as u64) as usize];
-                copy.file.read_exact_at(&mut data, offset + hasher.size()).map_err(disk_error)?;
-                hasher.write_all(&data).map_err(disk_error)?;
+                let mut data = vec![0; (size - start).min(FILE_CHUNK_BYTES as u64) as usize];
+                copy.file.read_exact_at(&mut data, offset + start).map_err(disk_error)?;
+                if is_hashed {
+                    hasher.write_all(&data).map_err(disk_error)?;
+                }
                 Ok((hasher, data))
             })
             .await?;
@@ -362,6 +368,19 @@ mod tests {
             assert_eq!(copies[0].version.is_some(), is_intact);
             assert_eq!(store.open(id).is_ok_and(|copy| store.is_verified(id, &copy)), is_intact);
         }
+    }
+
+    #[tokio::test]
+    async fn a_check_finds_damage_that_has_left_the_times_of_a_verified_blob() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = Arc::new(LocalFileStore::new(dir.path(), &Env::machine()));
+        let id = blob_id("shop", b"a").file();
+        put(&store, &id, b"abc", 0);
+        fs::write(store.path(&id, ""), "abd").unwrap();
+        let source = CopySource::open(&store, &id).await.unwrap();
+        store.set_verified(&id, ChangeStamp::of(&source.copy.file));
+        assert!(!source.check().await);
+        assert!(store.status(&id).damaged);
     }
 
     #[tokio::test]
