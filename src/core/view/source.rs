@@ -70,7 +70,8 @@ pub struct SyncSource {
     /// The prefix that the ID of the commit to apply must have.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub commit: Option<String>,
-    /// Whether to prune, however much would be removed.
+    /// Whether to prune, however much would be removed. With `separate`, it also accepts empty
+    /// volumes in place of those with data.
     #[serde(default)]
     pub prune: bool,
 }

@@ -1,5 +1,7 @@
 //! Tries a whole commit on a copy of the state, with the source's permissions.
 
+mod data;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -26,7 +28,6 @@ use crate::model::source::{ItemKey, SourceId, SyncProblem, SyncRecord, short_com
 use crate::model::time::Timestamp;
 use crate::model::variable::Layer;
 use crate::planner::sources::{SyncChanges, changes};
-use crate::query::volumes::unused_data;
 use crate::query::{diff, expose, job, passwords, workflow_warnings};
 use crate::state::policies::PolicyChange;
 use crate::state::sources::{ItemContent, ItemWrite, Source, WriteAction};
@@ -140,7 +141,7 @@ impl CommitTrial {
         }
         (self.plan.blocked, self.plan.warnings) = (planned.blocked, contents.warnings.clone());
         let refused = self.try_commit(&before, contents, &writes, cancellation)?;
-        for collision in collisions::find(&before, contents) {
+        for collision in collisions::find(&before, &self.id, self.source.spec.separate, contents) {
             if collision.is_applied {
                 self.plan.warnings.insert(0, collision.message);
             } else {
@@ -153,30 +154,37 @@ impl CommitTrial {
             // It comes first, since the other problems may advise to stop a job that serves.
             self.plan.problems.insert(0, advice.into());
         }
-        self.warn_of_unused_data(&before, contents);
+        self.check_data(&before, contents);
         self.warn_of_references();
         let shown = self.plan.writes.iter().chain(&orphans);
         let rows = shown.filter_map(|write| self.row(&before, contents, write));
         Ok(SyncPlan { rows: rows.collect(), ..std::mem::take(&mut self.plan) })
     }
 
-    /// How to confirm the pruning that a refused commit may need. A refused rollback ends its hold,
-    /// so a sync would confirm another commit.
-    fn pruning_advice(&self, commit: &str, writes: &[ItemWrite]) -> Option<String> {
-        let is_rollback =
-            self.source.hold.as_deref() == Some(commit) && self.source.synced() != Some(commit);
-        let command = if is_rollback {
+    fn is_rollback(&self, commit: &str) -> bool {
+        self.source.hold.as_deref() == Some(commit) && self.source.synced() != Some(commit)
+    }
+
+    /// The command that tries a refused commit again. A refused rollback ends its hold, so a sync
+    /// would try another commit.
+    fn retry_command(&self, commit: &str) -> String {
+        if self.is_rollback(commit) {
             format!("{} --to {}", self.id.command("rollback"), short_commit(commit))
         } else {
             self.id.command("sync")
-        };
+        }
+    }
+
+    /// How to confirm the pruning that a refused commit may need.
+    fn pruning_advice(&self, commit: &str, writes: &[ItemWrite]) -> Option<String> {
+        let command = self.retry_command(commit);
         if self.plan.blocked {
             return Some(format!(
                 "more than a third would be pruned; confirm with: {command} --prune"
             ));
         }
         let orphan = writes.iter().find(|write| write.action == WriteAction::Orphan)?;
-        is_rollback.then(|| {
+        self.is_rollback(commit).then(|| {
             format!("{} is not in this commit; to prune such items: {command} --prune", orphan.key)
         })
     }
@@ -284,23 +292,6 @@ impl CommitTrial {
                 self.plan.problems.push(contents.problem(&write.key, problem.detail));
             }
         }
-    }
-
-    /// Puts the warnings about data first, since only some warnings are kept.
-    fn warn_of_unused_data(&mut self, before: &State, contents: &CommitContents) {
-        let mut jobs = Vec::new();
-        for write in &contents.wanted {
-            if let WriteAction::Put(ItemContent::Job(spec)) = &write.action {
-                jobs.push(JobSpec::clone(spec));
-            }
-        }
-        keep_directory_volumes(before, &mut jobs);
-        let mut warnings = unused_data::of_commit(before, &Vec::from_iter(&jobs), &|job| {
-            self.source.items.contains_key(&ItemKey::Job(job.name.clone()))
-        });
-        warnings.truncate(SYNC_DETAILS_KEPT);
-        warnings.append(&mut self.plan.warnings);
-        self.plan.warnings = warnings;
     }
 
     /// Adds the warnings that depend on other jobs, once the state has all of the commit.
@@ -584,7 +575,7 @@ mod tests {
     use crate::model::source::SourceSpec;
     use crate::state::sources::SourceAction;
 
-    fn trial() -> CommitTrial {
+    pub(super) fn trial() -> CommitTrial {
         CommitTrial {
             state: State::default(),
             now: Timestamp(1),

@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 
 use super::repository::CommitContents;
+use crate::jobfile::compose::normalize_name;
+use crate::model::container::COMPOSE_SERVICE_LABEL;
 use crate::model::directory_volume::Directory;
-use crate::model::job::JobSpec;
-use crate::model::source::ItemKey;
+use crate::model::job::{JobSpec, VolumeSource};
+use crate::model::source::{ItemKey, SourceId};
 use crate::state::State;
 use crate::state::sources::{ItemContent, WriteAction};
 
@@ -17,8 +19,36 @@ pub(super) struct Collision {
     pub(super) is_applied: bool,
 }
 
+/// Whether `--separate` may have named a volume after the application of this job.
+fn is_named_after(volume: &str, spec: &JobSpec) -> bool {
+    fn first_word(name: &str) -> Option<&str> {
+        name.split(['-', '_', '.']).next()
+    }
+    volume.split_once('.').is_some_and(|(project, rest)| {
+        project == spec.project.as_str() && first_word(rest) == first_word(spec.name.as_str())
+    })
+}
+
+/// The named volumes of a job that are not `external`.
+fn own_volumes(spec: &JobSpec) -> impl Iterator<Item = &str> {
+    spec.tasks.iter().flat_map(|task| {
+        task.volumes.iter().filter_map(move |mount| {
+            let VolumeSource::Named(name) = &mount.source else { return None };
+            let how = task.options.mounts.get(&mount.target);
+            how.is_none_or(|how| !how.external).then_some(name.as_str())
+        })
+    })
+}
+
+/// Whether a job's name begins with what `--separate` has put before the service of `other`.
+fn has_prefix_of(spec: &JobSpec, other: &JobSpec) -> bool {
+    let service = other.labels.get(COMPOSE_SERVICE_LABEL).map(|name| normalize_name(name));
+    let prefix = service.and_then(|service| other.name.as_str().strip_suffix(service.as_str()));
+    prefix.is_some_and(|prefix| format!("{}-", spec.name).starts_with(prefix))
+}
+
 /// Those without a `name` of their own, and not `external`.
-fn default_names(spec: &JobSpec) -> Vec<String> {
+fn default_names(spec: &JobSpec, is_separate: bool) -> Vec<String> {
     let mut names = Vec::new();
     let prefix = format!("{}_", spec.project);
     for task in &spec.tasks {
@@ -42,17 +72,74 @@ fn default_names(spec: &JobSpec) -> Vec<String> {
         let own = own.filter(|(_, network)| network.name.is_none() && network.external.is_none());
         names.extend(own.map(|(key, _)| format!("network {key}")));
     }
+    let separate = own_volumes(spec).filter(|name| is_separate && is_named_after(name, spec));
+    let separate = separate.filter(|name| Directory::of_volume(name).is_none());
+    names.extend(separate.map(|name| format!("volume {name}")));
     names
 }
 
-pub(super) fn find(state: &State, contents: &CommitContents) -> Vec<Collision> {
+/// The volumes that a separate application would get from another one that has them already, also
+/// if that has left the repository, or is another source's.
+fn taken_volumes(state: &State, id: &SourceId, contents: &CommitContents) -> Vec<Collision> {
+    let mut holders = BTreeMap::<&str, Vec<&JobSpec>>::new();
+    for (_, job) in state.jobs_of(&id.project) {
+        let spec: &JobSpec = job.spec();
+        if spec.labels.contains_key(COMPOSE_SERVICE_LABEL) {
+            own_volumes(spec).for_each(|name| holders.entry(name).or_default().push(spec));
+        }
+    }
+    let mut collisions = Vec::new();
+    for write in &contents.wanted {
+        let WriteAction::Put(ItemContent::Job(spec)) = &write.action else { continue };
+        let Some(file) = contents.applications.get(&spec.name) else { continue };
+        let is_same_application = |other: &&JobSpec| match contents.applications.get(&other.name) {
+            Some(other_file) => other_file == file,
+            None => {
+                let owner = state.sources().owner(&id.project, &ItemKey::Job(other.name.clone()));
+                owner.is_none_or(|(owner, item)| owner == id || item.orphaned)
+                    && has_prefix_of(spec, other)
+                    && has_prefix_of(other, spec)
+            }
+        };
+        for name in own_volumes(spec).filter(|name| is_named_after(name, spec)) {
+            let all = holders.get(name).map(Vec::as_slice).unwrap_or_default();
+            if all.iter().any(is_same_application) {
+                continue;
+            }
+            let Some(other) = all.iter().find(|other| {
+                contents.applications.contains_key(&other.name) || is_named_after(name, other)
+            }) else {
+                continue;
+            };
+            let message = format!(
+                "volume {name} is also that of job {}, of another application; rename it, or share \
+                 it with: {{ external: true, name: {name} }}",
+                other.name
+            );
+            collisions.push(Collision { key: write.key.clone(), message, is_applied: false });
+        }
+    }
+    collisions
+}
+
+pub(super) fn find(
+    state: &State,
+    id: &SourceId,
+    is_separate: bool,
+    contents: &CommitContents,
+) -> Vec<Collision> {
+    let other_remedy =
+        if is_separate { "rename an application" } else { "use a source with --separate" };
     // For each name, its applications: a job of each, and whether one has it already.
     let mut users = BTreeMap::<String, BTreeMap<&str, (&ItemKey, bool)>>::new();
     for write in &contents.wanted {
         let WriteAction::Put(ItemContent::Job(spec)) = &write.action else { continue };
         let Some(file) = contents.applications.get(&spec.name) else { continue };
-        let stored = state.job(&spec.id()).map(|job| default_names(job.spec())).unwrap_or_default();
-        for name in default_names(spec) {
+        let stored = state
+            .job(&spec.id())
+            .map(|job| default_names(job.spec(), is_separate))
+            .unwrap_or_default();
+        for name in default_names(spec, is_separate) {
             let has = stored.contains(&name);
             users.entry(name).or_default().entry(file).or_insert((&write.key, false)).1 |= has;
         }
@@ -63,9 +150,10 @@ pub(super) fn find(state: &State, contents: &CommitContents) -> Vec<Collision> {
         let (key, is_applied) = *applications.values().min_by_key(|(_, has)| *has)?;
         let message = format!(
             "{files} share the {name}; rename it in one, give it the same name: in both to share \
-             it, or use a source with --separate"
+             it, or {other_remedy}"
         );
         Some(Collision { key: key.clone(), message, is_applied })
     });
-    collisions.collect()
+    let taken = if is_separate { taken_volumes(state, id, contents) } else { Vec::new() };
+    collisions.chain(taken).collect()
 }

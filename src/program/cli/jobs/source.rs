@@ -51,7 +51,8 @@ enum SourceVerb {
         /// Only if the ID of the commit to apply starts with this
         #[arg(long, value_name = "COMMIT")]
         commit: Option<String>,
-        /// Prune what is no longer in the repository, however much that is
+        /// Prune what is no longer in the repository, however much that is; with --separate, also
+        /// accept empty volumes in place of those with data
         #[arg(long)]
         prune: bool,
         #[command(flatten)]

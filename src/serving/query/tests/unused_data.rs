@@ -509,6 +509,23 @@ fn a_commit_that_renames_a_separate_application_names_its_volume() {
 }
 
 #[test]
+fn a_renamed_application_leaves_its_anonymous_volumes_behind() {
+    let file = |name: &str, key: &str| {
+        let keys = format!("legacy_environment: compose, labels: {{ compose.service: {key} }}");
+        service(&format!("{name}-{key}"), &format!("image: 'a:1', {keys}"))
+    };
+    let cluster = Cluster::running(5, &file("wiki", "db"));
+    let owned = ["wiki-db".parse::<JobId>().unwrap()].into();
+    for (name, key, is_left) in
+        [("docs", "db", true), ("wiki", "db", false), ("docs", "web", false)]
+    {
+        let spec = one(&file(name, key), Format::Yaml);
+        let found = unused_data::first_replaced(&cluster.state, &[&spec], &owned);
+        assert_eq!(found.is_some(), is_left, "{name}-{key}");
+    }
+}
+
+#[test]
 fn a_new_volume_names_the_node_that_is_down_since_the_upgrade() {
     let mut cluster = Cluster::new(0);
     cluster.apply(Command::RaiseFormat { format: 3 });

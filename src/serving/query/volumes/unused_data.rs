@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use crate::jobfile::compose::normalize_name;
+use crate::model::container::COMPOSE_SERVICE_LABEL;
 use crate::model::directory_volume::SEND_FILES_LABEL;
 use crate::model::job::{JobKind, JobSpec, TaskSpec, VolumeSource};
 use crate::model::name::{JobId, NodeName, ProjectName};
@@ -62,6 +63,63 @@ pub fn of_commit(
     remaining.extend(jobs.iter().copied().cloned());
     all.extend(added.flat_map(|spec| of_new_job(state, spec, &remaining, &|_| false)));
     all
+}
+
+/// The first of a commit's `jobs` that gets an empty volume in place of one with data, and that in
+/// words. The data is its own, or is at the same path in one of the `owned` jobs that leaves.
+pub fn first_replaced(
+    state: &State,
+    jobs: &[&JobSpec],
+    owned: &BTreeSet<JobId>,
+) -> Option<(JobId, String)> {
+    let mut gone = owned.clone();
+    let mut kept = BTreeSet::new();
+    for spec in jobs {
+        let is_new = !gone.remove(&spec.id());
+        if is_new || spec.is_long_running() {
+            kept.extend(state.volume_uses(spec).into_iter().filter(|it| it.writes).map(|it| it.id));
+        }
+    }
+    let mut left = BTreeMap::new();
+    let mut with_anonymous = BTreeMap::new();
+    for job in gone.iter().filter_map(|id| state.job(id)) {
+        let uses = state.volume_uses(job.spec());
+        for mount in named_mounts(state, job.spec()) {
+            let is_lasting = uses.iter().any(|one| one.id == mount.id && !one.is_disposable);
+            if mount.writes
+                && is_lasting
+                && !kept.contains(&mount.id)
+                && state.has_volume_data(&mount.id)
+            {
+                left.insert(mount.target, mount.id.name);
+            }
+        }
+        if let Some(service) = job.spec().labels.get(COMPOSE_SERVICE_LABEL)
+            && !job.volume_nodes.is_empty()
+        {
+            with_anonymous.insert(service, &job.spec().name);
+        }
+    }
+    let replaced = |spec: &JobSpec| {
+        if let Some(data) = state.data_left_by(spec).first() {
+            return Some(data.to_string());
+        }
+        if owned.contains(&spec.id()) {
+            return None;
+        }
+        for new in named_mounts(state, spec) {
+            if let Some(old) = left.get(new.target)
+                && !state.has_volume_data(&new.id)
+            {
+                let new = &new.id.name;
+                return Some(format!("volume {old} has data, but is replaced by volume {new}"));
+            }
+        }
+        let former = with_anonymous.get(spec.labels.get(COMPOSE_SERVICE_LABEL)?)?;
+        let has_own = state.job(&spec.id()).is_some_and(|job| !job.volume_nodes.is_empty());
+        (!has_own).then(|| format!("the anonymous volumes of job {former} are left behind"))
+    };
+    jobs.iter().copied().find_map(|spec| Some((spec.id(), replaced(spec)?)))
 }
 
 /// The data that a job would not get with this as its next version.

@@ -1,0 +1,137 @@
+//! The volumes of separate applications.
+
+use std::sync::Arc;
+
+use orch_git::memory::MemoryRepository;
+
+use crate::check::CommitTrial;
+use crate::check::tests::trial;
+use crate::env::work::Cancellation;
+use crate::files;
+use crate::model::node::Node;
+use crate::model::source::{SourceSpec, SyncRequest};
+use crate::model::volume::{VolumeId, VolumeIdentity};
+use crate::repository::CommitContents;
+use crate::state::Command;
+use crate::state::sources::{ItemContent, SourceAction};
+use crate::state::volumes::{FoundVolume, VolumeChange};
+
+/// The Compose file in a folder, whose service `db` has one volume.
+fn application(folder: &str, volume: &str) -> (String, String) {
+    let text = format!(
+        "services: {{ db: {{ image: a, scale: 0, volumes: ['{volume}:/d'] }} }}\n\
+         volumes:\n  {volume}:\n"
+    );
+    (format!("{folder}/compose.yaml"), text)
+}
+
+fn edited((file, text): (String, String), from: &str, to: &str) -> (String, String) {
+    (file, text.replace(from, to))
+}
+
+impl CommitTrial {
+    /// A source with `--separate` that has applied these files.
+    fn separate(applied: &[(String, String)]) -> Self {
+        let mut trial = trial();
+        trial.apply(Command::RaiseFormat { format: 5 }).unwrap();
+        trial.apply(Command::RegisterNode { spec: Node::example("n0").spec }).unwrap();
+        let spec = Arc::new(SourceSpec { separate: true, ..SourceSpec::default() });
+        trial.apply(SourceAction::Put(spec).on(&trial.id)).unwrap();
+        trial.source = trial.state.sources().get(&trial.id).unwrap().clone();
+        for write in &trial.contents(applied).wanted {
+            trial.state.try_item_write(&trial.id, write, trial.now).unwrap();
+        }
+        trial.source = trial.state.sources().get(&trial.id).unwrap().clone();
+        trial
+    }
+
+    fn contents(&self, texts: &[(String, String)]) -> CommitContents {
+        let texts = Vec::from_iter(texts.iter().map(|(file, text)| (file.as_str(), text.as_str())));
+        let mut repository = MemoryRepository::default();
+        let commit = repository.commit("main", "one", &texts);
+        let checkout = repository.checkout(commit).unwrap();
+        let found = files::read(&checkout, &self.id, &self.source.spec).unwrap();
+        let mut contents =
+            CommitContents { applications: found.applications, ..CommitContents::default() };
+        for job in found.jobs {
+            contents.add(ItemContent::Job(job.value.into()), job.file, job.line);
+        }
+        contents
+    }
+
+    /// The problems and the warnings of a commit.
+    fn check(&mut self, texts: &[(String, String)]) -> (String, String) {
+        let before = self.state.clone();
+        let contents = self.contents(texts);
+        let plan = self.run(&contents, &Cancellation::default()).unwrap();
+        self.state = before;
+        (plan.problems.iter().map(ToString::to_string).collect(), plan.warnings.concat())
+    }
+}
+
+#[test]
+fn separate_applications_get_no_volume_of_the_same_spelling() {
+    let both = [application("shop_eu", "data"), application("shop", "eu_data")];
+    let shared = "share the volume default.shop_eu_data";
+    let taken = "volume default.shop_eu_data is also that of job shop-eu-db";
+    let (problems, _) = CommitTrial::separate(&[]).check(&both);
+    assert!(problems.contains(shared) && !problems.contains("--separate"), "{problems}");
+
+    let mut trial = CommitTrial::separate(&both[..1]);
+    assert!(trial.check(&both).0.contains(shared));
+    assert!(trial.check(&both[1..]).0.contains(taken));
+    assert_eq!(trial.check(&[edited(both[0].clone(), "db:", "pg:")]).0, "");
+    let external = "eu_data: { external: true, name: default.shop_eu_data }\n";
+    let sharing = edited(both[1].clone(), "eu_data:\n", external);
+    assert_eq!(trial.check(&[both[0].clone(), sharing]).0, "");
+    trial.id.name = "other".parse().unwrap();
+    trial.apply(SourceAction::Put(trial.source.spec.clone()).on(&trial.id)).unwrap();
+    trial.source = trial.state.sources().get(&trial.id).unwrap().clone();
+    assert!(trial.check(&[edited(both[0].clone(), "db:", "pg:")]).0.contains(taken));
+
+    let (problems, warnings) = CommitTrial::separate(&both).check(&both);
+    assert!(problems.is_empty() && warnings.contains(shared), "{problems} {warnings}");
+}
+
+#[test]
+fn a_renamed_folder_waits_for_a_confirmation_before_it_starts_on_an_empty_volume() {
+    let wiki = application("my_wiki", "data");
+    let docs = application("docs", "data");
+    let mut trial = CommitTrial::separate(std::slice::from_ref(&wiki));
+    assert_eq!(trial.check(std::slice::from_ref(&docs)).0, "", "there is no data yet");
+    let volume = FoundVolume {
+        id: VolumeId { name: "default.my_wiki_data".into(), is_process: false },
+        number: 0,
+        project: Default::default(),
+        identity: VolumeIdentity::assigned("n0"),
+        size: None,
+        has_driver: false,
+        sent_to: None,
+        mark: None,
+    };
+    trial.apply(VolumeChange::Restored { node: "n0".parse().unwrap(), volume }.into()).unwrap();
+    let renamed = [
+        docs.clone(),
+        edited(docs.clone(), "image: a", "image: b"),
+        application("my-wiki", "data"),
+        application("my_wiki", "rows"),
+    ];
+    for file in renamed.chunks(1) {
+        let (problems, _) = trial.check(file);
+        assert!(problems.contains("volume default.my_wiki_data"), "{file:?}: {problems}");
+        assert!(problems.ends_with("orch source sync git -p default --prune"), "{problems}");
+    }
+    for harmless in [
+        vec![wiki, docs.clone()],
+        vec![edited(docs.clone(), "services:", "name: my_wiki\nservices:")],
+        vec![edited(docs.clone(), "data:\n", "data: { name: default.my_wiki_data }\n")],
+        vec![edited(docs, ":/d", ":/other")],
+    ] {
+        assert_eq!(trial.check(&harmless).0, "", "{harmless:?}");
+    }
+    let request = SyncRequest { prune: true, ..SyncRequest::default() };
+    Arc::make_mut(&mut trial.source).request = Some(request);
+    for file in renamed.chunks(1) {
+        assert_eq!(trial.check(file).0, "");
+    }
+}
