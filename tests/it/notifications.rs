@@ -256,6 +256,20 @@ fn people_are_paged_with_current_values_and_one_bad_recipient_stops_no_other() {
     ] {
         put(&flags).ok();
     }
+    let advice = ["warning", "use 'severity=~page|critical'"];
+    put(&format!("typo --webhook http://{hook}/typo --match severity=page|critical"))
+        .ok()
+        .says(&advice);
+    for line in
+        ["status", "alert receiver ls", "alert receiver status typo", "alert receiver test typo"]
+    {
+        orch(&cluster, line).says(&advice);
+    }
+    assert!(!orch(&cluster, "alert receiver status pager").ok().stderr.contains("warning"));
+    orch(&cluster, "alert receiver rm typo").ok();
+    orch(&cluster, "alert silence Other --match instance!=n* --for 1h --at 03:40")
+        .ok()
+        .says(&["'instance!~n.*'"]);
     orch(&cluster, "alert silence --match instance=n1 --for 1h --at 02:40")
         .ok()
         .says(&["T02:40:00"]);

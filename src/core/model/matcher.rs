@@ -6,6 +6,8 @@ use std::str::FromStr;
 use regex::bytes::{Regex, RegexBuilder};
 use serde::{Deserialize, Serialize};
 
+use crate::alert::LabelSet;
+
 /// The maximum size of a compiled pattern, in bytes. It is small because apply evaluates patterns.
 const PATTERN_BYTES: usize = 32 << 10;
 
@@ -52,6 +54,24 @@ impl PartialEq for LabelMatcher {
 }
 
 impl Eq for LabelMatcher {}
+
+/// Warnings about values that look like patterns, but are compared as text.
+pub fn literal_patterns(matchers: &LabelSet, filters: &[LabelMatcher]) -> Vec<String> {
+    let equal = matchers.iter().map(|(label, value)| (label, "=", value));
+    let literal = filters.iter().filter(|filter| filter.pattern.is_none());
+    let all = equal.chain(literal.map(|one| (&one.label, one.operator(), &one.value)));
+    let suspect = all.filter(|(.., value)| value.contains(['|', '*']));
+    let warnings = suspect.map(|(label, operator, value)| {
+        let instead = if operator == "=" { "=~" } else { "!~" };
+        let pattern = value.replace(".*", "*").replace('*', ".*");
+        format!(
+            "{label}{operator}{value} compares with this exact text; for a pattern, use \
+             '{label}{instead}{pattern}', or for the text '{label}{instead}{}'",
+            regex::escape(value)
+        )
+    });
+    warnings.collect()
+}
 
 /// Removes the escapes from a value. As in Alertmanager, a backslash only escapes a quote and
 /// itself.

@@ -150,6 +150,9 @@ pub struct ReceiverRow {
     pub failed_at: Option<Time>,
     /// The reason why the receiver is failing.
     pub error: Option<String>,
+    /// Warnings about conditions that probably don't select what was meant.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 open_enum! {
@@ -209,4 +212,7 @@ pub struct SilenceRow {
     pub comment: String,
     /// The number of firing alerts that the silence matches.
     pub firing: u64,
+    /// Warnings about conditions that probably don't select what was meant.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }

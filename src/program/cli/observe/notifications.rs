@@ -178,6 +178,7 @@ pub(crate) async fn run(command: NotificationCommand, context: &Context) -> Outc
             let call = ApiCall::new(Method::POST, ["silences"]).query(&owner).json(&put)?;
             let row: SilenceRow = client.json(call).await?;
             warn_of_unknown_alert(&row, context).await;
+            row.warnings.iter().for_each(|text| warn(text));
             let firing = count(row.firing, "firing alert", "firing alerts");
             output.value(&row, || {
                 let what = if row.alert.is_empty() { "matching alerts" } else { &row.alert };
@@ -193,6 +194,9 @@ pub(crate) async fn run(command: NotificationCommand, context: &Context) -> Outc
             let query = ProjectRead { project: project.name(), consistency: context.consistency };
             let page: Page<SilenceRow> =
                 client.json(ApiCall::get(["silences"]).query(&query)).await?;
+            for row in &page.items {
+                row.warnings.iter().for_each(|text| warn(&format!("silence {}: {text}", row.id)));
+            }
             let headers =
                 ["ID", "ALERT", "PROJECT", "MATCH", "FIRING", "STARTS", "ENDS", "BY", "COMMENT"];
             output.rows(&page.items, &headers, "no silences", |row| {

@@ -17,6 +17,7 @@ use crate::http::routes::{Route, route};
 use crate::limits::RECEIVER_DESTINATION_BYTES_MAX;
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::certificate::RawBytes;
+use crate::model::matcher::literal_patterns;
 use crate::model::name::ReceiverName;
 use crate::model::notification::{Receiver, ReceiverId, ReceiverKind};
 use crate::model::privileges::Privilege;
@@ -71,6 +72,7 @@ fn row(state: &ClusterState, queue: &ReceiverQueue) -> ReceiverRow {
         delivered_at: status.delivered_at.map(Into::into),
         failed_at: status.failed_at.map(Into::into),
         error,
+        warnings: literal_patterns(&receiver.matchers, &receiver.filters),
     }
 }
 

@@ -13,6 +13,7 @@ use crate::http::extract::{IdempotencyKey, JsonBody, ListScope, NoParams, Params
 use crate::http::reply::{Indexed, ProblemResponse};
 use crate::http::routes::{Route, route};
 use crate::limits::NOTIFICATION_DURATION_MS_MAX;
+use crate::model::matcher::literal_patterns;
 use crate::model::notification::Silence;
 use crate::model::time::Millis;
 use crate::state::State as ClusterState;
@@ -39,6 +40,7 @@ fn row(state: &ClusterState, silence: &Silence) -> SilenceRow {
         created_by: silence.by.clone(),
         comment: silence.comment.clone(),
         firing: state.alerts().firing().filter(|alert| silence.matches(alert)).count() as u64,
+        warnings: literal_patterns(&silence.matchers, &silence.filters),
     }
 }
 

@@ -16,8 +16,8 @@ use crate::failure::{Exit, Failure};
 use crate::limits::RECEIVER_DESTINATION_BYTES_MAX;
 use crate::model::name::ReceiverName;
 use crate::model::time::{Millis, Timestamp};
-use crate::output::Cell;
 use crate::output::format::{age, age_or_dash, or_dash, printable};
+use crate::output::{Cell, warn};
 use crate::own_projects::has_alert_owner;
 use crate::target::ProjectFlag;
 use crate::verbs::check_new;
@@ -219,10 +219,18 @@ fn test_command(row: &ReceiverRow) -> String {
     format!("orch alert receiver test {}{}", row.name, project.unwrap_or_default())
 }
 
-/// A line of `orch status` for each failing receiver; none if the caller may not list them.
+fn print_warnings(row: &ReceiverRow) {
+    row.warnings.iter().for_each(|text| warn(&format!("receiver {}: {text}", row.name)));
+}
+
+/// The lines of `orch status` for failing receivers, and for their warnings; none if the caller may
+/// not list them.
 pub(crate) async fn warnings(context: &Context) -> String {
     let mut text = String::new();
     for row in list(None, context).await.unwrap_or_default() {
+        for warning in &row.warnings {
+            text.push_str(&format!("\nwarning: receiver {}: {}", row.name, printable(warning)));
+        }
         if let Some(error) = &row.error {
             let name = &row.name;
             let error = printable(error);
@@ -247,11 +255,13 @@ pub(super) async fn run(verb: ReceiverVerb, context: &Context) -> Result<(), Fai
             check_new(format!("receiver {name}"), exists, context).await?;
             let call = args.receiver.call(Method::PUT, None);
             let row: ReceiverRow = client.json(call.json(&request(*args)?)?).await?;
+            print_warnings(&row);
             let test = test_command(&row);
             output.value(&row, || format!("receiver {} written; test it with: {test}", row.name))
         }
         ReceiverVerb::Ls(project) => {
             let rows = list(project.name(), context).await?;
+            rows.iter().for_each(print_warnings);
             let headers =
                 ["RECEIVER", "PROJECT", "TYPE", "MATCH", "STATE", "QUEUED", "DELIVERED", "ERROR"];
             let nothing = "no receivers; add one with: orch alert receiver put NAME --webhook URL";
@@ -273,11 +283,13 @@ pub(super) async fn run(verb: ReceiverVerb, context: &Context) -> Result<(), Fai
             let row = rows.iter().find(|row| row.name == name.as_str()).ok_or_else(|| {
                 Failure::new(Exit::NOT_FOUND, format!("there is no receiver {name}")).hint(HINT)
             })?;
+            print_warnings(row);
             output.value(row, || describe(row, output.now))
         }
         ReceiverVerb::Test(args) => {
             let call = args.call(Method::POST, Some("test")).without_key().without_timeout();
             let row: ReceiverRow = client.json(call.hint(HINT)).await?;
+            print_warnings(&row);
             match &row.error {
                 Some(error) => Err(Failure::failed(format!("receiver {}: {error}", row.name))),
                 None => output.value(&row, || format!("test delivered to receiver {}", row.name)),
