@@ -6,6 +6,7 @@ use serde_json::Value as Json;
 
 use crate::jobfile::passwords::Passwords;
 use crate::model::access::Digest;
+use crate::model::allocation::ReportKind;
 use crate::model::expression::Value;
 use crate::model::name::JobId;
 use crate::model::reason::Reason;
@@ -20,6 +21,7 @@ use crate::view::backfill::{BackfillState, BackfillStatus};
 use crate::view::reason::Render;
 use crate::view::run::{
     CellRow, Ledger, LedgerRow, QuestionRow, RunRow, RunStatus, ScheduleRow, StepKind, StepRow,
+    StepRowState,
 };
 use crate::view::time::Time;
 
@@ -120,6 +122,7 @@ fn wait_message(state: &State, now: Timestamp, run: &Run) -> Message {
         let waits = |cell: &Cell| {
             matches!(cell.status, StepStatus::Queued | StepStatus::Waiting | StepStatus::Retrying)
                 || state.open_question(cell).is_some()
+                || volume_wait(state, cell).is_some()
         };
         let (_, cell) = known.cells.iter().find(|(_, cell)| waits(cell))?;
         let message = cell_message(state, now, run, index, cell);
@@ -129,11 +132,23 @@ fn wait_message(state: &State, now: Timestamp, run: &Run) -> Message {
     messages.next().unwrap_or_default()
 }
 
+/// The agent's reason for not starting a placed attempt: a volume is missing, or in use.
+fn volume_wait<'s>(state: &'s State, cell: &Cell) -> Option<&'s Reason> {
+    let alloc = state.alloc(*cell.allocs.first()?)?;
+    let reason: &Reason = &alloc.message;
+    let waits =
+        matches!(reason.report_kind(), Some(ReportKind::VolumeMissing | ReportKind::WaitingForJob));
+    (waits && cell.status == StepStatus::Running).then_some(reason)
+}
+
 /// Why a cell is in its state, or what it waits for.
 fn cell_message(state: &State, now: Timestamp, run: &Run, index: u16, cell: &Cell) -> Message {
     let Some(step) = run.workflow.steps.get(usize::from(index)) else { return Message::default() };
     if let Some(question) = question(state, run, index, cell) {
         return of_question(now, run, question);
+    }
+    if let Some(reason) = volume_wait(state, cell) {
+        return Message::of(reason);
     }
     let project = &run.id.job.project;
     match (cell.status, &step.action) {
@@ -341,7 +356,10 @@ fn step_row(
             CellRow {
                 cell: *at,
                 matrix: json(&known.values(*at)),
-                state: cell.status.into(),
+                state: match volume_wait(state, cell) {
+                    Some(_) => StepRowState::Waiting,
+                    None => cell.status.into(),
+                },
                 message: message.text,
                 reason_code: message.code,
                 summary: message.summary,

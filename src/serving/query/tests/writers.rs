@@ -12,6 +12,50 @@ fn file(name: &str, mount: &str, keys: &str) -> String {
 }
 
 #[test]
+fn a_step_is_waiting_until_its_agent_has_the_volume() {
+    use crate::model::allocation::ReportKind;
+    use crate::model::node::NodeSpec;
+    use crate::state::runs::RunChange;
+    let mut cluster = Cluster::new(0);
+    cluster.apply(Command::RaiseFormat { format: 5 });
+    let mut spec = Node::example("n0").spec;
+    spec.version = "0.4.0".into();
+    spec.attributes.insert(NodeSpec::OPTIONS.into(), "yes".into());
+    cluster.apply(Command::RegisterNode { spec });
+    let id = cluster.submit("{ job: a, steps: { it: { image: a, volumes: ['data:/d'] } } }");
+    let (inputs, trigger, by) = Default::default();
+    let start = RunChange::Start { job: id.clone(), inputs, trigger, by };
+    cluster.apply(Command::ChangeRuns(Box::new(start)));
+    cluster.plan();
+    let alloc = cluster.state.live_of(&id).next().unwrap().clone();
+    for (status, kind, message, shown) in [
+        (AllocStatus::Starting, Some(ReportKind::VolumeMissing), "volume data is gone", "waiting"),
+        (AllocStatus::Starting, Some(ReportKind::WaitingForJob), "db has volume data", "waiting"),
+        (AllocStatus::Running, None, "", "running"),
+    ] {
+        let reports = vec![AllocReport {
+            id: alloc.id,
+            generation: alloc.grant.generation,
+            status,
+            health: Health::Unknown,
+            ready: false,
+            tasks: Default::default(),
+            message: message.to_owned(),
+            kind,
+        }];
+        let agent_id = cluster.state.node(&alloc.node).unwrap().agent_id;
+        cluster.apply(Command::ReportAllocs { node: alloc.node.clone(), agent_id, reports });
+        let run = cluster.state.runs().of(&id).next().unwrap();
+        let found = crate::query::run::status(&cluster.state, cluster.now, run, true);
+        assert_eq!(
+            (found.tree[0].state.as_str(), found.tree[0].message.as_str()),
+            (shown, message)
+        );
+        assert!(found.row.message.ends_with(message), "{}", found.row.message);
+    }
+}
+
+#[test]
 fn a_warning_says_whether_writers_share_a_copy_or_wait() {
     let mut cluster = Cluster::new(0);
     cluster.apply(Command::RaiseFormat { format: 5 });
