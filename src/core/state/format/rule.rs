@@ -392,6 +392,10 @@ rules! {
         /// A version records its submission, a rollback waits for no batch job, and the versions
         /// that wait for one are withdrawn when it goes back.
         Migrations,
+        /// A preview applies its commit again when its domain or its setting for schedules changes.
+        PreviewSettings,
+        /// A trigger with `all_of` also starts a run for each time that backfills have completed.
+        BackfilledParents,
         /// Replacing a failed allocation with another version does not count as a restart.
         RestartsOfOneVersion,
         /// The state stores pushed images, which versions and steps pin, and projects have a quota

@@ -5,6 +5,7 @@
 //! Start at `run` for what a run consists of, at `advance` for what follows from a change.
 
 mod advance;
+mod all_of;
 mod attempts;
 mod backfill;
 mod bounds;

@@ -77,6 +77,9 @@ pub struct WorkflowState {
     /// The jobs in `all_of` of its trigger that have completed since its last run was created.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub completed: BTreeSet<JobName>,
+    /// The completions of backfills that wait for the other jobs in `all_of`: date, job and time.
+    #[serde(skip_serializing_if = "OrdSet::is_empty")]
+    pub backfilled: OrdSet<(String, JobName, String)>,
 }
 
 /// All runs.
@@ -548,6 +551,7 @@ impl RunTable {
                 saved.hook.clone_from(&current.hook);
                 saved.planned.clone_from(&current.planned);
                 saved.completed.clone_from(&current.completed);
+                saved.backfilled.clone_from(&current.backfilled);
             });
         }
     }
@@ -568,6 +572,7 @@ impl RunTable {
                 refused: None,
                 missed: None,
                 completed: BTreeSet::new(),
+                backfilled: OrdSet::new(),
                 ..(**known).clone()
             };
             self.jobs.insert(job.clone(), Arc::new(saved));

@@ -492,23 +492,6 @@ impl ApplyContext<'_> {
         }
     }
 
-    /// Records an event for a trigger with `all_of`; returns whether a trigger waits for no other.
-    fn record_event(&mut self, id: &JobId, trigger: &Trigger, source: &TriggerKey) -> bool {
-        let (TriggerEvent::AllOf(jobs), TriggerKey::Job(job, _)) = (&trigger.on, source) else {
-            return true;
-        };
-        self.work.add(cost::ROW);
-        self.work.add_each(jobs.len(), cost::LOOKUP);
-        let mut is_last = false;
-        self.state.runs.change_job(id, |of_job| {
-            of_job.completed.insert(job.name.clone());
-            // An earlier version may have named others.
-            of_job.completed.retain(|name| jobs.contains(name));
-            is_last = of_job.completed.len() == jobs.len();
-        });
-        is_last
-    }
-
     /// Starts the runs of triggers that wait for something: of all, or of those that are left.
     pub(crate) fn fire(
         &mut self,
@@ -531,7 +514,7 @@ impl ApplyContext<'_> {
             let workflow = job.and_then(|job| job.spec().workflow.clone());
             if let Some(trigger) =
                 workflow.as_ref().and_then(|w| w.triggers.get(usize::from(*index)))
-                && change.record_event(id, trigger, source)
+                && change.record_event(id, trigger, source, details)
             {
                 change.start_triggered(id, trigger, details.clone(), depth);
             }

@@ -170,6 +170,37 @@ fn events_pass_the_scheduled_time_on() {
 }
 
 #[test]
+fn all_of_runs_for_each_time_that_its_jobs_have_backfilled() {
+    let steps = "steps: { it: { command: x } }";
+    let report = format!("job: a\n{steps}\ntrigger: {{ event: completed, all_of: [load, clean] }}");
+    let daily = "{ every: 24h }";
+    for (format, load, clean, backfilled, days) in [
+        (4, daily, daily, &["load", "clean"][..], "1"),
+        (FORMAT, daily, daily, &["load", "clean"][..], "123"),
+        (FORMAT, daily, daily, &["load", "load"][..], ""),
+        (FORMAT, daily, "{ cron: '0 2 * * *' }", &["clean", "load"][..], "123"),
+        (FORMAT, "{ every: 12h }", "{ every: 12h }", &["load", "clean"][..], "112233"),
+        (FORMAT, daily, "{ event: completed, job: load }", &["load"][..], "123"),
+    ] {
+        let parents = [("load", load), ("clean", clean)]
+            .map(|(name, trigger)| format!("job: {name}\n{steps}\ntrigger: {trigger}\n---\n"));
+        let mut played = Played::in_format(format, &(parents.concat() + &report));
+        for name in backfilled {
+            let job: JobId = name.parse().unwrap();
+            let workflow = played.state.job(&job).unwrap().spec().workflow.clone().unwrap();
+            let plan =
+                workflow.plan_backfill(("2026-06-01", "2026-06-03"), 3, BTreeMap::new(), NOW);
+            let plan = Box::new(plan.unwrap());
+            played.change(RunChange::Backfill { job, plan, by: "ann".into() }).unwrap();
+            played.work();
+        }
+        let runs = played.state.runs().of(&"a".parse().unwrap());
+        let found: String = runs.map(|run| run.trigger["date"].to_string().split_off(9)).collect();
+        assert_eq!(found, days, "{format}: {load} {clean} {backfilled:?}");
+    }
+}
+
+#[test]
 fn failed_runs_are_kept_longer_within_a_bound() {
     use crate::limits::{FAILED_RUNS_KEPT_PER_JOB, RUNS_KEPT_PER_JOB};
     // A run ends at once, and fails unless `ok` is a boolean.
