@@ -74,6 +74,19 @@ fn a_branch_runs_within_its_template_until_it_is_deleted() {
     orch(&format!("{put} --preview-schedules")).ok();
     until("/previews/0/state", "synced");
     assert!(has_schedule(project));
+    orch(&put).ok();
+    wait_until("the schedule is removed", SHORT, || {
+        if has_schedule(project) { Err(String::new()) } else { Ok(()) }
+    });
+    cluster.put_secret(&["own", "-p", project], "by-hand").ok();
+    orch(&put.replace(" --preview-secrets", "")).ok();
+    until("/previews/0/message", "login");
+    let secrets = orch(&format!("secret ls -p {project}")).ok().stdout;
+    assert!(secrets.contains("own") && !secrets.contains("login"), "{secrets}");
+    assert_eq!(
+        http.get(&format!("/v1/jobs/web?project={project}")).ok().value()["state"],
+        "stopped"
+    );
 
     git.state().fault = Some(GitFault::Dead);
     until("/previews_error", "");

@@ -12,7 +12,7 @@ use super::worker::{SourceWorker, TICK};
 use crate::control::admission::check_template;
 use crate::control::{Caller, Problem};
 use crate::jobfile::source::DiagnosticKind;
-use crate::limits::{PREVIEW_BRANCH_BYTES_MAX, PREVIEWS_MAX};
+use crate::limits::{PREVIEW_BRANCH_BYTES_MAX, PREVIEWS_MAX, SYNC_WRITES_MAX};
 use crate::model::access::{Kind, Permission, Verb};
 use crate::model::expose::HostPattern;
 use crate::model::name::ProjectName;
@@ -24,9 +24,9 @@ use crate::model::secret::SecretId;
 use crate::model::source::{ItemKey, SourceId};
 use crate::model::variable::Layer;
 use crate::model::workflow::TriggerEvent;
-use crate::planner::sources::{branches_step, next_preview_step, ref_names};
-use crate::state::State;
+use crate::planner::sources::{branches_step, next_preview_step, preview_revocations, ref_names};
 use crate::state::sources::{PreviewStep, Source, SyncStep};
+use crate::state::{Request, State};
 use crate::view::preview::PreviewSettings;
 
 pub(super) fn parse(
@@ -93,7 +93,7 @@ pub(super) async fn copy_secrets(worker: &SourceWorker, source: &Source) -> Resu
     for from in Vec::from_iter(state.secrets().of(like).map(|(id, _)| id)) {
         let to = SecretId { project: worker.id.project.clone(), name: from.name.clone() };
         let Ok(newest) = state.secrets().newest(from) else { continue };
-        if state.secrets().newest(&to).ok().is_none_or(|own| own.by == by && own.at < newest.at) {
+        if state.secrets().newest(&to).ok().is_none_or(|own| own.by == by) {
             vault.put(&to, &vault.open(from, newest).await?, &by).await?;
         }
     }
@@ -184,7 +184,14 @@ pub(super) async fn run(mut worker: SourceWorker) {
             None
         };
         let step = step.or_else(|| next_preview_step(&state, &worker.id, now));
+        let revocations = preview_revocations(&state, &worker.id, now);
         drop(state);
+        if !revocations.is_empty() {
+            let requests =
+                Vec::from_iter(revocations.into_iter().take(SYNC_WRITES_MAX).map(Request::from));
+            // What is refused or left is due again after the wait.
+            drop(worker.context.propose_internal_in_term(worker.term, &requests).await);
+        }
         if let Some(step) = step {
             if take_step(&worker, &source, step).await.is_ok() {
                 continue;

@@ -14,7 +14,9 @@ mod work;
 pub use self::changes::{SyncChanges, changes};
 pub use self::health::{SourceHealth, health, health_step, job_health, soak_restart};
 pub use self::next::{NextSync, is_repeated_failure, next_sync, observation, soaked_commit};
-pub use self::previews::{branches_step, next_preview_step, preview_head, ref_names};
+pub use self::previews::{
+    branches_step, next_preview_step, preview_head, preview_revocations, ref_names,
+};
 pub use self::removals::{due_pruning, is_removal_overdue, removal_notice};
 pub use self::work::{
     ReleaseProgress, WorkDecision, ended_wait, is_waiting, progress, wait_for_work,

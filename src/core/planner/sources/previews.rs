@@ -7,13 +7,16 @@ use std::collections::BTreeMap;
 
 use super::next::is_alike;
 use crate::limits::{PREVIEW_BRANCH_BYTES_MAX, PREVIEW_BRANCHES_MAX};
+use crate::model::job::JobSpec;
 use crate::model::preview::{BRANCH_PREFIX, PreviewBranch, PreviewOrigin};
 use crate::model::project::ProjectState;
 use crate::model::role::matches;
-use crate::model::source::{SourceId, SourceSpec};
+use crate::model::secret::SecretId;
+use crate::model::source::{ItemKey, SourceId, SourceSpec};
 use crate::model::time::Timestamp;
-use crate::state::State;
+use crate::state::secrets::SecretChange;
 use crate::state::sources::{PreviewStep, Source};
+use crate::state::{Command, State};
 
 /// The full names that a source's ref may stand for.
 pub fn ref_names(spec: &SourceSpec) -> Vec<String> {
@@ -103,4 +106,43 @@ pub fn preview_head(state: &State, source: &Source, origin: &PreviewOrigin) -> O
     let is_current = state.preview_settings(origin)? == *source.spec;
     let branch = state.sources().get(&origin.parent)?.branches.get(&origin.branch)?;
     is_current.then(|| branch.commit.clone())
+}
+
+/// The commands that take from a preview what it no longer gets: copied secrets, and the schedules
+/// that no sync removes. Both stop jobs. That is drift, so a sync starts those that may still run.
+pub fn preview_revocations(state: &State, id: &SourceId, now: Timestamp) -> Vec<Command> {
+    let Some(source) = state.sources().get(id) else { return Vec::new() };
+    let Some(origin) = &source.spec.preview_of else { return Vec::new() };
+    let settings = state.sources().get(&origin.parent).and_then(|one| one.spec.previews.as_ref());
+    let Some(settings) = settings else { return Vec::new() };
+    let active = || state.jobs_of(&id.project).filter(|(_, job)| job.active());
+    let mut commands = Vec::new();
+    let by = format!("source:{}", origin.parent);
+    for (secret, versions) in state.secrets().of(&id.project) {
+        let original = SecretId { project: settings.like.clone(), name: secret.name.clone() };
+        let is_granted = settings.secrets && state.secrets().get(&original).is_some();
+        if is_granted || versions.back().is_none_or(|newest| newest.by != by) {
+            continue;
+        }
+        let is_used = |spec: &JobSpec| spec.secrets().any(|name| *name == secret.name);
+        for (job, known) in active() {
+            let earlier = state.version_while_waiting(job, known);
+            if is_used(known.spec()) || earlier.is_some_and(|version| is_used(&version.spec)) {
+                commands.push(Command::StopJob { job: job.clone(), purge: false });
+            }
+        }
+        commands.push(SecretChange::Remove { id: secret.clone() }.into());
+    }
+    let awaits_sync = !source.complete && source.failure.is_none() && source.is_automatic(now);
+    if origin.schedules || awaits_sync {
+        return commands;
+    }
+    for (job, known) in active() {
+        let item = source.items.get(&ItemKey::Job(job.name.clone()));
+        let has_schedule = known.spec().workflow.iter().any(|one| one.schedules().next().is_some());
+        if has_schedule && item.is_some_and(|item| item.drift.is_none()) {
+            commands.push(Command::StopJob { job: job.clone(), purge: false });
+        }
+    }
+    commands
 }

@@ -214,6 +214,9 @@ impl ApplyContext<'_> {
         if (&old.path, old.prune, &old.signed_by) != (&spec.path, spec.prune, &spec.signed_by) {
             self.leave_commit(source);
         }
+        if old.preview_of != spec.preview_of && self.state.has(Rule::PreviewSettings) {
+            self.leave_commit(source);
+        }
         if old.prune && !spec.prune {
             source.leaving.clear();
         }

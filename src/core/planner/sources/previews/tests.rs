@@ -6,9 +6,10 @@ use super::*;
 use crate::model::expose::{HostPattern, ServicePort};
 use crate::model::name::ProjectName;
 use crate::model::preview::{PreviewSpec, project_name, separate_routes};
+use crate::model::source::{SourceCommit, SyncRecord, SyncState};
 use crate::model::time::Millis;
 use crate::state::projects::ProjectChange;
-use crate::state::sources::{SourceAction, SyncFence, SyncStep};
+use crate::state::sources::{ItemContent, ItemWrite, SourceAction, SyncFence, SyncStep};
 use crate::state::{Command, Stamp};
 
 struct Fixture {
@@ -137,6 +138,46 @@ fn previews_stay_while_their_source_is_suspended_and_end_with_it() {
         assert_eq!(fixture.poll("main=a pr/2=a"), "pr/1");
         assert!(fixture.apply(end));
         assert_eq!(fixture.poll("main=a pr/1=a"), "");
+    }
+}
+
+#[test]
+fn a_dropped_schedule_is_removed_by_a_sync_or_else_its_workflow_is_stopped() {
+    for format in [4, 5] {
+        let mut fixture = Fixture::start();
+        assert!(fixture.apply(Command::RaiseFormat { format }));
+        let own = SourceId { project: project("pr/1"), ..parent() };
+        let mut spec = SourceSpec::clone(&fixture.state.sources().get(&parent()).unwrap().spec);
+        spec.previews.as_mut().unwrap().schedules = true;
+        assert!(fixture.apply(SourceAction::Put(spec.into()).on(&parent())));
+        fixture.poll("main=a pr/1=a");
+        let text = "{ job: a, image: x, trigger: { every: 1h } }";
+        let mut job = read(text, Format::Yaml).unwrap().remove(0);
+        job.project = own.project.clone();
+        let write = ItemWrite::put(ItemContent::Job(job.into()));
+        fixture.state.try_item_write(&own, &write, fixture.now).unwrap();
+        let record = |fixture: &mut Fixture, number, state| {
+            let commit = SourceCommit { id: "a".into(), ..Default::default() }.into();
+            let record = SyncRecord { number, commit, state, ..Default::default() };
+            let observe = SyncStep::Observe { head: Some("a".into()), error: None };
+            for step in [observe, SyncStep::Record(record.into())] {
+                let epoch = fixture.state.sources().get(&own).unwrap().epoch;
+                assert!(
+                    fixture.apply(SourceAction::Step(SyncFence { term: 1, epoch }, step).on(&own))
+                );
+            }
+        };
+        let stops =
+            |fixture: &Fixture| preview_revocations(&fixture.state, &own, fixture.now).len();
+        record(&mut fixture, 1, SyncState::Applied);
+        assert_eq!(stops(&fixture), 0);
+
+        assert!(fixture.apply(put("").on(&parent())));
+        fixture.poll("main=a pr/1=a");
+        let is_sync_due = fixture.state.sources().get(&own).unwrap().synced().is_none();
+        assert_eq!((is_sync_due, stops(&fixture)), (format == 5, usize::from(format == 4)));
+        record(&mut fixture, 2, SyncState::Failed);
+        assert_eq!(stops(&fixture), 1);
     }
 }
 
