@@ -7,6 +7,7 @@ use crate::jobfile::compose::normalize_name;
 use crate::model::container::COMPOSE_SERVICE_LABEL;
 use crate::model::directory_volume::Directory;
 use crate::model::job::{JobSpec, VolumeSource};
+use crate::model::name::JobName;
 use crate::model::source::{ItemKey, SourceId};
 use crate::state::State;
 use crate::state::sources::{ItemContent, WriteAction};
@@ -25,8 +26,16 @@ fn is_named_after(volume: &str, spec: &JobSpec) -> bool {
         name.split(['-', '_', '.']).next()
     }
     volume.split_once('.').is_some_and(|(project, rest)| {
-        project == spec.project.as_str() && first_word(rest) == first_word(spec.name.as_str())
+        project == spec.project.as_str()
+            && first_word(rest) == first_word(spec.name.as_str())
+            && normalize_name(rest).starts_with(prefix_of(spec).unwrap_or_default())
     })
+}
+
+/// What `--separate` has put before the name of a job's service.
+fn prefix_of(spec: &JobSpec) -> Option<&str> {
+    let service = normalize_name(spec.labels.get(COMPOSE_SERVICE_LABEL)?);
+    spec.name.as_str().strip_suffix(service.as_str())
 }
 
 /// The named volumes of a job that are not `external`.
@@ -42,9 +51,45 @@ fn own_volumes(spec: &JobSpec) -> impl Iterator<Item = &str> {
 
 /// Whether a job's name begins with what `--separate` has put before the service of `other`.
 fn has_prefix_of(spec: &JobSpec, other: &JobSpec) -> bool {
-    let service = other.labels.get(COMPOSE_SERVICE_LABEL).map(|name| normalize_name(name));
-    let prefix = service.and_then(|service| other.name.as_str().strip_suffix(service.as_str()));
-    prefix.is_some_and(|prefix| format!("{}-", spec.name).starts_with(prefix))
+    prefix_of(other).is_some_and(|prefix| format!("{}-", spec.name).starts_with(prefix))
+}
+
+/// The number of applications that could have both the volume and the job, by their names: `a` and
+/// `a_b` for the volume `a_b_c` and the job `a-b-db`.
+fn possible_applications(volume: &str, job: &JobName) -> usize {
+    let Some((_, rest)) = volume.split_once('.') else { return 0 };
+    let job = format!("{job}-");
+    let names = rest.match_indices('_').map(|(end, _)| normalize_name(&rest[..end]));
+    names.filter(|name| job.starts_with(&format!("{name}-"))).count()
+}
+
+/// A job that has left data in a volume of `spec`, and may have been another application's. A
+/// volume's record outlasts its jobs, but has only their names.
+fn former_user<'s>(
+    state: &'s State,
+    contents: &CommitContents,
+    spec: &JobSpec,
+    name: &str,
+) -> Option<&'s JobName> {
+    // An isolated project puts more before the name.
+    let id = state.volume_uses(spec).into_iter().find(|one| one.id.name.ends_with(name))?.id;
+    if !state.has_volume_data(&id) || Directory::of_volume(name).is_some() {
+        return None;
+    }
+    let volume = state.volumes().get(&id)?;
+    // System jobs are not among the users.
+    let writers = volume.copies.values().filter_map(|copy| Some(&copy.last_write.as_ref()?.job));
+    let jobs = volume.users.keys().chain(writers).filter(|job| job.project == spec.project);
+    let jobs = Vec::from_iter(jobs.map(|job| &job.name));
+    let file = contents.applications.get(&spec.name);
+    if jobs.iter().any(|job| contents.applications.get(*job) == file) {
+        return None;
+    }
+    let own = possible_applications(name, &spec.name);
+    jobs.into_iter().find(|job| {
+        let other = possible_applications(name, job);
+        other > 0 && other.max(own) > 1
+    })
 }
 
 /// Those without a `name` of their own, and not `external`.
@@ -106,15 +151,19 @@ fn taken_volumes(state: &State, id: &SourceId, contents: &CommitContents) -> Vec
             if all.iter().any(is_same_application) {
                 continue;
             }
-            let Some(other) = all.iter().find(|other| {
+            let holder = all.iter().find(|other| {
                 contents.applications.contains_key(&other.name) || is_named_after(name, other)
-            }) else {
+            });
+            let what = if let Some(other) = holder {
+                format!("is also that of job {}, of another application", other.name)
+            } else if let Some(former) = former_user(state, contents, spec, name) {
+                format!("has data of job {former}, which may have been another application's")
+            } else {
                 continue;
             };
             let message = format!(
-                "volume {name} is also that of job {}, of another application; rename it, or share \
-                 it with: {{ external: true, name: {name} }}",
-                other.name
+                "volume {name} {what}; rename it, or use that data with: {{ external: true, name: \
+                 {name} }}"
             );
             collisions.push(Collision { key: write.key.clone(), message, is_applied: false });
         }

@@ -8,9 +8,13 @@ use crate::check::CommitTrial;
 use crate::check::tests::trial;
 use crate::env::work::Cancellation;
 use crate::files;
-use crate::model::node::Node;
+use crate::jobfile::{Format, read};
+use crate::model::allocation::{AllocReport, AllocStatus, Health, TaskState};
+use crate::model::node::{Node, NodeSpec};
 use crate::model::source::{SourceSpec, SyncRequest};
+use crate::model::time::Millis;
 use crate::model::volume::{VolumeId, VolumeIdentity};
+use crate::planner::{PlanInputs, PlanScope, plan};
 use crate::repository::CommitContents;
 use crate::state::Command;
 use crate::state::sources::{ItemContent, SourceAction};
@@ -34,7 +38,10 @@ impl CommitTrial {
     fn separate(applied: &[(String, String)]) -> Self {
         let mut trial = trial();
         trial.apply(Command::RaiseFormat { format: 5 }).unwrap();
-        trial.apply(Command::RegisterNode { spec: Node::example("n0").spec }).unwrap();
+        let mut node = Node::example("n0").spec;
+        node.version = "0.4.0".into();
+        node.attributes.insert(NodeSpec::OPTIONS.into(), "yes".into());
+        trial.apply(Command::RegisterNode { spec: node }).unwrap();
         let spec = Arc::new(SourceSpec { separate: true, ..SourceSpec::default() });
         trial.apply(SourceAction::Put(spec).on(&trial.id)).unwrap();
         trial.source = trial.state.sources().get(&trial.id).unwrap().clone();
@@ -57,6 +64,36 @@ impl CommitTrial {
             contents.add(ItemContent::Job(job.value.into()), job.file, job.line);
         }
         contents
+    }
+
+    /// Lets a job write to a volume, and purges it. It has no label of Compose, so that only the
+    /// volume's record shows it.
+    fn leave_data(&mut self, job: &str, volume: &str) {
+        let text = format!("{{ job: {job}, image: a, replicas: 1, volumes: ['{volume}:/d'] }}");
+        let spec = Arc::new(read(&text, Format::Yaml).unwrap().remove(0));
+        self.apply(Command::SubmitJob { spec: spec.clone(), if_version: None }).unwrap();
+        let inputs =
+            PlanInputs { now: self.now, node_timeout: Millis(10_000), ..PlanInputs::default() };
+        let scope = PlanScope { all: true, ..PlanScope::default() };
+        for command in plan(&self.state, &inputs, &scope).commands {
+            self.apply(command).unwrap();
+        }
+        let job = spec.id();
+        let alloc = self.state.live_of(&job).next().unwrap().clone();
+        let task = TaskState { started_at: Some(self.now), ..TaskState::default() };
+        let reports = vec![AllocReport {
+            id: alloc.id,
+            generation: alloc.grant.generation,
+            status: AllocStatus::Running,
+            health: Health::Healthy,
+            ready: true,
+            tasks: [(spec.tasks[0].name.clone(), task)].into(),
+            message: String::new(),
+            kind: None,
+        }];
+        let agent_id = self.state.node(&alloc.node).unwrap().agent_id;
+        self.apply(Command::ReportAllocs { node: alloc.node.clone(), agent_id, reports }).unwrap();
+        self.apply(Command::StopJob { job, purge: true }).unwrap();
     }
 
     /// The problems and the warnings of a commit.
@@ -91,6 +128,33 @@ fn separate_applications_get_no_volume_of_the_same_spelling() {
 
     let (problems, warnings) = CommitTrial::separate(&both).check(&both);
     assert!(problems.is_empty() && warnings.contains(shared), "{problems} {warnings}");
+}
+
+#[test]
+fn applications_with_similar_names_can_share_a_volume_by_its_name() {
+    let both = ["shop", "shop-admin"].map(|folder| {
+        edited(application(folder, "data"), "data:\n", "data: { name: default.shop_data }\n")
+    });
+    assert_eq!(CommitTrial::separate(&[]).check(&both).0, "");
+}
+
+#[test]
+fn an_application_gets_no_data_that_another_one_has_left() {
+    for (former, volume, folder, key, is_refused) in [
+        ("shop-eu-db", "default.shop_eu_data", "shop", "eu_data", true),
+        ("shop-db", "default.shop_eu_data", "shop_eu", "data", true),
+        ("shop-eu-db", "default.shop_eu_data", "shop_eu", "data", false),
+        ("shop-pg", "default.shop_eu_data", "shop", "eu_data", false),
+    ] {
+        let mut trial = CommitTrial::separate(&[]);
+        trial.leave_data(former, volume);
+        let file = application(folder, key);
+        let (problems, _) = trial.check(std::slice::from_ref(&file));
+        let refusal = format!("volume {volume} has data of job {former}");
+        assert_eq!(problems.contains(&refusal), is_refused, "{former} {folder}: {problems}");
+        let external = format!("{key}: {{ external: true, name: {volume} }}\n");
+        assert_eq!(trial.check(&[edited(file, &format!("{key}:\n"), &external)]).0, "");
+    }
 }
 
 #[test]
