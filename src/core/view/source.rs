@@ -70,10 +70,12 @@ pub struct SyncSource {
     /// The prefix that the ID of the commit to apply must have.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub commit: Option<String>,
-    /// Whether to prune, however much would be removed. With `separate`, it also accepts empty
-    /// volumes in place of those with data.
+    /// Whether to prune, however much would be removed.
     #[serde(default)]
     pub prune: bool,
+    /// Whether a source with `separate` may give jobs empty volumes in place of those with data.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub accept_empty: bool,
 }
 
 /// A request to suspend a source.
@@ -95,6 +97,9 @@ pub struct RollbackSource {
     /// Whether to prune what that commit does not have, however much would be removed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub prune: bool,
+    /// Whether a source with `separate` may give jobs empty volumes in place of those with data.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub accept_empty: bool,
 }
 
 /// A commit.

@@ -87,7 +87,8 @@ pub(super) async fn remove_source(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Asks for a sync of the newest commit, also of reverted jobs. With `prune`, it needs write:job.
+/// Asks for a sync of the newest commit, also of reverted jobs. With `prune` or `accept_empty`, it
+/// needs write:job.
 #[utoipa::path(
     post, path = "/v1/sources/{name}/sync", tag = "sources",
     params(("name" = String, Path, description = "The source's name"), ProjectWrite, WriteHeaders),
@@ -103,16 +104,21 @@ pub(super) async fn sync_source(
     OptionalJsonBody(body): OptionalJsonBody<SyncSource>,
 ) -> Result<Json<SourceRow>, ProblemResponse> {
     let id = source_id(query.project.as_deref(), name)?;
-    if body.prune {
+    if body.prune || body.accept_empty {
         caller.needs(Permission::new(Verb::Write, Kind::Job), Some(&id.project))?;
     }
     let commit = commit_prefix("commit", body.commit)?;
-    let request = SyncRequest { by: caller.name().to_owned(), commit, prune: body.prune };
+    let request = SyncRequest {
+        by: caller.name().to_owned(),
+        commit,
+        prune: body.prune,
+        accept_empty: body.accept_empty,
+    };
     Ok(change(&context, &caller, key, &id, SourceAction::Request(request)).await?)
 }
 
 /// Applies an earlier commit, and holds it until a newer one arrives. It also needs the permissions
-/// that the source has beyond the role `developer`, and with `prune` write:job.
+/// that the source has beyond the role `developer`, and with `prune` or `accept_empty` write:job.
 #[utoipa::path(
     post, path = "/v1/sources/{name}/rollback", tag = "sources",
     params(("name" = String, Path, description = "The source's name"), ProjectWrite, WriteHeaders),
@@ -128,7 +134,7 @@ pub(super) async fn rollback_source(
     OptionalJsonBody(body): OptionalJsonBody<RollbackSource>,
 ) -> Result<Json<SourceRow>, ProblemResponse> {
     let id = source_id(query.project.as_deref(), name)?;
-    if body.prune {
+    if body.prune || body.accept_empty {
         caller.needs(Permission::new(Verb::Write, Kind::Job), Some(&id.project))?;
     }
     let state = context.newest().await?.state;
@@ -140,7 +146,8 @@ pub(super) async fn rollback_source(
     }
     let by = caller.name().to_owned();
     let to = commit_prefix("to", body.to)?;
-    let action = SourceAction::Rollback { by, to, prune: body.prune };
+    let action =
+        SourceAction::Rollback { by, to, prune: body.prune, accept_empty: body.accept_empty };
     Ok(change(&context, &caller, key, &id, action).await?)
 }
 

@@ -254,7 +254,7 @@ fn a_rollback_holds_until_a_newer_commit() {
     let mut f = Fixture::new(false);
     f.push("1", &[]);
     f.push("2", &[]);
-    f.act(SourceAction::Rollback { by: "ann".into(), to: None, prune: false });
+    f.act(SourceAction::Rollback { by: "ann".into(), to: None, prune: false, accept_empty: false });
     f.push("2", &[]);
     assert_eq!((f.due(), f.source().synced()), (NextSync::Idle, Some("1")));
     f.push("3", &[]);
@@ -268,11 +268,21 @@ fn a_refused_rollback_is_not_retried_and_keeps_an_earlier_hold() {
         f.push(commit, &[]);
     }
     for hold in [None, Some("2")] {
-        f.act(SourceAction::Rollback { by: "ann".into(), to: Some("1".into()), prune: false });
+        f.act(SourceAction::Rollback {
+            by: "ann".into(),
+            to: Some("1".into()),
+            prune: false,
+            accept_empty: false,
+        });
         let failed = SyncRecord { state: SyncState::Failed, ..f.record("1".into()) };
         f.step(SyncStep::Record(failed.into())).unwrap();
         assert_eq!((f.due(), f.source().hold.as_deref()), (NextSync::Idle, hold));
-        f.act(SourceAction::Rollback { by: "ann".into(), to: Some("2".into()), prune: false });
+        f.act(SourceAction::Rollback {
+            by: "ann".into(),
+            to: Some("2".into()),
+            prune: false,
+            accept_empty: false,
+        });
         f.push("3", &[]);
     }
 }

@@ -394,6 +394,8 @@ rules! {
         Migrations,
         /// A preview applies its commit again when its domain or its setting for schedules changes.
         PreviewSettings,
+        /// A source with `separate` replaces data by an empty volume only on request.
+        AcceptedEmptyVolumes,
         /// A trigger with `all_of` also starts a run for each time that backfills have completed.
         BackfilledParents,
         /// Replacing a failed allocation with another version does not count as a restart.

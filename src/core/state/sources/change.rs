@@ -39,6 +39,8 @@ impl Change for SourceChange {
                 Rule::PushedImages
             }
             SourceAction::Put(spec) if spec.needs_format_4() => Rule::SourceOptions,
+            SourceAction::Request(SyncRequest { accept_empty: true, .. })
+            | SourceAction::Rollback { accept_empty: true, .. } => Rule::AcceptedEmptyVolumes,
             SourceAction::Rollback { prune: true, .. } => Rule::JobReleases,
             SourceAction::Step(_, SyncStep::Wait(_)) => Rule::WaitingSyncs,
             SourceAction::Step(_, SyncStep::Revoke(_)) => Rule::SourceMakers,
@@ -120,7 +122,7 @@ impl ApplyContext<'_> {
             }
             SourceAction::Request(request) => {
                 let mut request = request.clone();
-                if request.prune && request.commit.is_none() {
+                if (request.prune || request.accept_empty) && request.commit.is_none() {
                     // A confirmation is for the commit that its caller could see.
                     request.commit = source.target().map(str::to_owned);
                 }
@@ -135,7 +137,7 @@ impl ApplyContext<'_> {
                 source.awaits_poll = true;
                 self.request_sync(id, &mut source, request, "sync");
             }
-            SourceAction::Rollback { by, to, prune } => {
+            SourceAction::Rollback { by, to, prune, accept_empty } => {
                 let needs_healthy = self.state.has(Rule::Releases);
                 let commit = rollback_target(id, &source, to.as_deref(), needs_healthy)?;
                 let release = source.current_release();
@@ -149,7 +151,12 @@ impl ApplyContext<'_> {
                 }
                 let what = format!("rollback to {}", short_commit(&commit));
                 (source.hold, source.failure) = (Some(commit.clone()), None);
-                let request = SyncRequest { by: by.clone(), commit: Some(commit), prune: *prune };
+                let request = SyncRequest {
+                    by: by.clone(),
+                    commit: Some(commit),
+                    prune: *prune,
+                    accept_empty: *accept_empty,
+                };
                 self.request_sync(id, &mut source, request, &what);
             }
             SourceAction::Hook(sealed) => source.hook.clone_from(sealed),

@@ -52,6 +52,9 @@ pub enum SourceAction {
         /// See [`SyncRequest::prune`].
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         prune: bool,
+        /// See [`SyncRequest::accept_empty`].
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        accept_empty: bool,
     },
     /// Sets or removes the sealed secret of its webhook.
     Hook(Option<RawBytes>),

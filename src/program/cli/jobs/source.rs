@@ -51,10 +51,12 @@ enum SourceVerb {
         /// Only if the ID of the commit to apply starts with this
         #[arg(long, value_name = "COMMIT")]
         commit: Option<String>,
-        /// Prune what is no longer in the repository, however much that is; with --separate, also
-        /// accept empty volumes in place of those with data
+        /// Prune what is no longer in the repository, however much that is
         #[arg(long)]
         prune: bool,
+        /// With --separate, let jobs start on empty volumes in place of those with data
+        #[arg(long)]
+        accept_empty: bool,
         #[command(flatten)]
         wait: SyncWaitFlags,
     },
@@ -78,6 +80,9 @@ enum SourceVerb {
         /// Prune what that commit does not have, however much that is
         #[arg(long)]
         prune: bool,
+        /// With --separate, let jobs start on empty volumes in place of those with data
+        #[arg(long)]
+        accept_empty: bool,
         #[command(flatten)]
         wait: SyncWaitFlags,
     },
@@ -139,15 +144,15 @@ pub(crate) async fn run(args: SourceArgs, context: &Context) -> Outcome {
         SourceVerb::Ls(project) => show::list(project.name(), context).await?,
         SourceVerb::Status(source) => show::status(&source.id()?, context).await?,
         SourceVerb::Diff(source) => show::diff(&source.id()?, context).await?,
-        SourceVerb::Sync { source, commit, prune, wait } => {
+        SourceVerb::Sync { source, commit, prune, accept_empty, wait } => {
             let id = source.id()?;
-            let body = SyncSource { commit, prune };
+            let body = SyncSource { commit, prune, accept_empty };
             let call = request(Method::POST, &id, Some("sync")).json(&body)?;
             wait.follow(&id, context.client.json(call).await?, SyncWait::Request, context).await?;
         }
-        SourceVerb::Rollback { source, to, prune, wait } => {
+        SourceVerb::Rollback { source, to, prune, accept_empty, wait } => {
             let id = source.id()?;
-            let body = RollbackSource { to, prune };
+            let body = RollbackSource { to, prune, accept_empty };
             let call = request(Method::POST, &id, Some("rollback")).json(&body)?;
             wait.follow(&id, context.client.json(call).await?, SyncWait::Request, context).await?;
         }

@@ -207,10 +207,13 @@ impl AuditDetails for SourceChange {
             SourceAction::Suspend { duration, .. } => {
                 json!({ "for": duration.map(|time| time.to_string()) })
             }
-            SourceAction::Request(request) => {
-                json!({ "commit": request.commit, "prune": flag(request.prune) })
+            SourceAction::Request(request) => json!({
+                "commit": request.commit, "prune": flag(request.prune),
+                "accept_empty": flag(request.accept_empty),
+            }),
+            SourceAction::Rollback { to, prune, accept_empty, .. } => {
+                json!({ "to": to, "prune": flag(*prune), "accept_empty": flag(*accept_empty) })
             }
-            SourceAction::Rollback { to, prune, .. } => json!({ "to": to, "prune": flag(*prune) }),
             SourceAction::Remove
             | SourceAction::Resume
             | SourceAction::Hook(_)

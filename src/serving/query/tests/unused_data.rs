@@ -520,8 +520,8 @@ fn a_renamed_application_leaves_its_anonymous_volumes_behind() {
         [("docs", "db", true), ("wiki", "db", false), ("docs", "web", false)]
     {
         let spec = one(&file(name, key), Format::Yaml);
-        let found = unused_data::first_replaced(&cluster.state, &[&spec], &owned);
-        assert_eq!(found.is_some(), is_left, "{name}-{key}");
+        let found = unused_data::replaced_by_commit(&cluster.state, &[&spec], &owned);
+        assert_eq!(found.len(), usize::from(is_left), "{name}-{key}");
     }
 }
 

@@ -65,13 +65,13 @@ pub fn of_commit(
     all
 }
 
-/// The first of a commit's `jobs` that gets an empty volume in place of one with data, and that in
+/// Those of a commit's `jobs` that get an empty volume in place of one with data, each with that in
 /// words. The data is its own, or is at the same path in one of the `owned` jobs that leaves.
-pub fn first_replaced(
+pub fn replaced_by_commit(
     state: &State,
     jobs: &[&JobSpec],
     owned: &BTreeSet<JobId>,
-) -> Option<(JobId, String)> {
+) -> Vec<(JobId, String)> {
     let mut gone = owned.clone();
     let mut kept = BTreeSet::new();
     for spec in jobs {
@@ -119,7 +119,7 @@ pub fn first_replaced(
         let has_own = state.job(&spec.id()).is_some_and(|job| !job.volume_nodes.is_empty());
         (!has_own).then(|| format!("the anonymous volumes of job {former} are left behind"))
     };
-    jobs.iter().copied().find_map(|spec| Some((spec.id(), replaced(spec)?)))
+    jobs.iter().copied().filter_map(|spec| Some((spec.id(), replaced(spec)?))).collect()
 }
 
 /// The data that a job would not get with this as its next version.

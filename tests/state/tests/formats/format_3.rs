@@ -344,8 +344,18 @@ fn syncs_and_previews(log: &mut Log) {
         SourceAction::Poll,
         SourceAction::Suspend { by: "ann".into(), duration: Some(Millis(9000)) },
         SourceAction::Resume,
-        SourceAction::Rollback { by: "ann".into(), to: Some("c1".into()), prune: false },
-        SourceAction::Request(SyncRequest { by: "ann".into(), commit: None, prune: true }),
+        SourceAction::Rollback {
+            by: "ann".into(),
+            to: Some("c1".into()),
+            prune: false,
+            accept_empty: false,
+        },
+        SourceAction::Request(SyncRequest {
+            by: "ann".into(),
+            commit: None,
+            prune: true,
+            accept_empty: false,
+        }),
     ];
     log.all(actions.map(|action| action.on(&source)));
     log.sync(&source, SyncStep::Decline("no".into()));

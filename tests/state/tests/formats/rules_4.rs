@@ -199,7 +199,10 @@ fn releases(log: &mut Log) {
     push(log, "c4", &["{ job: migrate, image: x, retries: 0 }"]);
     log.settle("app");
     log.apply(Command::StopJob { job: id("migrate"), purge: false });
-    log.apply(SourceAction::Rollback { by: "ann".into(), to: None, prune: false }.on(&source));
+    log.apply(
+        SourceAction::Rollback { by: "ann".into(), to: None, prune: false, accept_empty: false }
+            .on(&source),
+    );
     sync_commit(log, "c2", &[APP, CI]);
     upgrade(log);
 }

@@ -70,7 +70,12 @@ fn a_rollback_does_not_run_a_migration_that_had_completed() {
         f.push("2", &[MIGRATE_2, WEB_2]);
         f.start_migration();
         f.report(second);
-        f.act(SourceAction::Rollback { by: "ann".into(), to: Some("1".into()), prune: false });
+        f.act(SourceAction::Rollback {
+            by: "ann".into(),
+            to: Some("1".into()),
+            prune: false,
+            accept_empty: false,
+        });
         assert_eq!(f.push("2", &[MIGRATE_1, WEB_1]), "migrate a");
         assert_eq!(f.job("migrate").outcome, Some(JobOutcome::Complete));
         assert_eq!(waits_for(&f.state, f.job("a")), None);
@@ -87,7 +92,12 @@ fn a_rollback_runs_a_migration_that_had_never_completed() {
     let mut f = fixture();
     f.push("1", &[MIGRATE_1, WEB_1]);
     f.push("2", &[MIGRATE_2, WEB_2]);
-    f.act(SourceAction::Rollback { by: "ann".into(), to: Some("1".into()), prune: false });
+    f.act(SourceAction::Rollback {
+        by: "ann".into(),
+        to: Some("1".into()),
+        prune: false,
+        accept_empty: false,
+    });
     f.push("2", &[MIGRATE_1, WEB_1]);
     assert!(f.job("migrate").active() && waits_for(&f.state, f.job("a")).is_some());
 }
@@ -98,7 +108,12 @@ fn a_rollback_can_confirm_its_pruning() {
         let mut f = fixture();
         f.push("1", &[A]);
         f.push("2", &[A, B]);
-        f.act(SourceAction::Rollback { by: "ann".into(), to: Some("1".into()), prune });
+        f.act(SourceAction::Rollback {
+            by: "ann".into(),
+            to: Some("1".into()),
+            prune,
+            accept_empty: false,
+        });
         f.push("2", &[A]);
         assert_eq!((f.source().synced(), f.source().blocked), (Some("1"), !prune));
     }

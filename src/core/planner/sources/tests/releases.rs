@@ -67,7 +67,15 @@ impl Fixture {
     }
 
     fn roll_back(&mut self) -> Result<Reply, Rejected> {
-        self.apply(SourceAction::Rollback { by: "ann".into(), to: None, prune: false }.on(&self.id))
+        self.apply(
+            SourceAction::Rollback {
+                by: "ann".into(),
+                to: None,
+                prune: false,
+                accept_empty: false,
+            }
+            .on(&self.id),
+        )
     }
 
     pub(super) fn start_migration(&mut self) {

@@ -101,7 +101,12 @@ fn a_failed_migration_or_successor_leaves_the_old_service_and_a_return_keeps_it(
         }
         assert_eq!(f.prune(), "");
         assert!(f.failure().starts_with(&format!("job {failing} has failed")), "{}", f.failure());
-        f.act(SourceAction::Rollback { by: "ann".into(), to: Some("1".into()), prune: false });
+        f.act(SourceAction::Rollback {
+            by: "ann".into(),
+            to: Some("1".into()),
+            prune: false,
+            accept_empty: false,
+        });
         f.commit("2", &[WEB]);
         assert_eq!(f.prune(), "site");
         assert!(f.job("site").stopped && f.job("web").active());

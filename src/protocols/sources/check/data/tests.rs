@@ -60,6 +60,7 @@ impl CommitTrial {
         let found = files::read(&checkout, &self.id, &self.source.spec).unwrap();
         let mut contents =
             CommitContents { applications: found.applications, ..CommitContents::default() };
+        Arc::make_mut(&mut contents.commit).id = "abc".into();
         for job in found.jobs {
             contents.add(ItemContent::Job(job.value.into()), job.file, job.line);
         }
@@ -183,7 +184,10 @@ fn a_renamed_folder_waits_for_a_confirmation_before_it_starts_on_an_empty_volume
     for file in renamed.chunks(1) {
         let (problems, _) = trial.check(file);
         assert!(problems.contains("volume default.my_wiki_data"), "{file:?}: {problems}");
-        assert!(problems.ends_with("orch source sync git -p default --prune"), "{problems}");
+        assert!(
+            problems.ends_with("sync git -p default --commit abc --accept-empty"),
+            "{problems}"
+        );
     }
     for harmless in [
         vec![wiki, docs.clone()],
@@ -194,6 +198,9 @@ fn a_renamed_folder_waits_for_a_confirmation_before_it_starts_on_an_empty_volume
         assert_eq!(trial.check(&harmless).0, "", "{harmless:?}");
     }
     let request = SyncRequest { prune: true, ..SyncRequest::default() };
+    Arc::make_mut(&mut trial.source).request = Some(request);
+    assert!(trial.check(&renamed[..1]).0.ends_with("--prune --accept-empty"));
+    let request = SyncRequest { accept_empty: true, ..SyncRequest::default() };
     Arc::make_mut(&mut trial.source).request = Some(request);
     for file in renamed.chunks(1) {
         assert_eq!(trial.check(file).0, "");
