@@ -69,6 +69,7 @@ fn a_branch_runs_within_its_template_until_it_is_deleted() {
         |project: &str| orch(&format!("inspect {project}/invoices")).ok().stdout.contains("every");
     assert_eq!([has_schedule("shop"), has_schedule(project)], [true, false]);
     cluster.put_secret(&["login", "-p", "base"], "for-previews").ok();
+    cluster.put_secret(&["kept", "-p", "base"], "for-previews").ok();
     let put = format!("source put git -p shop --git {} {flags} --preview-secrets", git.url);
     orch(&put.replace("like base", "like shop")).says(&["the source's own project"]);
     orch(&format!("{put} --preview-schedules")).ok();
@@ -79,10 +80,11 @@ fn a_branch_runs_within_its_template_until_it_is_deleted() {
         if has_schedule(project) { Err(String::new()) } else { Ok(()) }
     });
     cluster.put_secret(&["own", "-p", project], "by-hand").ok();
+    cluster.put_secret(&["kept", "-p", project], "for-previews").ok();
     orch(&put.replace(" --preview-secrets", "")).ok();
     until("/previews/0/message", "login");
     let secrets = orch(&format!("secret ls -p {project}")).ok().stdout;
-    assert!(secrets.contains("own") && !secrets.contains("login"), "{secrets}");
+    assert_eq!(["own", "kept", "login"].map(|name| secrets.contains(name)), [true, true, false]);
     assert_eq!(
         http.get(&format!("/v1/jobs/web?project={project}")).ok().value()["state"],
         "stopped"

@@ -53,6 +53,8 @@ pub enum SecretChange {
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         keep_zk: bool,
     },
+    /// Like `Remove`, but only if this version is still the newest.
+    RemoveUnchanged { id: SecretId, version: u64 },
 }
 
 impl Change for SecretChange {
@@ -61,10 +63,10 @@ impl Change for SecretChange {
     }
 
     fn format(&self) -> u32 {
-        if matches!(self, Self::RestoreWithoutKeys { keep_zk: true, .. }) {
-            Rule::ZkRestores.format()
-        } else {
-            Rule::Secrets.format()
+        match self {
+            Self::RestoreWithoutKeys { keep_zk: true, .. } => Rule::ZkRestores.format(),
+            Self::RemoveUnchanged { .. } => Rule::PreviewSettings.format(),
+            _ => Rule::Secrets.format(),
         }
     }
 
@@ -290,6 +292,13 @@ impl ApplyContext<'_> {
         match change {
             SecretChange::Put { id, version } => self.put_secret(id, version),
             SecretChange::Remove { id } => self.remove_secret(id),
+            SecretChange::RemoveUnchanged { id, version } => {
+                let newest = self.state.secrets.get(id).and_then(Vector::back);
+                if newest.is_some_and(|newest| newest.version != *version) {
+                    return conflict(format!("secret {id} was changed by another request"));
+                }
+                self.remove_secret(id)
+            }
             SecretChange::Keys { ids, after } => self.set_keys(ids, after),
             SecretChange::Reseal { keys } => {
                 for Resealed { id, from, to } in keys {

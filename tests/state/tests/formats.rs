@@ -147,6 +147,7 @@ pub(super) fn later_commands() -> Vec<Command> {
             certificate: IssuedCertificate { key: Digest([1; 32]), expires_at: Timestamp(1) },
         })),
         Command::ResumeRestore,
+        SecretChange::RemoveUnchanged { id: secret("login", "shop"), version: 1 }.into(),
         super::sources::leave(),
         VolumeChange::NodesConfirmed.into(),
         VolumeChange::Chosen(crate::state::volumes::CopyChoice {

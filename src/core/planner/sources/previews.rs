@@ -14,6 +14,7 @@ use crate::model::role::matches;
 use crate::model::secret::SecretId;
 use crate::model::source::{ItemKey, SourceId, SourceSpec};
 use crate::model::time::Timestamp;
+use crate::state::format::Rule;
 use crate::state::secrets::SecretChange;
 use crate::state::sources::{PreviewStep, Source};
 use crate::state::{Command, State};
@@ -115,13 +116,17 @@ pub fn preview_revocations(state: &State, id: &SourceId, now: Timestamp) -> Vec<
     let Some(origin) = &source.spec.preview_of else { return Vec::new() };
     let settings = state.sources().get(&origin.parent).and_then(|one| one.spec.previews.as_ref());
     let Some(settings) = settings else { return Vec::new() };
+    if state.projects().get(&id.project).is_none_or(|own| !own.state.is_writable()) {
+        return Vec::new();
+    }
     let active = || state.jobs_of(&id.project).filter(|(_, job)| job.active());
     let mut commands = Vec::new();
     let by = format!("source:{}", origin.parent);
     for (secret, versions) in state.secrets().of(&id.project) {
         let original = SecretId { project: settings.like.clone(), name: secret.name.clone() };
         let is_granted = settings.secrets && state.secrets().get(&original).is_some();
-        if is_granted || versions.back().is_none_or(|newest| newest.by != by) {
+        let Some(newest) = versions.back() else { continue };
+        if is_granted || newest.by != by || !state.has(Rule::PreviewSettings) {
             continue;
         }
         let is_used = |spec: &JobSpec| spec.secrets().any(|name| *name == secret.name);
@@ -131,7 +136,8 @@ pub fn preview_revocations(state: &State, id: &SourceId, now: Timestamp) -> Vec<
                 commands.push(Command::StopJob { job: job.clone(), purge: false });
             }
         }
-        commands.push(SecretChange::Remove { id: secret.clone() }.into());
+        let removal = SecretChange::RemoveUnchanged { id: secret.clone(), version: newest.version };
+        commands.push(removal.into());
     }
     let awaits_sync = !source.complete && source.failure.is_none() && source.is_automatic(now);
     if origin.schedules || awaits_sync {

@@ -392,7 +392,8 @@ rules! {
         /// A version records its submission, a rollback waits for no batch job, and the versions
         /// that wait for one are withdrawn when it goes back.
         Migrations,
-        /// A preview applies its commit again when its domain or its setting for schedules changes.
+        /// A preview applies its commit again when its domain or its setting for schedules changes,
+        /// and loses the copied secrets that it no longer gets.
         PreviewSettings,
         /// A source with `separate` replaces data by an empty volume only on request.
         AcceptedEmptyVolumes,

@@ -314,7 +314,9 @@ impl Vault {
     ) -> Result<WriteResult, VaultError> {
         let view = self.newest().await?;
         let secrets = view.state.secrets();
+        // A user's write makes a preview's copy the user's own, also with the same value.
         if let Ok(last) = secrets.newest(id)
+            && (last.by == by || !last.by.starts_with("source:"))
             && self.open(id, last).await?.as_slice() == value
         {
             return Ok(WriteResult { version: last.version, changed: false });

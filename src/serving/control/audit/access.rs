@@ -96,7 +96,7 @@ impl AuditDetails for CertificateChange {
 impl AuditDetails for SecretChange {
     fn audit_details(&self) -> Value {
         match self {
-            Self::Put { id, .. } | Self::Remove { id } => {
+            Self::Put { id, .. } | Self::Remove { id } | Self::RemoveUnchanged { id, .. } => {
                 json!({ "project": id.project, "secret": id.name.as_str() })
             }
             Self::RestoreWithoutKeys { length, checksum, keep_zk } => with(

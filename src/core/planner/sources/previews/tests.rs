@@ -6,6 +6,7 @@ use super::*;
 use crate::model::expose::{HostPattern, ServicePort};
 use crate::model::name::ProjectName;
 use crate::model::preview::{PreviewSpec, project_name, separate_routes};
+use crate::model::secret::SecretVersion;
 use crate::model::source::{SourceCommit, SyncRecord, SyncState};
 use crate::model::time::Millis;
 use crate::state::projects::ProjectChange;
@@ -179,6 +180,31 @@ fn a_dropped_schedule_is_removed_by_a_sync_or_else_its_workflow_is_stopped() {
         record(&mut fixture, 2, SyncState::Failed);
         assert_eq!(stops(&fixture), 1);
     }
+}
+
+#[test]
+fn only_a_secret_that_is_still_a_copy_is_removed() {
+    let mut fixture = Fixture::start();
+    assert!(fixture.apply(Command::RaiseFormat { format: 5 }));
+    assert!(fixture.apply(SecretChange::Keys { ids: vec![[1; 8]], after: Vec::new() }.into()));
+    let own = SourceId { project: project("pr/1"), ..parent() };
+    let write = |name: &str, version: u64, by: &str| {
+        let id = SecretId { project: own.project.clone(), name: name.parse().unwrap() };
+        let at = Timestamp(1);
+        let version = SecretVersion { version, at, by: by.into(), key: vec![1; 9], data: vec![1] };
+        Command::from(SecretChange::Put { id, version })
+    };
+    let copier = format!("source:{}", parent());
+    for (name, by) in [("copy", copier.as_str()), ("own", "ann"), ("taken", copier.as_str())] {
+        assert!(fixture.apply(write(name, 1, by)));
+    }
+    let due = preview_revocations(&fixture.state, &own, fixture.now);
+    assert!(fixture.apply(write("taken", 2, "ann")));
+    let accepted = Vec::from_iter(due.into_iter().map(|command| fixture.apply(command)));
+    assert_eq!(accepted, [true, false]);
+    let left = fixture.state.secrets().of(&own.project).map(|(id, _)| id.name.as_str());
+    assert_eq!(Vec::from_iter(left), ["own", "taken"]);
+    assert!(preview_revocations(&fixture.state, &own, fixture.now).is_empty());
 }
 
 #[test]
