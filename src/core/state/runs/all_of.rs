@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::backfill::Backfill;
 use super::triggers::TriggerKey;
 use crate::limits::BACKFILL_RUNS_MAX;
 use crate::model::expression::Value;
@@ -29,6 +30,11 @@ impl ApplyContext<'_> {
         };
         self.work.add(cost::ROW);
         self.work.add_each(jobs.len(), cost::LOOKUP);
+        if self.state.has(Rule::BackfilledParents)
+            && let Some(is_complete) = self.record_backfilled(id, jobs, &job.name, details)
+        {
+            return is_complete;
+        }
         let mut is_last = false;
         self.state.runs.change_job(id, |of_job| {
             of_job.completed.insert(job.name.clone());
@@ -36,30 +42,27 @@ impl ApplyContext<'_> {
             of_job.completed.retain(|name| jobs.contains(name));
             is_last = of_job.completed.len() == jobs.len();
         });
-        let completes_date = self.state.has(Rule::BackfilledParents)
-            && self.record_backfilled(id, jobs, &job.name, details);
-        is_last || completes_date
+        is_last
     }
 
     /// Keeps the completion of a backfill's run, or of a run that an event has started for such a
-    /// date. Returns whether each job then has one for that date, and if so removes them.
+    /// date. Returns true if each job then has one for that date, and removes them; false if a
+    /// backfill may still bring one that is missing; none if it counts like any other completion.
     fn record_backfilled(
         &mut self,
         id: &JobId,
         jobs: &BTreeSet<JobName>,
         job: &JobName,
         details: &BTreeMap<String, Value>,
-    ) -> bool {
+    ) -> Option<bool> {
         let field = |name: &str| details.get(name).map(ToString::to_string);
-        let run = field("run").and_then(|text| text.parse::<RunId>().ok());
-        let kind =
-            run.and_then(|run| Some(self.state.runs.get(&run)?.trigger.get("kind")?.to_string()));
-        let (Some(kind), Some(date), Some(time)) = (kind, field("date"), field("time")) else {
-            return false;
-        };
+        let run: RunId = field("run")?.parse().ok()?;
+        let kind = self.state.runs.get(&run)?.trigger.get("kind")?.to_string();
+        let date = field("date")?;
+        let time = field("time")?;
         let known = self.state.runs.workflow_state(id);
         let mut kept = known.map(|of_job| of_job.backfilled.clone()).unwrap_or_default();
-        self.work.add_each(2 * jobs.len(), cost::LOOKUP);
+        self.work.add_each(3 * jobs.len(), cost::LOOKUP);
         let earliest = |name: &JobName| {
             let first = (date.clone(), name.clone(), String::new());
             kept.range(first..).next().filter(|one| one.0 == date && one.1 == *name).cloned()
@@ -67,7 +70,7 @@ impl ApplyContext<'_> {
         let others = Vec::from_iter(jobs.iter().filter(|name| *name != job).filter_map(earliest));
         let follows_backfill = kind == JobEvent::Completed.as_str() && !others.is_empty();
         if kind != "backfill" && !follows_backfill {
-            return false;
+            return None;
         }
         let is_complete = others.len() + 1 == jobs.len();
         let own = (date, job.clone(), time);
@@ -82,6 +85,10 @@ impl ApplyContext<'_> {
             }
         }
         self.state.runs.change_job(id, |of_job| of_job.backfilled = kept);
-        is_complete
+        let is_awaited = jobs.iter().filter(|name| *name != job).any(|name| {
+            let other = JobId { project: id.project.clone(), name: name.clone() };
+            self.state.runs.backfill(&other).is_some_and(Backfill::active)
+        });
+        (is_complete || is_awaited).then_some(is_complete)
     }
 }

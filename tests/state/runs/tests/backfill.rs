@@ -201,6 +201,25 @@ fn all_of_runs_for_each_time_that_its_jobs_have_backfilled() {
 }
 
 #[test]
+fn all_of_waits_for_the_same_date_while_both_backfills_run() {
+    let keys = "steps: { it: { command: x } }\ntrigger:";
+    let parents =
+        ["load", "clean"].map(|name| format!("job: {name}\n{keys} {{ every: 24h }}\n---\n"));
+    let report = format!("job: a\n{keys} {{ event: completed, all_of: [load, clean] }}");
+    let mut played = Played::in_format(FORMAT, &(parents.concat() + &report));
+    for (name, first) in [("load", "2026-06-01"), ("clean", "2026-06-03")] {
+        let job: JobId = name.parse().unwrap();
+        let workflow = played.state.job(&job).unwrap().spec().workflow.clone().unwrap();
+        let plan = workflow.plan_backfill((first, "2026-06-03"), 1, BTreeMap::new(), NOW);
+        let plan = Box::new(plan.unwrap());
+        played.change(RunChange::Backfill { job, plan, by: "ann".into() }).unwrap();
+    }
+    played.work();
+    let runs = played.state.runs().of(&"a".parse().unwrap());
+    assert_eq!(Vec::from_iter(runs.map(|run| run.trigger["date"].to_string())), ["2026-06-03"]);
+}
+
+#[test]
 fn failed_runs_are_kept_longer_within_a_bound() {
     use crate::limits::{FAILED_RUNS_KEPT_PER_JOB, RUNS_KEPT_PER_JOB};
     // A run ends at once, and fails unless `ok` is a boolean.
