@@ -7,6 +7,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::name::JobName;
+use super::sparse::is_default;
 use super::time::{Millis, Timestamp};
 
 /// The keys `update.steps` and `update.checks` of a job.
@@ -232,6 +233,23 @@ pub struct AttemptCounts {
     /// The number of successful attempts by their duration in microseconds, which is rounded down
     /// by at most 3 %.
     pub times: BTreeMap<u32, u64>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub waits: AttemptWaits,
+}
+
+/// The attempts that wait for their replica. A proxy can't tell a hang from a long poll or a stream.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AttemptWaits {
+    /// The errors that are still waiting for a response.
+    pub overdue: u64,
+    /// The successes whose body has stalled, or whose client has stopped waiting for it.
+    pub stalled: u64,
+    /// The successes whose body is waiting for data now, however briefly.
+    pub open_bodies: u64,
+}
+
+impl AttemptWaits {
+    pub const NONE: Self = Self { overdue: 0, stalled: 0, open_bodies: 0 };
 }
 
 fn bucket(micros: u32) -> u32 {
@@ -255,6 +273,10 @@ impl AttemptCounts {
     /// Adds the counts of another proxy.
     pub fn merge(&mut self, other: &Self) {
         self.errors = self.errors.saturating_add(other.errors);
+        let waits = &mut self.waits;
+        waits.overdue = waits.overdue.saturating_add(other.waits.overdue);
+        waits.stalled = waits.stalled.saturating_add(other.waits.stalled);
+        waits.open_bodies = waits.open_bodies.saturating_add(other.waits.open_bodies);
         for (time, count) in &other.times {
             let sum = self.times.entry(*time).or_default();
             *sum = sum.saturating_add(*count);

@@ -7,7 +7,9 @@ use super::CheckInputs;
 use super::statistics::{self, Comparison, Proportion};
 use crate::model::allocation::Allocation;
 use crate::model::checks::CheckVerdict::{self, Failed, Inconclusive, Passed, Pending};
-use crate::model::checks::{AttemptCounts, CanaryReport, StepProgress, VersionFigures, percent};
+use crate::model::checks::{
+    AttemptCounts, AttemptWaits, CanaryReport, StepProgress, VersionFigures, percent,
+};
 use crate::model::job::JobKind;
 use crate::model::measured::Measured;
 use crate::model::name::JobId;
@@ -19,10 +21,12 @@ use crate::state::{Job, JobOutcome, State};
 /// How long a check waits after its end for a proxy, and for two samples of the canaries.
 const PROXY_GRACE_PERIOD: Millis = Millis::from_secs(30);
 const SAMPLE_GRACE_PERIOD: Millis = Millis::from_secs(60);
+/// A shorter check could end before proxies have reported a body as stalled.
+const STALL_DETECTION_TIME: Millis = Millis::from_secs(20);
 /// Without `checks.errors`, the error rate that fails a version all the same, in thousandths.
 const OUTAGE_MARGIN: u16 = 500;
 static NO_ATTEMPTS: [AttemptCounts; 2] =
-    [const { AttemptCounts { errors: 0, times: BTreeMap::new() } }; 2];
+    [const { AttemptCounts { errors: 0, times: BTreeMap::new(), waits: AttemptWaits::NONE } }; 2];
 /// A check stores its figures this many times, but not more often than the interval.
 const REPORTS_PER_CHECK: u64 = 30;
 const REPORT_INTERVAL: Millis = Millis::from_secs(3);
@@ -94,7 +98,9 @@ impl RunningCheck<'_> {
             (_, None, Some(why)) => {
                 StepDecision::Pause(format!("{steps} has too little data: {why}").into())
             }
-            (_, None, None) => StepDecision::Finish(format!("{steps} passed").into()),
+            (_, None, None) if !self.awaits_bodies() => {
+                StepDecision::Finish(format!("{steps} passed").into())
+            }
             _ if steps.job_run.is_none() && test.as_ref().is_some_and(|id| !self.is_busy(id)) => {
                 StepDecision::StartJob
             }
@@ -114,6 +120,11 @@ impl RunningCheck<'_> {
 
     fn counts(&self) -> &[AttemptCounts; 2] {
         self.inputs.versions.known().unwrap_or(&NO_ATTEMPTS)
+    }
+
+    /// Whether responses of the canaries may still turn out to have stalled.
+    fn awaits_bodies(&self) -> bool {
+        self.elapsed < STALL_DETECTION_TIME && self.counts()[1].waits.open_bodies > 0
     }
 
     /// Whether this is the one evaluation at its end, for which the test of significance is milder.
@@ -139,11 +150,15 @@ impl RunningCheck<'_> {
 
     fn figures(&self) -> [VersionFigures; 2] {
         let restarts = restarts(self.state, self.job);
+        let has_long_polls = statistics::are_usual(self.counts(), |waits| waits.overdue);
+        let has_streams = statistics::are_usual(self.counts(), |waits| waits.stalled);
         std::array::from_fn(|version| {
             let counts = &self.counts()[version];
+            let long_polls = if has_long_polls { counts.waits.overdue } else { 0 };
+            let stalled = if has_streams { 0 } else { counts.waits.stalled };
             VersionFigures {
-                requests: counts.total(),
-                errors: counts.errors,
+                requests: counts.total().saturating_sub(long_polls),
+                errors: counts.errors.saturating_sub(long_polls).saturating_add(stalled),
                 p95_micros: statistics::p95(&counts.times),
                 restarts: restarts[version].saturating_sub(self.steps.restarts_before[version]),
             }
@@ -159,7 +174,9 @@ impl RunningCheck<'_> {
 
     fn latency(&self, old: VersionFigures, new: VersionFigures, growth: u16) -> Finding {
         let [before, after] = self.counts().each_ref().map(|counts| &counts.times);
-        if statistics::lacks_baseline(self.counts()) {
+        let mut endpoints = self.state.endpoints(&self.job.spec().id(), self.job);
+        let is_old_down = endpoints.all(|alloc| self.job.runs_current(alloc.version));
+        if statistics::lacks_baseline(self.counts(), is_old_down) {
             return self.measured(Comparison::WithinLimit, "", Default::default(), growth);
         }
         let found = statistics::latency(before, after, f64::from(growth) / 1e3, self.is_final());

@@ -12,6 +12,7 @@ use crate::model::checks::{AttemptCounts, StepProgress, UpdateStep};
 use crate::model::deployment::Deployment;
 use crate::model::measured::Measured;
 use crate::model::name::NodeName;
+use crate::model::node::NodeState;
 use crate::model::time::Timestamp;
 use crate::state::State;
 use crate::state::checks::{StepChange, StepDecision};
@@ -114,6 +115,17 @@ pub(super) fn step_wait(
         let node = &canary.node;
         what.push_str(&format!(
             " (warning: checks.query may miss the canary on {node}; upgrade its agent)"
+        ));
+    }
+    let older_proxy = state.proxies().all().find(|proxy| {
+        proxy.state == NodeState::Ready
+            && proxy.capabilities.is_none()
+            && state.job(id).is_some_and(|job| proxy.serves(job.spec()))
+    });
+    if let Some(proxy) = older_proxy.filter(|_| steps.is_checking()) {
+        let name = &proxy.name;
+        what.push_str(&format!(
+            " (warning: proxy {name} may not report stalled responses; finish the upgrade)"
         ));
     }
     PendingCondition { what, since, until, then: then.to_owned() }

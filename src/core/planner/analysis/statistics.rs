@@ -5,12 +5,14 @@
 
 use std::collections::BTreeMap;
 
-use crate::model::checks::AttemptCounts;
+use crate::model::checks::{AttemptCounts, AttemptWaits};
 
 /// Standard deviations that rule out chance while a check runs, and at its end.
 const EARLY_Z: f64 = 4.5;
 const FINAL_Z: f64 = 3.0;
-/// Requests that each version needs for a pass.
+/// Up to this many, the waits of the new version are like those of the old one.
+const USUAL_Z: f64 = 2.0;
+/// Requests that the new version needs for a pass, and the old one to be a baseline.
 const REQUESTS_MIN: f64 = 100.0;
 /// The share of requests above the percentile that is compared.
 const TAIL: f64 = 0.05;
@@ -43,12 +45,25 @@ impl Proportion {
     }
 }
 
-/// `Worse` if the G-test finds that the rates differ.
-fn worse_if_significant(old: Proportion, new: Proportion, is_final: bool) -> Comparison {
+/// Whether the G-test finds that the rates differ by `z` standard deviations.
+fn differs(old: Proportion, new: Proportion, z: f64) -> bool {
     let both = Proportion { bad: old.bad + new.bad, all: old.all + new.all };
     let g = 2.0 * (old.log_likelihood() + new.log_likelihood() - both.log_likelihood());
+    g > z * z
+}
+
+fn worse_if_significant(old: Proportion, new: Proportion, is_final: bool) -> Comparison {
     let z = if is_final { FINAL_Z } else { EARLY_Z };
-    if g > z * z { Comparison::Worse } else { Comparison::Unknown }
+    if differs(old, new, z) { Comparison::Worse } else { Comparison::Unknown }
+}
+
+/// Whether waits of a kind are the long polls or streams of the service, and so no errors: the old
+/// version has them too, and the new one has not clearly more.
+pub(super) fn are_usual(counts: &[AttemptCounts; 2], kind: fn(&AttemptWaits) -> u64) -> bool {
+    let [old, new] = counts
+        .each_ref()
+        .map(|one| Proportion { bad: kind(&one.waits) as f64, all: one.total() as f64 });
+    old.bad > 0.0 && (new.rate() <= old.rate() || !differs(old, new, USUAL_Z))
 }
 
 /// Whether the new error rate is at most `margin` above the old one.
@@ -56,10 +71,13 @@ pub(super) fn errors(old: Proportion, new: Proportion, margin: f64, is_final: bo
     if new.rate() > old.rate() + margin {
         return worse_if_significant(old, new, is_final);
     }
+    // Without a baseline, the new version has to compare with one that has no errors.
+    let base = if old.all >= REQUESTS_MIN { old.rate() } else { 0.0 };
     // A pass needs enough requests to rule out a rate that is clearly too high.
-    let high = (old.rate() + (4.0 * margin).min(margin + 0.1)).min(0.99);
-    let variance = high * (1.0 - high) / new.all + old.rate() * (1.0 - old.rate()) / old.all;
-    if old.all.min(new.all) >= REQUESTS_MIN && high - new.rate() > FINAL_Z * variance.sqrt() {
+    let high = (base + (4.0 * margin).min(margin + 0.1)).min(0.99);
+    let variance = high * (1.0 - high) / new.all + base * (1.0 - base) / old.all.max(1.0);
+    let is_enough = new.all >= REQUESTS_MIN && high - new.rate() > FINAL_Z * variance.sqrt();
+    if is_enough && new.rate() <= base + margin {
         Comparison::WithinLimit
     } else {
         Comparison::Unknown
@@ -79,11 +97,10 @@ pub(super) fn p95(times: &BTreeMap<u32, u64>) -> Option<u32> {
     })
 }
 
-/// Whether the old version fails too often to have a latency, while the new one works.
-pub(super) fn lacks_baseline([old, new]: &[AttemptCounts; 2]) -> bool {
-    let old_errors = old.errors as f64;
-    let new_times = total(&new.times);
-    old_errors >= REQUESTS_MIN && total(&old.times) < REQUESTS_MIN && new_times >= REQUESTS_MIN
+/// Whether the old version is down or fails too often to have a latency, while the new one works.
+pub(super) fn lacks_baseline([old, new]: &[AttemptCounts; 2], is_old_down: bool) -> bool {
+    let is_broken = is_old_down || old.errors as f64 >= REQUESTS_MIN;
+    is_broken && total(&old.times) < REQUESTS_MIN && total(&new.times) >= REQUESTS_MIN
 }
 
 /// Whether the new 95th percentile is at most `1 + growth` times the old one.

@@ -3,8 +3,9 @@
 use super::*;
 use crate::analysis::{CheckInputs, decide};
 use crate::jobfile::{self, Format};
-use crate::model::checks::{AttemptCounts, StepProgress};
+use crate::model::checks::{AttemptCounts, AttemptWaits, StepProgress};
 use crate::model::measured::Measured;
+use crate::state::proxies::ProxyChange;
 
 fn read(text: &str) -> JobSpec {
     jobfile::read(text, Format::Yaml).unwrap().remove(0)
@@ -20,7 +21,7 @@ fn web(version: u32, checks: &str) -> JobSpec {
 
 /// 1,000 successes of each version, and these errors of the new one.
 fn measured(errors: u64) -> CheckInputs {
-    let versions = [0, errors].map(|errors| AttemptCounts { errors, times: [(9000, 1000)].into() });
+    let versions = [0, errors].map(|errors| AttemptCounts { errors, ..successes(1000) });
     counted(versions)
 }
 
@@ -29,7 +30,17 @@ fn counted(versions: [AttemptCounts; 2]) -> CheckInputs {
 }
 
 fn failures(errors: u64) -> AttemptCounts {
-    AttemptCounts { errors, times: [].into() }
+    AttemptCounts { errors, ..AttemptCounts::default() }
+}
+
+fn successes(count: u64) -> AttemptCounts {
+    AttemptCounts { times: [(9000, count)].into(), ..AttemptCounts::default() }
+}
+
+/// 1,000 responses that have begun, and these waits.
+fn waiting(overdue: u64, stalled: u64) -> AttemptCounts {
+    let waits = AttemptWaits { overdue, stalled, open_bodies: stalled };
+    AttemptCounts { errors: overdue, waits, ..successes(1000) }
 }
 
 /// Version 2 at the start of its check.
@@ -243,8 +254,7 @@ fn a_check_that_has_paused_still_fails_but_never_passes_by_itself() {
 #[test]
 fn a_fix_for_a_version_that_only_fails_passes_its_latency() {
     let mut cluster = in_check("errors: 1%, latency: +20%");
-    let new = AttemptCounts { errors: 0, times: [(9000, 1000)].into() };
-    after(&mut cluster, 600, &counted([failures(1000), new]));
+    after(&mut cluster, 600, &counted([failures(1000), successes(1000)]));
     assert!(steps(&cluster).awaits_operator());
 }
 
@@ -252,7 +262,7 @@ fn a_fix_for_a_version_that_only_fails_passes_its_latency() {
 fn a_version_that_fails_every_request_passes_no_check() {
     for (errors, status) in [(3, DeploymentStatus::Failed), (0, DeploymentStatus::Paused)] {
         let mut cluster = in_check("query: 'vector(1) > 0'");
-        let old = AttemptCounts { errors: 0, times: [(9000, errors * 300)].into() };
+        let old = successes(errors * 300);
         let query = Some(Measured::Complete(vec![1.0]));
         after(&mut cluster, 600, &CheckInputs { query, ..counted([old, failures(200)]) });
         assert_stopped(&cluster, status, "error rate 100.00%");
@@ -299,4 +309,72 @@ fn a_check_does_not_pass_while_a_canary_is_silent_or_after_it_was_not_ready() {
     let deployment = cluster.deployment("web");
     assert_eq!(deployment.status, DeploymentStatus::Paused);
     assert!(deployment.reason.sentence().contains("was not ready for a time"));
+}
+
+#[test]
+fn stalls_fail_a_canary_unless_the_old_version_has_as_many() {
+    for (old, new, passes) in [
+        (waiting(0, 0), waiting(0, 1000), false),
+        (waiting(0, 100), waiting(0, 300), false),
+        (waiting(0, 0), waiting(200, 0), false),
+        (waiting(300, 0), waiting(300, 100), false),
+        (waiting(0, 1000), waiting(0, 1000), true),
+        (waiting(0, 500), waiting(0, 520), true),
+        (waiting(300, 0), waiting(330, 0), true),
+    ] {
+        let mut cluster = in_check("errors: 1%, latency: +20%");
+        after(&mut cluster, 600, &counted([old, new.clone()]));
+        if passes {
+            assert!(steps(&cluster).awaits_operator(), "{new:?}");
+        } else {
+            assert_stopped(&cluster, DeploymentStatus::Failed, "error rate");
+        }
+    }
+}
+
+#[test]
+fn a_short_check_waits_until_open_bodies_could_have_stalled() {
+    let mut cluster = in_check("errors: 1%");
+    let mut spec = web(2, "errors: 1%");
+    let own = Arc::make_mut(spec.update.steps.as_mut().unwrap());
+    own.steps[1] = crate::model::checks::UpdateStep::Check(Millis::from_secs(5));
+    cluster.submit(spec);
+    after(&mut cluster, 0, &counted(Default::default()));
+    let waits = AttemptWaits { open_bodies: 1000, ..AttemptWaits::NONE };
+    let inputs = counted([successes(1000), AttemptCounts { waits, ..successes(1000) }]);
+    after(&mut cluster, 9, &inputs);
+    assert_eq!(steps(&cluster).done, 1);
+    after(&mut cluster, 11, &inputs);
+    assert!(steps(&cluster).awaits_operator());
+}
+
+#[test]
+fn a_check_warns_of_a_proxy_that_reports_no_stalls() {
+    let mut cluster = Cluster::new(3);
+    cluster.apply(Command::RaiseFormat { format: 4 });
+    cluster.apply(ProxyChange::Report("p1".parse().unwrap(), Vec::new()).into());
+    let exposed = "{ job: web, image: a, replicas: 1, ports: { http: 80 }, \
+                   expose: { http: { host: a.example } } }";
+    for version in [1, 2] {
+        cluster.submit(JobSpec { expose: read(exposed).expose, ..web(version, "errors: 1%") });
+        cluster.settle();
+    }
+    after(&mut cluster, 0, &counted(Default::default()));
+    assert!(cluster.waits("web").contains("proxy p1 may not report stalled responses"));
+}
+
+#[test]
+fn without_a_ready_old_replica_a_canary_is_compared_with_no_errors() {
+    for (old, errors, passes) in
+        [(successes(0), 0, true), (successes(0), 5, false), (failures(20), 50, false)]
+    {
+        let mut cluster = in_check("errors: 1%, latency: +20%");
+        cluster.live_through(Millis::from_secs(600));
+        let running: Vec<_> = cluster.running("web").into_iter().cloned().collect();
+        for alloc in running.iter().filter(|alloc| alloc.version == 1) {
+            cluster.report(alloc, |report| report.ready = false);
+        }
+        after(&mut cluster, 0, &counted([old, AttemptCounts { errors, ..successes(300) }]));
+        assert_eq!(steps(&cluster).done > 1, passes, "{errors}");
+    }
 }

@@ -247,14 +247,13 @@ impl ResponseGuard {
                         && !error.downcast_ref().is_some_and(hyper::Error::is_user)
                 }
             };
-        if let Some(mut counted) = self.counted.take_if(|_| has_failed) {
-            counted.is_error = true;
+        if let Some(counted) = self.counted.take_if(|_| has_failed) {
+            counted.fail();
         }
     }
 
     /// The response is complete: its connection can be reused.
-    fn end(mut self) {
-        self.counted.iter_mut().for_each(|counted| counted.is_error = false);
+    fn end(self) {
         let replica = &self.replica_guard.replica;
         match self.source {
             UpstreamBody::Pooled(conn, thread) => replica.pool.release(thread, conn),
@@ -290,12 +289,19 @@ impl ResponseBody {
         Self::Proxied(Some(Box::new(held)))
     }
 
-    /// Makes it an error of a deployment's check if the replica breaks it off, or if it does not
-    /// reach its announced length.
-    pub(super) fn revoke_on_error(&mut self, mut counted: CountedSuccess) {
+    /// Reports to a deployment's check if the replica breaks it off or stalls.
+    pub(super) fn revoke_on_error(&mut self, counted: CountedSuccess) {
         if let Self::Proxied(Some(held)) = self {
-            counted.is_error = held.size_hint().exact().is_some();
             held.counted = Some(counted);
+        }
+    }
+
+    /// For a filter that has data of its own for the client: the replica is not awaited meanwhile.
+    pub(super) fn stop_waiting(&mut self) {
+        if let Self::Proxied(Some(held)) = self
+            && let Some(counted) = &mut held.counted
+        {
+            counted.set_waiting(false);
         }
     }
 }
@@ -313,12 +319,16 @@ impl Body for ResponseBody {
             Self::Filtered(body) => body.as_mut().poll_frame(cx),
             Self::Proxied(held) => {
                 let Some(open) = held else { return Poll::Ready(None) };
-                let frame = match &mut open.source {
-                    UpstreamBody::Pooled(conn, _) => ready!(conn.poll_frame(cx)),
+                let polled: Poll<Option<Result<Frame<Bytes>, BodyError>>> = match &mut open.source {
+                    UpstreamBody::Pooled(conn, _) => conn.poll_frame(cx),
                     UpstreamBody::Hyper(body, _) => {
-                        ready!(Pin::new(body).poll_frame(cx).map_err(Into::into))
+                        Pin::new(body).poll_frame(cx).map_err(Into::into)
                     }
                 };
+                if let Some(counted) = &mut open.counted {
+                    counted.set_waiting(polled.is_pending());
+                }
+                let frame = ready!(polled);
                 let is_over = frame.is_none() || open.is_complete();
                 frame.iter().for_each(|frame| open.check(frame));
                 if let Some(Err(error)) = &frame {

@@ -8,41 +8,74 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use http::{HeaderMap, Response};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::backend::Backend;
-use crate::model::checks::{AttemptCounts, ProxyCheckCounts};
+use crate::model::checks::{AttemptCounts, AttemptWaits, ProxyCheckCounts};
 use crate::services::ServiceCatalog;
 
 /// `UNKNOWN`, `DEADLINE_EXCEEDED`, `UNIMPLEMENTED`, `INTERNAL`, `UNAVAILABLE` and `DATA_LOSS`.
 const GRPC_SERVER_ERRORS: [&str; 6] = ["2", "4", "12", "13", "14", "15"];
 
-/// An attempt that has had no response for this long counts as an error until it has one.
+/// An attempt whose replica has sent nothing for this long is reported until it continues.
 const OVERDUE_AFTER: Duration = Duration::from_secs(10);
+/// How the content types begin whose bodies may pause for any time.
+const STREAM_TYPES: [&str; 5] = [
+    "text/event-stream",
+    "application/grpc",
+    "application/connect+",
+    "application/x-ndjson",
+    "multipart/x-mixed-replace",
+];
+
+/// The number of waiting attempts by the start of their wait.
+#[derive(Debug, Default)]
+struct WaitCounts(BTreeMap<Instant, u64>);
+
+impl WaitCounts {
+    fn add(&mut self, since: Instant) {
+        *self.0.entry(since).or_default() += 1;
+    }
+
+    fn remove(&mut self, since: Instant) {
+        if let Some(count) = self.0.remove(&since).filter(|count| *count > 1) {
+            self.0.insert(since, count - 1);
+        }
+    }
+
+    fn overdue(&self, now: Instant) -> u64 {
+        let overdue = self.0.iter().take_while(|(since, _)| **since + OVERDUE_AFTER <= now);
+        overdue.map(|(_, count)| count).sum()
+    }
+}
 
 /// The attempts on one version.
 #[derive(Debug, Default)]
 struct VersionAttempts {
     ended: AttemptCounts,
-    /// The number of those without a response, by their start.
-    open: BTreeMap<Instant, u64>,
+    /// Those without a response.
+    open: WaitCounts,
+    /// Those whose body waits for the replica.
+    bodies: WaitCounts,
 }
 
 impl VersionAttempts {
     fn close(&mut self, began: Instant) -> &mut AttemptCounts {
-        if let Some(count) = self.open.remove(&began).filter(|count| *count > 1) {
-            self.open.insert(began, count - 1);
-        }
+        self.open.remove(began);
         &mut self.ended
     }
 
     fn counts(&self, now: Instant) -> AttemptCounts {
-        let overdue = self.open.iter().take_while(|(began, _)| **began + OVERDUE_AFTER <= now);
-        let errors = self.ended.errors + overdue.map(|(_, count)| count).sum::<u64>();
-        AttemptCounts { errors, ..self.ended.clone() }
+        let waits = AttemptWaits {
+            overdue: self.open.overdue(now),
+            stalled: self.ended.waits.stalled + self.bodies.overdue(now),
+            open_bodies: self.bodies.0.values().sum(),
+        };
+        AttemptCounts { errors: self.ended.errors + waits.overdue, waits, ..self.ended.clone() }
     }
 }
 
@@ -139,7 +172,7 @@ impl CheckRecorder {
         let counts = weak.upgrade();
         self.is_connected.store(counts.is_some(), Relaxed);
         let began = Instant::now();
-        counts.iter().for_each(|counts| *counts.lock().open.entry(began).or_default() += 1);
+        counts.iter().for_each(|counts| counts.lock().open.add(began));
         AttemptGuard(counts.map(|counts| (counts, began)))
     }
 }
@@ -154,14 +187,19 @@ impl AttemptGuard {
         let (counts, began) = self.0.take()?;
         let micros = u32::try_from(began.elapsed().as_micros()).unwrap_or(u32::MAX);
         counts.lock().close(began).record(micros);
-        Some(CountedSuccess { counts, micros, is_error: false })
+        Some(CountedSuccess { counts, micros, body: BodyKind::Stream, waiting_since: None })
     }
 
     /// Counts a response by its status. Its body may still fail.
     pub(super) fn finish<B>(self, response: &Response<B>) -> Option<CountedSuccess> {
         self.0.as_ref()?;
         let is_error = response.status().is_server_error() || is_grpc_error(response.headers());
-        if is_error { None } else { self.succeed() }
+        if is_error {
+            return None;
+        }
+        let mut counted = self.succeed()?;
+        counted.body = BodyKind::of(response.headers());
+        Some(counted)
     }
 
     /// Counts nothing: the attempt says nothing about the replica.
@@ -178,19 +216,67 @@ pub(super) fn is_grpc_error(headers: &HeaderMap) -> bool {
     status.is_some_and(|status| GRPC_SERVER_ERRORS.contains(&status))
 }
 
+/// What the headers of a response say about the end of its body.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum BodyKind {
+    Sized,
+    Stream,
+    Unknown,
+}
+
+impl BodyKind {
+    fn of(headers: &HeaderMap) -> Self {
+        let kind = headers.get(CONTENT_TYPE).and_then(|one| one.to_str().ok());
+        let kind = kind.unwrap_or_default().to_ascii_lowercase();
+        if headers.contains_key(CONTENT_LENGTH) {
+            Self::Sized
+        } else if STREAM_TYPES.iter().any(|start| kind.starts_with(start)) {
+            Self::Stream
+        } else {
+            Self::Unknown
+        }
+    }
+}
+
 /// A response that counts from its beginning, so that long streams count too.
 #[derive(Debug)]
 pub(super) struct CountedSuccess {
     counts: SharedCounts,
     micros: u32,
-    /// Whether an error takes its place when it is dropped.
-    pub(super) is_error: bool,
+    body: BodyKind,
+    waiting_since: Option<Instant>,
+}
+
+impl CountedSuccess {
+    /// Records whether the body waits for the replica. The time of a slow client is no wait.
+    pub(super) fn set_waiting(&mut self, is_waiting: bool) {
+        if self.body == BodyKind::Stream || is_waiting == self.waiting_since.is_some() {
+            return;
+        }
+        let mut counts = self.counts.lock();
+        match self.waiting_since.take() {
+            Some(since) => counts.bodies.remove(since),
+            None => counts.bodies.add(*self.waiting_since.insert(Instant::now())),
+        }
+    }
+
+    /// Makes it an error, because the replica has broken it off.
+    pub(super) fn fail(mut self) {
+        self.set_waiting(false);
+        self.counts.lock().ended.revoke(self.micros);
+    }
 }
 
 impl Drop for CountedSuccess {
     fn drop(&mut self) {
-        if self.is_error {
-            self.counts.lock().ended.revoke(self.micros);
+        // The client has left while it was waiting for the replica.
+        let Some(since) = self.waiting_since else { return };
+        let mut counts = self.counts.lock();
+        counts.bodies.remove(since);
+        if self.body == BodyKind::Sized {
+            counts.ended.revoke(self.micros);
+        } else {
+            counts.ended.waits.stalled += 1;
         }
     }
 }
@@ -222,13 +308,41 @@ mod tests {
         let hanging = recorder.begin();
         let seen = |later| counts.lock().counts(Instant::now() + later);
         assert_eq!((seen(Duration::ZERO).errors, seen(Duration::ZERO).total()), (3, 5));
-        assert_eq!(seen(OVERDUE_AFTER).errors, 4);
-        let mut late = hanging.succeed().unwrap();
+        assert_eq!((seen(OVERDUE_AFTER).errors, seen(OVERDUE_AFTER).waits.overdue), (4, 1));
+        let late = hanging.succeed().unwrap();
         assert_eq!(seen(OVERDUE_AFTER).errors, 3);
-        late.is_error = true;
-        drop(late);
+        late.fail();
         assert_eq!((seen(Duration::ZERO).errors, seen(Duration::ZERO).total()), (4, 6));
         drop(counts);
         assert!(recorder.begin().0.is_none() && !recorder.is_connected.load(Relaxed));
+    }
+
+    #[test]
+    fn a_body_is_stalled_only_while_it_waits_for_its_replica_and_is_no_stream() {
+        for (name, value, stalled, after_leaving) in [
+            ("content-type", "text/html", 1, (0, 1)),
+            ("content-length", "5", 1, (1, 0)),
+            ("content-type", "Text/Event-Stream; charset=utf-8", 0, (0, 0)),
+            ("content-type", "application/grpc+proto", 0, (0, 0)),
+        ] {
+            let recorder = CheckRecorder::default();
+            let counts = SharedCounts::default();
+            recorder.connect(Arc::downgrade(&counts));
+            let seen = |later| counts.lock().counts(Instant::now() + later);
+            let response = Response::builder().header(name, value).body(()).unwrap();
+            // Its client reads slowly, and then leaves.
+            let slow = recorder.begin().finish(&response);
+            let mut body = recorder.begin().finish(&response).unwrap();
+            body.set_waiting(true);
+            assert_eq!(seen(Duration::ZERO).waits.stalled, 0, "{value}");
+            assert_eq!(seen(OVERDUE_AFTER).waits.stalled, stalled, "{value}");
+            body.set_waiting(false);
+            assert_eq!(seen(OVERDUE_AFTER).waits, AttemptWaits::NONE, "{value}");
+            body.set_waiting(true);
+            drop((slow, body));
+            let last = seen(OVERDUE_AFTER);
+            assert_eq!((last.errors, last.waits.stalled), after_leaving, "{value}");
+            assert_eq!((last.total(), last.waits.open_bodies), (2, 0), "{value}");
+        }
     }
 }

@@ -2,6 +2,7 @@
 //! script.
 
 mod buffering;
+mod checks;
 mod connection_auth;
 mod differential;
 mod framing;

@@ -75,7 +75,7 @@ mod tests {
     fn each_proxy_counts_once_and_only_for_its_round() {
         let store = CheckCountStore::default();
         for (proxy, round, errors) in [("a", 7, 1), ("a", 7, 2), ("b", 7, 10), ("c", 6, 100)] {
-            let versions = [0, errors].map(|errors| AttemptCounts { errors, times: [].into() });
+            let versions = [0, errors].map(|errors| AttemptCounts { errors, ..Default::default() });
             let project = "shop".into();
             let job = "web".into();
             store.put(proxy.into(), vec![ProxyCheckCounts { project, job, round, versions }]);

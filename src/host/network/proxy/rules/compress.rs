@@ -122,7 +122,10 @@ impl Body for GzipBody {
                 Poll::Pending if std::mem::replace(&mut this.is_flushed, true) => {
                     return Poll::Pending;
                 }
-                Poll::Pending => encoder.flush(),
+                Poll::Pending => {
+                    this.body.stop_waiting();
+                    encoder.flush()
+                }
                 Poll::Ready(Some(Ok(data))) => {
                     this.is_flushed = false;
                     encoder.write_all(&data)
